@@ -8,9 +8,9 @@
 //! Nodes of different swarms do not find each other's sockets. Any author can name any node as the
 //! author's node, and a private swarm is closed to strangers.
 //!
-//! A request consists of the blob's hash and length, as in `blob_fetch`. The response consists of
-//! the blob's offset in the file (u64, big-endian), and comes with the open file. A node without a
-//! file that contains the blob closes the connection instead.
+//! A request consists of the socket's [`full_name`], and of the blob's hash and length, as in
+//! `blob_fetch`. The response consists of the blob's offset in the file (u64, big-endian), and comes
+//! with the open file. A node without a file that contains the blob closes the connection instead.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
@@ -70,7 +70,7 @@ impl LocalNodes {
 
     fn socket_of(&self, node: &NodeId) -> Option<PathBuf> {
         let folder = self.folder.as_ref().filter(|_| *node != self.me)?;
-        Some(socket_path(folder, &self.scope, node)).filter(|socket| socket.exists())
+        Some(socket_path(folder, &full_name(&self.scope, node))).filter(|socket| socket.exists())
     }
 
     /// Copies a blob of the node `from` into memory. Returns `None` if the blob must be fetched
@@ -106,7 +106,8 @@ impl LocalNodes {
             return None;
         }
         let socket = self.socket_of(&from)?;
-        let requested = timeout(limits::LOCAL_REQUEST, request(&socket, name)).await;
+        let requested = request(&socket, full_name(&self.scope, &from), name);
+        let requested = timeout(limits::LOCAL_REQUEST, requested).await;
         let copied = match requested.unwrap_or_else(|late| Err(late.into())) {
             Ok(blob) => spawn_blocking(move || copy(blob))
                 .await
@@ -121,12 +122,16 @@ impl LocalNodes {
     }
 }
 
-/// Returns the path of a node's socket. The path is short, since some systems allow only 100 bytes.
-/// Nobody outside a private swarm can guess it from the `scope` and the node.
-fn socket_path(folder: &Path, scope: &str, node: &NodeId) -> PathBuf {
+/// Returns the full name of a node's socket in the swarm with the given `scope`.
+fn full_name(scope: &str, node: &NodeId) -> blake3::Hash {
     let mut hasher = blake3::Hasher::new_derive_key("essaim 2026 local files v1");
-    hasher.update(&node.0).update(scope.as_bytes());
-    folder.join(&hasher.finalize().to_hex()[..8]).with_extension("files")
+    hasher.update(&node.0).update(scope.as_bytes()).finalize()
+}
+
+/// Returns the path of a node's socket. The path is short, since some systems allow only 100 bytes.
+/// So an attacker can find a node of another swarm whose socket would have the same path.
+fn socket_path(folder: &Path, full_name: &blake3::Hash) -> PathBuf {
+    folder.join(&full_name.to_hex()[..8]).with_extension("files")
 }
 
 /// True if the process at the other end of a connection belongs to this user.
@@ -136,12 +141,12 @@ fn is_of_this_user(stream: &UnixStream) -> io::Result<bool> {
 
 /// Requests the file that contains the blob `name` from the node that listens at `socket`. The
 /// bytes in the file are not verified, and the file may be too short.
-async fn request(socket: &Path, name: BlobRef) -> io::Result<Blob> {
+async fn request(socket: &Path, full_name: blake3::Hash, name: BlobRef) -> io::Result<Blob> {
     let mut stream = UnixStream::connect(socket).await?;
     if !is_of_this_user(&stream)? {
         return Err(ErrorKind::PermissionDenied.into());
     }
-    stream.write_all(&encode_blob_ref(name)).await?;
+    stream.write_all(&[full_name.as_slice(), &encode_blob_ref(name)].concat()).await?;
     let received = stream.async_io(Interest::READABLE, || receive(&stream)).await?;
     let (file, offset) = received.ok_or(ErrorKind::NotFound)?;
     // Reads from pipes and devices could block for ever.
@@ -187,10 +192,11 @@ pub(super) fn answer(
     me: NodeId,
     serve: Serve,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let socket = Socket::new(folder, socket_path(folder, &swarm.scope(), &me));
+    let full_name = full_name(&swarm.scope(), &me);
+    let socket = Socket::new(folder, socket_path(folder, &full_name));
     async move {
         match socket {
-            Ok(socket) => socket.answer(serve).await,
+            Ok(socket) => socket.answer(full_name, serve).await,
             Err(error) => tracing::debug!(%error, "nodes on this machine get no files of this one"),
         }
     }
@@ -216,7 +222,7 @@ impl Socket {
         Ok(socket)
     }
 
-    async fn answer(self, serve: Serve) {
+    async fn answer(self, full_name: blake3::Hash, serve: Serve) {
         let mut answers = JoinSet::new();
         loop {
             tokio::select! {
@@ -224,7 +230,7 @@ impl Socket {
                 accepted = self.listener.accept(), if answers.len() < limits::SERVES => {
                     match accepted {
                         Ok((stream, _)) => {
-                            let answer = pass_file(stream, Serve::clone(&serve));
+                            let answer = pass_file(stream, full_name, Serve::clone(&serve));
                             answers.spawn(timeout(limits::LOCAL_REQUEST, answer));
                         }
                         // No file descriptor may be free, for example.
@@ -246,11 +252,16 @@ impl Drop for Socket {
 
 /// Reads a request for a blob, and passes the file that contains the blob. A blob in memory has no
 /// file, and is sent over the network.
-async fn pass_file(mut stream: UnixStream, serve: Serve) -> io::Result<()> {
-    if !is_of_this_user(&stream)? {
+async fn pass_file(
+    mut stream: UnixStream,
+    full_name: blake3::Hash,
+    serve: Serve,
+) -> io::Result<()> {
+    let (mut meant, mut request) = ([0; blake3::OUT_LEN], [0; BLOB_REF_BYTES]);
+    stream.read_exact(&mut meant).await?;
+    if !is_of_this_user(&stream)? || full_name != meant {
         return Ok(());
     }
-    let mut request = [0; BLOB_REF_BYTES];
     stream.read_exact(&mut request).await?;
     let wanted = decode_blob_ref(&request);
     // The store may read the disk.
@@ -325,5 +336,19 @@ mod tests {
         assert!(copied(name, in_file(&zeros, name.len)).await.is_some());
         let device = Arc::new(File::open("/dev/zero").unwrap());
         assert_eq!(copied(name, Blob::File { file: device, offset: 0, len: name.len }).await, None);
+    }
+
+    #[tokio::test]
+    async fn a_node_of_another_swarm_gets_no_file_at_a_socket_with_the_same_path() {
+        let (folder, bytes) = (tempfile::tempdir().unwrap(), vec![7; 100_000]);
+        let (name, served) = (BlobRef::of(&bytes), in_file(&bytes, 100_000));
+        let [own, other]: [SwarmName; 2] = ["own", "other"].map(|name| name.parse().unwrap());
+        tokio::spawn(answer(folder.path(), &own, HOLDER, Arc::new(move |_| Some(served.clone()))));
+        let at =
+            |swarm: &SwarmName| socket_path(folder.path(), &full_name(&swarm.scope(), &HOLDER));
+        std::os::unix::fs::symlink(at(&own), at(&other)).unwrap();
+        let nodes = |swarm| LocalNodes::new(TAKER, swarm, Some(folder.path().to_owned()));
+        assert!(nodes(&own).fetch(HOLDER, name).await.is_some());
+        assert!(nodes(&other).fetch(HOLDER, name).await.is_none());
     }
 }
