@@ -10,7 +10,8 @@
 //! peer, all of them together spend at most this half on average. A peer that has compiled the
 //! program already joins at little cost, and therefore sooner.
 //!
-//! As long as chunks wait, the line advances with time. Dead and silent peers cannot hold up a job.
+//! As long as chunks wait, or the job has too few members, the line advances with time. Dead and
+//! silent peers cannot hold up a job.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -22,6 +23,9 @@ use serde::{Deserialize, Serialize};
 const SMALL_SWARM: usize = 10;
 /// Number of peers that join a job at any cost if the author's node cannot run all chunks alone.
 pub(crate) const HANDFUL: u32 = 8;
+/// Number of peers that join at any cost if they check one another's results, because the author's
+/// node runs nothing. Liars join without an invitation, and must not outnumber honest peers.
+pub(crate) const WITNESSES: u32 = 32;
 /// Number of peers that are invited for each waiting chunk. Some of them come too late.
 const PER_CHUNK: u32 = 2;
 /// Fraction of a job's work that peers may spend on joining.
@@ -68,6 +72,8 @@ pub struct Candidate {
     pub joining: Duration,
     /// Place of the peer in the line, as returned by [`lot`].
     pub lot: f64,
+    /// True if the peer is connected to the author's node.
+    pub is_neighbour: bool,
 }
 
 impl Invitation {
@@ -88,7 +94,20 @@ impl Invitation {
         };
         let is_useful = advanced < f64::from(most) && joining < seconds(self.left_ms);
         let is_worth_it = advanced * joining <= seconds(self.budget_ms);
-        place < f64::from(self.needed) || is_useful && is_worth_it
+        // An attacker can make the swarm seem huge, but cannot choose the author's neighbours.
+        let line = if peer.is_neighbour { peer.swarm.min(WITNESSES as usize) } else { peer.swarm };
+        let is_needed = peer.lot * (line as f64) < f64::from(self.needed);
+        is_needed || is_useful && is_worth_it
+    }
+
+    /// Returns the invitation to a segment of an endless input, of which `earlier` chunks are in
+    /// earlier segments. As much work is expected to follow as lies behind, and a peer that has
+    /// joined one segment joins the next ones at little cost.
+    #[must_use]
+    pub fn after_segments(self, earlier: u64) -> Invitation {
+        let factor = 1.0 + earlier as f64 / f64::from(self.waiting.max(1));
+        let scaled = |millis: u32| (f64::from(millis) * factor) as u32;
+        Invitation { budget_ms: scaled(self.budget_ms), left_ms: scaled(self.left_ms), ..self }
     }
 
     /// Returns the invitation that holds while the author is absent, and cannot renew it. A few
@@ -128,6 +147,9 @@ pub(crate) struct Progress {
     pub(crate) chunk: Duration,
     /// Number of peers without which the job may not end.
     pub(crate) needed: u32,
+    /// True if the job needs more members, even if no chunk waits: to run a chunk a second time,
+    /// for example.
+    pub(crate) lacks_members: bool,
 }
 
 /// Calculation of a job's invitation at the author's node.
@@ -140,6 +162,8 @@ pub(crate) struct Invitations {
     latest: Invitation,
     /// Highest announced budget, in milliseconds. `None` before the first calculation.
     announced_ms: Option<u32>,
+    /// True if the author is about to leave the job to its members.
+    is_leaving: bool,
 }
 
 impl Invitations {
@@ -150,7 +174,17 @@ impl Invitations {
             look_at: now,
             latest: Invitation::default(),
             announced_ms: None,
+            is_leaving: false,
         }
+    }
+
+    /// Records that the author is about to leave the job to its members.
+    pub(crate) fn on_leaving(&mut self, now: Duration) {
+        (self.is_leaving, self.look_at) = (true, now);
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_leaving
     }
 
     /// Returns the time from which on the invitation should be calculated again.
@@ -175,6 +209,7 @@ impl Invitations {
         let millis = |seconds: f64| (seconds * 1e3) as u32;
         let waiting = f64::from(progress.waiting);
         let done = progress.sealed.saturating_sub(self.sealed_before) as f64;
+        let needs_more = progress.needed > self.latest.needed;
         self.latest = Invitation {
             needed: progress.needed,
             waiting: progress.waiting,
@@ -186,6 +221,13 @@ impl Invitations {
             },
             open_ms: millis(open.as_secs_f64()),
         };
+        if progress.lacks_members {
+            // The missing member counts as a chunk that has waited all the time.
+            let Invitation { waiting, budget_ms, left_ms, .. } = &mut self.latest;
+            *waiting = progress.waiting.max(1);
+            *budget_ms = millis(FOR_JOINING * open.as_secs_f64()).max(*budget_ms);
+            *left_ms = u32::MAX;
+        }
         let budget = self.latest.budget_ms;
         let Some(announced) = &mut self.announced_ms else {
             // The author's node announces every new job.
@@ -196,6 +238,6 @@ impl Invitations {
         if is_wider {
             *announced = budget;
         }
-        is_wider
+        is_wider || needs_more
     }
 }

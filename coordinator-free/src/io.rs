@@ -81,6 +81,9 @@ pub enum Input {
     /// and ends (with [`Reason::Done`]) when all that it has run is sealed. The author's member
     /// stays, and only lends no more threads.
     Leave,
+    /// The author wants to leave the job as soon as a peer works on it. The author's member then
+    /// invites some peers, even if its node could run all chunks alone.
+    WillLeave,
 }
 
 /// An action requested from the node by a member's state machine.

@@ -12,7 +12,7 @@ const AUTHOR: AuthorId = AuthorId([2; 32]);
 /// Returns an idle peer of a swarm. Peers of the same swarm have different numbers.
 fn peer(swarm: usize, number: usize, joining: Duration) -> Candidate {
     let node = NodeId(BlobId::of(&number.to_le_bytes()).0);
-    Candidate { swarm, joining, lot: lot(&PROGRAM, &AUTHOR, &node) }
+    Candidate { swarm, joining, lot: lot(&PROGRAM, &AUTHOR, &node), is_neighbour: false }
 }
 
 /// Returns the numbers of the invited peers in a swarm. Each needs the time `joining` to join.
@@ -106,4 +106,26 @@ fn an_absent_author_keeps_a_few_peers() {
     assert!((2..20).contains(&count), "{count}");
     let open = Invitation { waiting: 500, ..ended }.without_author();
     assert!((400..600).contains(&invited(&open, 10_000, joining).len()));
+}
+
+#[test]
+fn a_forged_size_of_the_swarm_does_not_keep_the_neighbours_of_the_author_out() {
+    let count = |needed, is_neighbour| {
+        let peer = |number| Candidate { is_neighbour, ..peer(1 << 30, number, joining_time(0, 0)) };
+        (0..16)
+            .filter(|number| Invitation { needed, ..invitation(0) }.is_for(&peer(*number)))
+            .count()
+    };
+    assert_eq!([count(32, true), count(32, false), count(0, true)], [16, 0, 0]);
+}
+
+#[test]
+fn a_long_stream_is_worth_a_large_program() {
+    // The segment has 64 chunks of half a second, and lasts for four seconds.
+    let segment = Invitation { waiting: 64, left_ms: 4_000, ..invitation(16_000) };
+    let count = |earlier| {
+        invited(&segment.after_segments(earlier), 1_000, |_| Duration::from_secs(30)).len()
+    };
+    assert_eq!(count(0), 0);
+    assert!((90..170).contains(&count(50_000)), "two for each chunk: {}", count(50_000));
 }

@@ -238,6 +238,12 @@ impl Node {
         let _ = self.commands.send(Command::Detach(job, grace)).await;
     }
 
+    /// Invites peers to a job that will be detached, even if this node could run all of it alone.
+    pub async fn will_detach(&self, job: JobId) {
+        // A node that has ended has left all its jobs.
+        let _ = self.commands.send(Command::WillDetach(job)).await;
+    }
+
     /// Cancels a job submitted by this node's user. All members stop their work on the job.
     pub async fn cancel(&self, job: JobId) {
         // A node that has ended has no job to cancel.

@@ -4,21 +4,30 @@ use std::time::Duration;
 
 use super::Member;
 use crate::author::Author;
-use crate::invitation::{HANDFUL, Invitation, Progress};
+use crate::invitation::{HANDFUL, Invitation, Progress, WITNESSES};
 use crate::io::Output;
 
 /// Time in which the author's node can usually load the program. If it needs longer, peers begin
 /// without it.
 const LOADING: Duration = Duration::from_secs(1);
-/// Number of peers that join at any cost if they check one another's results, because the author's
-/// node runs nothing. Liars join without an invitation, and must not outnumber honest peers.
-const WITNESSES: u32 = 32;
+/// Age from which on a job looks for members even if its author's node can run all chunks. They
+/// continue the job if the user interrupts the command.
+const LONG: Duration = Duration::from_secs(5);
+/// Number of such members.
+const KEEPERS: u32 = 2;
 
 impl Member {
     /// Returns the latest invitation to idle peers. Only the author's member invites any.
     #[must_use]
     pub fn invitation(&self) -> Invitation {
         self.author.as_ref().map(|author| author.invitations.latest()).unwrap_or_default()
+    }
+
+    /// Invites peers to which the author can hand the job over.
+    pub(super) fn will_leave(&mut self) {
+        if let Some(author) = &mut self.author {
+            author.invitations.on_leaving(self.ctx.now);
+        }
     }
 
     /// Calculates the invitation anew if it is time to. Has it announced at once if it is for many
@@ -30,7 +39,7 @@ impl Member {
         else {
             return;
         };
-        let progress = self.progress(author.invitations.open(now));
+        let progress = self.progress(author.invitations.open(now), author.invitations.is_leaving());
         let Some(author) = &mut self.author else { return };
         if author.invitations.look(now, &progress) {
             self.ctx.emit(Output::Invite);
@@ -38,8 +47,9 @@ impl Member {
     }
 
     /// Returns the progress of the job, which was opened the time `open` ago. The claims of other
-    /// members about their speed count only if this node runs no chunks.
-    fn progress(&self, open: Duration) -> Progress {
+    /// members about their speed count only if this node runs no chunks. Then the slowest member
+    /// counts, so that liars cannot keep honest peers out by making the job look short.
+    fn progress(&self, open: Duration, is_leaving: bool) -> Progress {
         let (now, config, mine) = (self.ctx.now, &self.ctx.config, self.chunks.load());
         let living = || self.ctx.peers.values().filter(|peer| peer.alive());
         // If results are checked, only the author gives chunks away.
@@ -52,24 +62,29 @@ impl Member {
         } else if runs_chunks {
             self.chunks.longest_run(now)
         } else {
-            let mut known: Vec<u32> = living().map(|peer| peer.load.chunk_micros).collect();
-            known.retain(|micros| *micros > 0);
-            known.sort_unstable();
+            let longest = living().map(|peer| peer.load.chunk_micros).max();
             // The first chunks may have run all the time, or no peer may have begun any.
-            known.get(known.len() / 2).map_or(open, |middle| micros(*middle))
+            longest.filter(|known| *known > 0).map_or(open, |known| micros(known).min(open))
         };
         let needed = if !runs_chunks && config.are_results_checked() {
             WITNESSES
-        } else if !runs_chunks || config.copies > 1 || mine.blocked > 0 {
+        } else if !runs_chunks || config.copies > 1 || mine.blocked > 0 || is_leaving {
             HANDFUL
         } else {
             0
+        };
+        // The number of peers at the head of the line is random, and some of them lend nothing.
+        let least = match needed {
+            0 if open < LONG => 0,
+            0 => KEEPERS,
+            _ => (needed / 2).max(config.copies.into()),
         };
         Progress {
             waiting: elsewhere.fold(mine.queued, u32::saturating_add),
             sealed: self.ctx.ledger.sealed().len(),
             chunk,
             needed,
+            lacks_members: living().filter(|peer| peer.runs_chunks()).count() < least as usize,
         }
     }
 }

@@ -183,6 +183,7 @@ impl Member {
             Input::Author(node) => self.author_moves(node),
             Input::Cancel => self.close(Reason::Cancelled),
             Input::Leave => self.leave(),
+            Input::WillLeave => self.will_leave(),
         }
         self.settle();
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coordinator_free::invitation::Candidate;
 use coordinator_free::{Config, Input, Invitation, Load, Member, Message, Output};
 use essaim_jobs::{ChunkIndex, ChunkSet, Trust};
 
@@ -93,4 +94,50 @@ fn claims_of_members_do_not_change_an_invitation() {
     for load in claims {
         assert_eq!(invitation(Some(load)), invitation(None), "{load:?}");
     }
+}
+
+#[test]
+fn liars_cannot_make_a_job_look_short() {
+    let mut author = author(0);
+    for node in 1..=20 {
+        let chunk_micros = if node == 1 { 1_000_000 } else { 1 };
+        let load = Load { chunk_micros, ..idle(1) };
+        let record = record(node, 1, ChunkSet::new(), ChunkSet::new(), load);
+        say(&mut author, 2_000 * MS, node, Message::Record(record));
+    }
+    author.tick(2_300 * MS);
+    let Invitation { waiting, budget_ms, .. } = author.invitation();
+    assert!(waiting > 0 && budget_ms == waiting * 500, "{:?}", author.invitation());
+}
+
+/// True if a peer at the end of the line is invited to the job after it has lasted for a minute.
+fn invites_the_last_peer(author: &mut Member) -> bool {
+    (1..=60).for_each(|second| author.tick(second * 1_000 * MS));
+    let peer = Candidate { swarm: 40, joining: 200 * MS, lot: 0.99, is_neighbour: false };
+    author.invitation().is_for(&peer)
+}
+
+#[test]
+fn a_missing_copy_finds_a_peer_anywhere_in_the_line() {
+    let config = Config { trust: Trust::Audit, copies: 2, ..config(0, 1, 1) };
+    let mut author = Member::new(config, Duration::ZERO);
+    drain(&mut author);
+    finish(&mut author, 100 * MS, 0, 100 * MS);
+    assert!(invites_the_last_peer(&mut author), "{:?}", author.invitation());
+}
+
+#[test]
+fn a_job_that_the_author_runs_alone_gets_members_if_it_is_long_or_will_be_left() {
+    let running = || {
+        let mut author = Member::new(config(0, 4, 1), Duration::ZERO);
+        author.handle(MS, Input::Started { chunk: ChunkIndex(0) });
+        author.tick(100 * MS);
+        drain(&mut author);
+        assert_eq!((author.invitation().needed, author.invitation().waiting), (0, 0));
+        author
+    };
+    assert!(invites_the_last_peer(&mut running()));
+    let mut author = running();
+    author.handle(101 * MS, Input::WillLeave);
+    assert!(invites(&drain(&mut author)) && author.invitation().needed > 0);
 }

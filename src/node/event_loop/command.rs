@@ -19,6 +19,8 @@ pub enum Command {
     Open(Box<OwnJob>),
     /// Cancels a job submitted by this node's user.
     Cancel(JobId),
+    /// Invites peers to a job that will be handed over to them.
+    WillDetach(JobId),
     /// Hands a job over to peers, which continue the job without its author. For the given time
     /// after the handover, the job can still be cancelled.
     Detach(JobId, Duration),
@@ -42,6 +44,7 @@ impl EventLoop {
         match command {
             Command::Open(own) => self.open_own(*own).await,
             Command::Cancel(job) => self.input(job, Input::Cancel),
+            Command::WillDetach(job) => self.input(job, Input::WillLeave),
             Command::Detach(job, grace) => self.hand_over(job, grace).await,
             Command::Find(prefix, reply) => {
                 self.wanted = Some((prefix, reply));

@@ -230,7 +230,7 @@ impl EventLoop {
     async fn is_invited(&self, announcement: &VerifiedAnnouncement) -> bool {
         let (manifest, location) = (announcement.manifest(), announcement.location());
         let is_absent = location.left || announcement.age(since_1970()) >= SILENT_AFTER;
-        let invitation = location.invitation;
+        let invitation = location.invitation.after_segments(manifest.first_chunk.into());
         let invitation = if is_absent { invitation.without_author() } else { invitation };
         let data = manifest.data.iter().map(|mount| mount.blob.len);
         let (program, data) = (manifest.program.len, data.fold(0, u64::saturating_add));
@@ -241,11 +241,12 @@ impl EventLoop {
             joining_time(program, program.saturating_add(data))
         };
         let lot = lot(&manifest.program.id, &manifest.author, &self.node.me);
+        let is_neighbour = self.connected.contains(&location.node);
+        let connected = Candidate { swarm: self.connected.len() + 1, joining, lot, is_neighbour };
         // The user's machines work for one another before strangers do.
         if let Some(swarm) = self.own_nodes.count_with(&location.node) {
-            return invitation.is_for(&Candidate { swarm, joining, lot });
+            return invitation.is_for(&Candidate { swarm, ..connected });
         }
-        let connected = Candidate { swarm: self.connected.len() + 1, joining, lot };
         if !invitation.is_for(&connected) {
             // A larger swarm only has more peers that come first.
             return false;

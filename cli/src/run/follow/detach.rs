@@ -53,6 +53,7 @@ async fn wait_for_end(
     job: &mut Job,
 ) -> Result<End, Fail> {
     let me = node.net().node();
+    node.will_detach(job.id).await;
     let mut progress = job.progress.clone();
     let mut is_detached = false;
     let mut deadline = tokio::time::Instant::now() + PEER_TIMEOUT;
