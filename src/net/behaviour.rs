@@ -14,6 +14,7 @@ use libp2p::{
 
 use super::dht::Dht;
 use super::nat::Protocols;
+use super::ordered::Heard;
 use super::provider_store::ProviderStore;
 use super::{MachineName, NetError, SwarmName, connection_limits, limits, streams, swarm_proof};
 
@@ -66,12 +67,13 @@ pub(super) struct LocalDiscovery {
 }
 
 /// Creates a node's libp2p swarm, which does not listen for connections yet. `machine` is the name
-/// of this machine.
+/// of this machine. Signs of life of peers are added to `heard`.
 pub(super) fn swarm(
     key: Keypair,
     machine: Option<&MachineName>,
     name: &SwarmName,
     mdns: bool,
+    heard: Heard,
 ) -> Result<Swarm<Behaviour>, NetError> {
     let transport = |reason: String| NetError::Transport { reason };
     let me = key.public().to_peer_id();
@@ -99,7 +101,7 @@ pub(super) fn swarm(
     };
     let swarm = SwarmBuilder::with_existing_identity(key)
         .with_tokio()
-        .with_other_transport(|key| swarm_proof::transport(key, name, Some(circuits)))
+        .with_other_transport(|key| swarm_proof::transport(key, name, Some(circuits), heard))
         .map_err(|error| transport(error.to_string()))?
         .with_behaviour(|_| behaviour)
         .map_err(|error| transport(error.to_string()))?

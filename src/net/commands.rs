@@ -1,6 +1,7 @@
 //! Commands for the task that owns the libp2p swarm, and their queue.
 
 use std::collections::HashSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,8 +27,9 @@ pub struct PeerInfo {
     pub rtt: Option<Duration>,
     /// True if the peer is connected only through a relay.
     pub is_relayed: bool,
-    /// True if the peer is directly connected from another network, across the internet.
-    pub is_distant: bool,
+    /// Public IP address of the peer, or its first 48 bits in IPv6. All peers behind relays have
+    /// the same one, which no machine has. `None` for a peer in this local network.
+    pub network: Option<IpAddr>,
     /// Software version reported by the peer. The text has the form of [`super::agent`], and is
     /// empty until it is received.
     pub agent: String,

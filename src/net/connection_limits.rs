@@ -44,7 +44,7 @@ pub(super) struct Behaviour {
     /// Those to peers that are already connected have the identity of the peer, which may have
     /// asked for them.
     dialled: HashMap<ConnectionId, Option<PeerId>>,
-    /// Established incoming connections.
+    /// Established incoming connections, and those that a connected peer may have asked for.
     inbound: Incoming,
     /// Established connections, each with its peer and the address at the other end. There are at
     /// most [`limits::CONNECTIONS`].
@@ -95,10 +95,20 @@ impl Behaviour {
         }
     }
 
-    /// Checks that a further connection to `peer` can be established.
-    fn check(&self, peer: &PeerId) -> Result<(), Denial> {
+    /// Checks that a further connection to `peer` in the public `network` can be established. The
+    /// direction does not matter, as peers have many ways to make this node dial them.
+    fn check(&self, peer: &PeerId, network: Option<IpAddr>) -> Result<(), Denial> {
         if self.established.len() >= limits::CONNECTIONS {
             return Err(Denial::Connections);
+        }
+        let is_short = self.established.len() >= limits::CONNECTIONS / 2;
+        if let Some(network) = network.filter(|_| is_short) {
+            let networks = self.established.values().map(|(_, end)| reach::public_network(end));
+            if networks.filter(|other| *other == Some(network)).count()
+                >= limits::INBOUND_PER_ADDRESS
+            {
+                return Err(Denial::FromAddress(network));
+            }
         }
         let to_peer = self.established.values().filter(|(other, _)| other == peer).count();
         if to_peer >= limits::CONNECTIONS_PER_PEER { Err(Denial::ToPeer) } else { Ok(()) }
@@ -162,7 +172,7 @@ impl NetworkBehaviour for Behaviour {
         self.settle(&connection);
         let network = reach::public_network(reach::origin(local, remote));
         self.inbound.check(network).map_err(ConnectionDenied::new)?;
-        self.check(&peer).map_err(ConnectionDenied::new)?;
+        self.check(&peer, network).map_err(ConnectionDenied::new)?;
         Ok(dummy::ConnectionHandler)
     }
 
@@ -190,12 +200,18 @@ impl NetworkBehaviour for Behaviour {
         &mut self,
         connection: ConnectionId,
         peer: PeerId,
-        _: &Multiaddr,
+        address: &Multiaddr,
         _: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
+        let is_asked_for = self.dialled.get(&connection).is_some_and(Option::is_some);
         self.settle(&connection);
-        self.check(&peer).map_err(ConnectionDenied::new)?;
+        let network = reach::public_network(address);
+        self.check(&peer, network).map_err(ConnectionDenied::new)?;
+        if is_asked_for {
+            self.inbound.check(network).map_err(ConnectionDenied::new)?;
+            self.inbound.networks.insert(connection, network);
+        }
         Ok(dummy::ConnectionHandler)
     }
 
@@ -213,7 +229,11 @@ impl NetworkBehaviour for Behaviour {
                 self.established.remove(&down.connection_id);
                 self.inbound.networks.remove(&down.connection_id);
             }
-            FromSwarm::DialFailure(failure) => self.settle(&failure.connection_id),
+            FromSwarm::DialFailure(failure) => {
+                self.settle(&failure.connection_id);
+                // A later behaviour may have denied the connection.
+                self.inbound.networks.remove(&failure.connection_id);
+            }
             FromSwarm::ListenFailure(failure) => self.settle(&failure.connection_id),
             _ => {}
         }
@@ -280,6 +300,35 @@ mod tests {
                 other_established: 0,
             }));
             Some(id)
+        }
+
+        /// Establishes a connection to `peer` at `address`. Returns false if it is denied.
+        fn dial(&mut self, peer: PeerId, address: &Multiaddr) -> bool {
+            let (role_override, port_use) = (Endpoint::Dialer, PortUse::New);
+            let is_begun = dials(self, peer, slice::from_ref(address));
+            let id = ConnectionId::new_unchecked(self.connections);
+            let limits = &mut self.limits;
+            let is_up = is_begun
+                && limits
+                    .handle_established_outbound_connection(
+                        id,
+                        peer,
+                        address,
+                        role_override,
+                        port_use,
+                    )
+                    .is_ok();
+            if is_up {
+                let address = address.clone();
+                limits.on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
+                    peer_id: peer,
+                    connection_id: id,
+                    endpoint: &ConnectedPoint::Dialer { address, role_override, port_use },
+                    failed_addresses: &[],
+                    other_established: 0,
+                }));
+            }
+            is_up
         }
 
         /// Returns the number of different peers at `remote` that can connect.
@@ -420,5 +469,23 @@ mod tests {
         }
         assert_eq!(dialled, limits::CONNECTIONS_PENDING / 2);
         assert!(dials(&mut node, PeerId::random(), &[remote]));
+    }
+
+    #[test]
+    fn attackers_cannot_take_all_places_by_being_dialled() {
+        // One attacker names its many identities in the DHT.
+        let (mut node, attacker) = (Node::new(), at("/ip4/203.0.113.1/tcp/9"));
+        while node.dial(PeerId::random(), &attacker) {}
+        assert!(node.connect(PeerId::random(), &at("/ip4/198.51.100.1/tcp/9")).is_some());
+        // Attackers at many addresses ask to be dialled back.
+        let mut node = Node::new();
+        for last in 0..=u8::MAX {
+            let (peer, address) = (PeerId::random(), at(&format!("/ip4/203.0.113.{last}/tcp/9")));
+            if node.connect(peer, &address).is_some() {
+                while node.dial(peer, &address) {}
+            }
+        }
+        assert_eq!(node.limits.established.len(), limits::INBOUND);
+        assert!(node.dial(PeerId::random(), &at("/ip4/198.51.100.1/tcp/9")));
     }
 }

@@ -9,8 +9,8 @@ pub(super) const CONNECTIONS: usize = 512;
 /// Maximum number of established incoming connections. The rest is reserved for connections that
 /// this node dials, so that no crowd of strangers can cut the node off from the peers it knows.
 pub(super) const INBOUND: usize = CONNECTIONS / 4 * 3;
-/// Maximum number of incoming connections from one IP address while less than half of [`INBOUND`]
-/// is free.
+/// Maximum number of connections with one IP address while less than half of [`INBOUND`] or of
+/// [`CONNECTIONS`] is free.
 pub(super) const INBOUND_PER_ADDRESS: usize = 32;
 /// Maximum number of connections to one peer. Both sides may dial at once, over TCP and QUIC. They
 /// dial again to find out if others can dial a node, and to replace a relayed connection.
@@ -46,10 +46,12 @@ pub(super) const IDENTIFY: Duration = Duration::from_hours(1);
 pub(super) const PROBE: Duration = Duration::from_secs(2);
 /// Time in which the peer has to answer. Otherwise, its connections are closed.
 pub(super) const PROBE_ANSWER: Duration = Duration::from_secs(5);
+/// Time in which a connection over TCP or through a relay must close. Then it is simply dropped.
+pub(super) const CLOSE: Duration = Duration::from_secs(1);
 /// Number of connected members below which a node connects to more peers on its own.
 pub const MEMBERS_LOW: usize = 8;
 /// Number of connected members that a node has chosen itself. With fewer, it connects to more,
-/// however many others have connected to it.
+/// however many others have connected to it. Members at one public IP address count as one.
 pub(super) const MEMBERS_CHOSEN: usize = 4;
 /// Number of connected members above which an idle node closes connections.
 pub const MEMBERS_HIGH: usize = 16;
@@ -300,6 +302,8 @@ pub(super) const PUNCHES: usize = 3;
 pub(super) const DIAL_BACK: Duration = Duration::from_secs(8);
 /// Maximum number of peers that are asked to dial this node at one address.
 pub(super) const DIAL_BACKS: usize = 3;
+/// Time after which peers are asked again to dial this node at an address where all have failed.
+pub(super) const DIAL_BACK_AGAIN: Duration = Duration::from_mins(30);
 /// Number of addresses from which on a node forgets the results for those that it no longer has.
 pub(super) const CHECKED: usize = 64;
 /// Number of relays at which a node that peers cannot dial keeps a place.
@@ -375,6 +379,7 @@ pub(super) const LISTEN: Duration = Duration::from_secs(5);
 pub(super) const EARLY_EVENTS: usize = 1_024;
 
 /// Number of connected members from which on a node does not search the internet for more.
+/// Members at one public IP address count as one.
 pub(super) const MEMBERS_SOUGHT: usize = 4;
 /// Shortest and longest pause between two searches of the internet. The pause doubles after each
 /// search that finds no new address. A router lets a peer's packets in for about 30 seconds after

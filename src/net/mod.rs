@@ -31,6 +31,7 @@ mod limits;
 mod local_files;
 mod namesake;
 mod nat;
+mod ordered;
 pub mod pairing;
 mod peer_names;
 mod pieces;

@@ -113,6 +113,13 @@ pub(super) fn public_network(addr: &Multiaddr) -> Option<IpAddr> {
     network(addr).filter(|_| Reach::of(addr) == Reach::World)
 }
 
+/// Returns the number of peers that cannot all be one attacker with a single IP address. Each peer
+/// is given by its [`public_network`]. Peers in this local network count one by one.
+pub(super) fn independent(networks: impl Iterator<Item = Option<IpAddr>>) -> usize {
+    let mut seen = HashSet::new();
+    networks.filter(|network| network.is_none_or(|network| seen.insert(network))).count()
+}
+
 fn first_48_bits(ip: Ipv6Addr) -> IpAddr {
     Ipv6Addr::from_bits(ip.to_bits() >> 80 << 80).into()
 }
@@ -191,8 +198,33 @@ pub(super) fn worth_trying<'a>(
     // The relays of a node that listens on loopback alone are on the same machine.
     let is_alone = !own.is_empty() && own.iter().all(|own| Reach::of(own) == Reach::Machine);
     let nearest = if is_alone { Reach::of(seen) } else { Reach::of_end(seen) };
-    let own: HashSet<IpAddr> = own.into_iter().filter_map(subnet).collect();
-    select(claimed, nearest, |addr| subnet(addr).is_some_and(|subnet| own.contains(&subnet)))
+    let subnets: HashSet<IpAddr> = own.iter().copied().filter_map(subnet).collect();
+    let is_near = |addr: &Multiaddr| subnet(addr).is_some_and(|subnet| subnets.contains(&subnet));
+    let mut chosen = select(claimed, nearest, is_near);
+    chosen.retain(|addr| !is_near_service(addr, seen, own.iter().copied()));
+    chosen
+}
+
+/// True if a peer at `seen` must not name `addr` although it is a public address: it can be any TCP
+/// service behind this node's firewall, on this machine or in the same subnet of IPv6. The node
+/// listens at the addresses `own`, which everybody may name.
+pub(super) fn is_near_service<'a>(
+    addr: &Multiaddr,
+    seen: &Multiaddr,
+    own: impl Iterator<Item = &'a Multiaddr>,
+) -> bool {
+    let link = |addr: &Multiaddr| match ip(addr)?.to_canonical() {
+        IpAddr::V6(ip) => Some(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()),
+        ip => Some(ip),
+    };
+    let is_outside =
+        is_relayed(seen) || Reach::of(seen) == Reach::World && link(seen) != link(addr);
+    if !is_outside || !is_tcp(addr) || Reach::of(addr) < Reach::World {
+        return false;
+    }
+    let endpoint = relay_of(addr).map_or_else(|| addr.clone(), |(relay, _)| relay);
+    let near: Vec<_> = own.filter(|own| !is_relayed(own) && link(own) == link(addr)).collect();
+    !near.is_empty() && !near.contains(&&endpoint)
 }
 
 /// Selects the addresses of a peer that this node passes on to others, the public ones first. The
@@ -520,5 +552,27 @@ mod tests {
         ] {
             assert_eq!(network(text).as_deref(), Some(counted));
         }
+    }
+
+    #[test]
+    fn strangers_cannot_name_the_public_addresses_of_services_in_this_network() {
+        let own = addrs(&["/ip6/2001:db8::9/tcp/1", "/ip4/203.0.113.9/tcp/1"]);
+        let services =
+            ["/ip6/2001:db8::9/tcp/631", "/ip6/2001:db8::1/tcp/80", "/ip4/203.0.113.9/tcp/631"];
+        let harmless = [
+            "/ip6/2001:db8::1/udp/1/quic-v1",
+            "/ip6/2001:db8:0:1::1/tcp/80",
+            "/ip4/203.0.113.9/tcp/1",
+        ];
+        let named = addrs(&[services, harmless].concat());
+        let tried = |seen| worth_trying(&named, &addrs(&[seen])[0], own.iter());
+        assert_eq!(tried("/ip4/198.51.100.1/tcp/1"), addrs(&harmless));
+        assert_eq!(tried("/ip4/192.168.0.1/tcp/1"), named);
+    }
+
+    #[test]
+    fn peers_at_one_public_address_count_as_one() {
+        let at = |last| Some(IpAddr::from([203, 0, 113, last]));
+        assert_eq!(independent([at(1), at(1), at(2), None, None].into_iter()), 4);
     }
 }

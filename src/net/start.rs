@@ -19,6 +19,7 @@ use super::direct_messages::Outboxes;
 use super::event_queue::Events;
 use super::local_files::{self, LocalNodes};
 use super::nat::keep_forwarded;
+use super::ordered::Heard;
 use super::pieces::Exchanges;
 use super::swarm_task::{Parts, SwarmTask};
 use super::upload_limit::UploadLimit;
@@ -78,7 +79,9 @@ impl NetError {
 pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
     let (key, node) = identity(config.seed)?;
     let me = addr::peer_id(node);
-    let mut swarm = behaviour::swarm(key, config.name.as_ref(), &config.swarm, config.mdns)?;
+    let heard = Heard::default();
+    let mut swarm =
+        behaviour::swarm(key, config.name.as_ref(), &config.swarm, config.mdns, heard.clone())?;
     let port = config.internet.as_ref().map_or(0, |_| lasting_port(node));
     let early = listen(&mut swarm, &config.listen, port).await?;
 
@@ -96,6 +99,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
     let exchanges = Exchanges::new(node, client.clone(), upload.clone(), config.serve_pieces);
     let mut task = SwarmTask::new(Parts {
         swarm,
+        heard,
         node,
         names: names.clone(),
         name: config.swarm.clone(),
@@ -296,7 +300,8 @@ mod tests {
     #[tokio::test]
     async fn a_peer_found_before_the_node_listens_is_not_forgotten() {
         let name = "test".parse().expect("a name");
-        let swarm = behaviour::swarm(Keypair::generate_ed25519(), None, &name, false);
+        let swarm =
+            behaviour::swarm(Keypair::generate_ed25519(), None, &name, false, Heard::default());
         let mut swarm = swarm.expect("a swarm");
         // The DHT reports the new peer at once, as multicast DNS does with a fast answer.
         let found = addrs(&["/ip4/127.0.0.1/tcp/1"]).remove(0);

@@ -29,7 +29,7 @@ use libp2p::swarm::{
 };
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
 
-use super::{SwarmName, limits};
+use super::{SwarmName, addr, limits, reach};
 
 /// Purpose of a stream between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +114,9 @@ pub(super) struct Behaviour {
     /// pending connections, and by [`limits::OPENS_WAITING`] per peer.
     waiting: HashMap<PeerId, Vec<Opening>>,
     hints: Hints,
+    /// Addresses of relays, as the peers behind them have named them. They are apart from `hints`,
+    /// so that no peer can displace the real addresses of another one.
+    relays: Hints,
     actions: VecDeque<ToSwarm<Event, Opening>>,
 }
 
@@ -136,6 +139,7 @@ impl Behaviour {
             connections: HashMap::new(),
             waiting: HashMap::new(),
             hints: Hints::default(),
+            relays: Hints::default(),
             actions: VecDeque::new(),
         }
     }
@@ -218,10 +222,19 @@ impl NetworkBehaviour for Behaviour {
         &mut self,
         _: ConnectionId,
         peer: Option<PeerId>,
-        _: &[Multiaddr],
+        addresses: &[Multiaddr],
         _: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
-        Ok(peer.map(|peer| self.hints.of(&peer)).unwrap_or_default())
+        let Some(peer) = peer else { return Ok(Vec::new()) };
+        let mut known = self.hints.of(&peer);
+        // libp2p dials a relay only once, at the first of its addresses. That one uses UDP, which
+        // this network may block.
+        let circuits = addresses.iter().chain(&known).map(|at| addr::split_peer(at.clone()).0);
+        for (address, relay) in circuits.filter_map(|at| reach::relay_of(&at)) {
+            self.relays.add(relay, [address]);
+        }
+        known.extend(self.relays.of(&peer));
+        Ok(known)
     }
 
     fn handle_established_outbound_connection(
@@ -520,6 +533,19 @@ mod tests {
             _ => false,
         };
         assert!(streams.actions.len() == 1 && streams.actions.iter().all(is_dial));
+    }
+
+    #[test]
+    fn a_relay_is_dialled_at_all_addresses_that_a_peer_behind_it_has_named() {
+        let mut streams = Behaviour::new(&SwarmName::default());
+        let (peer, relay) = (PeerId::random(), PeerId::random());
+        let circuit = format!("{}/p2p/{relay}/p2p-circuit", port(1));
+        streams.hint(peer, [circuit.parse().expect("a multiaddr")]);
+        let id = ConnectionId::new_unchecked(1);
+        let mut dial =
+            |to| streams.handle_pending_outbound_connection(id, Some(to), &[], Endpoint::Dialer);
+        dial(peer).expect("no denial");
+        assert_eq!(dial(relay).expect("no denial"), [port(1)]);
     }
 
     #[test]

@@ -228,13 +228,14 @@ impl SwarmTask {
         let Some(peer) = self.peers.get_mut(&id) else { return };
         let Some(connection) = peer.connections.get(&connection_id) else { return };
         self.nat.on_identify(connection_id, peer, &info.observed_addr);
+        let own = self.parts.addresses.borrow().clone();
         let mut worth = if reach::is_relayed(&connection.address) {
             // Both sides may be in one private network.
-            let own = self.parts.addresses.borrow();
             reach::worth_trying(&info.listen_addrs, &connection.address, own.iter())
         } else {
             reach::worth_dialling(&info.listen_addrs, &connection.address)
         };
+        worth.retain(|address| !reach::is_near_service(address, &connection.address, own.iter()));
         worth.retain(|address| address.len() <= limits::ADDRESS_BYTES);
         worth.truncate(limits::HINTS_PER_PEER);
         peer.claimed = worth.clone();

@@ -29,6 +29,7 @@ use libp2p::{PeerId, Transport, noise, quic, relay, tcp, yamux};
 use tokio::time::timeout;
 
 use super::nat::OwnPort;
+use super::ordered::{Heard, Ordered};
 use super::swarm_key::Purpose;
 use super::{SwarmName, addr, limits, reach};
 
@@ -43,11 +44,12 @@ type Nonce = [u8; 16];
 pub(super) type Connected = (PeerId, StreamMuxerBox);
 
 /// Returns the transports of a node: TCP, QUIC, and relayed connections if there are `circuits`. In
-/// a private swarm, every connection begins with the proof.
+/// a private swarm, every connection begins with the proof. Signs of life are added to `heard`.
 pub(super) fn transport(
     key: &Keypair,
     swarm: &SwarmName,
     circuits: Option<relay::client::Transport>,
+    heard: Heard,
 ) -> Result<Boxed<Connected>, Box<dyn Error + Send + Sync>> {
     let mut streams = yamux::Config::default();
     streams.set_max_num_streams(limits::STREAMS_PER_CONNECTION);
@@ -57,7 +59,9 @@ pub(super) fn transport(
         .upgrade(Version::V1Lazy)
         .authenticate(noise::Config::new(key)?)
         .multiplex(streams)
-        .map(|(peer, muxer), _| (peer, StreamMuxerBox::new(muxer)));
+        .map(move |(peer, muxer), _| {
+            (peer, StreamMuxerBox::new(Ordered::new(StreamMuxerBox::new(muxer), peer, heard)))
+        });
     let mut config = quic::Config::new(key);
     config.max_idle_timeout = limits::SILENCE.as_millis() as u32;
     config.keep_alive_interval = limits::KEEP_ALIVE;

@@ -24,6 +24,7 @@ use super::direct_messages::Outboxes;
 use super::event_queue::{Event, EventQueue};
 use super::failed_announcements::FailedAnnouncements;
 use super::nat::{Nat, Upgrade};
+use super::ordered::Heard;
 use super::pieces::Exchanges;
 use super::quotas::ServingPlaces;
 use super::streams::dial_error_text;
@@ -34,6 +35,7 @@ use super::{PeerNames, PublishError, Serve, SwarmName, Validate, cpu_adverts, li
 /// Components needed to create the task that owns the libp2p swarm.
 pub(super) struct Parts {
     pub(super) swarm: Swarm<Behaviour>,
+    pub(super) heard: Heard,
     pub(super) node: NodeId,
     pub(super) names: PeerNames,
     pub(super) name: SwarmName,
@@ -455,7 +457,7 @@ impl PeerState {
             addresses,
             rtt: self.rtt,
             is_relayed: self.is_relayed(),
-            is_distant: !self.is_relayed() && self.public_network().is_some(),
+            network: self.public_network(),
             agent: self.agent.clone(),
         }
     }

@@ -130,6 +130,16 @@ impl PeerState {
         ends.any(|end| Reach::of(end) > Reach::Machine || !reach::is_tcp(end))
     }
 
+    /// Takes bytes that have arrived on an ordered connection for the answer to the question, which
+    /// may wait behind a file. They say nothing about a connection by QUIC.
+    fn on_heard(&mut self, now: Instant) {
+        let asked_on = self.probe.connection.or_else(|| self.latest_connection());
+        let end = asked_on.and_then(|id| self.connections.get(&id)).map(|end| &end.address);
+        if end.is_some_and(|end| reach::is_tcp(end) || reach::is_relayed(end)) {
+            self.probe = Probe { asked: Some(now), ..Probe::default() };
+        }
+    }
+
     /// True if others connect to the peer through this node, `me`.
     fn is_relayed_by(&self, me: PeerId) -> bool {
         let is_here = |at: &Multiaddr| at.iter().any(|part| part == Protocol::P2p(me));
@@ -142,9 +152,10 @@ impl SwarmTask {
     /// two seconds if this node is idle.
     pub(super) fn tend(&mut self) {
         let now = Instant::now();
+        let heard = self.parts.heard.take();
         self.seek_members(now);
         if self.is_working() {
-            self.probe_members(now);
+            self.probe_members(now, &heard);
         } else {
             self.peers.values_mut().for_each(|peer| peer.probe = Probe::default());
             self.trim();
@@ -166,7 +177,8 @@ impl SwarmTask {
     pub(super) fn seek_members(&mut self, now: Instant) {
         let network = self.parts.swarm.network_info();
         let dialled = network.connection_counters().num_pending_outgoing() as usize;
-        let chosen = self.members().filter(|(_, peer)| peer.is_chosen).count();
+        let chosen = self.members().filter(|(_, peer)| peer.is_chosen);
+        let chosen = reach::independent(chosen.map(|(_, peer)| peer.public_network()));
         let missing = missing(self.members().count(), chosen);
         let mut wanted = missing.saturating_sub(dialled);
         while wanted > 0
@@ -232,12 +244,16 @@ impl SwarmTask {
         }
     }
 
-    /// Finds dead connections. It would take long to notice them otherwise.
-    fn probe_members(&mut self, now: Instant) {
+    /// Finds dead connections. It would take long to notice them otherwise. Bytes have just
+    /// arrived from the peers in `heard`.
+    fn probe_members(&mut self, now: Instant, heard: &HashSet<PeerId>) {
         let relays: HashSet<PeerId> = self.nat.relays().copied().collect();
         let mut dead = Vec::new();
         let members = self.peers.iter_mut().filter(|(_, peer)| peer.member);
         for (id, peer) in members.filter(|(_, peer)| peer.can_vanish()) {
+            if heard.contains(id) {
+                peer.on_heard(now);
+            }
             let is_used = peer.has_streams() || relays.contains(id);
             match peer.probe.step(now, is_used) {
                 Step::Wait => {}
@@ -366,6 +382,20 @@ pub(super) mod tests {
         let mut probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
         assert_eq!(probe.step(late - limits::PROBE / 2, true), Step::Wait);
         assert_eq!(probe.step(late, true), Step::Close);
+    }
+
+    #[test]
+    fn a_peer_whose_answer_waits_behind_a_file_is_not_disconnected() {
+        let relay = "p2p/12D3KooW9xk7Zp1gejwfwNpfm6L9zH5NL4Bx5rm94LRYJJHJuARZ/p2p-circuit";
+        let relayed = format!("/ip4/203.0.113.9/udp/1/quic-v1/{relay}");
+        let (quic, tcp) = ("/ip4/203.0.113.8/udp/1/quic-v1", "/ip4/203.0.113.8/tcp/1");
+        for (end, next) in [(&*relayed, Step::Wait), (tcp, Step::Wait), (quic, Step::Close)] {
+            let (mut peer, began) = (member(&[end]), Instant::now());
+            let (_reply, answered) = oneshot::channel();
+            peer.probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
+            peer.on_heard(began + limits::PROBE_ANSWER);
+            assert_eq!(peer.probe.step(began + limits::PROBE_ANSWER, true), next, "{end}");
+        }
     }
 
     #[test]

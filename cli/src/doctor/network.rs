@@ -87,7 +87,8 @@ async fn search(node: &Node) -> (usize, usize) {
 /// waits until they have tried all transports.
 async fn reachability(node: &Node) -> Reachability {
     let until = Instant::now() + REACH_TIMEOUT;
-    let has_distant = node.net().peers().await.iter().any(|peer| peer.is_distant);
+    let has_distant =
+        node.net().peers().await.iter().any(|peer| !peer.is_relayed && peer.network.is_some());
     loop {
         let reachability = node.net().reachability();
         let is_complete = match reachability {

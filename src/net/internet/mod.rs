@@ -34,8 +34,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use self::candidates::Candidates;
 use self::dht_client::DhtClient;
 use self::remembered::RememberedPeers;
-use super::commands::{Client, Command};
-use super::reach::Reach;
+use super::commands::{Client, Command, PeerInfo};
+use super::reach::{self, Reach};
 use super::{SwarmName, limits};
 
 /// Settings of the search for peers all over the internet.
@@ -116,33 +116,41 @@ impl Search {
             let has_answer = found.is_some();
             searchable.send_if_modified(|known| mem::replace(known, has_answer) != has_answer);
             sleep_until(began + shortest).await;
-            if let Some(peers) = self.client.ask(Command::Peers).await {
-                let peers = peers.into_iter().map(|peer| (peer.node, peer.addresses));
-                self.remembered.update(peers.collect()).await;
-            }
-            if self.is_lonely() {
+            self.remembered.update(self.peers().await).await;
+            if self.is_lonely().await {
                 pause = if found == Some(true) { shortest } else { longest.min(pause * 2) };
                 sleep_until(began + pause).await;
                 continue;
             }
             pause = shortest;
             self.dht.stop();
-            let lonely = self.members.wait_for(|members| *members < limits::MEMBERS_SOUGHT);
+            let lonely = async {
+                while !self.is_lonely().await {
+                    self.members.changed().await?;
+                }
+                Ok::<(), watch::error::RecvError>(())
+            };
             if let Ok(Err(_)) = timeout(limits::MAINLINE_ANNOUNCE, lonely).await {
                 return;
             }
         }
     }
 
-    /// True if this node still searches for peers.
-    fn is_lonely(&self) -> bool {
-        *self.members.borrow() < limits::MEMBERS_SOUGHT
+    async fn peers(&self) -> Vec<PeerInfo> {
+        self.client.ask(Command::Peers).await.unwrap_or_default()
+    }
+
+    /// True if this node still searches for peers. An attacker with a single IP address cannot end
+    /// the search.
+    async fn is_lonely(&self) -> bool {
+        let peers = self.peers().await;
+        reach::independent(peers.iter().map(|peer| peer.network)) < limits::MEMBERS_SOUGHT
     }
 
     /// Announces this node. If it has few peers, also dials addresses that others have announced.
     /// Returns true if there was a new one, and `None` if no node of BitTorrent's DHT has answered.
     async fn search(&mut self) -> Option<bool> {
-        let is_lonely = self.is_lonely();
+        let is_lonely = self.is_lonely().await;
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut port = announced_port(&self.addresses.borrow());
         let mut named: Option<Named> = None;

@@ -6,16 +6,14 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::PathBuf;
 
-use essaim_jobs::NodeId;
 use futures::future::join_all;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::net::commands::{Client, Command};
-use crate::net::reach::{self, Reach};
-use crate::net::{addr, limits};
+use crate::net::commands::{Client, Command, PeerInfo};
+use crate::net::{addr, limits, reach};
 use crate::private_files;
 
 #[derive(Debug)]
@@ -56,7 +54,7 @@ impl RememberedPeers {
     }
 
     /// Remembers the connected peers and their addresses, and writes the file if there is news.
-    pub(super) async fn update(&mut self, connected: Vec<(NodeId, Vec<Multiaddr>)>) {
+    pub(super) async fn update(&mut self, connected: Vec<PeerInfo>) {
         if !self.learn(connected) {
             return;
         }
@@ -70,14 +68,14 @@ impl RememberedPeers {
         }
     }
 
-    /// Adds the connected peers that have public addresses, one per IP address. An attacker with
-    /// many identities could otherwise be all peers that this node meets at its next start. Returns
-    /// true if there is news. Peers in the local network are found there, and their addresses mean
-    /// other machines elsewhere.
-    fn learn(&mut self, connected: Vec<(NodeId, Vec<Multiaddr>)>) -> bool {
-        let is_public = |at: &Multiaddr| reach::is_endpoint(at) && Reach::of(at) == Reach::World;
-        let of = |(node, addresses): (NodeId, Vec<Multiaddr>)| {
-            let addresses: Vec<_> = addresses.into_iter().filter(is_public).collect();
+    /// Adds the connected peers with the public IP addresses from which they are connected, one per
+    /// address. An attacker with many identities could otherwise be all peers that this node meets
+    /// at its next start. Returns true if there is news. Peers in the local network are found there,
+    /// and their addresses mean other machines elsewhere.
+    fn learn(&mut self, connected: Vec<PeerInfo>) -> bool {
+        let of = |PeerInfo { node, mut addresses, network, .. }| {
+            let network = Some(network?);
+            addresses.retain(|at| reach::is_endpoint(at) && reach::public_network(at) == network);
             (!addresses.is_empty()).then(|| (addr::peer_id(node), addresses))
         };
         let mut peers: Vec<_> = connected.into_iter().filter_map(of).collect();
@@ -109,11 +107,22 @@ impl RememberedPeers {
 
 #[cfg(test)]
 mod tests {
+    use essaim_jobs::NodeId;
+
     use super::*;
     use crate::net::addr::tests::addrs;
 
-    fn peer(number: u8, addresses: &[&str]) -> (NodeId, Vec<Multiaddr>) {
-        (NodeId([number; 32]), addrs(addresses))
+    /// Creates a peer that claims the given addresses, and is connected from the last one.
+    fn peer(number: u8, addresses: &[&str]) -> PeerInfo {
+        let addresses = addrs(addresses);
+        PeerInfo {
+            node: NodeId([number; 32]),
+            network: addresses.last().and_then(reach::public_network),
+            addresses,
+            rtt: None,
+            is_relayed: false,
+            agent: String::new(),
+        }
     }
 
     #[tokio::test]
@@ -121,7 +130,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let file = || Some(folder.path().join("peers/swarm"));
         let near = ["/ip4/127.0.0.1/tcp/1", "/ip4/192.168.0.7/udp/1/quic-v1"];
-        let far = ["/ip4/203.0.113.7/udp/1/quic-v1", "/ip6/2001:db8::7/tcp/1"];
+        let far = ["/ip4/203.0.113.7/udp/1/quic-v1", "/ip4/203.0.113.7/tcp/1"];
         let mut peers = RememberedPeers::read(file());
         assert_eq!(peers.peers, []);
         let latest = "/ip4/203.0.113.8/udp/1/quic-v1";
@@ -138,10 +147,11 @@ mod tests {
     fn many_peers_at_one_address_do_not_replace_the_others() {
         let mut peers = RememberedPeers::read(None);
         let honest = peer(255, &["/ip4/203.0.113.7/udp/1/quic-v1"]);
-        let liars = (0..100).map(|key| peer(key, &["/ip4/203.0.113.8/udp/1/quic-v1"]));
+        let invented = |key: u8| format!("/ip4/198.51.100.{key}/udp/1/quic-v1");
+        let liars = (0..100).map(|key| peer(key, &[&invented(key), "/ip4/203.0.113.8/tcp/1"]));
         peers.learn(liars.chain([honest.clone()]).collect());
         assert_eq!(peers.peers.len(), 2);
-        assert!(peers.peers.iter().any(|(peer, _)| *peer == addr::peer_id(honest.0)));
+        assert!(peers.peers.iter().any(|(peer, _)| *peer == addr::peer_id(honest.node)));
     }
 
     #[test]

@@ -97,10 +97,11 @@ impl Nat {
         let Some(connection) = peer.connections.get(&id) else { return };
         let (observed, _) = addr::split_peer(observed.clone());
         let network = |at: &Multiaddr| reach::public_network(at).filter(|_| !is_relayed(at));
-        let (Some(by), Some(_)) = (network(&connection.address), network(&observed)) else {
+        let (Some(by), Some(at)) = (network(&connection.address), network(&observed)) else {
             return;
         };
-        let is_possible = is_tcp(&observed) == is_tcp(&connection.address);
+        let is_possible =
+            is_tcp(&observed) == is_tcp(&connection.address) && by.is_ipv4() == at.is_ipv4();
         if !is_possible || !reach::is_endpoint(&observed) {
             return;
         }
@@ -335,7 +336,8 @@ impl SwarmTask {
             behaviour.dht.set_mode(Some(mode));
         }
         if !behaviour.streams.has_relayed() {
-            let is_public = matches!(reachability, Reachability::Direct { .. });
+            let is_direct = matches!(reachability, Reachability::Direct { .. });
+            let is_public = is_direct && !nat.traversal.needs_relays();
             behaviour.nat.set_relay(is_public && !self.parts.upload.is_limited());
         }
         // libp2p adds all addresses that it has confirmed.
@@ -434,5 +436,19 @@ mod tests {
         assert_eq!(peer.public_network(), Some(peer.ip()));
         assert_eq!(peer.ip(), reach::BEHIND_RELAYS);
         assert_eq!(peer.on_closed(id(4)), [], "the peer was connected through relays only");
+    }
+
+    #[test]
+    fn a_peer_on_ipv4_proves_nothing_about_ipv6() {
+        let own: Multiaddr = "/ip6/2001:db8::9/udp/1/quic-v1".parse().expect("a multiaddr");
+        let reachability = |end| {
+            let (mut nat, mut peer) = (Nat::new(), member(&[end]));
+            nat.traversal.listening = vec![own.clone()];
+            peer.connections.values_mut().for_each(|end| end.dialled = false);
+            nat.on_identify(ConnectionId::new_unchecked(0), &peer, &own);
+            nat.traversal.reachability()
+        };
+        assert_eq!(reachability("/ip4/203.0.113.8/udp/1/quic-v1"), Reachability::Unknown);
+        assert_ne!(reachability("/ip6/2001:db8:1::8/udp/1/quic-v1"), Reachability::Unknown);
     }
 }

@@ -40,8 +40,8 @@ pub(super) struct Traversal {
 /// Attempts of peers to dial this node at one address.
 #[derive(Debug, Default)]
 struct Check {
-    /// Peers that were asked to, at most [`limits::DIAL_BACKS`].
-    asked: Vec<PeerId>,
+    /// Peers that were asked to, each in another network. There are at most [`limits::DIAL_BACKS`].
+    asked: Vec<(PeerId, IpAddr)>,
     /// Time until which the latest of them should have succeeded.
     until: Option<Instant>,
     /// True if a peer has succeeded. `None` until there is a result.
@@ -93,14 +93,19 @@ impl Traversal {
                 continue;
             }
             check.is_open = check.until.map(|_| false);
-            let can_try = |(peer, network): &&(PeerId, IpAddr)| {
-                network.is_ipv4() == is_v4(&address) && !check.asked.contains(peer)
+            if check.until.is_some_and(|until| now >= until + limits::DIAL_BACK_AGAIN) {
+                // The network may have been down, or all of the peers dishonest.
+                check.asked.clear();
+            }
+            let can_try = |(_, network): &&(PeerId, IpAddr)| {
+                let is_new = check.asked.iter().all(|(_, earlier)| earlier != network);
+                network.is_ipv4() == is_v4(&address) && is_new
             };
             let helper = helpers.iter().filter(can_try).min_by_key(|_| rand::random::<u32>());
-            if let Some((peer, _)) = helper
+            if let Some((peer, network)) = helper
                 && check.asked.len() < limits::DIAL_BACKS
             {
-                check.asked.push(*peer);
+                check.asked.push((*peer, *network));
                 check.until = Some(now + limits::DIAL_BACK);
                 next.push((*peer, address));
             }
@@ -112,7 +117,8 @@ impl Traversal {
     /// so unless the router has expected it: if it was asked to come from a new port, or if it is
     /// `unexpected` and this node has not dialled anybody yet.
     pub(super) fn on_dialled(&mut self, peer: &PeerId, address: &Multiaddr, unexpected: bool) {
-        let was_asked = self.checks.get(address).is_some_and(|check| check.asked.contains(peer));
+        let mut asked = self.checks.get(address).into_iter().flat_map(|check| &check.asked);
+        let was_asked = asked.any(|(other, _)| other == peer);
         let has_dialled = || self.seen.values().any(|(_, at)| is_v4(at) == is_v4(address));
         if (was_asked || unexpected && !has_dialled()) && self.outside().contains(address) {
             self.checks.entry(address.clone()).or_default().is_open = Some(true);
@@ -130,9 +136,15 @@ impl Traversal {
         self.places.choose(now, relays, wanted)
     }
 
-    fn needs_relays(&self) -> bool {
+    /// True if some peers can connect to this node only through relays. Many peers have no IPv6, so
+    /// an open address of IPv6 suffices only for a node without IPv4.
+    pub(super) fn needs_relays(&self) -> bool {
         let is_public = |at: &Multiaddr| Reach::of(at) == Reach::World && is_v4(at);
-        match self.reachability() {
+        let mut outside = self.outside();
+        if self.listening.iter().any(|at| is_v4(at) && is_shared(at, self.outgoing)) {
+            outside.retain(is_v4);
+        }
+        match self.reachability_at(&outside) {
             Reachability::Direct { .. } => false,
             // Only the addresses are known.
             Reachability::Unknown => !self.listening.iter().any(is_public),
@@ -141,7 +153,11 @@ impl Traversal {
     }
 
     pub(super) fn reachability(&self) -> Reachability {
-        let outside = self.outside();
+        self.reachability_at(&self.outside())
+    }
+
+    /// Returns the way in which peers can connect to this node if they use only these addresses.
+    fn reachability_at(&self, outside: &[Multiaddr]) -> Reachability {
         let is_open = |at: &&Multiaddr| self.is_open(at) == Some(true);
         let tcp = outside.iter().filter(is_open).any(is_tcp);
         // By QUIC, some routers let in every peer to which the node has sent something (RFC 4787:
@@ -352,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn several_peers_try_to_dial_a_node_before_it_counts_as_closed_for_ever() {
+    fn several_peers_try_to_dial_a_node_before_it_counts_as_closed() {
         let mut now = Instant::now();
         let mut node = listening(&["/ip4/203.0.113.9/tcp/1"]);
         let tcp = node.listening[0].clone();
@@ -373,6 +389,33 @@ mod tests {
         let last = *asked.iter().next().expect("a peer");
         node.on_dialled(&last, &tcp, false);
         assert_eq!(node.reachability(), Reachability::Direct { quic: false, tcp: true });
+    }
+
+    #[test]
+    fn liars_cannot_close_a_node_for_ever() {
+        let (mut node, mut now) = (listening(&["/ip4/203.0.113.9/tcp/1"]), Instant::now());
+        let mut asks = |helpers: &[(PeerId, IpAddr)], after| {
+            now += after;
+            node.next_checks(now, helpers).len()
+        };
+        let one_liar = [1, 2, 3].map(|number| (peer(number), network(1)));
+        assert_eq!([(); 3].map(|()| asks(&one_liar, limits::DIAL_BACK)), [1, 0, 0]);
+        let others = [4, 5, 6].map(|number| (peer(number), network(number)));
+        assert_eq!([(); 3].map(|()| asks(&others, limits::DIAL_BACK)), [1, 1, 0]);
+        assert_eq!(asks(&others, limits::DIAL_BACK_AGAIN), 1);
+    }
+
+    #[test]
+    fn an_open_address_of_ipv6_replaces_no_relay_for_ipv4() {
+        let v6 = "/ip6/2001:db8::9/udp/1/quic-v1";
+        let needs_relays = |v4| {
+            let mut node = listening(&[v4, v6]);
+            node.on_dialled(&peer(1), &address(v6), true);
+            node.needs_relays()
+        };
+        assert!(needs_relays("/ip4/192.168.1.7/udp/1/quic-v1"));
+        assert!(!needs_relays("/ip4/203.0.113.9/udp/1/quic-v1"));
+        assert!(!needs_relays("/ip4/127.0.0.1/udp/1/quic-v1"));
     }
 
     #[test]

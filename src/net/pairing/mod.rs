@@ -30,6 +30,7 @@ pub use self::code::{Code, CodeError};
 
 use self::exchange::{MAC_BYTES, POINT_BYTES, Taker, WrongCode};
 use super::behaviour::LocalDiscovery;
+use super::ordered::Heard;
 use super::streams::{self, Kind, OpenError, Opening, dial_error_text};
 use super::{NetError, PeerAddr, SwarmName, connection_limits, limits, start, swarm_proof};
 
@@ -136,7 +137,7 @@ fn swarm(number: u8, mdns: bool) -> Result<Swarm<Behaviour>, NetError> {
     };
     Ok(SwarmBuilder::with_existing_identity(key)
         .with_tokio()
-        .with_other_transport(|key| swarm_proof::transport(key, &name, None))
+        .with_other_transport(|key| swarm_proof::transport(key, &name, None, Heard::default()))
         .map_err(|error| failed(error.to_string()))?
         .with_behaviour(|_| behaviour)
         .map_err(|error| failed(error.to_string()))?

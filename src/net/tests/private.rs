@@ -78,7 +78,9 @@ pub(super) async fn driven<T>(
 /// Sends `words` to a node on a new encrypted connection, as a client that belongs to `swarm`.
 /// Returns everything that the node answers.
 async fn answer(node: &Node, swarm: &SwarmName, words: &[u8]) -> Vec<u8> {
-    let mut transport = swarm_proof::transport(&Keypair::generate_ed25519(), swarm, None).unwrap();
+    let mut transport =
+        swarm_proof::transport(&Keypair::generate_ed25519(), swarm, None, Default::default())
+            .unwrap();
     let (mut muxer, mut stream) = connect(&mut transport, &node.multiaddr()).await;
     let mut heard = Vec::new();
     let talk = async {

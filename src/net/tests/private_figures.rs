@@ -78,8 +78,10 @@ struct Line {
 
 impl Line {
     async fn new(listen: &str, swarm: &SwarmName) -> Line {
-        let transport =
-            || swarm_proof::transport(&Keypair::generate_ed25519(), swarm, None).unwrap();
+        let transport = || {
+            swarm_proof::transport(&Keypair::generate_ed25519(), swarm, None, Default::default())
+                .unwrap()
+        };
         let mut listening = transport();
         listening.listen_on(ListenerId::next(), listen.parse().unwrap()).unwrap();
         let Some(TransportEvent::NewAddress { listen_addr: listener, .. }) = listening.next().await

@@ -33,7 +33,7 @@ fn connected(node: NodeId, agent: &str) -> PeerInfo {
         addresses: Vec::new(),
         rtt: None,
         is_relayed: false,
-        is_distant: false,
+        network: None,
         agent: agent.to_owned(),
     }
 }
