@@ -36,6 +36,8 @@ pub struct NodeOptions {
     pub mdns: bool,
     /// Search for peers all over the internet; `None` if the node does not search there.
     pub internet: Option<Internet>,
+    /// Folder that the other machines of a private swarm see, too.
+    pub shared_files: Option<PathBuf>,
     /// Maximum upload rate of the node, in bytes per second.
     pub upload: Option<u64>,
     /// Maximum disk space for data from other users' jobs, in bytes.
@@ -83,6 +85,7 @@ impl NodeOptions {
             mdns: self.mdns,
             internet: self.internet.clone(),
             local_dir: loopback_place(),
+            shared_files: self.shared_files.clone(),
             upload: self.upload,
             disk_bytes: self.disk_bytes,
             terms,

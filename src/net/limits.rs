@@ -359,6 +359,8 @@ pub(super) const RENDEZVOUS_BYTES: u64 = 4_096;
 pub(super) const LOCAL_BYTES: u64 = 64 << 10;
 /// Maximum duration of a request for a local node's file, without the copying.
 pub(super) const LOCAL_REQUEST: Duration = Duration::from_secs(5);
+/// Maximum length of a file's path inside a shared folder, in bytes.
+pub(super) const PATH_BYTES: u64 = 4_096;
 /// Pause after an error before further requests of local nodes are accepted.
 pub(super) const LOCAL_PAUSE: Duration = Duration::from_millis(100);
 /// Initial and maximum delay between attempts to reach the peers named by the user. The delay

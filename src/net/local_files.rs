@@ -1,6 +1,7 @@
 //! Transfer of blobs between nodes of one user on one machine. The node that has a blob passes its
 //! open file over a Unix socket, and the other node copies the blob from there. So the bytes cross
-//! neither the network nor a cipher.
+//! neither the network nor a cipher. Nodes elsewhere may name a file in a folder that both machines
+//! see (`shared_files`).
 //!
 //! The other node verifies the copy, and uses nothing but the copy: the file can be an input of the
 //! user, who may change it at any time. If anything fails, the blob is fetched over the network.
@@ -22,6 +23,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, NodeId};
+use futures::future::Either;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
@@ -32,8 +34,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
+use super::commands::Client;
 use super::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref};
-use super::{Serve, SwarmName, limits};
+use super::{Serve, SharedFiles, SwarmName, limits};
 use crate::blob::Blob;
 use crate::private_files;
 
@@ -44,8 +47,8 @@ const FLAGS: RecvFlags = RecvFlags::CMSG_CLOEXEC;
 #[cfg(not(target_os = "linux"))]
 const FLAGS: RecvFlags = RecvFlags::empty();
 
-/// This user's other nodes on this machine in the same swarm, from whose files this node copies
-/// blobs.
+/// Nodes from whose files this node copies blobs: this user's other nodes on this machine in the
+/// same swarm, and all peers if there is a shared folder.
 #[derive(Clone, Debug)]
 pub(super) struct LocalNodes {
     me: NodeId,
@@ -53,19 +56,26 @@ pub(super) struct LocalNodes {
     scope: Arc<str>,
     /// Folder with the sockets of the nodes. `None` if this node does not look for them.
     folder: Option<Arc<Path>>,
+    /// Shared folder, and the client that asks peers for their files in it.
+    shared: Option<(SharedFiles, Client)>,
 }
 
 impl LocalNodes {
     /// Creates a client of the nodes of `swarm` whose sockets are in `folder`, except of this node,
     /// `me`.
     pub(super) fn new(me: NodeId, swarm: &SwarmName, folder: Option<PathBuf>) -> LocalNodes {
-        LocalNodes { me, scope: swarm.scope().into(), folder: folder.map(Arc::from) }
+        LocalNodes { me, scope: swarm.scope().into(), folder: folder.map(Arc::from), shared: None }
+    }
+
+    /// Adds the peers whose files are in a shared folder. `client` asks them for the paths.
+    pub(super) fn with_shared(self, shared: Option<SharedFiles>, client: Client) -> LocalNodes {
+        LocalNodes { shared: shared.map(|shared| (shared, client)), ..self }
     }
 
     /// True if `node` is one of these nodes. Also true after a crash of `node`, whose socket
     /// remains.
     pub(super) fn contains(&self, node: &NodeId) -> bool {
-        self.socket_of(node).is_some()
+        self.shared.is_some() && *node != self.me || self.socket_of(node).is_some()
     }
 
     fn socket_of(&self, node: &NodeId) -> Option<PathBuf> {
@@ -105,8 +115,11 @@ impl LocalNodes {
         if name.len < limits::LOCAL_BYTES {
             return None;
         }
-        let socket = self.socket_of(&from)?;
-        let requested = request(&socket, full_name(&self.scope, &from), name);
+        let requested = match (self.socket_of(&from), &self.shared) {
+            (Some(socket), _) => Either::Left(request(socket, full_name(&self.scope, &from), name)),
+            (None, Some((shared, client))) => Either::Right(shared.request(client, from, name)),
+            (None, None) => return None,
+        };
         let requested = timeout(limits::LOCAL_REQUEST, requested).await;
         let copied = match requested.unwrap_or_else(|late| Err(late.into())) {
             Ok(blob) => spawn_blocking(move || copy(blob))
@@ -141,7 +154,7 @@ fn is_of_this_user(stream: &UnixStream) -> io::Result<bool> {
 
 /// Requests the file that contains the blob `name` from the node that listens at `socket`. The
 /// bytes in the file are not verified, and the file may be too short.
-async fn request(socket: &Path, full_name: blake3::Hash, name: BlobRef) -> io::Result<Blob> {
+async fn request(socket: PathBuf, full_name: blake3::Hash, name: BlobRef) -> io::Result<Blob> {
     let mut stream = UnixStream::connect(socket).await?;
     if !is_of_this_user(&stream)? {
         return Err(ErrorKind::PermissionDenied.into());

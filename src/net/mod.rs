@@ -8,9 +8,10 @@
 //! reader of direct messages per peer (`direct_messages`), answers to requests (`blob_fetch`,
 //! `cpu_adverts`), one task per blob that is exchanged in pieces (`pieces`), and peer discovery
 //! (`rendezvous`, `internet`). Nodes of one user on one machine copy blobs from each other's files
-//! (`local_files`). The DHT (distributed hash table) names the nodes that lend CPU (`cpu_adverts`)
-//! and those that have a large blob (`blob_providers`). Nodes behind home routers connect by means
-//! of `nat`. All limits are in `limits`.
+//! (`local_files`), and so do machines with a common folder (`shared_files`). The DHT (distributed
+//! hash table) names the nodes that lend CPU (`cpu_adverts`) and those that have a large blob
+//! (`blob_providers`). Nodes behind home routers connect by means of `nat`. All limits are in
+//! `limits`.
 
 mod addr;
 mod behaviour;
@@ -40,6 +41,7 @@ mod quotas;
 mod rate_floor;
 mod reach;
 mod rendezvous;
+mod shared_files;
 mod start;
 mod streams;
 mod swarm_events;
@@ -81,6 +83,7 @@ pub use nat::Reachability;
 pub use peer_names::{MachineName, PeerNames};
 pub use reach::{is_public, shared_address};
 pub use rendezvous::Unreached;
+pub use shared_files::{Locate, SharedFiles};
 pub use start::{NetError, start};
 
 use crate::blob::{Blob, Pieces};
@@ -138,6 +141,8 @@ pub struct Config {
     /// Folder in which this user's nodes on the same machine publish their addresses, and pass each
     /// other the files that contain blobs. Each swarm has a subfolder for the addresses.
     pub local_dir: Option<PathBuf>,
+    /// Folder whose files the peers see, too. It is ignored in a public swarm.
+    pub shared_files: Option<SharedFiles>,
     /// Function that finds blobs requested by peers.
     pub serve: Serve,
     /// Function that finds blobs to exchange with peers in pieces.
@@ -158,6 +163,7 @@ impl fmt::Debug for Config {
             .field("mdns", &self.mdns)
             .field("internet", &self.internet)
             .field("local_dir", &self.local_dir)
+            .field("shared_files", &self.shared_files)
             .field("upload", &self.upload)
             .finish_non_exhaustive()
     }
@@ -343,8 +349,9 @@ impl Handle {
         Handle { fetcher: self.fetcher.sharing(places), ..self.clone() }
     }
 
-    /// True if `peer` belongs to the same user and runs on the same machine as this node. Fetches
-    /// then copy the peer's files, and do not use the network. Also true after a crash of `peer`.
+    /// True if fetches try to copy the files of `peer` before they use the network. The peer
+    /// belongs to the same user and runs on the same machine as this node, or has crashed there. With
+    /// [`Config::shared_files`], this is true for all peers.
     #[must_use]
     pub fn is_local(&self, peer: &NodeId) -> bool {
         self.fetcher.is_local(peer)

@@ -97,6 +97,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
     let outboxes = Outboxes::new(client.clone(), event_queue.clone());
     let upload = UploadLimit::new(config.upload);
     let exchanges = Exchanges::new(node, client.clone(), upload.clone(), config.serve_pieces);
+    let shared_files = config.shared_files.filter(|_| config.swarm.is_private());
     let mut task = SwarmTask::new(Parts {
         swarm,
         heard,
@@ -104,6 +105,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         names: names.clone(),
         name: config.swarm.clone(),
         serve: Serve::clone(&config.serve),
+        shared_files: shared_files.clone(),
         exchanges: exchanges.clone(),
         upload,
         validate: config.validate,
@@ -138,7 +140,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         task.tasks.spawn(seek);
     }
     tokio::spawn(task.run());
-    let fetcher = Fetcher::new(client.clone(), local);
+    let fetcher = Fetcher::new(client.clone(), local.with_shared(shared_files, client.clone()));
     Ok((
         Handle {
             node,

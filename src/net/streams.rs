@@ -46,10 +46,19 @@ pub(super) enum Kind {
     Pieces,
     /// Request to dial the sender, which wants to know if others can.
     DialBack,
+    /// A question about a blob's place in a shared folder, and the answer.
+    Place,
 }
 
-const KINDS: [Kind; 6] =
-    [Kind::Hello, Kind::Direct, Kind::Blob, Kind::Advert, Kind::Pieces, Kind::DialBack];
+const KINDS: [Kind; 7] = [
+    Kind::Hello,
+    Kind::Direct,
+    Kind::Blob,
+    Kind::Advert,
+    Kind::Pieces,
+    Kind::DialBack,
+    Kind::Place,
+];
 
 #[derive(Debug)]
 struct Protocols([StreamProtocol; KINDS.len()]);
@@ -135,6 +144,7 @@ impl Behaviour {
                 name("advert"),
                 name("pieces"),
                 name("dial-back"),
+                name("place"),
             ])),
             connections: HashMap::new(),
             waiting: HashMap::new(),

@@ -471,12 +471,16 @@ impl SwarmTask {
         }
         let (serve, advert, upload) =
             (self.parts.serve.clone(), self.advert.clone(), self.parts.upload.clone());
-        let client = self.parts.client.clone();
+        let (client, shared) = (self.parts.client.clone(), self.parts.shared_files.clone());
         let places = self.serving.of(peer.node, peer.public_network());
         self.tasks.spawn(async move {
             let answered: io::Result<()> = match kind {
                 Kind::Blob => blob_fetch::answer(stream, serve, places, upload).await,
                 Kind::DialBack => dial_back::answer(stream, id, client).await,
+                Kind::Place => match shared {
+                    Some(shared) => shared.answer(stream).await,
+                    None => Ok(()),
+                },
                 _ => cpu_adverts::answer(stream, advert).await,
             };
             if let Err(error) = answered {

@@ -30,7 +30,9 @@ use super::quotas::ServingPlaces;
 use super::streams::dial_error_text;
 use super::upkeep::{Candidates, Probe};
 use super::upload_limit::UploadLimit;
-use super::{PeerNames, PublishError, Serve, SwarmName, Validate, cpu_adverts, limits};
+use super::{
+    PeerNames, PublishError, Serve, SharedFiles, SwarmName, Validate, cpu_adverts, limits,
+};
 
 /// Components needed to create the task that owns the libp2p swarm.
 pub(super) struct Parts {
@@ -40,6 +42,7 @@ pub(super) struct Parts {
     pub(super) names: PeerNames,
     pub(super) name: SwarmName,
     pub(super) serve: Serve,
+    pub(super) shared_files: Option<SharedFiles>,
     pub(super) exchanges: Exchanges,
     pub(super) upload: UploadLimit,
     pub(super) validate: Validate,

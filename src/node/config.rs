@@ -2,15 +2,16 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use essaim_worker::process::ProcessConfig;
 use essaim_worker::{EngineError, Sandbox};
 use libp2p::Multiaddr;
 
 use super::Terms;
-use crate::net::{Internet, MachineName, NetError, PeerAddr, SwarmName};
+use crate::net::{Internet, MachineName, NetError, PeerAddr, SharedFiles, SwarmName};
 use crate::sandbox::{self, Protection};
-use crate::store::{Home, HomeError, StoreError};
+use crate::store::{Blobs, Home, HomeError, StoreError};
 
 /// Configuration of a node.
 #[derive(Debug)]
@@ -36,6 +37,9 @@ pub struct Config {
     /// Folder in which this user's nodes on the same machine publish their addresses, and pass each
     /// other files. Only used if `mdns` is true.
     pub local_dir: Option<PathBuf>,
+    /// Folder that the other machines of a private swarm see, too, such as one on NFS. Inputs in it
+    /// are read from there, and not sent over the network.
+    pub shared_files: Option<PathBuf>,
     /// Maximum upload rate for blobs, in bytes per second. `None` means no limit.
     pub upload: Option<u64>,
     /// Maximum disk space for the data of other people's jobs, in bytes. The compiled programs of
@@ -64,6 +68,23 @@ impl Config {
             }
             threads @ Sandbox::Threads(..) => threads,
         }
+    }
+
+    /// Returns the shared folder for the network, in which the node finds the inputs of `blobs`.
+    ///
+    /// # Errors
+    /// Returns an error if the swarm is public, or if there is no such folder.
+    pub(super) fn shared_files(
+        &self,
+        blobs: &Arc<Blobs>,
+    ) -> Result<Option<SharedFiles>, StartError> {
+        let Some(folder) = &self.shared_files else { return Ok(None) };
+        if !self.swarm.is_private() {
+            return Err(StartError::SharedWithStrangers);
+        }
+        let blobs = Arc::clone(blobs);
+        let shared = SharedFiles::new(folder, Arc::new(move |id| blobs.place(&id)));
+        shared.map(Some).map_err(|error| StartError::SharedFolder(folder.clone(), error))
     }
 
     /// Checks that other people's programs run only in sandbox processes, and returns the
@@ -105,6 +126,12 @@ pub enum StartError {
     /// The Linux kernel, or the container, does not filter system calls.
     #[error("other people's programs cannot be confined here: seccomp is missing")]
     NoSeccomp,
+    /// The node has a shared folder, in which the strangers of a public swarm could name files.
+    #[error("files can be shared only in a private swarm")]
+    SharedWithStrangers,
+    /// The shared folder cannot be used.
+    #[error("cannot use the shared folder {}: {}", .0.display(), .1)]
+    SharedFolder(PathBuf, io::Error),
 }
 
 impl StartError {
@@ -124,6 +151,13 @@ impl StartError {
             StartError::Sandbox(_) => {
                 "check `ulimit -a` and the permission to start processes (containers, SELinux)"
                     .into()
+            }
+            StartError::SharedWithStrangers => {
+                "create one with `essaim pair` or `essaim swarm new`, or leave out --shared-files"
+                    .into()
+            }
+            StartError::SharedFolder(..) => {
+                "give --shared-files a folder that all machines see, such as one on NFS".into()
             }
             StartError::NoSeccomp => {
                 "use a kernel with CONFIG_SECCOMP_FILTER, and a container that permits seccomp; \

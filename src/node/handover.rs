@@ -362,6 +362,7 @@ mod tests {
             mdns: false,
             internet: None,
             local_dir: None,
+            shared_files: None,
             serve,
             serve_pieces: Arc::new(|_| None),
             upload: None,

@@ -124,6 +124,7 @@ impl Node {
             .map_err(StoreError::from)?;
         let blobs = Arc::new(Blobs::new(config.home.dir().to_owned(), cache));
         let (served, given) = (Arc::clone(&blobs), Arc::clone(&blobs));
+        let shared_files = config.shared_files(&blobs)?;
         let peers_dir = Some(config.home.peers_dir());
         let swarm = config.swarm.id();
         let filter = GossipFilter::new(swarm);
@@ -136,6 +137,7 @@ impl Node {
             mdns: config.mdns,
             internet: config.internet.map(|internet| Internet { peers_dir, ..internet }),
             local_dir: config.local_dir.filter(|_| config.mdns),
+            shared_files,
             serve: Arc::new(move |id| served.find(&id)),
             serve_pieces: Arc::new(move |name| given.pieces(name)),
             upload: config.upload,

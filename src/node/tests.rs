@@ -27,6 +27,7 @@ fn config(dir: &TempDir, whose: Whose) -> Config {
         mdns: false,
         internet: None,
         local_dir: None,
+        shared_files: None,
         upload: None,
         disk_bytes: 1 << 20,
         terms: Terms { whose, ..Terms::always(1, 1 << 30) },

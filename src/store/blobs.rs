@@ -127,6 +127,14 @@ impl Blobs {
         jobs.iter().find_map(|inputs| inputs.find(id))
     }
 
+    /// Returns the path of the file that contains an input of this node's user, and the input's
+    /// offset in it. Returns `None` if the blob with the hash `id` is no such input.
+    #[must_use]
+    pub fn place(&self, id: &BlobId) -> Option<(PathBuf, u64)> {
+        let jobs: Vec<Arc<Inputs>> = self.state().jobs.values().cloned().collect();
+        jobs.iter().find_map(|inputs| inputs.place(id))
+    }
+
     /// Describes why an input of this node's user can no longer be read from its file. Returns
     /// `None` if the blob with the hash `id` is no such input. Reads the blob once.
     #[must_use]

@@ -211,6 +211,14 @@ impl Inputs {
         Some(Blob::File { file, offset: location.offset, len: location.blob.len })
     }
 
+    /// Returns the path of the input file that contains the blob with the hash `id`, and the blob's
+    /// offset in it. Returns `None` if the job has no such file.
+    #[must_use]
+    pub fn place(&self, id: &BlobId) -> Option<(PathBuf, u64)> {
+        let BlobLocation { file, offset, .. } = self.location(id).ok()??;
+        Some((self.files().path(file)?, offset))
+    }
+
     /// Describes why the blob with the hash `id` can no longer be read from its input file. Returns
     /// `None` if the job has no such file. Reads the blob once.
     #[must_use]

@@ -44,6 +44,9 @@ pub struct Config {
     /// Search for peers all over the internet, through BitTorrent's DHT. `None` if the node does
     /// not search there. Strangers learn the IP address of a node that does.
     pub internet: Option<Internet>,
+    /// Folder that the other machines of a private swarm see, too, such as one on NFS. Inputs in it
+    /// are read from there, and not sent over the network.
+    pub shared_files: Option<PathBuf>,
     /// Number of this machine's cores that run chunks. With 0, all chunks run on other machines.
     pub cpus: u16,
     /// Maximum total memory of the chunks running on this node, in bytes.
@@ -74,6 +77,7 @@ impl Default for Config {
             listen: Vec::new(),
             mdns: true,
             internet: None,
+            shared_files: None,
             cpus: all_cpus(),
             memory_bytes: half_memory(),
             whose: Whose::Own,
@@ -143,6 +147,7 @@ impl Config {
             mdns: self.mdns,
             internet: self.internet,
             local_dir: loopback_place(),
+            shared_files: self.shared_files,
             upload: self.upload,
             disk_bytes: self.disk_bytes,
             terms,

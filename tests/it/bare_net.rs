@@ -22,6 +22,7 @@ pub fn bare_net(swarm: &str, seed: u8, known: &[&str]) -> Config {
         mdns: false,
         internet: None,
         local_dir: None,
+        shared_files: None,
         serve: Arc::new(|_| None),
         serve_pieces: Arc::new(|_| None),
         upload: None,

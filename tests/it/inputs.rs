@@ -121,6 +121,32 @@ fn a_worker_of_the_same_user_copies_large_inputs_without_the_network() {
 }
 
 #[test]
+fn a_worker_reads_inputs_from_a_shared_folder_if_it_finds_the_same_bytes_there() {
+    let world = crate::swarm_keys::private();
+    let text = |lines: u32| (0..lines).map(|line| format!("{line:09}\n")).collect::<String>();
+    // The two machines have the folder at different paths, and one file differs.
+    let [here, there] = ["here", "there"].map(|name| world.dir.path().join(name));
+    let (large, small) = (text(300_000), text(7_000));
+    for (folder, small) in [(&here, small.clone()), (&there, small.replace('1', "2"))] {
+        fs::create_dir_all(folder.join("texts")).unwrap();
+        fs::write(folder.join("texts/large"), &large).unwrap();
+        fs::write(folder.join("texts/small"), small).unwrap();
+    }
+    let mut join = world.alone("join");
+    join.arg("--shared-files").arg(there);
+    let worker = Worker::start(join);
+    let printed = |name: &str, upload: &str| {
+        let mut command = world.alone("run");
+        command.args(["--cpus", "0", "--upload", upload, "--peer", &worker.address]);
+        command.arg("--shared-files").arg(&here).arg("--per-file").arg(guest("through"));
+        run(command.arg(here.join("texts").join(name)), b"").well().stdout
+    };
+    // At this rate, the author would send the input for fifty minutes.
+    assert!(printed("large", "1kB") == large.as_bytes());
+    assert!(printed("small", "1GB") == small.as_bytes());
+}
+
+#[test]
 fn a_long_pipe_that_is_needed_as_a_whole_is_not_read_silently() {
     let world = World::new("whole");
     let text = format!("{}\n", "x".repeat(1_023)).repeat(66_000);

@@ -32,6 +32,7 @@ impl Global {
                 bootstrap: self.internet_bootstrap.clone(),
                 ..Internet::default()
             }),
+            shared_files: self.shared_files.clone(),
             upload: self.upload,
             disk_bytes: self.disk,
         }

@@ -140,6 +140,14 @@ pub struct Global {
     /// machine, use --peer.
     #[arg(long, global = true, help_heading = NETWORK)]
     pub no_mdns: bool,
+    /// In a private swarm, read input files from the folder DIR that all machines see
+    ///
+    /// This is for machines with a common file system, such as NFS or Lustre. Inputs in DIR are
+    /// then not sent over the network. Give this option on all machines; the folder may have
+    /// another path on each of them. If a machine does not find the same bytes there, it uses the
+    /// network.
+    #[arg(long, global = true, value_name = "DIR", help_heading = NETWORK, hide_short_help = true)]
+    pub shared_files: Option<PathBuf>,
     /// Upload at most SIZE (such as 1MiB) per second to other machines [default: no limit]
     ///
     /// The limit applies to files and to large outputs, but not to short messages.

@@ -58,6 +58,7 @@ impl LocalSwarm {
         options.listen =
             parse_listen("127.0.0.1:0").map_err(|error| Fail::of(&error, error.hint()))?;
         (options.peers, options.mdns, options.upload) = (Vec::new(), false, None);
+        options.shared_files = None;
         options.internet = None;
         let terms = Terms::always(0, essaim::machine::half_memory());
         let author = options.start(home, sandbox::Kind::Process, terms).await?;

@@ -45,6 +45,7 @@ pub(super) fn config() -> Config {
         mdns: false,
         internet: None,
         local_dir: None,
+        shared_files: None,
         serve: Arc::new(|_| None),
         serve_pieces: Arc::new(|_| None),
         upload: None,
