@@ -275,7 +275,7 @@ mod tests {
             tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let _inside = runtime.enter();
         let name = "test".parse().expect("a name");
-        assert!(swarm(Keypair::generate_ed25519(), None, &name, false).is_ok());
+        assert!(swarm(Keypair::generate_ed25519(), None, &name, false, Heard::default()).is_ok());
     }
 
     #[test]
