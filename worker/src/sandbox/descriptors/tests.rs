@@ -299,7 +299,12 @@ impl World {
         let (len, new_len) = (self.put(PATH, &path), self.put(NEW_PATH, &new_path));
         let ours = self
             .call(|memory, guest| path_rename(memory, guest, fd, PATH, len, to, NEW_PATH, new_len));
-        self.same(ours, real);
+        // A file cannot replace a folder that contains it, nor have a name that ends with a slash.
+        // The version of Linux decides which of the two errors comes first.
+        let is_slashed = path.ends_with('/') || new_path.ends_with('/');
+        if !(is_slashed && ours == Err(errno::NOTDIR) && real == Err(Errno::NOTEMPTY)) {
+            self.same(ours, real);
+        }
     }
 
     fn open(&mut self) {
