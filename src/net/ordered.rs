@@ -134,7 +134,7 @@ impl AsyncWrite for Substream {
 mod tests {
     use std::time::Duration;
 
-    use futures::future::{join, select};
+    use futures::future::select;
     use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt};
     use libp2p::Transport;
     use libp2p::core::Endpoint;
@@ -156,9 +156,15 @@ mod tests {
         listener.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
         let at = listener.select_next_some().await.into_new_address().unwrap();
         let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
-        let accepted = async { listener.select_next_some().await.into_incoming().unwrap().0.await };
-        let (dialled, accepted) = join(dialler.dial(at, options).unwrap(), accepted).await;
-        (dialled.unwrap(), accepted.unwrap())
+        let accepted =
+            async move { listener.select_next_some().await.into_incoming().unwrap().0.await };
+        let accepted = tokio::spawn(accepted);
+        let (peer, mut muxer) = dialler.dial(at, options).unwrap().await.unwrap();
+        // The last bytes of the handshake leave only if the connection is polled.
+        tokio::select! {
+            accepted = accepted => ((peer, muxer), accepted.unwrap().unwrap()),
+            _ = next_stream(&mut muxer, Endpoint::Listener) => panic!("nobody opens a stream"),
+        }
     }
 
     #[tokio::test]
