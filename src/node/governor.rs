@@ -304,7 +304,7 @@ impl Machine {
         let all = self.system.global_cpu_usage() / 100.0 * self.system.cpus().len() as f32;
         let ours: Vec<Pid> =
             self.workers.processes().into_iter().map(Pid::from_u32).chain(self.own).collect();
-        let kind = ProcessRefreshKind::nothing().with_cpu();
+        let kind = ProcessRefreshKind::nothing().without_tasks().with_cpu();
         self.system.refresh_processes_specifics(ProcessesToUpdate::Some(&ours), true, kind);
         let used = |pid: &Pid| Some((*pid, self.system.process(*pid)?.accumulated_cpu_time()));
         let used: HashMap<Pid, u64> = ours.iter().filter_map(used).collect();
