@@ -122,7 +122,8 @@ impl LocalDiscovery {
     /// none, and the node works without it.
     pub(super) fn new(me: PeerId, is_wanted: bool) -> LocalDiscovery {
         let of = |enable_ipv6| {
-            let config = mdns::Config { enable_ipv6, ..mdns::Config::default() };
+            let query_interval = limits::MDNS_QUERY;
+            let config = mdns::Config { enable_ipv6, query_interval, ..mdns::Config::default() };
             let created = is_wanted.then(|| mdns::tokio::Behaviour::new(config, me)).transpose();
             let created = created.unwrap_or_else(|error| {
                 tracing::warn!(%error, "no discovery on the local network");

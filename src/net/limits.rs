@@ -347,6 +347,10 @@ pub(super) const ROUTER: Duration = Duration::from_secs(5);
 /// up to 20 KiB.
 pub(super) const ROUTER_BYTES: u64 = 64 << 10;
 
+/// Interval between a node's questions to the local network (multicast DNS), once a peer has
+/// answered. A new node asks at once. All nodes answer each question, and all of them receive each
+/// answer, so a node's cost grows with the square of their number.
+pub(super) const MDNS_QUERY: Duration = Duration::from_mins(30);
 /// Interval between scans of the folder in which local nodes publish their addresses.
 pub(super) const RENDEZVOUS: Duration = Duration::from_secs(2);
 /// Maximum number of local nodes' address files found per scan. A node reads only as many as it

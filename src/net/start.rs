@@ -21,6 +21,7 @@ use super::local_files::{self, LocalNodes};
 use super::nat::keep_forwarded;
 use super::ordered::Heard;
 use super::pieces::Exchanges;
+use super::reach::Reach;
 use super::swarm_task::{Parts, SwarmTask};
 use super::upload_limit::UploadLimit;
 use super::{
@@ -79,9 +80,9 @@ impl NetError {
 pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
     let (key, node) = identity(config.seed)?;
     let me = addr::peer_id(node);
-    let heard = Heard::default();
+    let (heard, mdns) = (Heard::default(), uses_local_network(&config));
     let mut swarm =
-        behaviour::swarm(key, config.name.as_ref(), &config.swarm, config.mdns, heard.clone())?;
+        behaviour::swarm(key, config.name.as_ref(), &config.swarm, mdns, heard.clone())?;
     let port = config.internet.as_ref().map_or(0, |_| lasting_port(node));
     let early = listen(&mut swarm, &config.listen, port).await?;
 
@@ -128,7 +129,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         let members = members_now.clone();
         task.tasks.spawn(rendezvous::keep(own, me, client, addresses, members, same_key.clone()));
     }
-    if config.mdns {
+    if mdns {
         task.tasks.spawn(namesake::listen(me, addresses_now.clone(), same_key));
         task.tasks.spawn(keep_forwarded(client.clone(), addresses_now.clone()));
     }
@@ -160,6 +161,13 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         },
         events,
     ))
+}
+
+/// True if a node searches the local network, and answers there. A node that listens on loopback
+/// alone has no address to answer with, and nodes without answers keep asking.
+fn uses_local_network(config: &Config) -> bool {
+    let is_here = |address: &Multiaddr| Reach::of(address) == Reach::Machine;
+    config.mdns && (config.listen.is_empty() || !config.listen.iter().all(is_here))
 }
 
 /// Returns the key pair and the identity of a node with the given secret key.
@@ -289,6 +297,17 @@ mod tests {
 
     use super::*;
     use crate::net::addr::tests::addrs;
+    use crate::net::tests;
+
+    #[test]
+    fn a_node_on_loopback_alone_is_silent_on_the_local_network() {
+        let uses = |mdns, listen: &[&str]| {
+            uses_local_network(&Config { mdns, listen: addrs(listen), ..tests::config() })
+        };
+        let (here, everywhere) = ("/ip4/127.0.0.1/tcp/0", "/ip4/0.0.0.0/tcp/0");
+        assert!(uses(true, &[]) && uses(true, &[here, everywhere]));
+        assert!(!uses(true, &[here]) && !uses(false, &[]));
+    }
 
     #[test]
     fn a_node_keeps_its_port_unless_another_program_uses_it() {
