@@ -14,7 +14,7 @@ use crate::format::count;
 use crate::node::NodeOptions;
 use crate::reachability::describe;
 use essaim::machine::loopback_place;
-use essaim::net::{is_public, shared_address};
+use essaim::net::{PeerAddr, is_public, shared_address};
 use essaim::node::{Node, Reachability, Terms};
 use essaim::sandbox::Kind;
 use essaim::store::Home;
@@ -60,7 +60,8 @@ pub async fn checks(console: Console, options: &NodeOptions, home: &Path) -> Vec
     let addresses = node.net().addresses();
     let (connected, lending) = search(&node).await;
     let reachability = reachability(&node).await;
-    let outside = node.net().outside_address().map(|address| address.to_string());
+    let outside = node.net().outside_address();
+    let outside = outside.and_then(|address| lasting(address, !options.listen.is_empty()));
     node.shutdown().await;
     let place = loopback_place().is_some() || !options.mdns;
     vec![
@@ -68,6 +69,19 @@ pub async fn checks(console: Console, options: &NodeOptions, home: &Path) -> Vec
         reach(&addresses, &reachability, outside.as_deref()),
         peers(connected, lending, options.mdns, place),
     ]
+}
+
+/// Returns the part of an address of the temporary node that is still of use after its end. Peers
+/// that name the same relay meet there. The node's port lasts only if the user has chosen it.
+fn lasting(address: PeerAddr, is_port_chosen: bool) -> Option<String> {
+    match address {
+        PeerAddr::Multi(mut at, _) if at.iter().last() == Some(Protocol::P2pCircuit) => {
+            at.pop();
+            Some(at.to_string())
+        }
+        PeerAddr::Multi(at, _) => is_port_chosen.then(|| at.to_string()),
+        host @ PeerAddr::Host(..) => is_port_chosen.then(|| host.to_string()),
+    }
 }
 
 /// Searches for peers, and returns the number of peers found and how many of them lend cores.
@@ -280,5 +294,16 @@ mod tests {
         assert!(!peers(0, 0, true, true).message.contains("--no-mdns"));
         let alone = peers(3, 1, true, false);
         assert!(alone.state == State::Warning && alone.hint.contains("XDG_RUNTIME_DIR"));
+    }
+
+    #[test]
+    fn no_address_is_named_that_ends_with_the_temporary_node() {
+        let node = "p2p/12D3KooW9xk7Zp1gejwfwNpfm6L9zH5NL4Bx5rm94LRYJJHJuARZ";
+        let named = |text: &str, is_chosen| lasting(text.parse().expect("an address"), is_chosen);
+        let quic = "/ip4/8.8.8.8/udp/1/quic-v1";
+        let (relay, direct) = (format!("{quic}/{node}"), format!("{quic}/{node}"));
+        assert_eq!(named(&format!("{relay}/p2p-circuit/{node}"), false), Some(relay));
+        assert_eq!([named(&direct, true), named(&direct, false)], [Some(quic.to_owned()), None]);
+        assert_eq!(named("8.8.8.8:1", false), None);
     }
 }
