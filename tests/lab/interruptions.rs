@@ -119,7 +119,8 @@ fn suspend(node: u32, time: Duration) {
         assert!(process::signal(id, "STOP"));
     }
     thread::sleep(time);
-    for id in all() {
+    // The node comes last, as it may end a sandbox process at once.
+    for id in all().rev() {
         assert!(process::signal(id, "CONT"));
     }
 }

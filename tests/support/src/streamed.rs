@@ -64,7 +64,15 @@ impl Streamed {
         let mut piece = vec![0; 64 << 10];
         while !is_enough(&self.out) {
             let n = self.stdout.as_mut().unwrap().read(&mut piece).unwrap();
-            assert!(n > 0, "it ends after {} bytes", self.out.len());
+            if n == 0 {
+                let events: Vec<String> =
+                    self.events.iter().map(|event| event.to_string()).collect();
+                panic!(
+                    "it ends after {} bytes; its events:\n{}",
+                    self.out.len(),
+                    events.join("\n")
+                );
+            }
             self.out.extend_from_slice(&piece[..n]);
         }
     }
