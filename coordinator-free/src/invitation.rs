@@ -59,7 +59,7 @@ pub struct Invitation {
     pub budget_ms: u32,
     /// Time after which no chunk will wait any more, if no further peer joins.
     pub left_ms: u32,
-    /// Time since the author's node opened the job.
+    /// Time for which the line has advanced, usually since the author's node opened the job.
     pub open_ms: u32,
 }
 
@@ -164,6 +164,8 @@ pub(crate) struct Invitations {
     announced_ms: Option<u32>,
     /// True if the author is about to leave the job to its members.
     is_leaving: bool,
+    /// Time since which the job lacks members.
+    lacks_since: Option<Duration>,
 }
 
 impl Invitations {
@@ -175,6 +177,7 @@ impl Invitations {
             latest: Invitation::default(),
             announced_ms: None,
             is_leaving: false,
+            lacks_since: None,
         }
     }
 
@@ -221,11 +224,16 @@ impl Invitations {
             },
             open_ms: millis(open.as_secs_f64()),
         };
-        if progress.lacks_members {
-            // The missing member counts as a chunk that has waited all the time.
-            let Invitation { waiting, budget_ms, left_ms, .. } = &mut self.latest;
-            *waiting = progress.waiting.max(1);
-            *budget_ms = millis(FOR_JOINING * open.as_secs_f64()).max(*budget_ms);
+        self.lacks_since = progress.lacks_members.then(|| self.lacks_since.unwrap_or(now));
+        if let Some(since) = self.lacks_since {
+            // The missing member counts as a chunk that has waited since then.
+            let lacking = now.saturating_sub(since).as_secs_f64();
+            let Invitation { waiting, budget_ms, left_ms, open_ms, .. } = &mut self.latest;
+            if *waiting == 0 {
+                // By the age of a long job, the whole line would come at once.
+                (*waiting, *open_ms) = (1, millis(lacking));
+            }
+            *budget_ms = millis(FOR_JOINING * lacking).max(*budget_ms);
             *left_ms = u32::MAX;
         }
         let budget = self.latest.budget_ms;

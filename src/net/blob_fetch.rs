@@ -143,6 +143,14 @@ impl Fetcher {
         if right { Ok(bytes) } else { Err(FetchError::Wrong(from)) }
     }
 
+    /// Copies a blob from a file of the peer `from` to the beginning of `file`, without the network.
+    /// Returns false if that is not possible.
+    pub(super) async fn copy_to(&self, from: NodeId, blob: BlobRef, file: &Arc<File>) -> bool {
+        let own = self.by_peer.of(from);
+        let _permits = (own.acquire().await, self.slots.acquire().await);
+        self.local.fetch_to(from, blob, file).await
+    }
+
     /// Fetches a blob into a file, holding only one piece in memory at a time. The blob begins at
     /// offset 0. After a failure, the file may contain anything.
     pub(super) async fn fetch_to(
@@ -151,13 +159,13 @@ impl Fetcher {
         blob: BlobRef,
         file: Arc<File>,
     ) -> io::Result<Result<(), FetchError>> {
+        if self.copy_to(from, blob, &file).await {
+            return Ok(Ok(()));
+        }
         // No semaphore is ever closed.
         let own = self.by_peer.of(from);
         let _own = own.acquire().await.map_err(io::Error::other)?;
         let _slot = self.slots.acquire().await.map_err(io::Error::other)?;
-        if self.local.fetch_to(from, blob, &file).await {
-            return Ok(Ok(()));
-        }
         let mut stream = match self.ask(from, blob).await {
             Ok(stream) => stream,
             Err(error) => return Ok(Err(error)),

@@ -357,6 +357,13 @@ impl Handle {
         self.fetcher.is_local(peer)
     }
 
+    /// Copies a blob from a file of a local peer ([`Handle::is_local`]) to the beginning of `file`,
+    /// and verifies the copy. Returns false if that is not possible. The file may contain anything
+    /// then.
+    pub async fn copy_to(&self, from: NodeId, blob: BlobRef, file: &Arc<File>) -> bool {
+        self.fetcher.copy_to(from, blob, file).await
+    }
+
     /// Fetches a blob from one node, and verifies the received bytes.
     ///
     /// # Errors

@@ -3,7 +3,8 @@
 //! `local_files` verifies the bytes, and the network is used if anything fails.
 //!
 //! Only members of a private swarm may name a path, and only one inside the folder. Machines may
-//! have the folder at different paths.
+//! have the folder at different paths. A member learns if a file has the bytes that it has named, and
+//! can so guess the contents piece by piece. Files that only their owner can read are never opened.
 //!
 //! A request consists of the blob's hash (32 bytes). The response consists of the blob's offset in
 //! the file (u64, big-endian) and the file's path inside the folder. A node without such a file
@@ -21,6 +22,7 @@ use essaim_jobs::{BlobId, BlobRef, NodeId};
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use libp2p::Stream;
 use rustix::fs::{Mode, OFlags};
+use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::commands::Client;
@@ -39,6 +41,8 @@ pub struct SharedFiles {
     /// Absolute path of the folder, without symbolic links.
     folder: Arc<Path>,
     locate: Locate,
+    /// Permits for threads that wait for the folder. Calls to a server that is gone never return.
+    threads: Arc<Semaphore>,
 }
 
 impl fmt::Debug for SharedFiles {
@@ -57,7 +61,19 @@ impl SharedFiles {
         if !folder.is_dir() {
             return Err(ErrorKind::NotADirectory.into());
         }
-        Ok(SharedFiles { folder: folder.into(), locate })
+        let threads = Arc::new(Semaphore::new(limits::FETCHES));
+        Ok(SharedFiles { folder: folder.into(), locate, threads })
+    }
+
+    /// Calls `work` on a thread that may block. Fails at once if too many calls have not returned.
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&SharedFiles) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let permit = Arc::clone(&self.threads).try_acquire_owned().map_err(io::Error::other)?;
+        let shared = self.clone();
+        let done = spawn_blocking(move || (work(&shared), permit).0);
+        done.await.map_err(io::Error::other)
     }
 
     /// Asks the node `from` for the file that contains the blob `name`, and opens it. The bytes in
@@ -75,9 +91,8 @@ impl SharedFiles {
         let (mut offset, mut path) = ([0; 8], Vec::new());
         read_exact(&mut stream, &mut offset).await?;
         stream.take(limits::PATH_BYTES).read_to_end(&mut path).await?;
-        let shared = self.clone();
-        let file = spawn_blocking(move || shared.open(Path::new(OsStr::from_bytes(&path))));
-        let file = Arc::new(file.await.map_err(io::Error::other)??);
+        let file = self.blocking(move |shared| shared.open(Path::new(OsStr::from_bytes(&path))));
+        let file = Arc::new(file.await??);
         Ok(Blob::File { file, offset: u64::from_be_bytes(offset), len: name.len })
     }
 
@@ -85,11 +100,11 @@ impl SharedFiles {
     pub(super) async fn answer(self, mut stream: Stream) -> io::Result<()> {
         let mut id = [0; 32];
         read_exact(&mut stream, &mut id).await?;
-        let found = spawn_blocking(move || {
-            let (path, offset) = (self.locate)(BlobId(id))?;
-            Some((self.inside(&path)?, offset))
+        let found = self.blocking(move |shared| {
+            let (path, offset) = (shared.locate)(BlobId(id))?;
+            Some((shared.inside(&path)?, offset))
         });
-        if let Some((path, offset)) = found.await.map_err(io::Error::other)? {
+        if let Some((path, offset)) = found.await? {
             let response = [&offset.to_be_bytes(), path.as_os_str().as_bytes()].concat();
             write_all(&mut stream, &response).await?;
         }
@@ -111,6 +126,11 @@ impl SharedFiles {
         for part in path.components() {
             let Component::Normal(name) = part else { return Err(ErrorKind::InvalidInput.into()) };
             file = rustix::fs::openat(&file, name, flags, Mode::empty())?.into();
+            if !Mode::from_raw_mode(rustix::fs::fstat(&file)?.st_mode)
+                .intersects(Mode::RGRP | Mode::ROTH)
+            {
+                return Err(ErrorKind::PermissionDenied.into());
+            }
         }
         if file.metadata()?.is_file() { Ok(file) } else { Err(ErrorKind::InvalidInput.into()) }
     }
@@ -118,9 +138,12 @@ impl SharedFiles {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-    use std::os::unix::fs::symlink;
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::{PermissionsExt, symlink};
     use std::process::Command;
+
+    use futures::FutureExt;
+    use tokio::sync::RwLock;
 
     use super::*;
 
@@ -136,7 +159,13 @@ mod tests {
         assert!(Command::new("mkfifo").arg(at("shared/pipe")).status().unwrap().success());
         let shared = SharedFiles::new(&at("shared"), Arc::new(|_| None)).unwrap();
 
-        assert!(shared.open(Path::new("texts/bees")).is_ok());
+        let opens_with = |folder, file| {
+            for (path, mode) in [("shared/texts", folder), ("shared/texts/bees", file)] {
+                fs::set_permissions(at(path), Permissions::from_mode(mode)).unwrap();
+            }
+            shared.open(Path::new("texts/bees")).is_ok()
+        };
+        assert!(!opens_with(0o700, 0o644) && !opens_with(0o755, 0o600) && opens_with(0o750, 0o640));
         let absolute = at("secret");
         for path in
             ["../secret", "link", "up/secret", "pipe", "texts", "", absolute.to_str().unwrap()]
@@ -145,5 +174,19 @@ mod tests {
         }
         assert_eq!(shared.inside(&at("shared/up/shared/texts/bees")), Some("texts/bees".into()));
         assert_eq!([shared.inside(&at("secret")), shared.inside(&at("shared/link"))], [None, None]);
+    }
+
+    #[tokio::test]
+    async fn a_folder_that_hangs_takes_few_threads() {
+        let shared = SharedFiles::new(Path::new("."), Arc::new(|_| None)).unwrap();
+        let server = Arc::new(RwLock::new(()));
+        let gone = server.write().await;
+        for _ in 0..limits::FETCHES {
+            let server = Arc::clone(&server);
+            let call = shared.blocking(move |_| drop(server.blocking_read()));
+            assert!(call.now_or_never().is_none());
+        }
+        assert!(shared.blocking(|_| ()).await.is_err());
+        drop(gone);
     }
 }

@@ -131,11 +131,14 @@ impl PeerState {
     }
 
     /// Takes bytes that have arrived on an ordered connection for the answer to the question, which
-    /// may wait behind a file. They say nothing about a connection by QUIC.
+    /// may wait behind a file. They say nothing about a connection by QUIC, nor about one that the peer
+    /// has replaced by a later one.
     fn on_heard(&mut self, now: Instant) {
         let asked_on = self.probe.connection.or_else(|| self.latest_connection());
         let end = asked_on.and_then(|id| self.connections.get(&id)).map(|end| &end.address);
-        if end.is_some_and(|end| reach::is_tcp(end) || reach::is_relayed(end)) {
+        let is_ordered = |end: &Multiaddr| reach::is_tcp(end) || reach::is_relayed(end);
+        let mut later = self.connections.iter().filter(|(id, _)| Some(**id) > asked_on);
+        if end.is_some_and(is_ordered) && !later.any(|(_, end)| is_ordered(&end.address)) {
             self.probe = Probe { asked: Some(now), ..Probe::default() };
         }
     }
@@ -389,12 +392,17 @@ pub(super) mod tests {
         let relay = "p2p/12D3KooW9xk7Zp1gejwfwNpfm6L9zH5NL4Bx5rm94LRYJJHJuARZ/p2p-circuit";
         let relayed = format!("/ip4/203.0.113.9/udp/1/quic-v1/{relay}");
         let (quic, tcp) = ("/ip4/203.0.113.8/udp/1/quic-v1", "/ip4/203.0.113.8/tcp/1");
-        for (end, next) in [(&*relayed, Step::Wait), (tcp, Step::Wait), (quic, Step::Close)] {
-            let (mut peer, began) = (member(&[end]), Instant::now());
+        for (ends, next) in [
+            (&[&*relayed][..], Step::Wait),
+            (&[tcp], Step::Wait),
+            (&[quic], Step::Close),
+            (&[tcp, &relayed], Step::Close),
+        ] {
+            let (mut peer, began) = (member(ends), Instant::now());
             let (_reply, answered) = oneshot::channel();
             peer.probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
             peer.on_heard(began + limits::PROBE_ANSWER);
-            assert_eq!(peer.probe.step(began + limits::PROBE_ANSWER, true), next, "{end}");
+            assert_eq!(peer.probe.step(began + limits::PROBE_ANSWER, true), next, "{ends:?}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Source of a job's blobs: this node's store, or other nodes.
 
 use std::collections::HashSet;
+use std::fs::File;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -178,8 +179,8 @@ impl Source {
     }
 
     /// Returns the input of a chunk, as [`Source::find`] does. If the author's node is a local one
-    /// ([`net::Handle::is_local`]), copies the whole input to a file of its own, and leaves out the
-    /// cache.
+    /// ([`net::Handle::is_local`]), first tries to copy a large input to a file of its own, which
+    /// leaves out the cache.
     ///
     /// # Errors
     /// Returns the errors of [`Source::find`].
@@ -187,9 +188,12 @@ impl Source {
         let author = self.holders.borrow().author;
         if let Some(author) = author
             && self.net.is_local(&author)
-            && let Ok(blob) = self.of(author, name).await?
+            && name.len > LARGE_BYTES
         {
-            return Ok((blob, None));
+            let file = self.scratch(name.len).await?;
+            if self.net.copy_to(author, name, &file).await {
+                return Ok((Blob::File { file, offset: 0, len: name.len }, None));
+            }
         }
         self.find(name).await
     }
@@ -226,14 +230,19 @@ impl Source {
         }
     }
 
+    /// Creates a temporary file for a blob of `len` bytes.
+    async fn scratch(&self, len: u64) -> Result<Arc<File>, Lack> {
+        let (blobs, payer) = (Arc::clone(&self.blobs), self.payer);
+        let file = tokio::task::spawn_blocking(move || blobs.scratch(payer, len)).await;
+        file.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(Lack::Disk)
+    }
+
     /// Fetches a blob from one node.
     async fn of(&self, node: NodeId, name: BlobRef) -> Result<Result<Blob, FetchError>, Lack> {
         if name.len <= LARGE_BYTES {
             return Ok(self.net.fetch(node, name).await.map(Blob::Memory));
         }
-        let (blobs, payer) = (Arc::clone(&self.blobs), self.payer);
-        let file = tokio::task::spawn_blocking(move || blobs.scratch(payer, name.len)).await;
-        let file = file.unwrap_or_else(|e| Err(io::Error::other(e))).map_err(Lack::Disk)?;
+        let file = self.scratch(name.len).await?;
         let fetched = self.net.fetch_to(node, name, Arc::clone(&file)).await.map_err(Lack::Disk)?;
         Ok(fetched.map(|()| Blob::File { file, offset: 0, len: name.len }))
     }

@@ -4,6 +4,7 @@
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use essaim_test_support::{Worker, World, guest, in_shell, run, spawn, submitted, wait_for};
@@ -131,6 +132,9 @@ fn a_worker_reads_inputs_from_a_shared_folder_if_it_finds_the_same_bytes_there()
         fs::create_dir_all(folder.join("texts")).unwrap();
         fs::write(folder.join("texts/large"), &large).unwrap();
         fs::write(folder.join("texts/small"), small).unwrap();
+        for name in ["texts", "texts/large", "texts/small"] {
+            fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+        }
     }
     let mut join = world.alone("join");
     join.arg("--shared-files").arg(there);

@@ -146,6 +146,9 @@ pub struct Global {
     /// then not sent over the network. Give this option on all machines; the folder may have
     /// another path on each of them. If a machine does not find the same bytes there, it uses the
     /// network.
+    ///
+    /// All members of the swarm can find out what the files in DIR contain. Files and folders that
+    /// only their owner can read are left out.
     #[arg(long, global = true, value_name = "DIR", help_heading = NETWORK, hide_short_help = true)]
     pub shared_files: Option<PathBuf>,
     /// Upload at most SIZE (such as 1MiB) per second to other machines [default: no limit]

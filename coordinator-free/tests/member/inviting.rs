@@ -141,3 +141,21 @@ fn a_job_that_the_author_runs_alone_gets_members_if_it_is_long_or_will_be_left()
     author.handle(101 * MS, Input::WillLeave);
     assert!(invites(&drain(&mut author)) && author.invitation().needed > 0);
 }
+
+#[test]
+fn a_long_job_that_loses_its_members_does_not_wake_the_whole_swarm() {
+    let mut author = Member::new(config(0, 4, 1), Duration::ZERO);
+    author.handle(MS, Input::Started { chunk: ChunkIndex(0) });
+    for second in 1..=100 {
+        for node in [1, 2] {
+            let record = record(node, second.into(), ChunkSet::new(), ChunkSet::new(), idle(1));
+            say(&mut author, second * 1_000 * MS, node, Message::Record(record));
+        }
+        author.tick(second * 1_000 * MS);
+    }
+    assert_eq!(author.invitation().waiting, 0, "the job has enough members");
+    (101..=108).for_each(|second| author.tick(second * 1_000 * MS));
+    let peer = |lot| Candidate { swarm: 1_000, joining: 200 * MS, lot, is_neighbour: false };
+    let invitation = author.invitation();
+    assert!(invitation.is_for(&peer(0.001)) && !invitation.is_for(&peer(0.1)), "{invitation:?}");
+}
