@@ -154,7 +154,7 @@ fn a_long_job_that_loses_its_members_does_not_wake_the_whole_swarm() {
         author.tick(second * 1_000 * MS);
     }
     assert_eq!(author.invitation().waiting, 0, "the job has enough members");
-    (101..=108).for_each(|second| author.tick(second * 1_000 * MS));
+    (1_001..=1_080).for_each(|tenth| author.tick(tenth * 100 * MS));
     let peer = |lot| Candidate { swarm: 1_000, joining: 200 * MS, lot, is_neighbour: false };
     let invitation = author.invitation();
     assert!(invitation.is_for(&peer(0.001)) && !invitation.is_for(&peer(0.1)), "{invitation:?}");
