@@ -142,7 +142,8 @@ fn full_name(scope: &str, node: &NodeId) -> blake3::Hash {
 }
 
 /// Returns the path of a node's socket. The path is short, since some systems allow only 100 bytes.
-/// So an attacker can find a node of another swarm whose socket would have the same path.
+/// An attacker can therefore find a node of another swarm whose socket has the same path. Each
+/// request contains the full name for that reason.
 fn socket_path(folder: &Path, full_name: &blake3::Hash) -> PathBuf {
     folder.join(&full_name.to_hex()[..8]).with_extension("files")
 }

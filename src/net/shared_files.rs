@@ -4,7 +4,7 @@
 //!
 //! Only members of a private swarm may name a path, and only one inside the folder. Machines may
 //! have the folder at different paths. A member learns if a file has the bytes that it has named, and
-//! can so guess the contents piece by piece. Files that only their owner can read are never opened.
+//! can so guess the contents piece by piece. Files that only their owner can read are left out.
 //!
 //! A request consists of the blob's hash (32 bytes). The response consists of the blob's offset in
 //! the file (u64, big-endian) and the file's path inside the folder. A node without such a file
