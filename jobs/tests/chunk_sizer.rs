@@ -59,6 +59,24 @@ fn expensive_items_are_one_per_chunk() {
 }
 
 #[test]
+fn the_first_item_of_a_short_range_is_not_run_to_its_end() {
+    let limit = |total, start| {
+        let mut sizer = ChunkSizer::new(InputSize::range(total));
+        if sizer.needs_empty_run() {
+            sizer.measured_empty(start);
+        }
+        let first = sizer.limit_nanos();
+        sizer.measured(1, start, 0);
+        assert_eq!(sizer.limit_nanos(), 300 * MILLI, "later pieces have several items");
+        first
+    };
+    assert_eq!(limit(64, MILLI / 100), 5 * MILLI);
+    assert_eq!(limit(64, MILLI), 32 * MILLI);
+    assert_eq!(limit(64, 50 * MILLI), 300 * MILLI, "a slow start is no expensive item");
+    assert_eq!(limit(257, MILLI / 100), 300 * MILLI, "many items may share a chunk");
+}
+
+#[test]
 fn cheap_items_give_chunks_of_moderate_cost() {
     let micro = 1_000;
     for (total, nanos) in

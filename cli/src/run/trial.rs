@@ -22,8 +22,8 @@ use essaim::net;
 use essaim::node::{ChunkLabel, TextPosition};
 use essaim::store::{ChunkSizeKey, Store, StoredChunkSize};
 
-/// Time limit of one trial run, in milliseconds.
-const TRIAL_MILLIS: u64 = 300;
+/// Time limit for trying the first chunk after a sample has failed, in milliseconds.
+const FIRST_CHUNK_MILLIS: u64 = 300;
 /// Maximum program length for trial runs, in bytes. A longer program would be compiled for seconds.
 const TRIAL_PROGRAM_BYTES: usize = 4 << 20;
 /// Interval between searches for peers that lend cores.
@@ -261,7 +261,7 @@ impl Trial<'_> {
     ) -> Result<(), Fail> {
         let Ok(Some((input, _))) = sample(0, len) else { return Ok(()) };
         let (label, position) = (ChunkLabel::of(&ChunkInput::of(&input)), position(&input));
-        match self.run(input)? {
+        match self.run(input, FIRST_CHUNK_MILLIS)? {
             Err(failure) if failure.is_deterministic() => {
                 let Diagnostic { message, hint } = failure.note().diagnostic();
                 let print = position.as_ref().map(|position| position.hint(0)).unwrap_or_default();
@@ -275,13 +275,13 @@ impl Trial<'_> {
         }
     }
 
-    /// Runs the program on a piece of the input.
+    /// Runs the program on a piece of the input, for at most `millis` of CPU time.
     ///
     /// # Errors
     /// Returns an error if the program does not compile.
-    fn run(&self, input: Bytes) -> Result<Result<Outcome, Failure>, Fail> {
+    fn run(&self, input: Bytes, millis: u64) -> Result<Result<Outcome, Failure>, Fail> {
         let mut spec = self.spec.clone();
-        spec.limits.millis = spec.limits.millis.min(TRIAL_MILLIS);
+        spec.limits.millis = spec.limits.millis.min(millis);
         let program = self.program.compiled_first()?;
         let done = program.run(&spec, ChunkSpec::map(0), input, &StopFlag::default());
         Ok(done.map_err(|(failure, _)| failure))
@@ -295,11 +295,19 @@ impl Trial<'_> {
         sample: &mut impl FnMut(u64, u64) -> io::Result<Option<(Bytes, u64)>>,
     ) -> Option<Failure> {
         // Nothing is compiled without a piece to run.
-        while let Some((at, len)) = sizer.next_trial() {
+        let mut run = |at, len, limit_nanos: u64| {
             let is_short = self.program.bytes.len() <= TRIAL_PROGRAM_BYTES;
-            let piece = if is_short { sample(at, len).ok().flatten() } else { None };
-            let done = piece.and_then(|(input, len)| Some((self.run(input).ok()?, len)));
-            match done {
+            let (input, len) = is_short.then(|| sample(at, len).ok().flatten())??;
+            Some((self.run(input, limit_nanos.div_ceil(1_000_000)).ok()?, len))
+        };
+        // A program may fail on an empty input, which is no part of the job.
+        if sizer.needs_empty_run()
+            && let Some((Ok(done), _)) = run(0, 0, sizer.limit_nanos())
+        {
+            sizer.measured_empty(done.cpu_micros * 1_000);
+        }
+        while let Some((at, len)) = sizer.next_trial() {
+            match run(at, len, sizer.limit_nanos()) {
                 Some((Ok(done), len)) => {
                     sizer.measured(len, done.cpu_micros * 1_000, done.output.len() as u64);
                 }

@@ -12,7 +12,7 @@ use crate::bounds;
 /// Soft limit on the total CPU time of all trial runs, in nanoseconds. It applies after
 /// [`MIN_TRIALS`] pieces.
 const BUDGET_NANOS: u64 = 40_000_000;
-/// Hard limit on the total CPU time of all trial runs, in nanoseconds.
+/// Hard limit on the CPU time of one trial run, and of all of them together, in nanoseconds.
 const MAX_NANOS: u64 = 300_000_000;
 /// Ratio of a short job's CPU time to the CPU time allowed for its trial runs.
 const BUDGET_PART: f64 = 256.0;
@@ -26,6 +26,11 @@ const MAX_TRIALS: usize = 40;
 /// Minimum CPU time of a trial run for a reliable measurement, in nanoseconds. After such a run,
 /// later pieces of the input have the same length, at other positions.
 const LONG_NANOS: u64 = BUDGET_NANOS / 8;
+/// Maximum length of a range whose trial may end early; see [`ChunkSizer::needs_empty_run`].
+const SHORT_RANGE: u64 = 256;
+/// Minimum ratio of the CPU time of an item to that of the program's start, for an item that
+/// becomes a chunk of its own without being run to its end.
+const ITEM_PER_START: u64 = 32;
 
 /// Target number of chunks per thread. With this number, differences in load between threads even
 /// out at the end.
@@ -87,6 +92,8 @@ pub struct InputSize {
     inline: u64,
     /// Minimum and maximum chunk length if no trial run succeeded.
     default: (u64, u64),
+    /// True if the input is a range of at most [`SHORT_RANGE`] integers.
+    is_short: bool,
 }
 
 impl InputSize {
@@ -107,6 +114,7 @@ impl InputSize {
             max_chunk,
             inline: bounds::INLINE_INPUT as u64,
             default: DEFAULT_BYTES,
+            is_short: false,
         }
     }
 
@@ -119,6 +127,7 @@ impl InputSize {
             max_chunk: total.max(1),
             inline: u64::MAX,
             default: (1, u64::MAX),
+            is_short: total <= SHORT_RANGE,
         }
     }
 }
@@ -155,13 +164,39 @@ pub struct ChunkSizer {
     /// True if one of the first trial runs exceeded its time limit. A single line or other item of
     /// the input then takes long.
     is_expensive: bool,
+    /// CPU time of the program for an empty input, in nanoseconds, if it was measured.
+    empty_nanos: Option<u64>,
 }
 
 impl ChunkSizer {
     /// Creates a chunk sizer without any measurements.
     #[must_use]
     pub fn new(input: InputSize) -> ChunkSizer {
-        ChunkSizer { input, trials: Vec::new(), is_over: input.here <= 1, is_expensive: false }
+        let is_over = input.here <= 1;
+        ChunkSizer { input, trials: Vec::new(), is_over, is_expensive: false, empty_nanos: None }
+    }
+
+    /// True if the program should run on an empty input before the first trial run.
+    ///
+    /// A job of few items would spend much of its time on running some of them to their end. It is
+    /// enough to know that an item takes much longer than the start of the program.
+    #[must_use]
+    pub fn needs_empty_run(&self) -> bool {
+        self.input.is_short && !self.is_over
+    }
+
+    /// Records that the program took `nanos` of CPU time for an empty input.
+    pub fn measured_empty(&mut self, nanos: u64) {
+        self.empty_nanos = Some(nanos);
+    }
+
+    /// Returns the limit on the CPU time of the next trial run, in nanoseconds.
+    #[must_use]
+    pub fn limit_nanos(&self) -> u64 {
+        let start = self.empty_nanos.filter(|_| self.trials.is_empty());
+        start.map_or(MAX_NANOS, |start| {
+            start.saturating_mul(ITEM_PER_START).clamp(LONG_NANOS, MAX_NANOS)
+        })
     }
 
     /// Returns the position and the approximate length of the input for the next trial run. This
