@@ -408,6 +408,18 @@ fn the_result_of_the_only_member_is_believed_after_a_while() {
 }
 
 #[test]
+fn the_first_member_gets_a_large_share_only_after_others_had_time_to_come() {
+    let share = |at| {
+        let mut author = checking(Trust::Audit, 1, 0, 400);
+        author.handle(at, Input::Origin { peer: node(1), place: None, is_own: true });
+        let load = Load { chunk_micros: 10_000, ..idle(1) };
+        let outputs = say(&mut author, at, 1, Message::Split { ask: 1, taken: None, load });
+        granted(&outputs).unwrap().1.len()
+    };
+    assert_eq!([MS, 500 * MS, 10_000 * MS].map(share), [10, 50, 200]);
+}
+
+#[test]
 fn even_a_credible_member_has_a_limited_number_of_unproven_chunks() {
     let credible = vec![(node(1), 1_000)];
     let config = Config { trust: Trust::Audit, credible, ..config(0, 0, 60_000) };
