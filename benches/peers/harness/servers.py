@@ -1,6 +1,7 @@
 """The servers of each system, started before a run."""
 
 import json
+import secrets
 import subprocess
 import tempfile
 from pathlib import Path
@@ -60,6 +61,8 @@ class Servers:
     def ray_peers(self, plan, environment, ending, slow):
         # A short name, as paths of sockets are limited in length.
         folder = ending.enter_context(tempfile.TemporaryDirectory(prefix="ray", ignore_cleanup_errors=True))
+        # Ray 2.61 and later start only with a token.
+        environment |= {"RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN": secrets.token_hex(16)}
         ray = [str(Path(self.python).parent / "ray"), "start", "--block", "--disable-usage-stats", "--object-store-memory", "500000000"]
         head = ["--head", "--port", "6399", "--include-dashboard", "false", "--node-ip-address", "127.0.0.1", "--temp-dir", folder]
         drained(self.peer([*ray, *head, "--num-cpus", "1" if slow else "2"], environment, ending, None))

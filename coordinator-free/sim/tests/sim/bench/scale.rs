@@ -106,6 +106,10 @@ fn measure(peers: usize, costs: Costs, lifetime: f64, seeds: u64) -> Result<Row,
         rivals.push((rival.makespan / ideal, rival.wasted / setting.work()));
         let trial = trial::run(&setting, (1, 0), None)
             .map_err(|error| format!("{peers} peers, seed {seed}: {error}"))?;
+        if peers > SEVERAL_SEEDS {
+            let blind = floors.last().map_or(0.0, |(_, blind)| *blind);
+            println!("  seed {seed}: essaim {:.3}, dispatcher {blind:.3}", trial.makespan / ideal);
+        }
         trials.push(Sample { trial, ideal, floor, work: setting.work() });
     }
     let middle = |all: Vec<f64>| median(all).unwrap_or_default();
