@@ -10,6 +10,7 @@ use wasmtime::Module;
 use crate::engine::Engine;
 use crate::error::{ProgramError, bounded};
 use crate::feature::Feature;
+use crate::image;
 use crate::program::{compile_error, declared, is_entry, link_error, to_binary};
 
 /// Properties of a checked WebAssembly program that can run on this node.
@@ -28,6 +29,7 @@ impl ProgramInfo {
     pub(crate) fn of(engine: &Engine, bytes: &[u8]) -> Result<ProgramInfo, ProgramError> {
         let binary = to_binary(bytes)?;
         validate(engine, &binary)?;
+        image::check(&binary)?;
         let sections =
             Sections::of(&binary).map_err(|e| ProgramError::Compile { message: bounded(e) })?;
         // A small module of the types and imports alone is linked instead of the whole program.

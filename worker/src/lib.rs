@@ -13,6 +13,7 @@ mod arguments;
 mod engine;
 mod error;
 mod feature;
+mod image;
 mod imports;
 mod input;
 mod inspect;

@@ -17,6 +17,7 @@ use wasmtime::{
 
 use crate::engine::{Engine, Interrupt};
 use crate::error::{Failure, ProgramError, bounded};
+use crate::image::{self, with_image};
 use crate::input::Input;
 use crate::inspect;
 use crate::limits::{Breach, OnTurn, StopFlag, Watch, is_of_the_system};
@@ -81,6 +82,7 @@ impl Program {
         let module = Module::from_binary(&engine.0.wasmtime, &binary).map_err(|error| {
             inspect::validate(engine, &binary).err().unwrap_or_else(|| compile_error(error))
         })?;
+        image::check(&binary)?;
         Program::link(engine, &module, declared(&binary))
     }
 
@@ -264,15 +266,7 @@ impl Program {
             {
                 in_large_pages(&memory, &store);
             }
-            match (&job.invoke, &self.start) {
-                (None, Some(start)) => {
-                    let start = instance.get_module_export(&mut store, start);
-                    let start = start.and_then(Extern::into_func);
-                    let start = start.ok_or_else(|| wasmtime::Error::msg("`_start` is gone"))?;
-                    start.typed::<(), ()>(&store)?.call(&mut store, ())
-                }
-                (name, _) => invoke(&mut store, instance, name.as_deref().unwrap_or(START)),
-            }
+            with_image(&mut store, instance, &job.data, |store| self.call(store, instance, job))
         })();
         let fuel = store.get_fuel().ok().map(|left| tank - left);
         let guest = store.data_mut();
@@ -288,6 +282,24 @@ impl Program {
             guest.stdio.finish().map_err(|breach| Failure::Sink { message: bounded(breach) })?;
         let output = Output::of(guest, job, chunk.role, printed)?;
         Ok(Gave { output, stderr: guest.stdio.stderr(), fuel })
+    }
+
+    /// Calls the function of an instance that runs the job's chunks.
+    fn call(
+        &self,
+        store: &mut Store<Guest>,
+        instance: Instance,
+        job: &JobSpec,
+    ) -> wasmtime::Result<()> {
+        match (&job.invoke, &self.start) {
+            (None, Some(start)) => {
+                let start = instance.get_module_export(&mut *store, start);
+                let start = start.and_then(Extern::into_func);
+                let start = start.ok_or_else(|| wasmtime::Error::msg("`_start` is gone"))?;
+                start.typed::<(), ()>(&*store)?.call(store, ())
+            }
+            (name, _) => invoke(store, instance, name.as_deref().unwrap_or(START)),
+        }
     }
 }
 

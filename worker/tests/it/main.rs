@@ -6,6 +6,7 @@
 mod features;
 mod files;
 mod guests;
+mod image;
 mod load;
 mod pool;
 mod run;
