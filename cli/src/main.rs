@@ -26,6 +26,7 @@ mod peers;
 mod programs;
 mod reachability;
 mod run;
+mod serve;
 mod shell;
 mod stdio;
 mod swarm;
@@ -143,6 +144,7 @@ async fn run(
             run.program = programs::locate(console, options, run.program)?;
             run::run(console, options, run).await
         }
+        Command::Serve(serve) => serve::serve(console, options, &serve).await,
         Command::New { path } => new::new(console, &path),
         Command::Install(install) => programs::install(console, options, &install).await,
         Command::Programs(_) => programs::list(console, options),

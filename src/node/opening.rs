@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::manifest::VERSION;
-use essaim_jobs::{AuthorId, BlobRef, Keypair, Manifest, Role, Signed, encode};
+use essaim_jobs::{AuthorId, Keypair, Manifest, Role, Signed, encode};
 use essaim_worker::{Input, Stretch};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
@@ -46,7 +46,7 @@ impl Node {
         let manifest = Manifest {
             version: VERSION,
             name: work.name.try_into()?,
-            program: BlobRef::of(&program),
+            program: program.blob(),
             role: work.role,
             argv: work.argv.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             values: work.values,
@@ -77,7 +77,7 @@ impl Node {
         }
         let key = work.reuse.then(|| cache_key(&manifest));
         let row = JobRow::new(Signed::sign(manifest, &author));
-        let saved = draft.save(&self.home, row, &program, key)?;
+        let saved = draft.save(&self.home, row, program, key)?;
         let lookup = tokio::task::spawn_blocking(move || (saved.reuse(), saved));
         let (reused, saved) =
             lookup.await.map_err(|error| StoreError::Io(std::io::Error::other(error)))?;

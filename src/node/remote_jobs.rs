@@ -53,7 +53,7 @@ impl Node {
         if let Some(seed) = key {
             draft.set_author_key(&seed).map_err(StoreError::from)?;
         }
-        let saved = draft.save(&self.home, row, &program, None)?;
+        let saved = draft.save(&self.home, row, program, None)?;
         if let Some(list) = location.collected {
             // Chunks whose output cannot be fetched run again.
             if let Err(reason) = handover::collect(&source, list, saved.outputs()?).await {

@@ -1,10 +1,9 @@
 //! Submission of jobs, and the errors that can occur.
 
-use bytes::Bytes;
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::{JobOptions, ManifestError, Mount, OutFile, Role};
 
-use crate::store::{Draft, HomeError, StoreError};
+use crate::store::{Code, Draft, HomeError, StoreError};
 
 /// Job to be submitted.
 #[derive(Debug)]
@@ -12,7 +11,7 @@ pub struct Submission {
     /// Name of the job for people, and of the program for itself (`argv[0]`).
     pub name: String,
     /// WebAssembly program that runs the chunks.
-    pub program: Bytes,
+    pub program: Code,
     /// Role of the program in the job: map or combine.
     pub role: Role,
     /// Number of the job's first chunk, as seen by the program. It is not 0 if the job continues

@@ -6,6 +6,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use essaim_jobs::{BlobRef, ChunkInput, FileName, Page, bounds, encode};
 use tempfile::TempDir;
 
@@ -21,6 +22,46 @@ const COMMAND_BYTES: usize = 1_000;
 /// Index of a file in the list of a job's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileNumber(pub(super) u32);
+
+/// WebAssembly code of a job's program.
+#[derive(Clone, Debug)]
+pub enum Code {
+    /// Code in memory.
+    Bytes(Bytes),
+    /// File that never changes, with its hash. Jobs share its disk space if the disk can do so, so
+    /// that a large program does not delay each of them.
+    File(PathBuf, BlobRef),
+}
+
+impl<T: Into<Bytes>> From<T> for Code {
+    fn from(bytes: T) -> Code {
+        Code::Bytes(bytes.into())
+    }
+}
+
+impl Code {
+    /// Returns the hash and the length of the code.
+    #[must_use]
+    pub fn blob(&self) -> BlobRef {
+        match self {
+            Code::Bytes(bytes) => BlobRef::of(bytes),
+            Code::File(_, blob) => *blob,
+        }
+    }
+
+    /// Creates the file `path` with the code.
+    fn write(&self, path: &Path) -> io::Result<()> {
+        match self {
+            Code::Bytes(bytes) => private_files::write(path, bytes),
+            Code::File(from, _) => link(from, path),
+        }
+    }
+}
+
+/// Gives a file a second name. Copies the file if the disk cannot do so.
+fn link(from: &Path, to: &Path) -> io::Result<()> {
+    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
+}
 
 /// A job that is still being prepared, and that no other node knows yet. Dropping the draft deletes
 /// its folder.
@@ -99,7 +140,7 @@ impl Draft {
         let from = other.files.path(file).ok_or(io::ErrorKind::NotFound)?;
         let name = self.unused_name();
         let to = self.dir.path().join(&name);
-        fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop))?;
+        link(&from, &to)?;
         Ok(self.files.add(name, Arc::new(File::open(to)?)))
     }
 
@@ -243,22 +284,22 @@ impl Draft {
         self,
         home: &Home,
         row: JobRow,
-        program: &[u8],
+        program: impl Into<Code>,
         key: Option<CacheKey>,
     ) -> Result<SavedJob, StoreError> {
-        self.write(home, row, program, key).map_err(|error| error.at(home.dir()))
+        self.write(home, row, &program.into(), key).map_err(|error| error.at(home.dir()))
     }
 
     fn write(
         mut self,
         home: &Home,
         row: JobRow,
-        program: &[u8],
+        program: &Code,
         key: Option<CacheKey>,
     ) -> Result<SavedJob, StoreError> {
         let job = row.manifest.body.id();
         let row = JobRow { files: self.files.paths(), ..row };
-        private_files::write(&self.dir.path().join(inputs::PROGRAM), program)?;
+        program.write(&self.dir.path().join(inputs::PROGRAM))?;
         self.locations.sort_unstable_by_key(|location| location.blob.id);
         inputs::write_locations(&self.dir.path().join(inputs::LOCATIONS), &self.locations)?;
         if !self.names.is_empty() {

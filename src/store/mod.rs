@@ -33,7 +33,7 @@ pub use closed_jobs::{CLOSED_KEPT, ClosedJob};
 pub use complete_blob::CompleteBlob;
 pub use database::{PEERS_KEPT, Reputation, Store, StoreError};
 pub use disk_budget::{NoRoom, is_full};
-pub use draft::{Draft, FileNumber};
+pub use draft::{Code, Draft, FileNumber};
 pub(crate) use home::COMPILED;
 pub use home::{Home, HomeError, free_bytes};
 pub use inputs::{Inputs, TextPart};

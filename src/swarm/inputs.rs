@@ -12,35 +12,36 @@ use super::Error;
 use crate::node::Node;
 use crate::store::{Draft, FileNumber, StoreError};
 
-/// Writes all inputs of a job to the disk. Blocks. With `are_parts`, each input is encoded as a
-/// part for a program that has a split function.
+/// Encodes the input number `chunk`. With `is_part`, it is encoded as a part for a program that has
+/// a split function.
 ///
 /// # Errors
-/// Returns [`Error::Input`] if an input cannot be encoded or is too large, [`Error::TooMany`] if
-/// there are too many inputs, and [`Error::Store`] if the disk fails.
-pub fn write<I: Serialize>(
+/// Returns [`Error::Input`] if the input cannot be encoded or is too large.
+pub fn encoded(chunk: usize, input: &impl Serialize, is_part: bool) -> Result<Vec<u8>, Error> {
+    let refused = |why: String| Error::Input { chunk, why };
+    let content =
+        if is_part { encode_part(input) } else { encode(input).map_err(|error| error.to_string()) };
+    let content = content.map_err(refused)?;
+    if content.len() as u64 > bounds::BLOB_BYTES {
+        let (len, most) = (content.len(), bounds::BLOB_BYTES);
+        return Err(refused(format!("it has {len} bytes; the maximum is {most}")));
+    }
+    Ok(content)
+}
+
+/// Writes all encoded inputs of a job to the disk. Blocks.
+///
+/// # Errors
+/// Returns the first error among the inputs, [`Error::TooMany`] if there are too many inputs, and
+/// [`Error::Store`] if the disk fails.
+pub fn write(
     node: &Node,
-    are_parts: bool,
-    inputs: impl IntoIterator<Item = I>,
+    inputs: impl Iterator<Item = Result<Vec<u8>, Error>>,
 ) -> Result<Draft, Error> {
     let mut draft = node.draft().map_err(StoreError::from)?;
     let mut scratch = None;
-    for (chunk, input) in inputs.into_iter().enumerate() {
-        let refused = |why: String| Error::Input { chunk, why };
-        let content = if are_parts {
-            encode_part(&input)
-        } else {
-            encode(&input).map_err(|error| error.to_string())
-        };
-        let content = content.map_err(refused)?;
-        if content.len() as u64 > bounds::BLOB_BYTES {
-            return Err(refused(format!(
-                "it has {} bytes; the maximum is {}",
-                content.len(),
-                bounds::BLOB_BYTES
-            )));
-        }
-        push(&mut draft, &content, &mut scratch).map_err(StoreError::from)?;
+    for content in inputs {
+        push(&mut draft, &content?, &mut scratch).map_err(StoreError::from)?;
         split::check_count(draft.chunks())?;
     }
     Ok(draft)

@@ -9,11 +9,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::{BlobRef, JobOptions, Mount, Role, Trust, bounds};
+use essaim_jobs::{BlobRef, Halt, JobOptions, Mount, Role, Trust, bounds};
 use futures::TryStreamExt;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc;
 
+use super::feed::{self, Event, Feed, Series};
 use super::read::{self, Read};
 use super::results::Sender;
 use super::{Error, Program, Reduced, Results, Shared, SwarmRef, job};
@@ -56,8 +58,8 @@ pub struct Map<O> {
 }
 
 /// Options of a job.
-#[derive(Debug)]
-struct Options {
+#[derive(Clone, Debug)]
+pub(super) struct Options {
     argv: Vec<String>,
     env: Vec<(String, String)>,
     data: Vec<(String, PathBuf)>,
@@ -136,6 +138,38 @@ impl<O> Map<O> {
         Reduced::new(self.start(true, read::reduced))
     }
 
+    /// Starts the work, and keeps it open for further inputs. Returns their entrance, and the stream
+    /// of results and progress. A failed chunk is a result, and does not end the work.
+    ///
+    /// ```no_run
+    /// # use essaim::swarm::{Error, Event, Program, Swarm};
+    /// # async fn search(swarm: Swarm, program: Program) -> Result<(), Error> {
+    /// let (mut feed, mut events) = swarm.map::<_, ()>(&program, ["first"]).open();
+    /// feed.push("second").await?;
+    /// feed.close();
+    /// while let Some(event) = events.next().await {
+    ///     if let Event::Finished(done) = event? {
+    ///         println!("{}: {:?}, on {}", done.input, done.result, done.peer);
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn open(self) -> (Feed, Results<Event>) {
+        let Map { shared, runtime, program, inputs, mut options, .. } = self;
+        options.job.halt = Halt::Never;
+        let next = inputs.as_ref().map_or(0, |draft| draft.chunks() as usize);
+        let (pushed, arriving) = mpsc::channel(feed::WAITING);
+        let feed = Feed { inputs: pushed, are_parts: program.has_split(), next };
+        let (Sender { values: events, end, .. }, results) = Results::new(0);
+        let series = Series { shared, program, options, events };
+        runtime.spawn(async move {
+            // The receiver is dropped if the host program does not want the results.
+            let _ = end.send(async { series.run(inputs?, arriving).await }.await);
+        });
+        (feed, results)
+    }
+
     pub(super) fn new(
         shared: Weak<Shared>,
         runtime: Handle,
@@ -203,7 +237,7 @@ impl<O: DeserializeOwned + Send + 'static> IntoFuture for Map<O> {
 impl Options {
     /// Creates the job from the program, the inputs and the options. Blocks while data files are
     /// read.
-    fn compose(
+    pub(super) fn compose(
         self,
         program: Program,
         mut draft: Draft,
@@ -218,7 +252,7 @@ impl Options {
             .collect::<Result<_, _>>()?;
         let work = Submission {
             name: program.name.clone(),
-            program: program.bytes.clone(),
+            program: program.bytes.clone().into(),
             role: Role::Map,
             first_chunk: 0,
             argv: self.argv,

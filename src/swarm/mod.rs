@@ -21,6 +21,9 @@
 //! reads its input from standard input, and writes its output to standard output, as text, bytes or
 //! JSON.
 //!
+//! If further inputs depend on results, or arrive later, [`Map::open`] keeps the work open for
+//! them.
+//!
 //! # Where chunks run
 //! By default, the cores of this process work only for its own jobs, together with the cores that
 //! other machines of the swarm lend. The chunks that run here do so on threads of this process,
@@ -42,6 +45,7 @@
 
 mod config;
 mod error;
+mod feed;
 mod inputs;
 mod job;
 mod map;
@@ -53,7 +57,10 @@ pub use config::Config;
 pub use error::Error;
 #[doc(no_inline)]
 pub use essaim_guest::Bytes;
-pub use essaim_jobs::{Diagnostic, FailureKind, JobId, Limit, NodeId, Resource, Trust};
+pub use essaim_jobs::{
+    Diagnostic, FailureKind, FailureNote, JobId, Limit, NodeId, Resource, Trust,
+};
+pub use feed::{Event, Feed, Finished};
 pub use map::Map;
 pub use program::{Program, Source};
 pub use results::{Reduced, Results};
@@ -133,7 +140,8 @@ impl Swarm {
     }
 
     /// Loads a program from a file, from memory, or from the folder of a Rust program. A Rust
-    /// program is built first; a file or memory contains WebAssembly (.wasm or .wat).
+    /// program is built first; a file or memory contains WebAssembly (.wasm or .wat). The program
+    /// is only checked, which is fast. The machines that run it compile it.
     ///
     /// # Errors
     /// Returns [`Error::Read`] if the file cannot be read, [`Error::Build`] if the folder does not
@@ -150,7 +158,8 @@ impl Swarm {
         I: Serialize,
         O: DeserializeOwned + Send + 'static,
     {
-        let inputs = inputs::write(&self.shared.node, program.has_split(), inputs);
+        let encode = |(chunk, input)| inputs::encoded(chunk, &input, program.has_split());
+        let inputs = inputs::write(&self.shared.node, inputs.into_iter().enumerate().map(encode));
         Map::new(Arc::downgrade(&self.shared), self.runtime.clone(), program.clone(), inputs)
             .trust(self.shared.trust)
     }

@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use essaim_jobs::Roles;
 use essaim_worker::Engine;
 
 use super::Error;
@@ -49,13 +50,14 @@ impl<const N: usize> From<&'static [u8; N]> for Source {
     }
 }
 
-/// A checked and compiled program that can run on the swarm. Cloning is cheap.
+/// A checked program that can run on the swarm. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Program {
     pub(super) name: String,
     pub(super) bytes: Bytes,
-    /// Compiled program, used by this process to run the reduce function.
-    pub(super) compiled: essaim_worker::Program,
+    roles: Roles,
+    /// Engine that runs the reduce function in this process.
+    engine: Engine,
 }
 
 impl Program {
@@ -69,23 +71,31 @@ impl Program {
     /// Returns true if the program has a reduce function.
     #[must_use]
     pub fn reduces(&self) -> bool {
-        self.compiled.roles().reduce
+        self.roles.reduce
     }
 
     /// Returns true if the program has a split function. Its inputs then have the kit's internal
     /// encoding.
     pub(super) fn has_split(&self) -> bool {
-        self.compiled.roles().split
+        self.roles.split
     }
 
     /// Returns true if the program's outputs are in the internal format of the crate
     /// `essaim-guest`. They are if the program's reduce or combine function reads them.
     pub(super) fn gives_parts(&self) -> bool {
-        let roles = self.compiled.roles();
-        roles.reduce || roles.combine
+        self.roles.reduce || self.roles.combine
     }
 
-    /// Loads a program from a file, a folder or memory, and compiles the program.
+    /// Compiles the program for this process. Blocks.
+    ///
+    /// # Errors
+    /// Returns [`Error::Program`] if the compiler fails.
+    pub(super) fn compiled(&self) -> Result<essaim_worker::Program, Error> {
+        let compiled = sandbox::load(&self.engine, &self.bytes, || {});
+        compiled.map_err(|source| Error::Program { name: self.name.clone(), source })
+    }
+
+    /// Loads a program from a file, a folder or memory, and checks it without compiling it.
     ///
     /// # Errors
     /// Returns [`Error::Read`] if the file cannot be read, [`Error::Build`] if the folder does not
@@ -105,17 +115,14 @@ impl Program {
                 (name, bytes.into())
             }
         };
-        let compiling = tokio::task::spawn_blocking({
-            let bytes = bytes.clone();
-            move || {
-                let compiled = sandbox::load(&engine, &bytes, || {})?;
-                compiled.check_function(None).map(|()| compiled)
-            }
+        let checking = tokio::task::spawn_blocking({
+            let (engine, bytes) = (engine.clone(), bytes.clone());
+            move || engine.check(&bytes, None)
         });
-        match compiling.await {
-            Ok(Ok(compiled)) => Ok(Program { name, bytes, compiled }),
+        match checking.await {
+            Ok(Ok(info)) => Ok(Program { name, bytes, roles: info.roles, engine }),
             Ok(Err(source)) => Err(Error::Program { name, source }),
-            // The compilation is cancelled only if the runtime ends.
+            // The check is cancelled only if the runtime ends.
             Err(_) => Err(Error::Gone),
         }
     }

@@ -10,7 +10,7 @@ use essaim_worker::{JobSpec, StopFlag};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
-use super::{Error, Program};
+use super::{Error, Event, Finished, Program};
 use crate::node::{Fold, Ordered, Segment};
 use crate::store::{SealedOutput, StoreError};
 
@@ -54,9 +54,23 @@ pub fn as_completed<O: DeserializeOwned>(
     Ok(())
 }
 
+/// Sends the results of one job of a feed to the host program, in the order in which they arrive.
+pub fn finished(job: Reading, to: &mpsc::Sender<Event>) -> Result<(), Error> {
+    let (manifest, outputs) = (&job.segment.manifest, &job.segment.outputs);
+    for nth in 0..manifest.chunks as usize {
+        let Some((chunk, sealed)) = outputs.wait_nth(nth) else { break };
+        let input = manifest.first_chunk as usize + chunk as usize;
+        let finished = Finished::read(input, &sealed).map_err(StoreError::from)?;
+        if to.blocking_send(Event::Finished(finished)).is_err() {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Reduces all outputs of the job to one result, and sends the result to the host program.
 pub fn reduced<R: DeserializeOwned>(job: Reading, to: &mpsc::Sender<R>) -> Result<(), Error> {
-    let fold = Fold { program: job.program.compiled, spec: job.spec };
+    let fold = Fold { program: job.program.compiled()?, spec: job.spec };
     let printed = Printed::default();
     match fold.run(Ordered::new(std::iter::once(job.segment)), printed.clone(), &job.stop) {
         // The job ended before all outputs arrived.

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use essaim::net::parse_listen;
-use essaim::swarm::{Config, Error, Swarm};
+use essaim::swarm::{Config, Error, Event, FailureKind, Finished, Results, Swarm};
 
 use crate::owner::tell;
 use essaim_test_support::{Worker, World, example, guest, spawn, until, wait_for};
@@ -150,6 +150,53 @@ async fn a_failure_names_the_chunk_the_peer_and_the_message() {
     let error = swarm.program("no/such.wasm").await.unwrap_err();
     assert!(matches!(error, Error::Read { .. }), "{error:?}");
     assert!(has_no_jobs(&world), "a failed job is left in the home");
+    swarm.shutdown().await;
+}
+
+/// Returns the next result of a feed, or `None` after the last one.
+async fn next_result(events: &mut Results<Event>) -> Option<Finished> {
+    loop {
+        if let Event::Finished(finished) = events.next().await?.unwrap() {
+            return Some(finished);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inputs_can_depend_on_results_and_failures_are_results() {
+    let world = World::new("host-feed");
+    let worker = Worker::start(world.alone("join"));
+    let swarm = join(&world, 0, &[&worker]).await;
+    let program = swarm.program(guest("echo")).await.unwrap();
+    let (mut feed, mut events) = swarm.map::<_, ()>(&program, [1_u64]).open();
+    for input in 0..5 {
+        let done = next_result(&mut events).await.unwrap();
+        let number: u64 = str::from_utf8(&done.result.unwrap()).unwrap().trim().parse().unwrap();
+        assert_eq!((done.input, number), (input, 1 << input));
+        assert_eq!((done.peer.to_string(), done.cpu.is_some()), (worker.peer.clone(), true));
+        assert_eq!(feed.push(2 * number).await.unwrap(), input + 1);
+    }
+    for number in 6..1_000_u64 {
+        feed.push(number).await.unwrap();
+    }
+    feed.close();
+    let mut rest = Vec::new();
+    while let Some(done) = next_result(&mut events).await {
+        let text = format!("{}\n", if done.input == 5 { 32 } else { done.input });
+        assert_eq!(done.result.unwrap(), text);
+        rest.push(done.input);
+    }
+    rest.sort_unstable();
+    assert!(rest.into_iter().eq(5..1_000));
+
+    let program = swarm.program(guest("exit3")).await.unwrap();
+    let (_, mut events) = swarm.map::<_, ()>(&program, ["a", "b"]).open();
+    for _ in 0..2 {
+        let failure = next_result(&mut events).await.unwrap().result.unwrap_err();
+        assert_eq!(failure.kind, FailureKind::Exit);
+    }
+    assert!(next_result(&mut events).await.is_none());
+    assert!(has_no_jobs(&world));
     swarm.shutdown().await;
 }
 

@@ -104,6 +104,7 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
     let ThisMachine { cpus, lend, .. } = match command {
         Command::Run(run) => &run.machine,
         Command::Attach(attach) => &attach.machine,
+        Command::Serve(serve) => &serve.machine,
         _ => return None,
     };
     (*lend && *cpus == Some(0)).then(|| {

@@ -2,6 +2,7 @@
 
 pub mod bench;
 mod convert;
+mod global;
 mod mistakes;
 pub mod programs;
 mod run;
@@ -19,23 +20,18 @@ use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Parser, Subcomm
 use essaim_jobs::{AuthorId, split};
 
 use self::bench::{Bench, Own};
+use self::global::GENERAL;
+pub use self::global::Global;
 use self::programs::{Install, ListPrograms, Uninstall};
 pub use self::run::{Reduce, Run, TrustArg};
 use self::swarm::{Pair, SwarmKeys};
-use self::values::{
-    Listen, author, bytes, chunk_time, dht_node, hours, keep, listen, memory, peer, search_time,
-    upload,
-};
+use self::values::{author, chunk_time, hours, keep, memory, search_time};
 use crate::config::Config;
 use crate::shell;
-use essaim::net::{MachineName, PeerAddr, SwarmName};
+use essaim::net::SwarmName;
 use essaim::node::{HourRange, JOBS_PER_AUTHOR};
 use essaim::store::Home;
 
-/// Heading of the options that every command accepts.
-const GENERAL: &str = "Options for all commands";
-/// Heading of the network options, which every command accepts, too.
-const NETWORK: &str = "Network options for all commands";
 /// Heading of the conditions for jobs of other people.
 const GUESTS: &str = "Jobs of other people";
 
@@ -67,118 +63,6 @@ pub struct Cli {
     pub global: Global,
     #[command(subcommand)]
     pub command: Command,
-}
-
-#[derive(Debug, Clone, Args)]
-#[command(next_help_heading = GENERAL)]
-pub struct Global {
-    /// Folder in which essaim stores its data [default: a folder in ~/.local/share/essaim]
-    ///
-    /// Each running essaim process needs a folder of its own. By default, a process takes the first
-    /// free folder in essaim's data folder, which is usually ~/.local/share/essaim.
-    ///
-    /// Commands such as `essaim jobs` and `essaim status` look into all of these folders. With this
-    /// option, they look only into DIR.
-    #[arg(long, global = true, value_name = "DIR", env = "ESSAIM_HOME")]
-    pub home: Option<PathBuf>,
-    /// Swarm to join: its name, or the key file of a private swarm (see `essaim swarm`)
-    ///
-    /// Only machines in the same swarm work together. Everybody who knows the name of a public
-    /// swarm can join it. A private swarm is open only to machines that have its key.
-    ///
-    /// NAME can also be the text in the key file. On the command line, however, other users of this
-    /// machine can read the text in the list of running processes. With a file, they cannot.
-    #[arg(long, global = true, value_name = "NAME", env = "ESSAIM_SWARM", hide_env_values = true)]
-    #[arg(default_value = "public", value_parser = values::swarm(), help_heading = NETWORK)]
-    pub swarm: SwarmName,
-    /// Name of this machine, shown to other people [default: the host name, in a private swarm]
-    ///
-    /// Messages and lists show the name beside the identifier of the machine, as in 1a2b3c4d@lab-3.
-    /// Everybody can choose any name, so a name proves nothing. In a public swarm, where strangers
-    /// would learn the host name, a machine has a name only with this option. NAME can have up to
-    /// 32 letters, digits and the characters `-`, `_` and `.`.
-    #[arg(long = "name", global = true, value_name = "NAME", value_parser = values::machine_name)]
-    #[arg(help_heading = NETWORK)]
-    pub machine_name: Option<MachineName>,
-    /// Connect to another machine that runs essaim, at the address HOST:PORT
-    ///
-    /// Machines on the local network are found without this option. In another network, the address
-    /// of one machine is enough: through it, essaim finds the other machines. The option can be
-    /// repeated. ADDR can also be a libp2p multiaddress, such as /ip4/192.0.2.7/tcp/4001.
-    #[arg(long = "peer", global = true, value_name = "ADDR", value_parser = peer)]
-    #[arg(help_heading = NETWORK)]
-    pub peers: Vec<PeerAddr>,
-    /// True if `peers` was given on the command line, and not in the settings file.
-    #[arg(skip)]
-    pub are_peers_typed: bool,
-    /// Find machines all over the internet, without an address
-    ///
-    /// The machines meet on BitTorrent's DHT, a public directory that belongs to nobody. All of
-    /// them need this option, and the same swarm.
-    ///
-    /// Strangers can see that you take part. Everybody who knows the name of a public swarm can
-    /// look up the IP addresses of its machines. The machines of a private swarm can be looked up
-    /// only with its key. In both cases, some computers of the DHT see your IP address, and your
-    /// internet provider may think that you use BitTorrent.
-    #[arg(long, global = true, help_heading = NETWORK)]
-    pub internet: bool,
-    /// With --internet, enter BitTorrent's DHT at HOST:PORT [default: well-known computers]
-    ///
-    /// This is for networks that have a DHT of their own. The option can be repeated.
-    #[arg(long, global = true, value_name = "ADDR", value_parser = dht_node)]
-    #[arg(help_heading = NETWORK, hide_short_help = true)]
-    pub internet_bootstrap: Vec<String>,
-    /// Listen for other machines on IP:PORT [default: all interfaces, any free port]
-    ///
-    /// Set a fixed port if a firewall or a router must let the connections through. The option can
-    /// be repeated. ADDR can also be only a port, or a libp2p multiaddress.
-    #[arg(long, global = true, value_name = "ADDR", value_parser = listen, help_heading = NETWORK)]
-    pub listen: Vec<Listen>,
-    /// Do not search the local network for other machines that run essaim
-    ///
-    /// Other essaim processes on this machine are not searched for, either. To connect to a
-    /// machine, use --peer.
-    #[arg(long, global = true, help_heading = NETWORK)]
-    pub no_mdns: bool,
-    /// In a private swarm, read input files from the folder DIR that all machines see
-    ///
-    /// This is for machines with a common file system, such as NFS or Lustre. Inputs in DIR are
-    /// then not sent over the network. Give this option on all machines; the folder may have
-    /// another path on each of them. If a machine does not find the same bytes there, it uses the
-    /// network.
-    ///
-    /// All members of the swarm can find out what the files in DIR contain. Files and folders that
-    /// only their owner can read are left out.
-    #[arg(long, global = true, value_name = "DIR", help_heading = NETWORK, hide_short_help = true)]
-    pub shared_files: Option<PathBuf>,
-    /// Upload at most SIZE (such as 1MiB) per second to other machines [default: no limit]
-    ///
-    /// The limit applies to files and to large outputs, but not to short messages.
-    #[arg(long, global = true, value_name = "SIZE", value_parser = upload, help_heading = NETWORK)]
-    pub upload: Option<u64>,
-    /// Use at most SIZE of disk space for other people's jobs
-    ///
-    /// Each person gets at most half of the space that the others leave.
-    ///
-    /// When the space is full, essaim deletes the files that have not been used for the longest
-    /// time.
-    #[arg(long, global = true, value_name = "SIZE", default_value = "10GiB", value_parser = bytes)]
-    pub disk: u64,
-    /// Print messages and lists as JSON instead of text
-    ///
-    /// Messages appear on standard error, one JSON object per line. Lists and reports appear on
-    /// standard output. The output of the programs that you run does not change.
-    #[arg(long, global = true)]
-    pub json: bool,
-    /// Print no messages except errors
-    #[arg(long, short, global = true)]
-    pub quiet: bool,
-    /// Log what essaim does to standard error (use -vv for more details)
-    ///
-    /// `essaim run`, `attach` and `results` also show the end of what the program has written to
-    /// standard error on each chunk of the input.
-    #[arg(long, short, global = true, action = ArgAction::Count)]
-    pub verbose: u8,
 }
 
 // A variant without a text has the help text of its struct. A text here would replace all
@@ -225,6 +109,7 @@ pub enum Command {
     /// format of this file, so you can copy lines from the output to the file.
     Config,
     Shell(Setup),
+    Serve(Serve),
     /// Show which jobs use this machine's cores at the moment
     ///
     /// If the machine lends fewer cores than it could, the command shows the reason.
@@ -307,6 +192,19 @@ pub struct Join {
     /// `essaim join -v` prints the key of each job's author.
     #[arg(long, value_name = "KEY", value_parser = author, help_heading = GUESTS)]
     pub never_authors: Vec<AuthorId>,
+}
+
+/// Run the jobs of another program, such as Python.
+///
+/// The Python package `essaim` starts this command by itself. If the program dies, other machines
+/// continue its jobs.
+#[derive(Debug, Args)]
+pub struct Serve {
+    /// Read requests from standard input, and write results to standard output
+    #[arg(long, required = true)]
+    pub stdio: bool,
+    #[command(flatten)]
+    pub machine: ThisMachine,
 }
 
 /// Options for this machine's part in a job of its user.

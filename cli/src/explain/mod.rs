@@ -16,10 +16,11 @@ use super::format::short;
 use super::homes::{homes, no_answer};
 use super::jobs::{JobSource, KnownJob, counts, ending, job_prefix, over, remedy};
 use super::node::NodeOptions;
-use diagnosis::{hint, sentence};
 use essaim::control;
 use essaim::node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
 use essaim::store::{Home, SavedJob, free_bytes};
+
+pub use diagnosis::{hint, sentence};
 
 /// Minimum free disk space, in bytes; a disk with less counts as full.
 const FULL_BYTES: u64 = 1 << 20;

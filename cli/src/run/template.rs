@@ -42,7 +42,7 @@ impl JobTemplate {
         let options = &self.options;
         Submission {
             name: self.name.clone(),
-            program: self.program.clone(),
+            program: self.program.clone().into(),
             role: Role::Map,
             first_chunk,
             argv: self.args.clone(),

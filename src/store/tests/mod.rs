@@ -45,7 +45,7 @@ fn saved(home: &Home, dir: &Path) -> (SavedJob, Vec<Vec<u8>>) {
     );
     manifest.check().unwrap();
     let row = JobRow::new(Signed::sign(manifest, &author));
-    (draft.save(home, row, b"program", None).unwrap(), inputs)
+    (draft.save(home, row, "program", None).unwrap(), inputs)
 }
 
 #[test]

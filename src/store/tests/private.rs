@@ -42,7 +42,7 @@ fn submit(home: &Home, nonce: u64) -> SavedJob {
     let manifest = result_cache::manifest(1, pages, AuthorId(author.public()), nonce);
     let key = CacheKey::of(&manifest, "engine");
     let row = JobRow::new(Signed::sign(manifest, &author));
-    draft.save(home, row, b"program", Some(key)).unwrap()
+    draft.save(home, row, "program", Some(key)).unwrap()
 }
 
 #[test]

@@ -56,7 +56,7 @@ impl Setup {
         manifest.check().unwrap();
         let key = CacheKey::of(&manifest, ENGINE);
         draft
-            .save(&self.home, JobRow::new(Signed::sign(manifest, &author)), b"program", Some(key))
+            .save(&self.home, JobRow::new(Signed::sign(manifest, &author)), "program", Some(key))
             .unwrap()
     }
 
@@ -469,7 +469,7 @@ fn outputs_of_a_job_whose_data_changed_meanwhile_are_not_kept() {
         manifest.created_ms = since.as_millis() as u64 + 60_000;
         let key = CacheKey::of(&manifest, ENGINE);
         let row = JobRow::new(Signed::sign(manifest, &author));
-        let job = draft.save(&setup.home, row, b"program", Some(key)).unwrap();
+        let job = draft.save(&setup.home, row, "program", Some(key)).unwrap();
         let (id, before) = (job.id(), setup.files("outputs").len());
         keep_all(&Arc::new(job.outputs().unwrap()), 0..1, |_| true);
         match written {

@@ -58,7 +58,7 @@ fn job(home: &Home, mut draft: Draft, role: Role) -> (Arc<Manifest>, Arc<Inputs>
         nonce: rand::random(),
     };
     let saved =
-        draft.save(home, JobRow::new(Signed::sign(manifest, &author)), b"program", None).unwrap();
+        draft.save(home, JobRow::new(Signed::sign(manifest, &author)), "program", None).unwrap();
     let (row, inputs, outputs) = saved.open().unwrap();
     (Arc::new(row.manifest.body), Arc::new(inputs), Arc::new(outputs))
 }

@@ -28,6 +28,7 @@ use crate::interrupts::{Interrupt, Interrupts};
 use essaim::control::{Call, Request, Requests};
 use essaim::node::{Fold, Job, Node};
 
+pub use self::control::respond;
 pub use self::detach::detach;
 pub use self::time_limit::TimeLimit;
 

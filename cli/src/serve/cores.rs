@@ -1,0 +1,49 @@
+//! Estimate of the cores that peers lend. A search for them can take seconds, so it runs in the
+//! background, and only while the client submits jobs.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use essaim::net;
+use tokio::sync::Notify;
+use tokio::task::AbortHandle;
+
+/// Minimum time between two searches.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Number of cores that peers lend, as of the latest search.
+#[derive(Debug)]
+pub struct PeerCores {
+    count: Arc<AtomicU32>,
+    wanted: Arc<Notify>,
+    search: AbortHandle,
+}
+
+impl PeerCores {
+    /// Starts the first search.
+    pub fn start(net: net::Handle) -> PeerCores {
+        let (count, wanted) = (Arc::new(AtomicU32::new(0)), Arc::new(Notify::new()));
+        let (found, is_wanted) = (Arc::clone(&count), Arc::clone(&wanted));
+        let search = tokio::spawn(async move {
+            loop {
+                found.store(net.estimate_cores().await, Ordering::Relaxed);
+                tokio::time::sleep(PAUSE).await;
+                is_wanted.notified().await;
+            }
+        });
+        PeerCores { count, wanted, search: search.abort_handle() }
+    }
+
+    /// Returns the result of the latest search, and asks for another one.
+    pub fn known(&self) -> u32 {
+        self.wanted.notify_one();
+        self.count.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for PeerCores {
+    fn drop(&mut self) {
+        self.search.abort();
+    }
+}

@@ -1,0 +1,158 @@
+//! Work whose inputs arrive while it runs. The inputs of a job are fixed, so a feed is a series of
+//! jobs. Each consists of the inputs that have arrived since the one before.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use essaim_jobs::{FailureNote, NodeId};
+use serde::Serialize;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+
+use super::map::Options;
+use super::{Error, Program, Shared, SwarmRef, inputs, job, read};
+use crate::node::{Progress, Submission};
+use crate::store::{Draft, SealedOutput};
+
+/// Maximum number of inputs that wait in memory for their job.
+pub(super) const WAITING: usize = 4_096;
+/// Maximum number of jobs of one feed that run at once.
+const JOBS: usize = 8;
+
+/// Entrance for the inputs of work that is running. Dropping it is the same as [`Feed::close`].
+#[derive(Debug)]
+pub struct Feed {
+    pub(super) inputs: mpsc::Sender<Vec<u8>>,
+    /// True if the program has a split function; see [`inputs::encoded`].
+    pub(super) are_parts: bool,
+    /// Number of the next input.
+    pub(super) next: usize,
+}
+
+impl Feed {
+    /// Adds an input, and returns its number, counted from 0. Waits while 4,096 inputs wait for
+    /// their job.
+    ///
+    /// # Errors
+    /// Returns [`Error::Input`] if the input cannot be encoded or is too large, and [`Error::Gone`]
+    /// if the work has ended. The stream of events then tells why.
+    pub async fn push(&mut self, input: impl Serialize) -> Result<usize, Error> {
+        let content = inputs::encoded(self.next, &input, self.are_parts)?;
+        self.inputs.send(content).await.map_err(|_| Error::Gone)?;
+        self.next += 1;
+        Ok(self.next - 1)
+    }
+
+    /// Declares that no input follows. The stream of events ends after the last result.
+    pub fn close(self) {}
+}
+
+/// News about the work of a [`Feed`].
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// An input has its final result.
+    Finished(Finished),
+    /// One of the feed's jobs has made progress.
+    Progress(Box<Progress>),
+}
+
+/// Final result of one chunk.
+#[derive(Clone, Debug)]
+pub struct Finished {
+    /// Number of the chunk's input, counted from 0.
+    pub input: usize,
+    /// Peer that ran the chunk.
+    pub peer: NodeId,
+    /// Approximate processor time of the chunk. `None` for a result from the disk.
+    pub cpu: Option<Duration>,
+    /// What the program has printed, or its failure after all retries.
+    pub result: Result<Bytes, FailureNote>,
+}
+
+impl Finished {
+    /// Reads the result of the input number `input`. Blocks.
+    ///
+    /// # Errors
+    /// Returns the system's error if the disk cannot be read.
+    pub fn read(input: usize, output: &SealedOutput) -> io::Result<Finished> {
+        let result = match output.failure() {
+            Some(failure) => Err(failure),
+            None => Ok(output.printed().and_then(|all| all.read(0, all.len() as usize))?),
+        };
+        Ok(Finished { input, peer: output.worker, cpu: output.cpu, result })
+    }
+}
+
+/// Settings of all jobs of a feed.
+pub(super) struct Series {
+    pub shared: Weak<Shared>,
+    pub program: Program,
+    pub options: Options,
+    pub events: mpsc::Sender<Event>,
+}
+
+impl Series {
+    /// Runs jobs until `inputs` is closed and all results have been sent. `first` contains the
+    /// inputs that were known before.
+    ///
+    /// # Errors
+    /// Returns the first error of a job. The other jobs then end when the stream is dropped.
+    pub async fn run(self, first: Draft, mut inputs: mpsc::Receiver<Vec<u8>>) -> Result<(), Error> {
+        let (mut jobs, mut arrived, mut is_open) = (JoinSet::new(), Vec::new(), true);
+        let (mut draft, mut count) = (Some(first), 0_u32);
+        loop {
+            if let Some(draft) = draft.take().filter(|draft| draft.chunks() > 0) {
+                let first_chunk = count;
+                count = count.checked_add(draft.chunks() as u32).ok_or(Error::Failed)?;
+                jobs.spawn(self.job(draft, first_chunk)?);
+            }
+            tokio::select! {
+                Some(ended) = jobs.join_next() => {
+                    if let Err(error) = ended.unwrap_or(Err(Error::Gone)) {
+                        // A job whose task is aborted would not be cancelled.
+                        jobs.detach_all();
+                        return Err(error);
+                    }
+                }
+                new = inputs.recv_many(&mut arrived, WAITING), if is_open && jobs.len() < JOBS => {
+                    is_open = new > 0;
+                    let (shared, arrived) = (self.node()?, std::mem::take(&mut arrived));
+                    let write = move || inputs::write(&shared.node, arrived.into_iter().map(Ok));
+                    draft = Some(tokio::task::spawn_blocking(write).await.map_err(|_| Error::Gone)??);
+                }
+                else => return Ok(()),
+            }
+        }
+    }
+
+    fn node(&self) -> Result<Arc<Shared>, Error> {
+        self.shared.upgrade().filter(|_| !self.events.is_closed()).ok_or(Error::Gone)
+    }
+
+    /// Returns the task that runs one job, and sends its events.
+    fn job(
+        &self,
+        draft: Draft,
+        first_chunk: u32,
+    ) -> Result<impl Future<Output = Result<(), Error>> + use<>, Error> {
+        let swarm = SwarmRef::new(self.node()?);
+        let (program, options) = (self.program.clone(), self.options.clone());
+        let events = self.events.clone();
+        Ok(async move {
+            let compose = move || options.compose(program, draft, false);
+            let composed = tokio::task::spawn_blocking(compose).await;
+            let (program, work) = composed.map_err(|_| Error::Gone)??;
+            let work = (program, Submission { first_chunk, ..work });
+            let (progress, mut changes) = watch::channel(Progress::default());
+            let report = async {
+                while changes.changed().await.is_ok() {
+                    // A later report replaces one that finds no room.
+                    let _ = events.try_send(Event::Progress(Box::new(changes.borrow().clone())));
+                }
+            };
+            tokio::join!(job::run(swarm, work, read::finished, events.clone(), progress), report).0
+        })
+    }
+}
