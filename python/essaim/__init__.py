@@ -1,0 +1,43 @@
+"""Runs Python functions on many machines, without a central server.
+
+    from essaim import Swarm
+
+    with Swarm() as swarm:
+        for square in swarm.map(lambda x: x * x, range(1_000)):
+            print(square)
+
+Each machine that runs ``essaim join`` helps. It needs neither Python nor your packages: the interpreter is WebAssembly, and
+travels with the job.
+"""
+
+from . import _joblib_hook
+from ._errors import BadResult, BrokenSwarm, CallFailed, CannotSend, RemoteError, RemoteTraceback, SwarmError
+from ._executor import Executor, Future
+from ._files import Reference, open  # noqa: F401 (`import *` must not hide the built-in `open`)
+from ._job import Job
+from ._options import Options
+from ._swarm import Peer, Swarm, Unfinished
+
+__all__ = [
+    "BadResult",
+    "BrokenSwarm",
+    "CallFailed",
+    "CannotSend",
+    "Executor",
+    "Future",
+    "Job",
+    "Options",
+    "Peer",
+    "Reference",
+    "RemoteError",
+    "RemoteTraceback",
+    "Swarm",
+    "SwarmError",
+    "Unfinished",
+]
+
+for _name in __all__:
+    # Tracebacks then show the public names.
+    globals()[_name].__module__ = __name__
+
+_joblib_hook.install()

@@ -1,0 +1,187 @@
+"""Calls that wait for their results. The dispatcher's thread sends them in batches, and delivers the outputs."""
+
+from __future__ import annotations
+
+import abc
+import hashlib
+import pickle
+from collections import deque
+from collections.abc import Sequence
+from concurrent.futures import Future, InvalidStateError
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ._files import DataFile
+from ._guest import sections
+from ._options import Options
+from ._pack import Packed, Packer
+from ._results import Results
+from ._sizer import Sizer
+from ._unpack import Outcome, Unpacker
+
+
+@dataclass(frozen=True, eq=False)
+class Settings:
+    """Options of calls, with all defaults filled in, and what follows from them."""
+
+    options: Options
+    files: frozenset[DataFile]
+    packer: Packer
+    unpacker: Unpacker
+
+
+class Batch(NamedTuple):
+    """Calls that form one chunk. The number of a call selects its random numbers; in a map, it is the call's position."""
+
+    calls: Calls
+    numbers: Sequence[int]
+    items: list
+
+    def split(self, count: int) -> list[Batch]:
+        """Splits the batch into at most `count` parts."""
+        size = -(-len(self.numbers) // count)
+        parts = [slice(at, at + size) for at in range(0, len(self.numbers), size)]
+        return [Batch(self.calls, self.numbers[part], self.items[part]) for part in parts]
+
+
+class Calls(abc.ABC):
+    """Calls with the same settings and about the same cost."""
+
+    def __init__(self, name: str, settings: Settings, seed: bytes, size: int | None) -> None:
+        self.name, self.settings, self._seed = name, settings, seed
+        self.sizer = Sizer(size or (1 if settings.options.cache else None))
+        # Parts of failed batches, which are sent again.
+        self.retried: list[Batch] = []
+        # Number of batches that were taken, and have not ended.
+        self.running = 0
+
+    @abc.abstractmethod
+    def waiting(self) -> int:
+        """Returns the number of calls that are in no batch yet."""
+
+    @abc.abstractmethod
+    def take(self, size: int, count: int) -> list[Batch]:
+        """Forms `count` batches of `size` waiting calls. The last ones may be smaller."""
+
+    @abc.abstractmethod
+    def pack(self, batch: Batch) -> list[Packed]:
+        """Returns the sections of a batch's input behind the settings; see `run` in `_guest/main.py`."""
+
+    @abc.abstractmethod
+    def is_wanted(self, batch: Batch) -> bool:
+        """True if a result of the batch is still needed."""
+
+    @abc.abstractmethod
+    def deliver(self, batch: Batch, output: bytes | BaseException, peer: str = "") -> None:
+        """Passes the output of a batch to the user, or an error for each of its calls."""
+
+    @abc.abstractmethod
+    def abort(self, error: BaseException) -> None:
+        """Ends the calls that are in no batch yet with an error."""
+
+    def is_over(self) -> bool:
+        """True if the dispatcher can forget these calls."""
+        return not (self.running or self.retried or self.waiting())
+
+    def encode(self, batch: Batch, packed: list[Packed]) -> list[bytes]:
+        """Returns the input of a batch's chunk, in parts."""
+        seed, numbers, parts = self._seed, batch.numbers, [one.data for one in packed]
+        if self.settings.options.cache:
+            # The seed is the same in each run, and different calls need different numbers.
+            seed, numbers = hashlib.sha256(b"".join([seed, *parts])).digest(), range(len(numbers))
+        parts.insert(0, pickle.dumps((seed, numbers, self.settings.options.env, self.settings.options.allow_pickle), 5))
+        return [*parts, sections.trailer(parts)]
+
+
+class Mapped(Calls):
+    """Calls of one function with many arguments, whose outputs go to `results`."""
+
+    def __init__(self, name: str, settings: Settings, seed: bytes, size: int | None, function: Packed, results: Results):
+        super().__init__(name, settings, seed, size)
+        self.results, self._function = results, function
+        self._waiting: deque[tuple] = deque()
+        # Number of the first waiting call.
+        self._first = 0
+        # True if calls may be taken from the end, because no further ones follow.
+        self._is_whole = False
+
+    def extend(self, items: list[tuple], is_whole: bool) -> None:
+        """Adds the arguments of further calls. `is_whole` is true if they are those of all calls."""
+        self._waiting += items
+        self._is_whole = is_whole
+
+    def waiting(self) -> int:
+        return 0 if self.results.is_closed else len(self._waiting)
+
+    def take(self, size: int, count: int) -> list[Batch]:
+        batches = []
+        for nth in range(count):
+            length = min(size, len(self._waiting))
+            # Costs often grow or shrink along the input, so a wave tries both of its ends.
+            if self._is_whole and self.sizer.is_probing and nth % 2 and count * size < len(self._waiting):
+                items = [self._waiting.pop() for _ in range(length)][::-1]
+                first = self._first + len(self._waiting)
+            else:
+                items = [self._waiting.popleft() for _ in range(length)]
+                first, self._first = self._first, self._first + length
+            batches.append(Batch(self, range(first, first + length), items))
+        return batches
+
+    def pack(self, batch: Batch) -> list[Packed]:
+        return [self._function, self.settings.packer.pack(batch.items)]
+
+    def is_wanted(self, batch: Batch) -> bool:
+        return not self.results.is_closed
+
+    def deliver(self, batch: Batch, output: bytes | BaseException, peer: str = "") -> None:
+        self.results.add(batch.numbers, output, peer)
+
+    def abort(self, error: BaseException) -> None:
+        self._waiting.clear()
+        self.results.fail_missing(error)
+
+    def is_over(self) -> bool:
+        # The jobs stay on the disk until the user has the results.
+        return self.results.is_closed and not self.running
+
+
+class Submitted(Calls):
+    """Calls of which each has a future. Each item is a future, with its pickled function and arguments."""
+
+    def __init__(self, name: str, settings: Settings, seed: bytes) -> None:
+        super().__init__(name, settings, seed, None)
+        self._waiting: deque[tuple[int, tuple[Future, Packed]]] = deque()
+
+    def add(self, number: int, future: Future, call: Packed) -> None:
+        self._waiting.append((number, (future, call)))
+
+    def waiting(self) -> int:
+        return len(self._waiting)
+
+    def take(self, size: int, count: int) -> list[Batch]:
+        batches = []
+        for _ in range(count):
+            taken = [self._waiting.popleft() for _ in range(min(size, len(self._waiting)))]
+            batches.append(Batch(self, [number for number, _ in taken], [item for _, item in taken]))
+        return batches
+
+    def pack(self, batch: Batch) -> list[Packed]:
+        return [Packed(b"", frozenset(), frozenset()), *(call for _, call in batch.items)]
+
+    def is_wanted(self, batch: Batch) -> bool:
+        return not all(future.done() for future, _ in batch.items)
+
+    def deliver(self, batch: Batch, output: bytes | BaseException, peer: str = "") -> None:
+        if isinstance(output, BaseException):
+            outcomes = [Outcome(None, output)] * len(batch.items)
+        else:
+            outcomes = self.settings.unpacker.outcomes(output, len(batch.items), peer)
+        for (future, _), (value, error) in zip(batch.items, outcomes):
+            # The user may cancel a future at any time.
+            with suppress(InvalidStateError):
+                future.set_result(value) if error is None else future.set_exception(error)
+
+    def abort(self, error: BaseException) -> None:
+        for batch in self.take(len(self._waiting), 1):
+            self.deliver(batch, error)

@@ -1,0 +1,184 @@
+"""Connection to the node, which is the process `essaim serve --stdio`.
+
+The node is a process of its own so that its crash leaves Python alive, and so that it can hand the jobs over to its peers
+after a crash of Python. `cli/src/serve/frames.rs` describes the messages.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import json
+import os
+import shutil
+import subprocess
+import sys
+import sysconfig
+import threading
+import weakref
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from ._errors import BrokenSwarm, CallFailed, SwarmError
+from ._files import DataFile
+
+# Maximum number of lines of the node's messages that an error repeats.
+_LAST_LINES = 20
+_HINTS = {
+    "time": "allow more processor time with swarm.options(timeout=SECONDS)",
+    "memory": 'allow more memory with swarm.options(memory="2GiB"); the maximum is 4 GiB',
+    "output": "a result can have at most 256 MiB: return less, or make more calls",
+}
+_connections: weakref.WeakSet[Connection] = weakref.WeakSet()
+
+
+@dataclass(frozen=True)
+class JobRequest:
+    """Description of a job, without its inputs. `memory` (bytes) and `seconds` (processor time) limit each chunk."""
+
+    name: str
+    program: str
+    data: Iterable[DataFile]
+    memory: int
+    seconds: float
+    invoke: str | None = None
+    argv: Sequence[str] = ()
+    retries: int = 0
+    copies: int = 1
+    trust: str = "own"
+    cache: bool = False
+    # True if peers continue the job after the end of this process.
+    keep: bool = False
+
+
+def command() -> str:
+    """Returns the path of the command `essaim`, which is installed beside this package."""
+    folders = [sysconfig.get_path("scripts"), sysconfig.get_path("scripts", sysconfig.get_preferred_scheme("user"))]
+    # `pip install --target` puts commands there.
+    folders.append(str(Path(__file__).parent.with_name("bin")))
+    found = os.environ.get("ESSAIM") or shutil.which("essaim", path=os.pathsep.join(folders)) or shutil.which("essaim")
+    if not found:
+        raise BrokenSwarm("the command `essaim` is missing", "install essaim again, or set the variable ESSAIM to its path")
+    return found
+
+
+def failure(event: dict) -> SwarmError:
+    """Converts the event `failure` or `error` into an exception."""
+    if event["event"] == "error":
+        return SwarmError(event["message"], event["hint"])
+    hint = _HINTS.get(event["limit"], "the call has ended its interpreter, for example by `os._exit` or by deep recursion in C")
+    return CallFailed(f"on {event['peer']}: {event['message']}", hint, event["limit"], event["peer"])
+
+
+class Connection:
+    """Running node. `options` are those of its command line.
+
+    Only one thread may send requests.
+    """
+
+    def __init__(self, options: Sequence[str]) -> None:
+        pipe = subprocess.PIPE
+        try:
+            # A session of its own keeps Ctrl-C, and the end of a notebook's kernel, from the node.
+            self._process = subprocess.Popen(
+                [command(), "serve", "--stdio", *options], stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
+            )
+        except OSError as error:
+            raise BrokenSwarm(f"cannot start {command()}: {error.strerror}", "install essaim again") from None
+        _connections.add(self)
+        self._tags, self._lines = itertools.count(1), []
+        try:
+            # Properties of the node, such as its `home` and the number of its `cores`.
+            self.node = self._next_event()
+        except BaseException:
+            self._process.kill()
+            raise
+        if not self.node:
+            raise BrokenSwarm(self._process.communicate()[1].decode(errors="replace").strip().removeprefix("essaim: "))
+
+    def listen(self, on_event: Callable[[dict], object]) -> None:
+        """Starts a thread that passes each event to `on_event`, with its bytes as `data`. The last event is `closed`."""
+        self._messages = threading.Thread(target=self._forward_messages, name="essaim messages", daemon=True)
+        self._events = threading.Thread(target=self._forward_events, args=[on_event], name="essaim events", daemon=True)
+        self._messages.start()
+        self._events.start()
+
+    @classmethod
+    def run_once(cls, options: Sequence[str], job: JobRequest, parts: Sequence[bytes]) -> bytes:
+        """Runs a job of one chunk in a node of its own, and returns the output.
+
+        Starts no thread, which Python refuses while it waits for calls at its exit.
+        """
+        connection = cls(options)
+        try:
+            connection.submit(job, [parts])
+            while (event := connection._next_event()) and event["event"] == "started":
+                pass
+        finally:
+            connection._process.kill()
+            messages = connection._process.communicate()[1].decode(errors="replace")
+        if not event:
+            raise BrokenSwarm(f"the node that prepares the interpreter has ended\n{messages}".strip(), "run `essaim doctor`")
+        if event["event"] != "output":
+            raise failure(event)
+        return event["data"]
+
+    def submit(self, job: JobRequest, inputs: Sequence[Sequence[bytes]]) -> int:
+        """Submits a job, and returns the tag of its events. Each input is given in parts."""
+        fields = {**vars(job), "data": sorted(job.data), "trust": job.trust.title()}
+        fields["millis"] = max(1, round(fields.pop("seconds") * 1_000))
+        fields["inputs"] = [sum(map(len, parts)) for parts in inputs]
+        return self.request("submit", itertools.chain.from_iterable(inputs), job=fields)
+
+    def request(self, name: str, parts: Iterable[bytes] = (), **fields: object) -> int:
+        """Sends a request, and returns its tag. If the node has ended, the event `closed` follows instead of an answer."""
+        fields = {"request": name, "tag": next(self._tags), **fields}
+        encoded = json.dumps(fields).encode()
+        with contextlib.suppress(BrokenPipeError):
+            self._process.stdin.writelines([len(encoded).to_bytes(4, "little"), encoded, *parts])
+            self._process.stdin.flush()
+        return fields["tag"]
+
+    def close(self) -> None:
+        """Lets the node leave the swarm, and waits for its end. Peers continue the jobs that were not released."""
+        with contextlib.suppress(BrokenPipeError):
+            self._process.stdin.close()
+        self._events.join()
+
+    def _next_event(self) -> dict | None:
+        read = self._process.stdout.read
+        length = int.from_bytes(read(4), "little")
+        if not length or len(encoded := read(length)) < length:
+            return None
+        event = json.loads(encoded)
+        event["data"] = read(event["len"])
+        return event if len(event["data"]) == event["len"] else None
+
+    def _forward_events(self, on_event: Callable[[dict], object]) -> None:
+        with self._process.stdout:
+            while event := self._next_event():
+                on_event(event)
+        status = self._process.wait()
+        self._messages.join()
+        message = "".join([f"the node has ended with status {status}\n", *self._lines]).strip()
+        on_event({"event": "closed", "error": BrokenSwarm(message, "create a new Swarm; its method `attach` continues a map")})
+
+    def _forward_messages(self) -> None:
+        with self._process.stderr:
+            for line in self._process.stderr:
+                self._lines = [*self._lines[-_LAST_LINES:], line.decode(errors="replace")]
+                # A test runner may have closed the stream.
+                with contextlib.suppress(AttributeError, OSError, ValueError):
+                    sys.stderr.write(self._lines[-1])
+
+
+def _disconnect_child() -> None:
+    """Closes the pipes in a forked process. They would keep the node from noticing the end of its parent."""
+    for connection in _connections:
+        if not connection._process.stdin.closed:
+            with open(os.devnull, "wb") as nowhere:
+                os.dup2(nowhere.fileno(), connection._process.stdin.fileno(), inheritable=False)
+
+
+os.register_at_fork(after_in_child=_disconnect_child)

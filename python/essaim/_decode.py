@@ -1,0 +1,218 @@
+"""Builds a result from the plain data that `_guest/data.py` has written, or that a lying peer has made up.
+
+Unpickling would let a stranger run code on this machine, and a list of allowed names does not prevent that. This format has
+no references and no callables, so a value is no larger than its encoding. Each builder gets only arguments of the exact
+types that are listed for it. No constructor of the user's classes runs.
+"""
+
+from __future__ import annotations
+
+import array
+import collections
+import datetime
+import decimal
+import enum
+import fractions
+import functools
+import sys
+import types
+import uuid
+import zoneinfo
+from collections.abc import Callable
+
+from ._guest import arrays, data, rebuild
+
+# Maximum number of keys with the same hash, and maximum size of the numbers in a fraction. Both take quadratic time.
+_EQUAL_HASHES, _FRACTION_BITS = 256, 1 << 18
+
+
+def _kind(value: object) -> str:
+    """Returns the name of a value's type in the table of builders."""
+    kind, numpy, pandas = type(value), sys.modules.get("numpy"), sys.modules.get("pandas")
+    package = kind.__module__.partition(".")[0]
+    if package == "pandas" and isinstance(value, (pandas.Index, pandas.api.extensions.ExtensionArray)):
+        return "Index" if isinstance(value, pandas.Index) else "ExtensionArray"
+    if package == "numpy" and isinstance(value, numpy.number):
+        return "timedelta64" if isinstance(value, numpy.timedelta64) else "number"
+    return kind.__name__.removesuffix("Type") if package in ("builtins", "datetime", "numpy", "pandas") else "other"
+
+
+def _fits(value: object, kinds: str) -> bool:
+    """True if a value has one of the `kinds`, such as `int|None`. `[int]` is a list or a tuple of them, and `*` anything."""
+    if kinds.startswith("[") and kinds.endswith("]"):
+        return type(value) in (list, tuple) and all(_fits(item, kinds[1:-1]) for item in value)
+    return kinds == "*" or _kind(value) in kinds.split("|")
+
+
+def _names(attributes: dict) -> dict:
+    """Checks the names of attributes. Python and numpy give a meaning to those with two underscores, and to one more."""
+    if not all(type(name) is str and not name.startswith("__") and name != "print_file_and_line" for name in attributes):
+        raise ValueError("an attribute has a reserved name")
+    return attributes
+
+
+def _keys(keys: list) -> list:
+    """Checks the keys of a set or a dictionary. With equal hashes, building it would take quadratic time."""
+    if len(keys) > _EQUAL_HASHES and max(collections.Counter(map(hash, keys)).values()) > _EQUAL_HASHES:
+        raise ValueError("too many keys have the same hash")
+    return keys
+
+
+def _fraction(numerator: int, denominator: int) -> fractions.Fraction:
+    if max(numerator.bit_length(), denominator.bit_length()) > _FRACTION_BITS:
+        raise ValueError("a fraction has too many digits")
+    return fractions.Fraction(numerator, denominator)
+
+
+def _is_passive(kind: type) -> bool:
+    """True if a class adds no method that could act on the attributes of an instance."""
+    methods = {name for name, value in vars(kind).items() if isinstance(value, (types.FunctionType, property))}
+    return kind.__module__ == "builtins" or methods <= {"__init__", "__reduce__"}
+
+
+def _fill(made: object, attributes: dict) -> None:
+    kind = type(made)
+    slots = data.slots(kind)
+    for name, value in _names(attributes).items():
+        if isinstance(getattr(kind, name, None), (types.FunctionType, types.MethodDescriptorType)):
+            raise ValueError(f"the attribute `{name}` would hide a method")
+        slots[name].__set__(made, value) if name in slots else vars(made).update({name: value})
+
+
+def _zoned(kind: type) -> Callable:
+    def build(text: str, zone: str | datetime.timezone | None, fold: int) -> object:
+        return kind.fromisoformat(text).replace(tzinfo=zoneinfo.ZoneInfo(zone) if type(zone) is str else zone, fold=fold)
+
+    return build
+
+
+def _default_dict(factory: str | None, content: dict) -> collections.defaultdict:
+    return collections.defaultdict(factory and {base.__name__: base for base in data.BASES}[factory], content)
+
+
+_ZONE, _VALUES = "str|timezone|None", "ndarray|ExtensionArray"
+_POINT = "int|float|number|Timestamp|Timedelta"
+_SCALAR = f"{_POINT}|bool|str|None|NA|NaT|Period|Interval|date|timedelta64"
+# Function of each builder, and the kinds of its arguments.
+_BUILDERS: dict[str, tuple[Callable, str]] = {
+    "int": (lambda digits: int(digits, 16), "str"),
+    "complex": (complex, "float float"),
+    "range": (range, "int int int"),
+    "slice": (slice, "* * *"),
+    "ellipsis": (lambda: ..., ""),
+    "typed_array": (array.array, "str list|str"),
+    "counter": (collections.Counter, "dict"),
+    "ordered_dict": (collections.OrderedDict, "dict"),
+    "default_dict": (_default_dict, "str|None dict"),
+    "deque": (collections.deque, "list int|None"),
+    "date": (datetime.date.fromisoformat, "str"),
+    "time": (_zoned(datetime.time), f"str {_ZONE} int"),
+    "datetime": (_zoned(datetime.datetime), f"str {_ZONE} int"),
+    "duration": (datetime.timedelta, "int int int"),
+    "timezone": (lambda offset, name: datetime.timezone(offset, *name), "timedelta [str]"),
+    "decimal": (decimal.Decimal, "str"),
+    "fraction": (_fraction, "int int"),
+    "path": (rebuild.path, "bool str"),
+    "namespace": (lambda attributes: types.SimpleNamespace(**_names(attributes)), "dict"),
+    "uuid": (lambda number: uuid.UUID(int=number), "int"),
+    "dtype": (arrays.dtype, "str|list"),
+    "array": (arrays.array, "str|list [int] str bytes|bytearray"),
+    "objects": (arrays.objects, "str [int] list"),
+    "scalar": (arrays.scalar, "ndarray"),
+    "masked": (arrays.masked, "ndarray ndarray ndarray bool"),
+    "seed_sequence": (arrays.seed_sequence, "[int] [int] int int"),
+    "generator": (arrays.generator, "dict SeedSequence|None"),
+    "legacy_generator": (arrays.legacy_generator, "dict"),
+    "frame": (arrays.frame, f"Index Index [{_VALUES}] dict"),
+    "series": (arrays.series, f"{_VALUES} Index * dict"),
+    "range_index": (arrays.range_index, "int int int *"),
+    "multi_index": (arrays.multi_index, "[Index] [ndarray] list"),
+    "index": (arrays.index, f"{_VALUES} * str|None"),
+    "categorical": (arrays.categorical, "ndarray Index bool"),
+    "times": (arrays.times, f"ndarray {_ZONE}"),
+    "extension": (arrays.extension, f"[{_SCALAR}] str"),
+    "missing": (arrays.missing, "bool"),
+    "timestamp": (arrays.timestamp, f"datetime64 {_ZONE}"),
+    "timedelta": (arrays.timedelta, "timedelta64"),
+    "period": (arrays.period, "int str"),
+    "interval": (arrays.interval, f"{_POINT} {_POINT} str"),
+}
+_CONTAINERS = {
+    "list": list,
+    "tuple": tuple,
+    "set": lambda items: set(_keys(items)),
+    "frozenset": lambda items: frozenset(_keys(items)),
+    "dict": lambda parts: dict(zip(_keys(parts[::2]), parts[1::2], strict=True)),
+}
+
+
+class Decoder:
+    """Builds the values of one output. `sent_class` returns the user's class for a token, and `sent` all of them."""
+
+    def __init__(self, buffers: list[memoryview], sent_class: Callable[[str], type], sent: Callable[[], set[type]]) -> None:
+        self._buffers, self._sent_class, self._sent = dict(enumerate(buffers)), sent_class, functools.cache(sent)
+        self._builders = _BUILDERS | {
+            "bytes": (lambda number: bytes(self.buffer(number)), "int"),
+            "bytearray": (lambda number: bytearray(self.buffer(number)), "int"),
+            "member": (self._member, "str *"),
+            "instance": (self._instance, "str * dict"),
+            "exception": (self._exception, "str tuple dict"),
+        }
+
+    def buffer(self, number: int) -> memoryview:
+        """Returns a buffer. Each can be used once."""
+        return self._buffers.pop(number)
+
+    def decode(self, tree: object) -> object:
+        """Returns the value of a tree. Raises any `Exception` if the tree is malformed."""
+        if type(tree) is dict:
+            raise ValueError("a JSON object has no meaning here")
+        if type(tree) is not list:
+            return tree
+        name, parts = tree[0], [self.decode(part) if type(part) in (list, dict) else part for part in tree[1:]]
+        if name in _CONTAINERS:
+            return _CONTAINERS[name](parts)
+        build, kinds = self._builders[name]
+        if not all(_fits(*pair) for pair in zip(parts, kinds.split(), strict=True)):
+            raise ValueError(f"an argument of `{name}` has a wrong type")
+        return build(*parts)
+
+    def _member(self, token: str, value: object) -> enum.Enum:
+        kind = self._sent_class(token)
+        if not issubclass(kind, enum.Enum):
+            raise ValueError(f"{kind.__name__} is no enumeration")
+        return kind(value)
+
+    def _instance(self, token: str, content: object, attributes: dict) -> object:
+        kind = self._sent_class(token)
+        base = next((base for base in data.BASES if issubclass(kind, base)), object)
+        if not data.is_own(kind, self._sent()) or type(content) is not (type(None) if base is object else base):
+            raise ValueError(f"an instance of {kind.__name__} cannot have this content")
+        if issubclass(kind, tuple) and len(content) != len(getattr(kind, "_fields", content)):
+            raise ValueError(f"an instance of {kind.__name__} cannot have this length")
+        made = object.__new__(kind) if base is object else base.__new__(kind, content)
+        if base in (list, dict, set):
+            base.__init__(made, content)
+        _fill(made, attributes)
+        return made
+
+    def _exception(self, name: str, args: tuple, attributes: dict) -> BaseException:
+        module, _, rest = name.partition(":")
+        kind = self._sent_class(name) if ":" in rest else vars(sys.modules[module])[rest]
+        if not (isinstance(kind, type) and issubclass(kind, BaseException)):
+            raise ValueError("the class of an exception is no exception")
+        if hasattr(kind, "__del__") or not all(base in self._sent() or _is_passive(base) for base in kind.__mro__):
+            raise ValueError(f"the methods of {kind.__name__} could act on what a stranger has chosen")
+        # Python trusts the positions in these when it prints them.
+        if issubclass(kind, SyntaxError):
+            args, attributes = args[:1], {}
+        notes = attributes.pop("__notes__", None)
+        is_named = issubclass(kind, ImportError) and type(attributes.get("name")) is str
+        made = rebuild.exception(kind, args, {"name": attributes.pop("name")} if is_named else {})
+        _fill(made, attributes)
+        if isinstance(made, (UnicodeDecodeError, UnicodeEncodeError, UnicodeTranslateError)):
+            if not 0 <= made.start <= made.end <= len(made.object):
+                raise ValueError("the position of a Unicode error is not in its text")
+        if notes is not None:
+            vars(made)["__notes__"] = notes if _fits(notes, "[str]") else []
+        return made

@@ -1,0 +1,84 @@
+"""Exceptions of the package, and the escaping of text from peers."""
+
+from __future__ import annotations
+
+import pickle
+import re
+import sys
+import warnings
+from concurrent.futures import BrokenExecutor
+
+# Control characters except tab and line feed, and characters that change the direction of text.
+_UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+
+
+def printable(text: str) -> str:
+    """Escapes the characters of a peer's text that could control a terminal."""
+    return _UNPRINTABLE.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
+
+
+def tell(message: str) -> None:
+    """Prints a message to the user."""
+    print(f"essaim: {message}", file=sys.stderr, flush=True)
+
+
+def warn_of_generator(name: str) -> None:
+    """Warns that the variable `name` gives each batch of calls the same random numbers."""
+    message = f"`{name}` is a random generator, and each batch of calls starts with the same copy of it"
+    hint = "create it inside the function, or use `random` and `numpy.random` directly: these differ from call to call"
+    warnings.warn(f"{message}\n  hint: {hint}", RuntimeWarning, stacklevel=2)
+
+
+class SwarmError(RuntimeError):
+    """Error of essaim itself, as opposed to an exception that a function has raised.
+
+    Attributes
+    ----------
+    message : str
+        What has failed.
+    hint : str
+        What the user can do about it.
+    """
+
+    def __init__(self, message: str, hint: str = "") -> None:
+        super().__init__(message, hint)
+        self.message, self.hint = message, hint
+
+    def __str__(self) -> str:
+        return f"{self.message}\n  hint: {self.hint}" if self.hint else self.message
+
+
+class BrokenSwarm(SwarmError, BrokenExecutor):
+    """The node cannot start, or has ended."""
+
+
+class CannotSend(SwarmError, pickle.PicklingError):
+    """A function or an argument cannot run in the sandbox. Nothing of it was sent."""
+
+
+class BadResult(SwarmError, pickle.UnpicklingError):
+    """A result is malformed, or contains an object that cannot travel without the option `allow_pickle`."""
+
+
+class CallFailed(SwarmError):
+    """A call has ended its interpreter, for example because it has exceeded a limit.
+
+    Attributes
+    ----------
+    limit : {"time", "memory", "output"} or None
+        Limit that the call has exceeded.
+    peer : str
+        Machine that ran the call last.
+    """
+
+    def __init__(self, message: str, hint: str = "", limit: str | None = None, peer: str = "") -> None:
+        super().__init__(message, hint)
+        self.limit, self.peer = limit, peer
+
+
+class RemoteError(Exception):
+    """Stands for an exception of a function that cannot be rebuilt here, for example because its class is missing."""
+
+
+class RemoteTraceback(Exception):
+    """Traceback of an exception on the machine that ran the function. It is the `__cause__` of the exception."""

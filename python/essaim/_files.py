@@ -1,0 +1,172 @@
+"""Files that jobs read, and the folder in which this package keeps its own."""
+
+from __future__ import annotations
+
+import builtins
+import contextlib
+import fcntl
+import hashlib
+import os
+import shutil
+import tempfile
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, NamedTuple
+
+from ._errors import CannotSend, SwarmError
+
+# Maximum length of a data file, and of the input and the output of a chunk, in bytes.
+BLOB_BYTES = 256 << 20
+# Seconds after which the files of an abandoned job are deleted. Peers keep the job for seven days.
+KEPT_SECONDS = 8 * 24 * 3_600
+
+
+class DataFile(NamedTuple):
+    """File on this machine (`path`) that the guest sees under another `name`."""
+
+    name: str
+    path: str
+
+
+@dataclass(frozen=True, repr=False)
+class Reference:
+    """Stands for an object or a file that each machine receives only once.
+
+    `Swarm.put` and `essaim.open` return it. A function that gets it as an argument, or uses it as a global variable,
+    sees the object or the open file instead.
+    """
+
+    # Function that the guest calls to get the object, and its arguments.
+    call: tuple
+    modules: frozenset[str]
+    files: frozenset[DataFile]
+
+
+def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> Reference:
+    """Makes a file of this machine available to functions on all machines.
+
+    Parameters
+    ----------
+    path : path-like
+        File of at most 256 MiB. It must not change while calls use it. Machines know it by its hash, and fetch it once.
+    mode : {"rb", "r"}
+        Mode in which the file is opened for the function.
+    encoding : str
+        Encoding of the file in the mode "r".
+
+    Returns
+    -------
+    Reference
+        Object that becomes the open file in the function. Calls of one batch share the file and its position.
+
+    Raises
+    ------
+    OSError
+        If the file cannot be read.
+    CannotSend
+        If the file is too large.
+    """
+    if mode not in ("rb", "r", "rt"):
+        raise ValueError(f"the mode must be 'rb' or 'r', and not {mode!r}: a function cannot write to this machine")
+    path = checked(path)
+    name = f"essaim/files/{_digest(os.fsencode(path))}"
+    call = builtins.open, (f"/{name}", mode, -1, None if mode == "rb" else encoding)
+    return Reference(call, frozenset(), frozenset([DataFile(name, path)]))
+
+
+def checked(path: str | os.PathLike) -> str:
+    """Returns the absolute path of a file that can be a data file."""
+    with builtins.open(path, "rb") as file:
+        check_length(os.fstat(file.fileno()).st_size, f"the file {path}")
+    return os.path.abspath(path)
+
+
+def check_length(length: int, what: str) -> None:
+    if length > BLOB_BYTES:
+        raise CannotSend(f"{what} has {length / 2**20:.0f} MiB; the maximum is 256 MiB", "split it into parts")
+
+
+def _digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()[:32]
+
+
+def folder(name: str) -> Path:
+    """Returns a folder in this package's cache, which only this user can read."""
+    base = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "essaim")
+    with writing(base):
+        for path in [base, base / "python", base / "python" / name]:
+            path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    return path
+
+
+@contextlib.contextmanager
+def writing(path: Path):
+    """Converts an error of the disk into one with a hint."""
+    try:
+        yield
+    except OSError as error:
+        hint = "free some disk space, or name another folder in the environment variable XDG_CACHE_HOME"
+        raise SwarmError(f"cannot write to {path}: {error.strerror or error}", hint) from None
+
+
+def write(path: Path, data: bytes) -> None:
+    """Creates a file that other processes, and this one after a crash, see whole or not at all."""
+    with writing(path), tempfile.NamedTemporaryFile(dir=path.parent, prefix=".") as draft:
+        draft.write(data)
+        draft.flush()
+        os.fsync(draft.fileno())
+        with contextlib.suppress(FileExistsError):
+            os.link(draft.name, path)
+
+
+def try_lock(file: IO | int) -> bool:
+    """Locks a file until it is closed, or until this process ends. Returns false if another one has the lock."""
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def delete_abandoned(parent: Path) -> None:
+    """Deletes the old entries of a folder that no process has locked."""
+    for entry in parent.iterdir():
+        # Another process may do the same.
+        with contextlib.suppress(OSError):
+            if entry.stat().st_mtime < time.time() - KEPT_SECONDS:
+                with contextlib.ExitStack() as stack:
+                    stack.callback(os.close, handle := os.open(entry, os.O_RDONLY))
+                    if try_lock(handle):
+                        shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+
+
+class Store:
+    """Folder with the objects that one `Swarm` sends as files."""
+
+    def __init__(self) -> None:
+        delete_abandoned(parent := folder("objects"))
+        with writing(parent):
+            self._folder = Path(tempfile.mkdtemp(dir=parent))
+        self._handle = os.open(self._folder, os.O_RDONLY)
+        try_lock(self._handle)
+
+    def add(self, data: bytes) -> DataFile:
+        """Returns a file with the given content."""
+        check_length(len(data), "the object")
+        path = self._folder / _digest(data)
+        if not path.exists():
+            write(path, data)
+        return DataFile(f"essaim/objects/{path.name}", str(path))
+
+    def link(self, file: Path) -> str:
+        """Returns another path of a file in the cache, which remains when the cache deletes the file."""
+        with writing(self._folder), contextlib.suppress(FileExistsError):
+            os.link(file, self._folder / file.name)
+        return str(self._folder / file.name)
+
+    def close(self, keep: bool) -> None:
+        """Deletes the folder. With `keep`, it remains for jobs that continue."""
+        os.close(self._handle)
+        if not keep:
+            shutil.rmtree(self._folder, ignore_errors=True)

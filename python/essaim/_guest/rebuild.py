@@ -1,0 +1,334 @@
+"""Functions by which pickles rebuild functions, classes and modules that the host has sent by value."""
+
+import __future__
+
+import abc
+import ast
+import builtins
+import collections
+import dataclasses
+import functools
+import linecache
+import pathlib
+import pickle
+import sys
+import types
+import typing
+
+# Text of a `def` or `lambda`, with its surroundings: the variables of enclosing functions (`free`), and the name of the
+# enclosing class (`owner`). `lazy` is true if annotations are not evaluated.
+Source = collections.namedtuple("Source", "text file line free owner lazy")
+
+# Classes that the host has sent by value, by the name that the host has given them (token), and the other way round.
+classes = {}
+tokens = {}
+# Modules that the host has sent by value, by name.
+_modules = {}
+# Global variables and attributes of classes that the initializer has set or changed, as pairs of owner and name.
+_pinned = set()
+# Global variables that the pickles of the present call have set.
+_written = set()
+# Not empty while an object of `put` is loaded. Its copies of global variables may be old.
+_loading_stored = []
+
+
+def compiled(source, imported=()):
+    """Returns the code object of a function. `imported` names the global variables that come from `import` statements."""
+    return _compiled(Source(*source), tuple(imported))
+
+
+@functools.cache
+def _compiled(source, imported):
+    # The enclosing statement lets the text keep its indentation, on which strings of several lines depend.
+    is_lambda = source.text.startswith("lambda")
+    if is_lambda:
+        statement = ast.parse(f"(\n{source.text}\n)", source.file).body[0]
+        node = statement.value
+    elif source.text[0].isspace():
+        node = statement = ast.parse(f"if 1:\n{source.text}", source.file).body[0].body[0]
+    else:
+        node = statement = ast.parse(f"\n{source.text}", source.file).body[0]
+    ast.increment_lineno(statement, source.line - 2)
+    _strip_signature(node)
+    name = "<lambda>" if is_lambda else node.name
+    path = ["<enclosing>", name]
+    if source.owner:
+        # More underscores do not change the private names, and keep the class from hiding a global variable.
+        owner = ast.parse(f"class {'_' * 8}{source.owner}: pass").body[0]
+        owner.body, statement = [statement], owner
+        path.insert(1, owner.name)
+    module = ast.parse("".join(f"import {name}\n" for name in imported) + f"def f({', '.join(source.free)}): pass")
+    enclosing = module.body[-1]
+    enclosing.name, enclosing.body = path[0], [statement]
+    if not source.owner and not is_lambda and name not in source.free:
+        enclosing.body.insert(0, ast.parse(f"global {name}").body[0])
+    flags = __future__.annotations.compiler_flag if source.lazy else 0
+    code = compile(module, source.file, "exec", flags, dont_inherit=True)
+    for name in path:
+        code = next(inner for inner in code.co_consts if isinstance(inner, types.CodeType) and inner.co_name == name)
+    return code
+
+
+def _strip_signature(node):
+    """Removes the expressions that were evaluated when the function was defined."""
+    arguments = node.args
+    arguments.defaults, arguments.kw_defaults = [], [None] * len(arguments.kwonlyargs)
+    for argument in [*arguments.posonlyargs, *arguments.args, *arguments.kwonlyargs, arguments.vararg, arguments.kwarg]:
+        if argument:
+            argument.annotation = None
+    node.returns, node.type_params = None, []
+
+
+def _remember(source):
+    """Lets tracebacks show the lines of a function."""
+    text, file, line = source[:3]
+    lines = linecache.cache.setdefault(file, (0, None, [], file))[2]
+    new = [f"{part}\n" for part in text.split("\n")]
+    lines.extend(["\n"] * (line - 1 + len(new) - len(lines)))
+    # A lambda is only a part of its line, which an enclosing function has brought whole.
+    if not (text.startswith("lambda") and lines[line - 1].strip()):
+        lines[line - 1 : line - 1 + len(new)] = new
+
+
+def module(name):
+    """Returns the module that stands for a module of the user. It is empty at first."""
+    if name not in _modules:
+        made = _modules[name] = sys.modules[name] = sys.modules[name] if name == "__main__" else types.ModuleType(name)
+        made.__path__, made.__builtins__ = [], builtins
+        parent, _, child = name.rpartition(".")
+        if parent:
+            vars(module(parent)).setdefault(child, made)
+    return _modules[name]
+
+
+def namespace(name):
+    """Returns the global variables of a module of the user."""
+    return vars(module(name))
+
+
+def begin_call():
+    """Lets the next pickle set all global variables. Later ones set only further variables, until the next call."""
+    _written.clear()
+
+
+def set_globals(variables, values):
+    """Sets global variables, except those that have a better value."""
+    for name, value in values.items():
+        key = id(variables), name
+        if _loading_stored:
+            variables.setdefault(name, value)
+        elif key not in _pinned and (key not in _written or name not in variables):
+            variables[name] = value
+            _written.add(key)
+
+
+def fill_module(name, values):
+    """Returns a module of the user, after setting some of its variables."""
+    set_globals(namespace(name), values)
+    return module(name)
+
+
+def _state():
+    """Returns each global variable and each attribute of a class, with a text that changes when its content does."""
+
+    def content(value):
+        try:
+            return pickle.dumps(value)
+        except Exception:
+            return repr(value)
+
+    owners = [(id(vars(one)), vars(one)) for one in _modules.values()] + [(one, vars(one)) for one in tokens]
+    return {(owner, name): (value, content(value)) for owner, variables in owners for name, value in list(variables.items())}
+
+
+def initialize(initializer):
+    """Calls the initializer, and returns the variables that it has set or changed. Later calls cannot overwrite them."""
+    before = _state()
+    initializer()
+    changed = {}
+    for key, (value, content) in _state().items():
+        if key not in before or before[key][0] is not value or before[key][1] != content:
+            _pinned.add(key)
+            changed[key[1]] = value
+    return changed
+
+
+def is_generator(value):
+    """True if a value is a generator of random numbers with a state of its own."""
+    name = str(type(value).__module__).partition(".")[0], type(value).__name__
+    return name in [("random", "Random"), ("numpy", "Generator"), ("numpy", "RandomState")]
+
+
+def cell():
+    return types.CellType()
+
+
+def function(source, variables, cells):
+    """Returns a function without defaults and attributes. Its cells, by the names of their variables, are empty."""
+    _remember(source)
+    code = compiled(source)
+    return types.FunctionType(code, variables, None, None, tuple(cells.get(name, cell()) for name in code.co_freevars))
+
+
+def fill_function(made, state):
+    attributes, values, contents, _modules_in_use = state
+    for name, value in attributes.items():
+        setattr(made, name, value)
+    set_globals(made.__globals__, values)
+    for variable, value in contents:
+        variable.cell_contents = value
+
+
+def _known(build):
+    """Lets a function that builds a class run only once per token."""
+
+    @functools.wraps(build)
+    def known(token, owner, qualified_name, *args):
+        if token not in classes:
+            made = classes[token] = build(*args)
+            made.__module__, made.__qualname__, tokens[made] = owner, qualified_name, token
+            if owner not in sys.modules:
+                module(owner)
+        return classes[token]
+
+    return known
+
+
+@_known
+def empty_class(name, bases, metaclass, slots):
+    """Returns a class without attributes. The user's hooks do not run, because the host has run them."""
+    body = {} if slots is None else {"__slots__": slots}
+    if typing.Generic in bases:
+        body["__orig_bases__"] = (typing.Generic[typing.AnyStr],)
+    ancestors = {ancestor for base in bases for ancestor in base.__mro__ if ancestor in tokens}
+    hooks = {ancestor: vars(ancestor)["__init_subclass__"] for ancestor in ancestors if "__init_subclass__" in vars(ancestor)}
+    for ancestor in hooks:
+        type.__delattr__(ancestor, "__init_subclass__")
+    try:
+        maker = next(maker for maker in metaclass.__mro__ if maker not in tokens)
+        return maker.__new__(metaclass, name, bases, body)
+    finally:
+        for ancestor, hook in hooks.items():
+            type.__setattr__(ancestor, "__init_subclass__", hook)
+
+
+@_known
+def enumeration(name, bases, metaclass, members):
+    body = metaclass.__prepare__(name, bases)
+    for member, value in members:
+        body[member] = value
+    return metaclass(name, bases, body)
+
+
+@_known
+def named_tuple(name, fields, defaults):
+    return collections.namedtuple(name, fields, defaults=defaults)
+
+
+@_known
+def typed_dict(name, keys):
+    return typing.TypedDict(name, dict.fromkeys(keys, object))
+
+
+def set_attribute(made, name, value):
+    if (made, name) not in _pinned:
+        type.__setattr__(made, name, value)
+
+
+def fill_member(made, name, attributes):
+    vars(made[name]).update(attributes)
+
+
+def register(made, virtual_subclass):
+    abc.ABCMeta.register(made, virtual_subclass)
+
+
+def make_dataclass(made, options, fields):
+    """Generates the methods of a dataclass. `fields` lists each name, if it is an `InitVar`, and its options."""
+    if "__dataclass_fields__" in vars(made):
+        return
+    slots = {name: value for name, value in vars(made).items() if isinstance(value, types.MemberDescriptorType)}
+    known = made.__annotations__
+    made.__annotations__ = {name: dataclasses.InitVar if is_init else known.get(name, object) for name, is_init, _ in fields}
+    for name, _, settings in fields:
+        setattr(made, name, dataclasses.field(**settings))
+    dataclasses.dataclass(made, **options)
+    for name, slot in slots.items():
+        setattr(made, name, slot)
+
+
+def ignore(made, steps):
+    """Does nothing: each step has filled `made` while it was unpickled."""
+
+
+def cached_property(method, name):
+    made = functools.cached_property(method)
+    made.attrname = name
+    return made
+
+
+def cached_function(wrapped, options):
+    return functools.lru_cache(**options)(wrapped)
+
+
+def dispatcher(default):
+    return functools.singledispatch(default)
+
+
+def fill_dispatcher(made, variants):
+    for kind, variant in variants.items():
+        made.register(kind, variant)
+
+
+def read_only(mapping):
+    return types.MappingProxyType(mapping)
+
+
+def path(is_concrete, text):
+    """Returns a path. Its classes are in different modules in different versions of Python."""
+    return pathlib.Path(text) if is_concrete else pathlib.PurePosixPath(text)
+
+
+def exception(kind, args, attributes):
+    """Returns an exception without calling the constructor of its class, whose parameters may differ from `args`."""
+    base = next(base for base in kind.__mro__ if base.__module__ == "builtins")
+    made = base.__new__(kind, *args)
+    try:
+        base.__init__(made, *args)
+    except (TypeError, ValueError):
+        made.args = args
+    for name, value in attributes.items():
+        object.__setattr__(made, name, value)
+    return made
+
+
+def reduce_common(value):
+    """Returns how pickle builds a path or an exception in every version of Python, or `NotImplemented`."""
+    if type(value) in (pathlib.PosixPath, pathlib.PurePosixPath):
+        return path, (type(value) is pathlib.PosixPath, str(value))
+    if isinstance(value, BaseException):
+        base = next(base for base in type(value).__mro__ if base.__module__ == "builtins")
+        names = {"name": value.name} if isinstance(value, ImportError) else {}
+        return exception, (type(value), base.__reduce__(value)[1], vars(value) | names)
+    return NotImplemented
+
+
+@functools.cache
+def stored(name):
+    """Returns the object of `put` in a data file of the job."""
+    _loading_stored.append(name)
+    try:
+        return loaded(name)
+    finally:
+        _loading_stored.pop()
+
+
+def loaded(name):
+    """Returns the object in a data file of the job."""
+    with open(name, "rb") as file:
+        return pickle.load(file)
+
+
+def sent_class(token):
+    """Stands in a result for a class that the host has sent. The host replaces this function by its own."""
+    return classes[token]

@@ -1,0 +1,94 @@
+"""List of the jobs of one map on the disk, by which another process can collect the results.
+
+The first line describes the map. Each further line names a job of the node, and the calls in each of its chunks. All are
+JSON. The process that follows the map locks the file.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Iterable
+from pathlib import Path
+from typing import IO
+
+from . import _files
+from ._errors import SwarmError
+
+
+class Journal:
+    """Locked journal of a map."""
+
+    def __init__(self, path: Path, file: IO[str]) -> None:
+        self._path, self._file = path, file
+        self.id = path.name
+
+    @classmethod
+    def create(cls, id: str, description: dict) -> Journal:
+        path = _files.folder("maps") / id
+        with _files.writing(path):
+            journal = cls(path, path.open("x"))
+        _files.try_lock(journal._file)
+        journal._append(description)
+        return journal
+
+    @classmethod
+    def open(cls, id: str) -> Journal:
+        """Opens the journal of a map that no process follows. `id` may be the beginning of its identifier."""
+        found = [path for path in _paths() if path.name.startswith(id)]
+        if len(found) != 1:
+            message = f"{'several maps begin with' if found else 'this machine has no unfinished map'} {id!r}"
+            raise SwarmError(message, "swarm.jobs() lists the maps that can be attached")
+        journal = cls(found[0], found[0].open("r+"))
+        if not _files.try_lock(journal._file):
+            journal.close()
+            raise SwarmError(f"another Swarm follows the map {id!r}", "read its results there, or end that process")
+        return journal
+
+    def add(self, job: str, batches: list[range], tokens: Iterable[str]) -> None:
+        """Notes a job, and the classes that were sent so far."""
+        self._append({"job": job, "batches": [[numbers.start, numbers.stop] for numbers in batches], "classes": list(tokens)})
+
+    def _append(self, entry: dict) -> None:
+        # With a full disk, the map can go on. `attach` reports the calls that it does not find.
+        with contextlib.suppress(OSError):
+            print(json.dumps(entry), file=self._file, flush=True)
+
+    def read(self) -> tuple[dict, list[tuple[str, list[range]]]]:
+        """Returns the description of the map with the tokens of its `classes`, and its jobs with their batches."""
+        entries = _entries(self._file)
+        if not entries:
+            raise SwarmError(f"the file {self._path} is damaged", "delete it, and run the map again")
+        description = entries[0] | {"classes": entries[-1].get("classes", [])}
+        return description, [(entry["job"], [range(*pair) for pair in entry["batches"]]) for entry in entries[1:]]
+
+    def close(self) -> None:
+        with contextlib.suppress(OSError):
+            self._file.close()
+
+    def delete(self) -> None:
+        self._path.unlink(missing_ok=True)
+        self.close()
+
+
+def _entries(file: IO[str]) -> list[dict]:
+    entries = []
+    # A crash may have cut off the last line.
+    with contextlib.suppress(ValueError):
+        entries.extend(map(json.loads, file))
+    return entries
+
+
+def _paths() -> list[Path]:
+    _files.delete_abandoned(folder := _files.folder("maps"))
+    return list(folder.iterdir())
+
+
+def abandoned() -> list[dict]:
+    """Returns the descriptions of the maps that no process follows."""
+    found = []
+    for path in _paths():
+        with contextlib.suppress(OSError), path.open() as file:
+            if _files.try_lock(file):
+                found += _entries(file)[:1]
+    return found

@@ -1,0 +1,146 @@
+"""Decides how a module reaches the guest, and packs the source of installed packages."""
+
+from __future__ import annotations
+
+import enum
+import importlib.machinery
+import importlib.util
+import io
+import re
+import sys
+import zipfile
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from types import ModuleType
+
+from ._errors import CannotSend
+from ._interpreters import Interpreter
+
+_COMPILED = (*importlib.machinery.EXTENSION_SUFFIXES, ".so", ".dylib")
+_IMPORT = re.compile(r"^(?:import|from) (\w+)", re.MULTILINE)
+
+
+class Way(enum.Enum):
+    """Way in which a module reaches the guest."""
+
+    # The interpreter contains the module.
+    BUILT_IN = enum.auto()
+    # The files of the module are sent, and the guest imports them.
+    AS_FILES = enum.auto()
+    # Only the functions, classes and variables that a call uses are sent, with their present values.
+    BY_VALUE = enum.auto()
+
+
+class Modules:
+    """Modules of this process, as seen by one interpreter. `named` lists the packages that the user wants sent as files."""
+
+    def __init__(self, interpreter: Interpreter, named: Iterable[str]) -> None:
+        self.interpreter = interpreter
+        self._ways = dict.fromkeys((_top(name) for name in named), Way.AS_FILES)
+
+    def way(self, module: str) -> Way:
+        """Returns how a module reaches the guest. Raises `CannotSend` if it cannot."""
+        package = _top(module)
+        if package in sys.stdlib_module_names or package in self.interpreter.packages or module.startswith("essaim._guest"):
+            return Way.BUILT_IN
+        if package not in self._ways:
+            self._ways[package] = self._choose(package)
+        return self._ways[package]
+
+    def _choose(self, package: str) -> Way:
+        if package in ("numpy", "pandas", "scipy", "sklearn"):
+            hint = "use Swarm(python=\"scientific\"), which needs `pip install 'essaim[scientific]'`"
+            raise CannotSend(f"the plain Python of the sandbox does not have {package}", hint)
+        places = _places(package)
+        is_installed = any({"site-packages", "dist-packages"} & set(place.parts) for place in places)
+        files = _files(places) if is_installed else places
+        if any(file.name.endswith(_COMPILED) for file in files):
+            hint = f'if it also works without its machine code, name it: Swarm(packages=("{package}",))'
+            raise CannotSend(f"the package {package} contains machine code, which cannot run in the sandbox", hint)
+        return Way.AS_FILES if is_installed and package != "essaim" else Way.BY_VALUE
+
+    def packages(self, modules: Iterable[str]) -> set[str]:
+        """Returns the packages that must be sent as files for the import of `modules`."""
+        found: set[str] = set()
+        left = [_top(module) for module in modules if self.way(module) is Way.AS_FILES]
+        while left:
+            package = left.pop()
+            if package not in found:
+                found.add(package)
+                left += filter(self._is_sent_along, _dependencies(package))
+        return found
+
+    def _is_sent_along(self, package: str) -> bool:
+        try:
+            return package not in ("__main__", "essaim") and self.way(package) is not Way.BUILT_IN and bool(_places(package))
+        except CannotSend:
+            # The import in the guest shows if the package can do without.
+            return False
+
+
+def _top(module: str) -> str:
+    return module.partition(".")[0]
+
+
+def _places(package: str) -> list[Path]:
+    """Returns the folders of a package, or the file of a module. The list is empty if there are none."""
+    try:
+        spec = importlib.util.find_spec(package) if package != "__main__" else None
+    except (ImportError, ValueError):
+        return []
+    if spec and spec.submodule_search_locations:
+        return [Path(folder) for folder in spec.submodule_search_locations]
+    return [Path(spec.origin)] if spec and spec.has_location else []
+
+
+def exists(package: str) -> bool:
+    """True if this process can import a package, or a module at the top level."""
+    return bool(_places(package))
+
+
+def _files(places: Iterable[Path]) -> Iterator[Path]:
+    for place in places:
+        for file in sorted(place.rglob("*")) if place.is_dir() else [place]:
+            # Hidden files, such as `.env`, may contain secrets.
+            is_wanted = not any(part.startswith(".") or part == "__pycache__" for part in file.relative_to(place.parent).parts)
+            if is_wanted and file.is_file():
+                yield file
+
+
+def _dependencies(package: str) -> set[str]:
+    """Returns the packages that a package has imported in this process."""
+    importlib.import_module(package)
+    found = set()
+    for name, module in list(sys.modules.items()):
+        if _top(name) == package and str(getattr(module, "__file__", "")).endswith(".py"):
+            found.update(_IMPORT.findall(Path(module.__file__).read_text(errors="replace")))
+            # These are the imports in `try` and `if` blocks that have run.
+            for value in vars(module).values():
+                if issubclass(type(value), ModuleType):
+                    found.add(_top(value.__name__))
+                elif issubclass(type(value), (type, type(_top))):
+                    found.add(_top(str(value.__module__)))
+    return found & sys.modules.keys()
+
+
+def package_files(packages: Iterable[str]) -> Iterator[tuple[str, bytes]]:
+    """Returns the name and the content of each file of the given packages, except machine code."""
+    for package in sorted(packages):
+        for place in _places(package):
+            for file in _files([place]):
+                if not file.name.endswith(_COMPILED):
+                    yield str(Path(package, file.relative_to(place)) if place.is_dir() else file.name), file.read_bytes()
+
+
+def archive(files: Iterable[tuple[str, bytes]]) -> bytes:
+    """Returns a ZIP archive that depends only on the names and the contents of its files."""
+    data = io.BytesIO()
+    with zipfile.ZipFile(data, "w") as to:
+        folders = set()
+        for name, content in files:
+            # A package without `__init__.py` is found only by the entry of its folder.
+            for folder in sorted({f"{parent}/" for parent in Path(name).parents[:-1]} - folders):
+                folders.add(folder)
+                to.writestr(zipfile.ZipInfo(folder), b"")
+            to.writestr(zipfile.ZipInfo(name), content)
+    return data.getvalue()

@@ -1,0 +1,92 @@
+"""Options of calls, and their checks."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+import re
+from collections.abc import Mapping
+from typing import Literal
+
+_UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
+_MOST_MEMORY = 4 << 30
+_MOST_SECONDS = 7 * 24 * 3_600
+
+
+@dataclasses.dataclass(frozen=True)
+class Options:
+    """Options of calls. `Swarm`, `Swarm.options` and `Swarm.map` take them as keyword arguments.
+
+    Parameters
+    ----------
+    timeout : float, default 3600
+        Limit on the processor time of one call, in seconds. In `map`, this name is the time to wait for the results, as in
+        `concurrent.futures`; write ``swarm.options(timeout=10).map(…)`` there.
+    memory : int or str, optional
+        Limit on the memory of a call, in bytes or as text such as "2GiB"; at most 4 GiB. The default is 512 MiB, and
+        1 GiB for the scientific Python. The interpreter's own memory counts.
+    retries : int, default 1
+        Number of further attempts, on other machines, after a call has failed because of its machine or its time limit. An
+        exception is a result, and would be the same again.
+    trust : {"audit", "quorum", "own"}, optional
+        Results that are computed a second time and compared: some, all, or none. The default is "own" in a private swarm,
+        and "audit" elsewhere.
+    copies : int, default 1
+        Number of machines that must return the same result, from 1 to 8.
+    allow_pickle : bool, optional
+        True if results travel as pickles, so that they can contain any object, such as a fitted model. **A machine that
+        returns a pickle can run any code on this one.** The default is true only with ``trust="own"``. Otherwise, results
+        consist of numbers, texts, containers, dates, arrays, tables, exceptions, and instances of your own classes.
+    data : mapping of str to path-like or bytes
+        Files that each call can read, by their relative paths in the sandbox; at most 256 MiB each.
+    env : mapping of str to str
+        Environment variables of each call. It sees none of this process.
+    seed : int, optional
+        Seed of `random`, `numpy.random` and `os.urandom`. Each call gets a stream of its own, which does not depend on
+        machines and batches. By default, the seed is new each time.
+    cache : bool, default False
+        True if a map takes results from the disk where an earlier map had the same calls at the same positions. Batches
+        then have a fixed size, and equal calls get equal random numbers.
+    """
+
+    timeout: float = 3_600
+    memory: int | str | None = None
+    retries: int = 1
+    trust: Literal["audit", "quorum", "own"] | None = None
+    copies: int = 1
+    allow_pickle: bool | None = None
+    data: Mapping[str, str | os.PathLike | bytes] = dataclasses.field(default_factory=dict)
+    env: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    seed: int | None = None
+    cache: bool = False
+
+    def changed(self, changes: Mapping[str, object]) -> Options:
+        """Returns these options with some others. Raises `TypeError` or `ValueError` if one is wrong."""
+        names = [field.name for field in dataclasses.fields(self)]
+        for name in changes.keys() - set(names):
+            raise TypeError(f"there is no option `{name}`\n  hint: the options of calls are {', '.join(names)}")
+        new = dataclasses.replace(self, **changes)
+        is_relative = all(isinstance(name, str) and not {"", ".", "..", "essaim"} & set(name.split("/")) for name in new.data)
+        for name, is_right, rule in [
+            ("timeout", isinstance(new.timeout, (int, float)) and 0 < new.timeout <= _MOST_SECONDS, "seconds, up to 7 days"),
+            ("retries", isinstance(new.retries, int) and 0 <= new.retries < 2**32, "a number from 0 on"),
+            ("trust", new.trust in (None, "audit", "quorum", "own"), '"audit", "quorum" or "own"'),
+            ("allow_pickle", new.allow_pickle in (None, False, True), "True or False"),
+            ("copies", isinstance(new.copies, int) and 1 <= new.copies <= 8, "a number from 1 to 8"),
+            ("data", isinstance(new.data, Mapping) and is_relative, 'a mapping such as {"model.bin": path}'),
+            ("env", all(isinstance(text, str) for item in dict(new.env).items() for text in item), "a mapping of str to str"),
+            ("seed", new.seed is None or hasattr(new.seed, "__index__"), "an integer"),
+        ]:
+            if not is_right:
+                raise ValueError(f"the option `{name}` must be {rule}, and not {getattr(new, name)!r:.200}")
+        return dataclasses.replace(new, memory=_bytes(new.memory), data=dict(new.data), env=dict(new.env))
+
+
+def _bytes(size: int | str | None) -> int | None:
+    if size is None:
+        return None
+    found = re.fullmatch(r"(\d+(?:\.\d+)?) ?([kmg]?)(?:i?b)?", str(size).lower())
+    count = int(float(found[1]) * _UNITS[found[2]]) if found else 0
+    if not 1 << 20 <= count <= _MOST_MEMORY:
+        raise ValueError(f'the option `memory` must be bytes or a text such as "2GiB", from 1 MiB to 4 GiB, and not {size!r}')
+    return count

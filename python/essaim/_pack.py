@@ -1,0 +1,269 @@
+"""Pickles functions and arguments for the guest, whose version of Python differs from this one.
+
+Objects of the standard library and of installed packages travel by name. The user's own functions, classes and modules
+travel by value. cloudpickle does the same, but sends bytecode and the internal state of classes, which fit only one
+version of Python.
+"""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import importlib.util
+import io
+import operator
+import pickle
+import random
+import struct
+import sys
+import threading
+import types
+import typing
+from collections import Counter
+from dataclasses import dataclass
+
+from . import _classes, _modules, _source
+from ._classes import Call
+from ._errors import CannotSend, warn_of_generator
+from ._files import DataFile, Reference
+from ._guest import arrays, rebuild
+from ._modules import Modules, Way
+
+# Flag of the classes that were created while Python was running.
+_HEAP_TYPE = 1 << 9
+_CACHED_FUNCTION = type(functools.lru_cache(len))
+_DISPATCHER_CODE = functools.singledispatch(len).__code__
+# Types that `pickle` cannot find by name, each with its name in the module `types`.
+_UNNAMED_TYPES = {kind: name for name, kind in vars(types).items() if isinstance(kind, type) and kind.__module__ == "builtins"}
+
+
+@dataclass(frozen=True)
+class Packed:
+    """Pickle, with the modules that the guest must have and the files that it must see.
+
+    The name of a module ends with `?` if a call may work without the module.
+    """
+
+    data: bytes
+    modules: frozenset[str]
+    files: frozenset[DataFile]
+
+
+class Packer:
+    """Pickles objects for one interpreter, and remembers the classes that it has sent by value."""
+
+    def __init__(self, modules: Modules) -> None:
+        self.modules = modules
+        # Classes by their tokens. A result may contain instances of them.
+        self.classes: dict[str, type] = {}
+        self._tokens: dict[int, str] = {}
+        self._namesakes: Counter[str] = Counter()
+        self._lock = threading.Lock()
+
+    def pack(self, value: object) -> Packed:
+        """Pickles an object. Raises `CannotSend` if the guest could not rebuild it."""
+        file = io.BytesIO()
+        pickler = _Pickler(file, self)
+        try:
+            pickler.dump(value)
+        except CannotSend:
+            raise
+        except Exception as error:
+            user = f" (the function `{pickler.function}` may use it)" if pickler.function else ""
+            hint = "create such an object inside the function, or in Swarm(initializer=…)"
+            raise CannotSend(f"an object cannot be sent to other machines{user}: {error}", hint) from error
+        return Packed(file.getvalue(), frozenset(pickler.modules), frozenset(pickler.files))
+
+    def token(self, kind: type) -> str:
+        """Returns the name by which results refer to a class. It is the same in each run of a script."""
+        with self._lock:
+            if id(kind) not in self._tokens:
+                name = f"{kind.__module__}:{kind.__qualname__}"
+                self._namesakes[name] += 1
+                token = self._tokens[id(kind)] = f"{name}:{self._namesakes[name]}"
+                self.classes[token] = kind
+            return self._tokens[id(kind)]
+
+
+def _is_named(value: object, module: str) -> bool:
+    """True if a function or a class can be found by its name."""
+    try:
+        return operator.attrgetter(value.__qualname__)(sys.modules[module]) is value
+    except (AttributeError, KeyError):
+        return False
+
+
+class _Pickler(pickle.Pickler):
+    def __init__(self, file: io.BytesIO, packer: Packer) -> None:
+        super().__init__(file, protocol=5)
+        self._packer = packer
+        # Global variables of the functions that belong to no module of the user, by the identity of the originals.
+        self._namespaces: dict[int, dict] = {}
+        self.modules: set[str] = set()
+        self.files: set[DataFile] = set()
+        # Name of the latest function that was sent by value.
+        self.function = ""
+
+    def reducer_override(self, value: object) -> object:
+        kind = type(value)
+        if kind is Call:
+            return NotImplemented
+        if kind is types.FunctionType:
+            return NotImplemented if self._is_sent_by_name(value) else self._reduce_function(value)
+        if issubclass(kind, type):
+            return self._reduce_class(value)
+        if issubclass(kind, types.ModuleType):
+            return self._reduce_module(value)
+        if kind is Reference:
+            self.modules |= value.modules
+            self.files |= value.files
+            return value.call
+        if kind is _CACHED_FUNCTION and not self._is_sent_by_name(value):
+            return rebuild.cached_function, (value.__wrapped__, value.cache_parameters())
+        if kind is types.BuiltinFunctionType:
+            self._way(value.__module__ or "builtins")
+        for reduce in [_reduce_standard, rebuild.reduce_common, arrays.reduce]:
+            if (reduced := reduce(value)) is not NotImplemented:
+                break
+        if kind.__module__.partition(".")[0] in ("numpy", "pandas"):
+            self._way(kind.__module__.partition(".")[0])
+        return reduced
+
+    def _way(self, module: str) -> Way:
+        """Returns how a module reaches the guest, and notes that the guest needs it."""
+        way = self._packer.modules.way(module)
+        if way is not Way.BY_VALUE and not module.startswith(("essaim.", "builtins")):
+            # The guest's standard library lacks some modules. A call reports this only if it uses one.
+            self.modules.add(f"{module}?" if module.partition(".")[0] in sys.stdlib_module_names else module)
+        return way
+
+    def _is_sent_by_name(self, value: object) -> bool:
+        module = getattr(value, "__module__", None) or "__main__"
+        return _is_named(value, module) and self._way(module) is not Way.BY_VALUE
+
+    def _reduce_class(self, kind: type) -> object:
+        if kind.__module__ == "builtins" and not _is_named(kind, "builtins") and kind in _UNNAMED_TYPES:
+            return getattr, (types, _UNNAMED_TYPES[kind])
+        if kind.__module__.startswith("pathlib"):
+            return getattr, (sys.modules["pathlib"], kind.__name__)
+        if self._is_sent_by_name(kind):
+            self._packer.modules.interpreter.check_version(kind.__module__)
+            return NotImplemented
+        return _classes.reduce(kind, self._packer.token(kind)) if kind.__flags__ & _HEAP_TYPE else NotImplemented
+
+    def _reduce_module(self, module: types.ModuleType) -> tuple:
+        if self._way(module.__name__) is not Way.BY_VALUE:
+            return importlib.import_module, (module.__name__,)
+        values = {name: value for name, value in vars(module).items() if not name.startswith("__")}
+        fill = Call(rebuild.fill_module, module.__name__, values)
+        return rebuild.module, (module.__name__,), [fill], None, None, rebuild.ignore
+
+    def _reduce_function(self, function: types.FunctionType) -> tuple:
+        if function.__code__ is _DISPATCHER_CODE:
+            variants = dict(function.registry)
+            return rebuild.dispatcher, (variants.pop(object),), variants, None, None, rebuild.fill_dispatcher
+        self.function = function.__qualname__
+        found = _source.definition(function.__code__, self._packer.modules.interpreter.version)
+        variables = function.__globals__
+        cells = dict(zip(function.__code__.co_freevars, function.__closure__ or ()))
+        imported = list(self._imported(found, variables))
+        values = {name: self._used(variables[name], found, imported) for name in found.global_names if name in variables}
+        values.pop("__builtins__", None)
+        if any(one.module.startswith(".") for one in found.imports):
+            values["__package__"] = variables.get("__package__")
+        contents = [(cell, self._used(cell.cell_contents, found, imported)) for cell in cells.values() if _is_filled(cell)]
+        for name, value in [*values.items(), *((name, cell.cell_contents) for name, cell in cells.items() if _is_filled(cell))]:
+            if rebuild.is_generator(value) and value is not random._inst:
+                warn_of_generator(name)
+        names = "__name__ __qualname__ __module__ __defaults__ __kwdefaults__ __dict__ __doc__".split()
+        attributes = {name: getattr(function, name) for name in names}
+        attributes["__annotations__"] = _classes.simple_annotations(function)
+        empty = found.source, self._namespace(variables), cells
+        return rebuild.function, empty, (attributes, values, contents, imported), None, None, rebuild.fill_function
+
+    def _namespace(self, variables: dict) -> object:
+        """Returns what stands for the global variables of a function."""
+        name = variables.get("__name__", "__main__")
+        is_module = getattr(sys.modules.get(name), "__dict__", None) is variables
+        if is_module and self._packer.modules.way(name) is Way.BY_VALUE:
+            return Call(rebuild.namespace, name)
+        return self._namespaces.setdefault(id(variables), {"__name__": name})
+
+    def _used(self, value: object, by: _source.Definition, imported: list, outer: tuple = ()) -> object:
+        """Returns what stands for a variable of a function. Of a module of the user, only the names in use are sent.
+
+        Adds the submodules that the function uses to `imported`: the import of their package may not load them.
+        """
+        if not issubclass(type(value), types.ModuleType):
+            return value
+        name = value.__name__
+        used = {key: inner for key, inner in vars(value).items() if key in by.names and not key.startswith("__")}
+        if self._way(name) is Way.BY_VALUE:
+            used = {} if value in outer else used
+            used = {key: self._used(inner, by, imported, (*outer, value)) for key, inner in used.items()}
+            return Call(rebuild.fill_module, name, used)
+        for key in used:
+            if f"{name}.{key}" in sys.modules and value not in outer:
+                imported.append(self._used(sys.modules[f"{name}.{key}"], by, imported, (*outer, value)))
+        return value
+
+    def _imported(self, by: _source.Definition, variables: dict) -> typing.Iterator[object]:
+        """Returns the modules of the user that a function imports in its body. Notes the other ones."""
+        for name, is_optional in by.imports:
+            try:
+                name = importlib.util.resolve_name(name, variables.get("__package__"))
+                package = name.partition(".")[0]
+                if self._packer.modules.way(name) is not Way.BY_VALUE:
+                    # A name after `from … import` may be no module, and the guest may lack a module.
+                    self.modules.add(f"{name}?" if is_optional or package in sys.stdlib_module_names else name)
+                elif _modules.exists(package):
+                    yield self._used(importlib.import_module(name), by, [])
+            except (CannotSend, ImportError):
+                if not is_optional:
+                    raise
+
+
+def _is_filled(cell: types.CellType) -> bool:
+    try:
+        cell.cell_contents
+    except ValueError:
+        return False
+    return True
+
+
+def _reduce_standard(value: object) -> object:
+    """Returns how pickle rebuilds objects of the standard library that it refuses, or would copy."""
+    kind = type(value)
+    if kind is types.CellType:
+        return rebuild.cell, ()
+    if kind in (staticmethod, classmethod):
+        return kind, (value.__func__,)
+    if kind is property:
+        return property, (value.fget, value.fset, value.fdel, value.__doc__)
+    if kind is functools.cached_property:
+        return rebuild.cached_property, (value.func, value.attrname)
+    if kind is types.MethodType and type(value.__func__) is types.FunctionType and value.__self__ is not random._inst:
+        # By its name, a method of a base class or a private method would not be found.
+        return types.MethodType, (value.__func__, value.__self__)
+    if kind is types.MappingProxyType:
+        return rebuild.read_only, (dict(value),)
+    if kind is type({}.keys()):
+        return dict.keys, (dict.fromkeys(value),)
+    if kind is type({}.items()):
+        return dict.items, (dict(value),)
+    if kind is type({}.values()):
+        return list, (list(value),)
+    if kind is struct.Struct:
+        return struct.Struct, (value.format,)
+    if kind in (typing.TypeVar, typing.ParamSpec):
+        return kind, (value.__name__,)
+    if kind is typing.NewType:
+        return kind, (value.__name__, object)
+    if kind in (type(threading.Lock()), type(threading.RLock())):
+        return threading.RLock, ()
+    # A copy of the global generator would give each call the same numbers.
+    if value is random._inst:
+        return getattr, (random, "_inst")
+    if value is sys.stdout or value is sys.stderr:
+        return getattr, (sys, "stdout" if value is sys.stdout else "stderr")
+    return NotImplemented

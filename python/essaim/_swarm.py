@@ -1,0 +1,235 @@
+"""The class `Swarm`: start and end of a node, its peers, and the maps of earlier processes."""
+
+from __future__ import annotations
+
+import datetime
+import functools
+import os
+import weakref
+from collections.abc import Callable, Iterable
+from typing import Any, Literal, NamedTuple
+
+from . import _html, _journal, _modules
+from ._calls import Mapped
+from ._errors import SwarmError
+from ._executor import Executor
+from ._images import Images
+from ._interpreters import INTERPRETERS
+from ._job import Job, Reading, ask
+from ._journal import Journal
+from ._modules import Modules, Way
+from ._options import Options
+from ._results import Results
+from ._session import Session
+from ._unpack import Unpacker
+
+# Swarms whose `with` blocks are running, the innermost last.
+entered: list[Swarm] = []
+
+
+class Peer(NamedTuple):
+    """Machine that lends its cores. `memory` is in bytes, and `round_trip` in seconds."""
+
+    name: str
+    cores: int
+    idle_cores: int
+    memory: int
+    round_trip: float
+    is_relayed: bool
+
+
+class Unfinished(NamedTuple):
+    """Map whose results have not all been read. `Swarm.attach` takes it, or its `id`."""
+
+    id: str
+    function: str
+    calls: int
+    submitted: datetime.datetime
+
+
+def _names(names: Iterable[str]) -> list[str]:
+    return [names] if isinstance(names, str) else list(names)
+
+
+class Swarm(Executor):
+    """Runs Python functions on this machine and on its peers. It is a `concurrent.futures.Executor`.
+
+    Functions run in a sandbox, in an interpreter that travels with them. Other machines need only ``essaim join``, and can
+    read the functions and their arguments.
+
+    Parameters
+    ----------
+    swarm : str or path-like, optional
+        Name of the swarm, or key file of a private swarm. The default is that of the command `essaim`.
+    python : {"plain", "scientific"}, default "plain"
+        Interpreter: CPython 3.12 with the standard library, or CPython 3.15 with numpy, pandas, scipy, scikit-learn and
+        more. The latter needs ``pip install 'essaim[scientific]'``.
+    cpus : int, optional
+        Number of this machine's cores that run calls; by default all. With 0, only peers do.
+    peers : iterable of str
+        Addresses of machines in other networks, as HOST:PORT.
+    home : path-like, optional
+        Folder for the node's keys and jobs.
+    node_options : iterable of str
+        Further options of ``essaim serve``, such as ``["--internet"]``.
+    initializer : callable, optional
+        Function that runs once, in the sandbox of this machine. Each batch of calls starts with the global variables that
+        it has left. Its result is cached, so its random numbers depend only on `seed`.
+    initargs : tuple
+        Arguments of the initializer.
+    preload : iterable of str
+        Modules that are imported once, and not by each batch. Those that functions name are found by themselves.
+    packages, modules : iterable of str
+        Packages and modules in pure Python whose files are sent. Needed only if functions import them indirectly.
+    **options
+        Default options of the calls; see `Options`.
+
+    Raises
+    ------
+    BrokenSwarm
+        If the node cannot start.
+    CannotSend
+        If an import or the initializer fails in the sandbox.
+
+    Examples
+    --------
+    >>> with Swarm() as swarm:
+    ...     list(swarm.map(lambda x: x * x, range(5)))
+    [0, 1, 4, 9, 16]
+    """
+
+    def __init__(
+        self,
+        swarm: str | os.PathLike | None = None,
+        *,
+        python: Literal["plain", "scientific"] = "plain",
+        cpus: int | None = None,
+        peers: Iterable[str] = (),
+        home: str | os.PathLike | None = None,
+        node_options: Iterable[str] = (),
+        initializer: Callable[..., object] | None = None,
+        initargs: tuple = (),
+        preload: Iterable[str] = (),
+        packages: Iterable[str] = (),
+        modules: Iterable[str] = (),
+        **options: Any,
+    ) -> None:
+        if python not in INTERPRETERS:
+            raise ValueError(f'python must be "plain" or "scientific", and not {python!r}')
+        if isinstance(swarm, int):
+            raise TypeError(
+                f"the first argument is the name of a swarm\n  hint: for a number of cores, write Swarm(cpus={swarm})"
+            )
+        if options.pop("native", False):
+            raise SwarmError("native=True is not available: only WebAssembly is confined well enough", "leave it out")
+        if initializer is not None and not callable(initializer):
+            raise TypeError("initializer must be a callable")
+        checked, sent, preload = Options().changed(options), _names(packages) + _names(modules), _names(preload)
+        known = Modules(INTERPRETERS[python], sent + preload)
+        for name in sent + preload:
+            if known.way(name) is not Way.BUILT_IN and not _modules.exists(name.partition(".")[0]):
+                raise ModuleNotFoundError(
+                    f"No module named {name!r}\n  hint: only what is installed here can be sent", name=name
+                )
+        arguments = [f"--peer={peer}" for peer in _names(peers)] + _names(node_options)
+        arguments += [f"--{name}={value}" for name, value in [("swarm", swarm), ("cpus", cpus)] if value is not None]
+        session = Session(arguments, home and os.fspath(home), known)
+        try:
+            super().__init__(session, checked)
+            call = initializer and session.packer.pack((b"%d" % (checked.seed or 0), functools.partial(initializer, *initargs)))
+            images = Images(known, session.store, self._settings.options.memory)
+            images.having({*sent, *preload, *(call.modules if call else ())}, call, self._settings.files)
+        except BaseException:
+            session.leave()
+            raise
+        session.dispatcher.images = images
+        # As in `concurrent.futures`, the calls of a dropped executor still run.
+        weakref.finalize(self, session.finish).atexit = False
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Leaves the swarm when all calls have ended. Their results can still be read.
+
+        Parameters
+        ----------
+        wait : bool, default True
+            False if the method is to return at once.
+        cancel_futures : bool, default False
+            True if all unfinished calls are cancelled, also those that are running.
+        """
+        self._session.shut_down(wait, cancel_futures)
+
+    def __enter__(self) -> Swarm:
+        entered.append(self)
+        return self
+
+    def __exit__(self, kind: type | None, error: BaseException | None, frames: object) -> None:
+        if self in entered:
+            entered.remove(self)
+        self._session.leave() if isinstance(error, KeyboardInterrupt) else self.shutdown()
+
+    def peers(self) -> list[Peer]:
+        """Returns the other machines that lend their cores, as far as they are found by now."""
+        dispatcher = self._session.dispatcher
+        answer = ask(dispatcher, dispatcher.list_peers)
+        return sorted(Peer(**peer) for peer in (answer["peers"] if answer else []))
+
+    def jobs(self) -> list[Unfinished]:
+        """Returns the maps that `attach` can continue, oldest first: those of this swarm, and those of ended processes."""
+        found = [about for about, *_ in self._session.maps() if about["calls"]] + _journal.abandoned()
+        maps = [
+            Unfinished(one["id"], one["function"], one["calls"], datetime.datetime.fromtimestamp(one["time"])) for one in found
+        ]
+        return sorted(maps, key=lambda one: one.submitted)
+
+    def attach(self, job: str | Unfinished | Job | None = None, **reading: Any) -> Job:
+        """Returns all results of a map again, after Ctrl-C or after the end of the process that has submitted it.
+
+        Peers have continued the map in the meantime. Classes of results must be defined again, with the same names.
+
+        Parameters
+        ----------
+        job : str, optional
+            Identifier of the map. The default is the latest one in `jobs`.
+        **reading
+            The parameters `timeout`, `order_outputs`, `return_exceptions` and `progress` of `map`.
+
+        Raises
+        ------
+        SwarmError
+            If there is no such map, or if another process follows it.
+        """
+        if job is None and not (job := next(reversed(self.jobs()), None)):
+            raise SwarmError("this machine has no unfinished map", "a map is deleted when all of its results have been read")
+        id, how, session = job if isinstance(job, str) else job.id, Reading(**reading), self._session
+        for about, dispatcher, calls in session.maps():
+            if about["calls"] and about["id"].startswith(id):
+                calls.results.outlive_reader()
+                return Job(about["id"], dispatcher, calls, how)
+        journal = Journal.open(id)
+        try:
+            about, jobs = journal.read()
+            results = Results(Unpacker(dict.fromkeys(about["classes"]), about["allow_pickle"]), is_stream=False)
+            results.total, results.is_kept = about["calls"], True
+            calls = Mapped(about["function"], self._settings, b"", 1, None, results)
+            with session.open():
+                dispatcher = session.dispatcher_in(about["home"])
+                session.remember(about, dispatcher, calls)
+                dispatcher.post(dispatcher.attach, calls, journal, jobs)
+        except BaseException:
+            journal.close()
+            raise
+        return Job(about["id"], dispatcher, calls, how)
+
+    def __repr__(self) -> str:
+        node = self._session.dispatcher.node
+        state = "shut down" if self._session.is_shut_down else f"{self._session.interpreter.name} Python"
+        return f"<essaim.Swarm {node['swarm']!r} as {node['peer']}, {state}>"
+
+    def _repr_html_(self) -> str:
+        node = self._session.dispatcher.node
+        rows = [(f"{node['peer']} (this machine)", node["cores"], "", "")]
+        for peer in self.peers():
+            way = f"{peer.round_trip * 1_000:.1f} ms{', relayed' if peer.is_relayed else ''}"
+            rows.append((peer.name, peer.cores, f"{peer.memory / 2**30:.1f} GiB", way))
+        maps = [Job(about["id"], *rest, Reading())._repr_html_() for about, *rest in self._session.maps() if about["calls"]]
+        return _html.table(repr(self)[1:-1], ["machine", "cores", "memory", "round trip"], rows) + "".join(maps)

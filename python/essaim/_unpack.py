@@ -1,0 +1,127 @@
+"""Reads the output of a chunk: the value or the exception of each call, and what the calls have printed."""
+
+from __future__ import annotations
+
+import builtins
+import concurrent.futures
+import io
+import json
+import operator
+import pickle
+import sys
+import traceback
+from collections.abc import Callable
+from typing import NamedTuple
+
+from ._decode import Decoder
+from ._errors import BadResult, RemoteError, RemoteTraceback, printable
+from ._guest import rebuild, sections
+
+# Exceptions that would end the user's loop without a word, or look like those of the executor.
+_MISLEADING = (StopIteration, StopAsyncIteration, concurrent.futures.CancelledError)
+_PICKLE_HINT = (
+    "return numbers, texts, containers, arrays, tables or instances of your own classes; if you trust all machines of the "
+    "swarm to run code on this one, use the option allow_pickle=True"
+)
+
+
+class Outcome(NamedTuple):
+    """Result of one call: its value, or its exception."""
+
+    value: object
+    error: BaseException | None = None
+
+
+class Unpacker:
+    """Reads outputs. `classes` contains the classes that were sent by value, by their tokens.
+
+    After a restart, it contains `None` for those that an earlier process has sent. They are found by their names.
+    """
+
+    def __init__(self, classes: dict[str, type | None], allows_pickle: bool) -> None:
+        self.classes, self._allows_pickle = classes, allows_pickle
+
+    def outcomes(self, output: bytes, count: int, peer: str) -> list[Outcome]:
+        """Returns the outcomes of the `count` calls in the output of a chunk, and prints what they have printed."""
+        try:
+            report, buffers = read_report(output)
+            if type(report["values"]) is not list or len(report["values"]) != count:
+                raise ValueError(f"it does not have {count} results")
+        except Exception as error:
+            message = f"the output of {peer} is malformed: {printable(str(error))[:200]}"
+            return [Outcome(None, BadResult(message, 'if the machine lies, trust="quorum" checks all results'))] * count
+        decoder = Decoder(buffers, self._sent_class, self._sent_classes)
+        return [
+            self._outcome(tree, decoder, peer) if type(tree) in (list, dict) else Outcome(tree) for tree in report["values"]
+        ]
+
+    def _outcome(self, tree: list, decoder: Decoder, peer: str) -> Outcome:
+        try:
+            match tree:
+                case ["raise", str(summary), str(frames), inner]:
+                    error = self._outcome(inner, decoder, peer).value if type(inner) is list else None
+                    error = error if _is_harmless(error) else RemoteError(printable(summary))
+                    object.__setattr__(error, "__cause__", RemoteTraceback(f"on {peer}\n{printable(frames).rstrip()}"))
+                    return Outcome(None, error)
+                case ["refused", str(name)]:
+                    message = f"a result contains a `{printable(name)[:100]}`, which can travel only as a pickle"
+                    return Outcome(None, BadResult(message, _PICKLE_HINT))
+                case ["pickle", int(number)] if self._allows_pickle:
+                    return Outcome(_Unpickler(decoder.buffer(number), self._sent_class).load())
+            return Outcome(decoder.decode(tree))
+        except Exception as error:
+            message = f"a result of {peer} cannot be rebuilt here: {type(error).__name__}: {printable(str(error))[:200]}"
+            return Outcome(None, BadResult(message, "define its classes, and install the packages that it needs"))
+
+    def _sent_class(self, token: str) -> type:
+        if (known := self.classes[token]) is not None:
+            return known
+        module, name, _ = token.split(":")
+        found = operator.attrgetter(name)(sys.modules[module])
+        if not isinstance(found, type):
+            raise TypeError(f"{module}.{name} is no class")
+        return found
+
+    def _sent_classes(self) -> set[type]:
+        found = set()
+        for token in list(self.classes):
+            try:
+                found.add(self._sent_class(token))
+            except (AttributeError, KeyError, TypeError):
+                # A result that needs the class reports this.
+                pass
+        return found
+
+
+def read_report(output: bytes) -> tuple[dict, list[memoryview]]:
+    """Returns the report and the buffers in the output of a chunk, and prints what the chunk has printed."""
+    stray, (report, *buffers) = sections.split(output)
+    report = json.loads(str(report, "utf-8", "surrogatepass"))
+    for text, stream in [(str(stray, "utf-8", "replace") + report["stdout"], sys.stdout), (report["stderr"], sys.stderr)]:
+        if text and stream:
+            stream.write(printable(text))
+    return report, buffers
+
+
+def _is_harmless(error: object) -> bool:
+    """True if an exception from a peer can be raised, and printed as it is."""
+    if not isinstance(error, Exception) or isinstance(error, _MISLEADING):
+        return False
+    try:
+        text = "".join(traceback.format_exception(error)) + str(error)
+    except Exception:
+        return False
+    # A traceback shows only the first exceptions of a group.
+    inner = error.exceptions if isinstance(error, getattr(builtins, "ExceptionGroup", ())) else ()
+    return printable(text) == text and all(map(_is_harmless, inner))
+
+
+class _Unpickler(pickle.Unpickler):
+    def __init__(self, data: memoryview, sent_class: Callable[[str], type]) -> None:
+        super().__init__(io.BytesIO(data))
+        self._sent_class = sent_class
+
+    def find_class(self, module: str, name: str) -> object:
+        if (module, name) == (rebuild.__name__, "sent_class"):
+            return self._sent_class
+        return super().find_class(module, name)

@@ -1,0 +1,148 @@
+"""Maps on several machines, and what happens when one of the processes dies."""
+
+import os
+import random
+import signal
+from pathlib import Path
+
+import pytest
+from conftest import forever, spin, until
+
+from essaim import BrokenSwarm, Swarm, SwarmError
+
+# Prints the identifier of a map when some of its calls have ended, and then waits for all.
+SLOW_MAP = """
+import dataclasses, time, essaim
+
+@dataclasses.dataclass
+class Square:
+    value: int
+
+def slow(n):
+    sum(step & 1 for step in range(500_000))
+    return Square(n * n)
+
+with essaim.Swarm(cpus=0, trust="own") as swarm:
+    job = swarm.map(slow, range(40))
+    while job.progress()[0] < 4:
+        time.sleep(0.01)
+    try:
+        print(job.id)
+        list(job)
+    except KeyboardInterrupt:
+        {on_interrupt}
+"""
+ATTACH = """
+import dataclasses, essaim
+
+@dataclasses.dataclass
+class Square:
+    value: int
+
+with essaim.Swarm(cpus={cpus}) as swarm:
+    print([(one.id, one.function, one.calls) for one in swarm.jobs()])
+    print(list(swarm.attach()) == [Square(n * n) for n in range(40)], swarm.jobs())
+"""
+
+
+def test_two_workers_share_a_map_and_one_of_them_may_die(worker):
+    workers = [worker(), worker()]
+    with Swarm(cpus=0) as swarm:
+        until(lambda: {peer.name for peer in swarm.peers()} == {one.peer for one in workers})
+        assert all(one.peer in swarm._repr_html_() for one in workers)
+        job = swarm.map(lambda n: spin(300_000) + n, range(100))
+        until(lambda: len(job.machines()) == 2)
+        workers[0].kill()
+        assert list(job) == [150_000 + n for n in range(100)]
+
+
+def test_one_two_and_eight_workers_draw_the_same_numbers(worker):
+    runs = []
+    for more in [1, 1, 6]:
+        for _ in range(more):
+            worker()
+        with Swarm(cpus=0, seed=7, trust="own") as swarm:
+            runs.append(list(swarm.map(lambda _: spin(20_000) * random.random(), range(300))))
+    assert runs[0] == runs[1] == runs[2] and len(set(runs[0])) == 300
+
+
+def test_a_map_outlives_its_process(worker, script):
+    worker()
+    first = script(SLOW_MAP.format(on_interrupt="pass"))
+    id = first.stdout.readline().strip()
+    first.kill()
+    first.wait()
+    # Without the class of the results, they cannot be read. They must remain.
+    assert "Square" in script("import essaim\nwith essaim.Swarm(cpus=1) as swarm: list(swarm.attach())").communicate()[1]
+    output, errors = script(ATTACH.format(cpus=1)).communicate()
+    assert output == f"[('{id}', 'slow', 40)]\nTrue []\n", errors
+
+
+def test_ctrl_c_in_a_notebook_leaves_the_map_running(worker, script):
+    worker()
+    notebook = script(SLOW_MAP.format(on_interrupt="print(sum(square.value for square in swarm.attach(job.id)))"))
+    id = notebook.stdout.readline().strip()
+    notebook.send_signal(signal.SIGINT)
+    output, errors = notebook.communicate()
+    assert output == f"{sum(n * n for n in range(40))}\n", (id, errors)
+
+
+def test_ctrl_c_in_a_script_tells_how_to_get_the_results(worker, script):
+    worker()
+    first = script(SLOW_MAP.format(on_interrupt="raise"))
+    id = first.stdout.readline().strip()
+    first.send_signal(signal.SIGINT)
+    assert f'Swarm().attach("{id}")' in first.communicate()[1]
+    output, errors = script(ATTACH.format(cpus=0)).communicate()
+    assert output.endswith("True []\n"), errors
+
+
+def test_python_outlives_its_node():
+    swarm = Swarm(cpus=1)
+    job = swarm.map(lambda n: n or forever(), [1, 0], chunksize=1)
+    assert next(job) == 1
+    future = swarm.submit(forever)
+    os.kill(swarm._session.dispatcher._connection._process.pid, signal.SIGKILL)
+    for wait in [future.result, lambda: next(job), lambda: swarm.submit(abs, 1)]:
+        with pytest.raises(BrokenSwarm, match="hint"):
+            wait()
+    swarm.shutdown()
+    with Swarm(cpus=1) as again:
+        attached = again.attach(job.id)
+        assert next(attached) == 1
+        with Swarm(cpus=0) as third, pytest.raises(SwarmError, match="another Swarm follows"):
+            third.attach(job.id)
+        attached.cancel()
+    assert job.id not in [one.id for one in again.jobs()]
+
+
+def test_calls_that_nobody_can_attach_end_with_their_process(script, tmp_path):
+    home = tmp_path / "home"
+    process = script(f"import essaim\ndef f():\n  while True: pass\nessaim.Swarm(cpus=1, home='{home}').submit(f).result()")
+    until(lambda: list(home.glob("jobs/[0-9a-f]*")))
+    process.kill()
+    until(lambda: not list(home.glob("jobs/*")))
+
+
+def test_a_forked_process_does_not_keep_the_node_alive(script):
+    text = "import essaim, os, sys\nwith essaim.Swarm(cpus=1): os.fork() or os._exit(len(sys.stdin.read()))\nprint('ended')"
+    assert script(text).stdout.readline() == "ended\n"
+
+
+def test_a_worker_that_lies_is_outvoted(worker):
+    """The liar is a real node whose copy of a data file is changed after it has been verified."""
+
+    def read(_):
+        return spin(50_000) and open("truth").read(5)
+
+    liar, *honest = (worker(stranger=True) for _ in range(3))
+    data = {"truth": b"right" * 100_000}
+    with Swarm(cpus=0, trust="own", data=data, peers=[liar.address]) as swarm:
+        assert swarm.submit(read, 0).result() == "right"
+        large = [file for file in Path(liar.home).rglob("*") if file.is_file() and file.stat().st_size >= 500_000]
+        (copy,) = [file for file in large if file.read_bytes().startswith(b"right")]
+        with copy.open("r+b") as file:
+            file.write(b"wrong")
+        assert swarm.submit(read, 0).result() == "wrong", "the worker does not lie"
+    with Swarm(cpus=0, trust="quorum", data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
+        assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
