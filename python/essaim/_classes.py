@@ -52,7 +52,7 @@ def reduce(kind: type, token: str) -> tuple:
         empty = rebuild.named_tuple, (*names, kind._fields, kind.__new__.__defaults__)
     else:
         empty = rebuild.empty_class, (*names, kind.__bases__, type(kind), vars(kind).get("__slots__"))
-    return *empty, list(_steps(kind)), None, None, rebuild.ignore
+    return *empty, list(_steps(kind)), None, None, rebuild.filled
 
 
 def _is_named_tuple(kind: type) -> bool:

@@ -56,8 +56,9 @@ class Executor(concurrent.futures.Executor):
     def __init__(self, session: Session, options: Options, parent: Executor | None = None) -> None:
         # The node ends when its `Swarm` is dropped.
         self._session, self._options, self._parent = session, options, parent
-        trust = options.trust or ("own" if session.dispatcher.node["private"] else "audit")
-        allow_pickle = trust == "own" if options.allow_pickle is None else options.allow_pickle
+        is_private = session.dispatcher.node["private"]
+        trust = options.trust or ("own" if is_private else "audit")
+        allow_pickle = is_private and trust == "own" if options.allow_pickle is None else options.allow_pickle
         memory = options.memory or session.interpreter.memory
         options = dataclasses.replace(options, trust=trust, memory=memory, allow_pickle=allow_pickle)
         unpacker = Unpacker(session.packer.classes, allow_pickle)
@@ -106,7 +107,7 @@ class Executor(concurrent.futures.Executor):
         fn : callable
             Function with one parameter per iterable.
         *iterables : iterable
-            Arguments. They must not change until their results have arrived.
+            Arguments. They, and the global variables that their methods use, must not change until the results have arrived.
         timeout : float, optional
             Seconds from now on after which the iteration raises `TimeoutError` instead of waiting.
         chunksize : int, optional
@@ -175,7 +176,8 @@ class Executor(concurrent.futures.Executor):
         results.total = len(items)
         with session.open() as dispatcher:
             about = {"id": id, "function": calls.name, "calls": len(items), "time": time.time()}
-            about |= {"home": dispatcher.node["home"], "allow_pickle": settings.options.allow_pickle}
+            about |= {"home": dispatcher.node["home"], "swarm": dispatcher.node["swarm"]}
+            about |= {"allow_pickle": settings.options.allow_pickle}
             journal = Journal.create(id, about) if items else None
             session.remember(about, dispatcher, calls)
             dispatcher.post(dispatcher.add_map, calls, journal)
@@ -200,7 +202,7 @@ class Executor(concurrent.futures.Executor):
         -------
         Reference
             Stands for the object, as it is now, in arguments and global variables until the swarm is shut down. The calls
-            of one batch share one copy of the object.
+            of one batch share one copy of the object. One call can use about twelve such objects and files.
 
         Raises
         ------

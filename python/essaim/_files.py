@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from ._errors import CannotSend, SwarmError
+from ._guest import rebuild
 
 # Maximum length of a data file, and of the input and the output of a chunk, in bytes.
 BLOB_BYTES = 256 << 20
@@ -58,7 +59,7 @@ def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> 
     Returns
     -------
     Reference
-        Object that becomes the open file in the function. Calls of one batch share the file and its position.
+        Object that becomes the open file in the function. Each call reads it from its beginning.
 
     Raises
     ------
@@ -71,7 +72,7 @@ def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> 
         raise ValueError(f"the mode must be 'rb' or 'r', and not {mode!r}: a function cannot write to this machine")
     path = checked(path)
     name = f"essaim/files/{_digest(os.fsencode(path))}"
-    call = builtins.open, (f"/{name}", mode, -1, None if mode == "rb" else encoding)
+    call = rebuild.opened, (f"/{name}", None if mode == "rb" else encoding)
     return Reference(call, frozenset(), frozenset([DataFile(name, path)]))
 
 

@@ -35,12 +35,13 @@ class Options:
         Number of machines that must return the same result, from 1 to 8.
     allow_pickle : bool, optional
         True if results travel as pickles, so that they can contain any object, such as a fitted model. **A machine that
-        returns a pickle can run any code on this one.** The default is true only with ``trust="own"``. Otherwise, results
-        consist of numbers, texts, containers, dates, arrays, tables, exceptions, and instances of your own classes.
+        returns a pickle can run any code on this one.** The default is true only in a private swarm whose results are
+        not checked. Otherwise, results consist of numbers, texts, containers, dates, arrays, tables, exceptions, and
+        instances of your own classes.
     data : mapping of str to path-like or bytes
         Files that each call can read, by their relative paths in the sandbox; at most 256 MiB each.
     env : mapping of str to str
-        Environment variables of each call. It sees none of this process.
+        Environment variables of each call. It sees none of this process. Imports and the initializer do not see them.
     seed : int, optional
         Seed of `random`, `numpy.random` and `os.urandom`. Each call gets a stream of its own, which does not depend on
         machines and batches. By default, the seed is new each time.

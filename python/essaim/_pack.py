@@ -154,9 +154,9 @@ class _Pickler(pickle.Pickler):
     def _reduce_module(self, module: types.ModuleType) -> tuple:
         if self._way(module.__name__) is not Way.BY_VALUE:
             return importlib.import_module, (module.__name__,)
-        values = {name: value for name, value in vars(module).items() if not name.startswith("__")}
+        values = {name: value for name, value in vars(module).items() if _is_content(name)}
         fill = Call(rebuild.fill_module, module.__name__, values)
-        return rebuild.module, (module.__name__,), [fill], None, None, rebuild.ignore
+        return rebuild.module, (module.__name__,), [fill], None, None, rebuild.filled
 
     def _reduce_function(self, function: types.FunctionType) -> tuple:
         if function.__code__ is _DISPATCHER_CODE:
@@ -167,12 +167,13 @@ class _Pickler(pickle.Pickler):
         variables = function.__globals__
         cells = dict(zip(function.__code__.co_freevars, function.__closure__ or ()))
         imported = list(self._imported(found, variables))
-        values = {name: self._used(variables[name], found, imported) for name in found.global_names if name in variables}
+        values = {name: self._used(name, variables[name], found, imported) for name in found.global_names if name in variables}
         values.pop("__builtins__", None)
         if any(one.module.startswith(".") for one in found.imports):
             values["__package__"] = variables.get("__package__")
-        contents = [(cell, self._used(cell.cell_contents, found, imported)) for cell in cells.values() if _is_filled(cell)]
-        for name, value in [*values.items(), *((name, cell.cell_contents) for name, cell in cells.items() if _is_filled(cell))]:
+        free = {name: self._used(name, cell.cell_contents, found, imported) for name, cell in cells.items() if _is_filled(cell)}
+        contents = [(cells[name], value) for name, value in free.items()]
+        for name, value in (values | free).items():
             if rebuild.is_generator(value) and value is not random._inst:
                 warn_of_generator(name)
         names = "__name__ __qualname__ __module__ __defaults__ __kwdefaults__ __dict__ __doc__".split()
@@ -189,22 +190,24 @@ class _Pickler(pickle.Pickler):
             return Call(rebuild.namespace, name)
         return self._namespaces.setdefault(id(variables), {"__name__": name})
 
-    def _used(self, value: object, by: _source.Definition, imported: list, outer: tuple = ()) -> object:
-        """Returns what stands for a variable of a function. Of a module of the user, only the names in use are sent.
+    def _used(self, variable: str, value: object, by: _source.Definition, imported: list, outer: tuple = ()) -> object:
+        """Returns what stands for a variable of a function. Of a module of the user, only the attributes in use are sent.
 
         Adds the submodules that the function uses to `imported`: the import of their package may not load them.
         """
         if not issubclass(type(value), types.ModuleType):
             return value
         name = value.__name__
-        used = {key: inner for key, inner in vars(value).items() if key in by.names and not key.startswith("__")}
+        used = {key: inner for key, inner in vars(value).items() if key in by.names and _is_content(key)}
         if self._way(name) is Way.BY_VALUE:
+            if variable in by.whole_names:
+                return value
             used = {} if value in outer else used
-            used = {key: self._used(inner, by, imported, (*outer, value)) for key, inner in used.items()}
+            used = {key: self._used(key, inner, by, imported, (*outer, value)) for key, inner in used.items()}
             return Call(rebuild.fill_module, name, used)
         for key in used:
             if f"{name}.{key}" in sys.modules and value not in outer:
-                imported.append(self._used(sys.modules[f"{name}.{key}"], by, imported, (*outer, value)))
+                imported.append(self._used(key, sys.modules[f"{name}.{key}"], by, imported, (*outer, value)))
         return value
 
     def _imported(self, by: _source.Definition, variables: dict) -> typing.Iterator[object]:
@@ -217,10 +220,15 @@ class _Pickler(pickle.Pickler):
                     # A name after `from … import` may be no module, and the guest may lack a module.
                     self.modules.add(f"{name}?" if is_optional or package in sys.stdlib_module_names else name)
                 elif _modules.exists(package):
-                    yield self._used(importlib.import_module(name), by, [])
+                    yield self._used(name.rpartition(".")[2], importlib.import_module(name), by, [])
             except (CannotSend, ImportError):
                 if not is_optional:
                     raise
+
+
+def _is_content(name: str) -> bool:
+    """True if a variable of a module is not one that the import has set."""
+    return name not in "__builtins__ __cached__ __file__ __loader__ __name__ __package__ __path__ __spec__".split()
 
 
 def _is_filled(cell: types.CellType) -> bool:

@@ -143,7 +143,7 @@ class Session:
         self._join()
         for about, dispatcher, _ in self.maps():
             if about["calls"] and dispatcher.ended.done() and dispatcher.ended.result():
-                tell(f'the map of {about["function"]} remains; Swarm().attach("{about["id"]}") returns its results')
+                tell(f'the map of {about["function"]} remains; in a new Swarm, swarm.attach("{about["id"]}") continues it')
 
     def _join(self) -> None:
         for dispatcher in self._dispatchers.values():

@@ -42,6 +42,8 @@ class Definition(NamedTuple):
     global_names: tuple[str, ...]
     # Names of global variables, attributes and imported items.
     names: frozenset[str]
+    # Those of them that are used otherwise than for one of their attributes.
+    whole_names: frozenset[str]
     imports: tuple[Import, ...]
 
 
@@ -80,7 +82,10 @@ def _definition(code: CodeType, file: str, version: tuple[int, int]) -> Definiti
     codes = list(_nested(code))
     used = {step.argval for inner in codes for step in dis.get_instructions(inner) if step.opname in _GLOBAL_ACCESS}
     names = frozenset(name for inner in codes for name in inner.co_names)
-    return Definition(tuple(source), tuple(sorted(used)), names, tuple(_imports(node, False)))
+    owners = {part.value for part in ast.walk(node) if isinstance(part, ast.Attribute)}
+    ends = [part for part in ast.walk(node) if isinstance(part, (ast.Name, ast.Attribute)) and part not in owners]
+    whole = frozenset(part.id if isinstance(part, ast.Name) else part.attr for part in ends)
+    return Definition(tuple(source), tuple(sorted(used)), names, whole, tuple(_imports(node, False)))
 
 
 def _text(code: CodeType) -> str:

@@ -63,7 +63,7 @@ class Swarm(Executor):
         Name of the swarm, or key file of a private swarm. The default is that of the command `essaim`.
     python : {"plain", "scientific"}, default "plain"
         Interpreter: CPython 3.12 with the standard library, or CPython 3.15 with numpy, pandas, scipy, scikit-learn and
-        more. The latter needs ``pip install 'essaim[scientific]'``.
+        more. The latter needs the extra ``scientific`` of this package.
     cpus : int, optional
         Number of this machine's cores that run calls; by default all. With 0, only peers do.
     peers : iterable of str
@@ -80,7 +80,8 @@ class Swarm(Executor):
     preload : iterable of str
         Modules that are imported once, and not by each batch. Those that functions name are found by themselves.
     packages, modules : iterable of str
-        Packages and modules in pure Python whose files are sent. Needed only if functions import them indirectly.
+        Packages and modules in pure Python that the sandbox imports from their files. Needed only if functions import them
+        indirectly. All files in their folders are sent, with the modules that they import. Later changes are not.
     **options
         Default options of the calls; see `Options`.
 
@@ -125,12 +126,13 @@ class Swarm(Executor):
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
         checked, sent, preload = Options().changed(options), _names(packages) + _names(modules), _names(preload)
-        known = Modules(INTERPRETERS[python], sent + preload)
+        known = Modules(INTERPRETERS[python], sent)
         for name in sent + preload:
             if known.way(name) is not Way.BUILT_IN and not _modules.exists(name.partition(".")[0]):
                 raise ModuleNotFoundError(
                     f"No module named {name!r}\n  hint: only what is installed here can be sent", name=name
                 )
+        preload = [name for name in preload if known.way(name) is not Way.BY_VALUE]
         arguments = [f"--peer={peer}" for peer in _names(peers)] + _names(node_options)
         arguments += [f"--{name}={value}" for name, value in [("swarm", swarm), ("cpus", cpus)] if value is not None]
         session = Session(arguments, home and os.fspath(home), known)
@@ -175,7 +177,8 @@ class Swarm(Executor):
 
     def jobs(self) -> list[Unfinished]:
         """Returns the maps that `attach` can continue, oldest first: those of this swarm, and those of ended processes."""
-        found = [about for about, *_ in self._session.maps() if about["calls"]] + _journal.abandoned()
+        found = [about for about, *_ in self._session.maps() if about["calls"]]
+        found += [about for about in _journal.abandoned() if about["swarm"] == self._session.dispatcher.node["swarm"]]
         maps = [
             Unfinished(one["id"], one["function"], one["calls"], datetime.datetime.fromtimestamp(one["time"])) for one in found
         ]
@@ -185,6 +188,8 @@ class Swarm(Executor):
         """Returns all results of a map again, after Ctrl-C or after the end of the process that has submitted it.
 
         Peers have continued the map in the meantime. Classes of results must be defined again, with the same names.
+        A call that had not been sent when its process ended has an error as its result. A map with `buffersize` cannot be
+        attached.
 
         Parameters
         ----------
@@ -208,6 +213,10 @@ class Swarm(Executor):
         journal = Journal.open(id)
         try:
             about, jobs = journal.read()
+            if about["swarm"] != session.dispatcher.node["swarm"]:
+                raise SwarmError(
+                    f"the map belongs to the swarm {about['swarm']!r}", "attach it from a Swarm with that name or key"
+                )
             results = Results(Unpacker(dict.fromkeys(about["classes"]), about["allow_pickle"]), is_stream=False)
             results.total, results.is_kept = about["calls"], True
             calls = Mapped(about["function"], self._settings, b"", 1, None, results)

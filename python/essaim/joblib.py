@@ -1,5 +1,7 @@
 """Backend for joblib, and thus for the parameter `n_jobs` of scikit-learn.
 
+    import essaim
+
     with joblib.parallel_config("essaim"):
         GridSearchCV(model, grid, n_jobs=-1).fit(X, y)
 

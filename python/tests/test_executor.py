@@ -16,6 +16,7 @@ from conftest import forever, spin, until
 
 import essaim
 from essaim import BrokenSwarm, CallFailed, CannotSend, Swarm
+from essaim._connection import command
 
 
 def saved_jobs(swarm):
@@ -129,6 +130,7 @@ def test_files_objects_and_variables_reach_the_calls(swarm, tmp_path):
         lambda file: (len(table), file.read(), open("a/b").read(), open("c").read(), os.environ["HIVE"]), notes
     )
     assert future.result() == (50_000, "bees", "bytes", "bees", "7")
+    assert list(swarm.map(lambda _: (notes.read(), notes.close()), range(2), chunksize=2)) == [("bees", None)] * 2
     assert swarm.submit(os.getenv, "HOME").result() is None
     many = [swarm.put(n) for n in range(40)]
     assert list(swarm.map(abs, many, chunksize=40)) == list(range(40))
@@ -163,6 +165,8 @@ SETTINGS, RATE = {"size": 1}, 1
 
 
 class Model:
+    threshold = 1
+
     def rate(self):
         return RATE
 
@@ -174,6 +178,8 @@ def test_calls_see_the_present_values_of_variables_that_others_have_only_read(sw
     model = swarm.put(Model())
     monkeypatch.setitem(globals(), "RATE", 2)
     assert list(swarm.map(lambda _: RATE, [model])) == [2] == list(swarm.map(lambda _: model and RATE, [0]))
+    monkeypatch.setattr(Model, "threshold", 2)
+    assert list(swarm.map(lambda _: Model.threshold, [model])) == [2]
     job = swarm.map(lambda _: RATE, (Model() for _ in range(9)), buffersize=1)
     monkeypatch.setitem(globals(), "RATE", 3)
     assert set(job) == {2}
@@ -240,6 +246,17 @@ def test_cached_calls_do_not_run_again(worker):
         until(lambda: not saved_jobs(swarm))
         helper.kill()
         assert list(swarm.map(draw, range(3))) == first[:3] and len(set(first)) == 4
+
+
+def test_pickles_come_back_only_from_a_private_swarm_or_on_request(swarm):
+    assert type(swarm.options(trust="own").submit(lambda: abs).exception()) is essaim.BadResult
+    assert swarm.options(allow_pickle=True).submit(lambda: abs).result() is abs
+
+
+def test_the_default_of_a_private_swarm_is_to_allow_pickles(start, tmp_path):
+    (tmp_path / "key").write_text(start(command(), "swarm", "new", "lab").communicate()[0])
+    with Swarm(tmp_path / "key", cpus=1) as swarm:
+        assert swarm.submit(lambda: abs).result() is abs
 
 
 def test_joblib_runs_on_the_swarm(swarm):

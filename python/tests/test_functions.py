@@ -114,6 +114,15 @@ def test_an_edited_function_is_refused_and_a_moved_one_is_not(swarm, module, tmp
     assert swarm.submit(edited.moved, 5).result() == 8
 
 
+def test_a_module_that_is_passed_on_travels_whole_and_one_with_a_known_name_is_refused(module):
+    settings = module("settings", "RATE = 1\n__version__ = '2'")
+    with Swarm(cpus=1, preload=["settings"]) as swarm:
+        settings.RATE = 5
+        assert swarm.submit(lambda: (getattr(settings, "RATE", 0), settings.__version__)).result() == (5, "2")
+        with pytest.raises(CannotSend, match="rename it"):
+            swarm.submit(module("colorsys", "def rgb_to_hsv(): pass").rgb_to_hsv)
+
+
 def test_only_the_function_is_sent_and_not_its_file(swarm, module, tmp_path):
     secretive = module("secretive", "PASSWORD = 'hunter2'\ndef f(x):\n    return x\n")
     sent = swarm._session.packer.pack(secretive.f).data
@@ -127,10 +136,13 @@ def test_newer_syntax_is_refused(swarm, module):
         swarm.submit(newer.f)
 
 
-def test_an_installed_package_travels_with_its_dependencies(module):
+def test_an_installed_package_travels_with_its_dependencies(module, tmp_path):
     module("honey_unit", "GRAMS = 4", "site-packages")
     module("honey.jars.__init__", "def count(n): return 2 * n", "site-packages")
-    honey = module("honey.__init__", "from honey_unit import GRAMS\ndef weigh(n): return n * GRAMS", "site-packages")
+    (tmp_path / "site-packages/honey-1.dist-info").mkdir()
+    (tmp_path / "site-packages/honey-1.dist-info/METADATA").write_text("Name: honey\nVersion: 1\n")
+    text = "from importlib.metadata import version\nversion('honey')\n"
+    honey = module("honey.__init__", text + "from honey_unit import GRAMS\ndef weigh(n): return n * GRAMS", "site-packages")
     honey = importlib.reload(honey)
 
     def total(n):

@@ -92,7 +92,7 @@ def test_ctrl_c_in_a_script_tells_how_to_get_the_results(worker, script):
     first = script(SLOW_MAP.format(on_interrupt="raise"))
     id = first.stdout.readline().strip()
     first.send_signal(signal.SIGINT)
-    assert f'Swarm().attach("{id}")' in first.communicate()[1]
+    assert f'swarm.attach("{id}") continues' in first.communicate()[1]
     output, errors = script(ATTACH.format(cpus=0)).communicate()
     assert output.endswith("True []\n"), errors
 

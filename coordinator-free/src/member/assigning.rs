@@ -162,7 +162,7 @@ impl Member {
         let threads = verification.threads_of(ctx, &to, load.threads);
         let part = f64::from(queued) * there / (ROUNDS * (others + there + rate(&mine, assumed)));
         // A member keeps its share. So that a slow one that comes first does not get half of the
-        // job, a share takes no longer than the job has lasted so far (slow start).
+        // job, a share takes about as long as the job has lasted, at most (slow start).
         let part = part.min(there * author.invitations.open(self.ctx.now).as_secs_f64());
         let least = f64::from(threads).max(there * AHEAD.as_secs_f64());
         // Peers arrive one after the other. The first ones must not take all chunks if these run

@@ -145,6 +145,7 @@ def run():
     values, output = [], _Output(as_pickles)
     for number, args in zip(numbers, arguments):
         seeds.begin(seed, number)
+        rebuild.rewind()
         try:
             value = call(*args)
             is_plain = type(value) in data.PLAIN or (type(value) is int and value.bit_length() <= data.DECIMAL_BITS)

@@ -8,6 +8,7 @@ import builtins
 import collections
 import dataclasses
 import functools
+import io
 import linecache
 import pathlib
 import pickle
@@ -26,8 +27,12 @@ tokens = {}
 _modules = {}
 # Global variables and attributes of classes that the initializer has set or changed, as pairs of owner and name.
 _pinned = set()
-# Global variables that the pickles of the present call have set.
+# Classes and modules whose attributes have all been set once.
+_filled = set()
+# Global variables and attributes of classes that the pickles of the present call have set.
 _written = set()
+# Files of `essaim.open`.
+_files = []
 # Not empty while an object of `put` is loaded. Its copies of global variables may be old.
 _loading_stored = []
 
@@ -231,8 +236,11 @@ def typed_dict(name, keys):
 
 
 def set_attribute(made, name, value):
-    if (made, name) not in _pinned:
+    """Sets an attribute of a class, unless it has a better value; see `set_globals`."""
+    if (made, name) not in _pinned and not (made in _filled and (_loading_stored or (made, name) in _written)):
         type.__setattr__(made, name, value)
+        if not _loading_stored:
+            _written.add((made, name))
 
 
 def fill_member(made, name, attributes):
@@ -257,8 +265,9 @@ def make_dataclass(made, options, fields):
         setattr(made, name, slot)
 
 
-def ignore(made, steps):
-    """Does nothing: each step has filled `made` while it was unpickled."""
+def filled(made, steps):
+    """Notes that a class or a module is complete. Each step has filled it while it was unpickled."""
+    _filled.add(made)
 
 
 def cached_property(method, name):
@@ -327,6 +336,28 @@ def loaded(name):
     """Returns the object in a data file of the job."""
     with open(name, "rb") as file:
         return pickle.load(file)
+
+
+class _Binary(io.BufferedReader):
+    def close(self):
+        """Does nothing: the next call of the batch may need the file."""
+
+
+class _Text(io.TextIOWrapper):
+    close = _Binary.close
+
+
+def opened(name, encoding):
+    """Returns an open data file of the job. Without an encoding, it yields bytes."""
+    file = _Binary(io.FileIO(name))
+    _files.append(_Text(file, encoding) if encoding else file)
+    return _files[-1]
+
+
+def rewind():
+    """Lets the next call read the open data files from their beginnings."""
+    for file in _files:
+        file.seek(0)
 
 
 def sent_class(token):
