@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use essaim::net::parse_listen;
-use essaim::swarm::{Config, Error, Event, FailureKind, Finished, Results, Swarm};
+use essaim::swarm::{Config, Error, Event, FailureKind, Finished, Results, Swarm, Trust};
 
 use crate::owner::tell;
 use essaim_test_support::{Worker, World, example, guest, spawn, until, wait_for};
@@ -168,7 +168,8 @@ async fn inputs_can_depend_on_results_and_failures_are_results() {
     let worker = Worker::start(world.alone("join"));
     let swarm = join(&world, 0, &[&worker]).await;
     let program = swarm.program(guest("echo")).await.unwrap();
-    let (mut feed, mut events) = swarm.map::<_, ()>(&program, [1_u64]).open();
+    // Nobody could check the only worker, so each few results would wait ten seconds.
+    let (mut feed, mut events) = swarm.map::<_, ()>(&program, [1_u64]).trust(Trust::Own).open();
     for input in 0..5 {
         let done = next_result(&mut events).await.unwrap();
         let number: u64 = str::from_utf8(&done.result.unwrap()).unwrap().trim().parse().unwrap();

@@ -6,25 +6,27 @@ use std::sync::Arc;
 
 use essaim_worker::{DataFile, Failure, JobSpec, ProgramError};
 
-use crate::guests::{command, engine, job, limits, load, run};
+use crate::guests::{engine, job, limits, load, run, start};
 
 const PAGE: u64 = 64 << 10;
 
-/// Returns a program with an image. It prints five bytes of its first page and five of its third,
-/// and then changes them.
+/// Returns a program with an image. It prints five bytes of each of three pages. It then changes
+/// the first and the third page, but not the second: the engine itself clears changed pages.
 fn program() -> String {
     let body = "(drop (memory.grow (i32.const 2)))
         (call $print (i32.const 1) (i32.const 1024) (i32.const 5))
+        (call $print (i32.const 1) (i32.const 65536) (i32.const 5))
         (call $print (i32.const 1) (i32.const 131072) (i32.const 5))
         (i32.store (i32.const 1024) (i32.const -1))
         (i32.store (i32.const 131072) (i32.const -1))";
-    command(r#"(export "essaim_image") 1"#, body)
+    start(r#"(export "essaim_image") 1"#, body)
 }
 
 /// Returns an image of two pages and five bytes, and `job` with this image.
 fn with_image(job: JobSpec) -> (Arc<File>, JobSpec) {
     let file = Arc::new(tempfile::tempfile().unwrap());
     file.write_all_at(b"first", 1_024).unwrap();
+    file.write_all_at(b"other", PAGE).unwrap();
     file.write_all_at(b"third", 2 * PAGE).unwrap();
     let data = vec![DataFile::of("essaim/image".into(), Arc::clone(&file)).unwrap()].into();
     (file, JobSpec { data, ..job })
@@ -34,15 +36,15 @@ fn with_image(job: JobSpec) -> (Arc<File>, JobSpec) {
 fn each_chunk_starts_from_the_image_and_leaves_nothing_behind() {
     let (program, (_, imaged)) = (load(&program()), with_image(job()));
     for _ in 0..20 {
-        assert_eq!(run(&program, &imaged, "").unwrap(), b"firstthird");
-        assert_eq!(run(&program, &job(), "").unwrap(), [0; 10]);
+        assert_eq!(run(&program, &imaged, "").unwrap(), b"firstotherthird");
+        assert_eq!(run(&program, &job(), "").unwrap(), [0; 15]);
     }
 }
 
 #[test]
 fn a_program_that_asks_for_no_image_gets_none() {
     let program = load(&program().replace("essaim_image", "other"));
-    assert_eq!(run(&program, &with_image(job()).1, "").unwrap(), [0; 10]);
+    assert_eq!(run(&program, &with_image(job()).1, "").unwrap(), [0; 15]);
 }
 
 #[test]
