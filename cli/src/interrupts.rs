@@ -77,13 +77,17 @@ impl Interrupts {
         Fail::new("stopped", "").with_status(INTERRUPTED)
     }
 
+    /// Waits until the user insists on the end of a command that is ending already.
+    pub async fn insisted(&mut self) {
+        // The shell and the system may both report the end of the same terminal.
+        while self.next().await == Interrupt::HangUp {}
+    }
+
     /// Stops a node. Waits until the node has left the swarm, or until the user insists on the end.
     pub async fn shut_down(&mut self, node: Node) {
-        // The shell and the system may both report the end of the same terminal.
-        let insists = async { while self.next().await == Interrupt::HangUp {} };
         tokio::select! {
             () = node.shutdown() => {}
-            () = insists => {}
+            () = self.insisted() => {}
         }
     }
 }

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from ._calls import Batch, Calls, Mapped, Settings, Submitted
@@ -92,7 +92,7 @@ class Dispatcher:
         self._jobs: dict[int, _Job] = {}
         # Functions that enter a submitted job into its journal, when its identifier is known.
         self._unnoted: dict[int, Callable[[str], None]] = {}
-        self._questions: dict[int, Callable[[dict | None], object]] = {}
+        self._questions: dict[int, Callable[[dict], object]] = {}
         self._next_job = self._last_news = 0.0
         self._told: set[str] = set()
         self._is_finishing = self._is_leaving = self._has_cancelled = False
@@ -129,10 +129,10 @@ class Dispatcher:
         """Notes that the user needs some results no longer."""
         self._has_cancelled = True
 
-    def list_peers(self, answer: Callable[[dict | None], object]) -> None:
+    def list_peers(self, answer: Callable[[dict], object]) -> None:
         self._questions[self._connection.request("peers")] = answer
 
-    def explain(self, calls: Mapped | None, answer: Callable[[dict | None], object]) -> None:
+    def explain(self, calls: Mapped | None, answer: Callable[[dict], object]) -> None:
         """Asks the node why the oldest unfinished job of a map, or of any calls, has not ended."""
         tags = [tag for tag, job in self._jobs.items() if calls in (None, job.owner)]
         self._questions[self._connection.request("explain", job=min(tags, default=0))] = answer
@@ -208,8 +208,8 @@ class Dispatcher:
             batches, calls.retried = calls.retried, []
             if calls.waiting():
                 batches += calls.take(*calls.sizer.plan(calls.waiting(), self.cores, now))
-            for batch, packed in self._packed(batches):
-                kind, parts = _kind(batch, packed), calls.encode(batch, packed)
+            for kind, batch, packed in self._packed(batches):
+                parts = calls.encode(batch, packed)
                 jobs.setdefault(kind, []).append((batch, parts))
                 lengths[kind] = lengths.get(kind, 0) + sum(map(len, parts))
                 if lengths[kind] >= _JOB_BYTES or len(jobs[kind]) == _JOB_CHUNKS:
@@ -218,7 +218,7 @@ class Dispatcher:
         for kind, chunks in jobs.items():
             self._submit(kind, chunks)
 
-    def _packed(self, batches: list[Batch]) -> Iterator[tuple[Batch, list[Packed]]]:
+    def _packed(self, batches: list[Batch]) -> Iterator[tuple[_Kind, Batch, list[Packed]]]:
         """Pickles batches. Splits those that are too long, or contain a call that cannot be sent."""
         for batch in batches:
             if not batch.calls.is_wanted(batch):
@@ -228,9 +228,9 @@ class Dispatcher:
                 packed = batch.calls.pack(batch)
                 length = sum(len(one.data) for one in packed)
                 check_length(length + (1 << 16), "the input of a call")
-                files = len(_kind(batch, packed).files)
-                if len(batch.numbers) == 1 or (length <= _BATCH_BYTES and files <= _JOB_FILES // 2):
-                    yield batch, packed
+                kind = _kind(batch, packed)
+                if len(batch.numbers) == 1 or (length <= _BATCH_BYTES and len(kind.files) <= _JOB_FILES // 2):
+                    yield kind, batch, packed
                     continue
             except CannotSend as error:
                 if len(batch.numbers) == 1:
@@ -254,10 +254,20 @@ class Dispatcher:
             return
         # A batch that has exceeded the time for an estimate is split, and not tried again.
         retries = options.retries if kind.seconds == options.timeout else 0
-        checks = {"retries": retries, "copies": options.copies, "trust": options.trust, "cache": options.cache}
-        job = JobRequest(batches[0].calls.name, str(self.images.program), data, options.memory, kind.seconds, **checks)
         journal = self._maps[kind.owner].journal if kind.owner else None
-        tag = self._connection.submit(replace(job, keep=bool(journal)), [parts for _, parts in chunks])
+        job = JobRequest(
+            batches[0].calls.name,
+            str(self.images.program),
+            data,
+            options.memory,
+            kind.seconds,
+            retries=retries,
+            copies=options.copies,
+            trust=options.trust,
+            cache=options.cache,
+            keep=bool(journal),
+        )
+        tag = self._connection.submit(job, [parts for _, parts in chunks])
         if journal:
             numbers, tokens = [batch.numbers for batch in batches], list(kind.settings.packer.classes)
             self._unnoted[tag] = lambda id: journal.add(id, numbers, tokens)
@@ -341,8 +351,8 @@ class Dispatcher:
     def _break_silence(self) -> None:
         """Tells the user why nothing arrives. Each reason is told once."""
 
-        def report(event: dict | None) -> None:
-            for finding in event["findings"] if event else []:
+        def report(event: dict) -> None:
+            for finding in event["findings"]:
                 if finding["cause"] not in _USUAL | self._told:
                     self._told.add(finding["cause"])
                     tell(str(SwarmError(finding["message"], finding["hint"])))

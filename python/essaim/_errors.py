@@ -35,9 +35,9 @@ class SwarmError(RuntimeError):
     Attributes
     ----------
     message : str
-        What has failed.
+        Description of the failure.
     hint : str
-        What the user can do about it.
+        Advice on how to avoid it.
     """
 
     def __init__(self, message: str, hint: str = "") -> None:

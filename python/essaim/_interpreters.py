@@ -152,7 +152,7 @@ def _adapt_scientific(module: Module, memory: bytearray) -> dict[str, int]:
 
 
 def _widen_default_integer(module: Module, memory: bytearray) -> None:
-    """Makes int64 the default integer of numpy 2.5.2, in each place where its source says `NPY_INTP` for this purpose.
+    """Makes int64 the default integer of numpy 2.5.2, in the known places where its source says `NPY_INTP` for this.
 
     `_guest/integers.py` tells why, and does the rest.
     """

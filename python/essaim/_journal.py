@@ -21,7 +21,6 @@ class Journal:
 
     def __init__(self, path: Path, file: IO[str]) -> None:
         self._path, self._file = path, file
-        self.id = path.name
 
     @classmethod
     def create(cls, id: str, description: dict) -> Journal:

@@ -29,7 +29,7 @@ class Part(NamedTuple):
 
 
 class Results:
-    """Outputs of one map. They stay pickled until they are read. Unless `is_stream`, they can be read again."""
+    """Outputs of one map. They are decoded when they are read. Unless `is_stream`, they can be read again."""
 
     def __init__(self, unpacker: Unpacker, is_stream: bool) -> None:
         self._unpacker, self._is_stream = unpacker, is_stream

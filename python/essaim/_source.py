@@ -102,12 +102,13 @@ def _search(code: CodeType, text: str) -> tuple[rebuild.Source, ast.AST] | None:
     tree, candidates = _parsed(text)
     lazy = bool(code.co_flags & __future__.annotations.compiler_flag)
     named = sorted(candidates.get(code.co_name, []), key=lambda one: abs(_first_line(one.node) - code.co_firstlineno))
+    # Peers need not learn the names of the user's folders.
+    file = os.path.basename(code.co_filename)
+    imported_by_file = _imported_names(tree)
     for node, owner, statement in named:
-        # Peers need not learn the names of the user's folders.
-        file = os.path.basename(code.co_filename)
         source = rebuild.Source(_segment(text, node), file, node.lineno, code.co_freevars, owner, lazy)
         # The bytecode for an attribute of an imported name differs. A notebook compiles each statement alone.
-        scopes = [_imported_names(tree), _imported_names(statement)]
+        scopes = [imported_by_file, _imported_names(statement)]
         # That of `super()` differs if the top level of the file names `super`.
         for imported in scopes + [names | {"super"} for names in scopes]:
             with warnings.catch_warnings():

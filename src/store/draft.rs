@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -63,6 +64,15 @@ fn link(from: &Path, to: &Path) -> io::Result<()> {
     fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
 }
 
+/// File in the folder of a draft for the long inputs of [`Draft::push_copy`].
+#[derive(Debug)]
+struct Copies {
+    number: FileNumber,
+    file: Arc<File>,
+    /// Offset of the next input.
+    end: u64,
+}
+
 /// A job that is still being prepared, and that no other node knows yet. Dropping the draft deletes
 /// its folder.
 #[derive(Debug)]
@@ -76,6 +86,7 @@ pub struct Draft {
     positions: Vec<u8>,
     files: Files,
     scratches: u32,
+    copies: Option<Copies>,
     /// Names of the chunks, each terminated by a zero byte.
     names: Vec<u8>,
     /// Command line that submits the job, if there is one.
@@ -101,6 +112,7 @@ impl Draft {
             locations: Vec::new(),
             positions: Vec::new(),
             scratches: 0,
+            copies: None,
             names: Vec::new(),
             command: None,
             chunks: 0,
@@ -206,6 +218,28 @@ impl Draft {
             return self.push_inline(content);
         }
         self.push_blob(BlobRef::of(content), file, offset)
+    }
+
+    /// Adds a chunk whose input stands in no file. A short input is copied into the chunk table, a
+    /// long one into a file in the job's folder.
+    ///
+    /// # Errors
+    /// Returns the system's error if the disk is full.
+    pub fn push_copy(&mut self, content: &[u8]) -> io::Result<()> {
+        if content.len() <= bounds::INLINE_INPUT {
+            return self.push_inline(content);
+        }
+        let copies = match &mut self.copies {
+            Some(copies) => copies,
+            None => {
+                let (number, file) = self.scratch()?;
+                self.copies.insert(Copies { number, file, end: 0 })
+            }
+        };
+        let (number, offset) = (copies.number, copies.end);
+        copies.file.write_all_at(content, offset)?;
+        copies.end += content.len() as u64;
+        self.push(content, number, offset)
     }
 
     /// Adds a chunk that is a part of a text, as [`Draft::push`] does. Messages about the chunk can

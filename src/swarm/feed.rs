@@ -67,7 +67,7 @@ pub struct Finished {
     pub peer: NodeId,
     /// Approximate processor time of the chunk. `None` for a result from the disk.
     pub cpu: Option<Duration>,
-    /// What the program has printed, or its failure after all retries.
+    /// Standard output of the program, or its failure after all retries.
     pub result: Result<Bytes, FailureNote>,
 }
 

@@ -1,16 +1,12 @@
 //! Writes a job's inputs to the disk, one chunk per input.
 
-use std::fs::File;
-use std::os::unix::fs::FileExt;
-use std::sync::Arc;
-
 use essaim_guest::codec::{encode, encode_part};
 use essaim_jobs::{bounds, split};
 use serde::Serialize;
 
 use super::Error;
 use crate::node::Node;
-use crate::store::{Draft, FileNumber, StoreError};
+use crate::store::{Draft, StoreError};
 
 /// Encodes the input number `chunk`. With `is_part`, it is encoded as a part for a program that has
 /// a split function.
@@ -39,37 +35,9 @@ pub fn write(
     inputs: impl Iterator<Item = Result<Vec<u8>, Error>>,
 ) -> Result<Draft, Error> {
     let mut draft = node.draft().map_err(StoreError::from)?;
-    let mut scratch = None;
     for content in inputs {
-        push(&mut draft, &content?, &mut scratch).map_err(StoreError::from)?;
+        draft.push_copy(&content?).map_err(StoreError::from)?;
         split::check_count(draft.chunks())?;
     }
     Ok(draft)
-}
-
-/// Temporary file for the long inputs of a job. Short inputs are stored in the chunk table.
-struct Scratch {
-    number: FileNumber,
-    file: Arc<File>,
-    /// Offset of the next input in the temporary file.
-    end: u64,
-}
-
-/// Appends one chunk to the draft of a job. A short input is stored inline, a long one in the
-/// temporary file.
-fn push(draft: &mut Draft, content: &[u8], scratch: &mut Option<Scratch>) -> std::io::Result<()> {
-    if content.len() <= bounds::INLINE_INPUT {
-        return draft.push_inline(content);
-    }
-    let scratch = match scratch {
-        Some(scratch) => scratch,
-        None => {
-            let (number, file) = draft.scratch()?;
-            scratch.insert(Scratch { number, file, end: 0 })
-        }
-    };
-    scratch.file.write_all_at(content, scratch.end)?;
-    draft.push(content, scratch.number, scratch.end)?;
-    scratch.end += content.len() as u64;
-    Ok(())
 }

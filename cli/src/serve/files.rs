@@ -4,7 +4,6 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -49,7 +48,7 @@ impl KnownFiles {
             Fail::of(&error, error.hint())
         };
         let mut draft = node.draft().map_err(unwritten)?;
-        push(&mut draft, inputs).map_err(unwritten)?;
+        inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
         let data = job.data.into_iter().map(|(name, path)| self.mount(name, &path, &mut draft));
         let data = data.collect::<Result<_, _>>()?;
         let JobRequest { memory, millis, retries, copies, trust, .. } = job;
@@ -110,20 +109,6 @@ impl KnownFiles {
         let name = name.try_into().map_err(|error| Fail::of(&error, "choose a shorter name"))?;
         Ok(Mount { name, blob })
     }
-}
-
-/// Adds one chunk per input to the draft of a job.
-fn push(draft: &mut Draft, inputs: &[Vec<u8>]) -> io::Result<()> {
-    if inputs.iter().all(|input| input.len() <= bounds::INLINE_INPUT) {
-        return inputs.iter().try_for_each(|input| draft.push_inline(input));
-    }
-    let ((number, file), mut end) = (draft.scratch()?, 0);
-    for input in inputs {
-        file.write_all_at(input, end)?;
-        draft.push(input, number, end)?;
-        end += input.len() as u64;
-    }
-    Ok(())
 }
 
 fn unread(path: &Path, error: &io::Error) -> Fail {

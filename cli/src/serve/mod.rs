@@ -30,7 +30,7 @@ use crate::args::Serve;
 use crate::console::Console;
 use crate::explain::{hint, sentence};
 use crate::fail::Fail;
-use crate::interrupts::{Interrupt, Interrupts};
+use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
 use crate::peer_label::peer_label;
 use crate::run::follow::respond;
@@ -63,10 +63,9 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let mut server = Server { node, client, files, cores, jobs: BTreeMap::new() };
     let served = server.serve(&mut requests, &mut calls, &mut interrupts).await;
     calls.close().await;
-    let insists = async { while interrupts.next().await == Interrupt::HangUp {} };
     tokio::select! {
         () = server.leave_jobs() => {}
-        () = insists => return served,
+        () = interrupts.insisted() => return served,
     }
     drop(server.cores);
     interrupts.shut_down(server.node).await;

@@ -298,9 +298,13 @@ def path(is_concrete, text):
     return pathlib.Path(text) if is_concrete else pathlib.PurePosixPath(text)
 
 
+def _builtin_base(kind):
+    return next(base for base in kind.__mro__ if base.__module__ == "builtins")
+
+
 def exception(kind, args, attributes):
     """Returns an exception without calling the constructor of its class, whose parameters may differ from `args`."""
-    base = next(base for base in kind.__mro__ if base.__module__ == "builtins")
+    base = _builtin_base(kind)
     made = base.__new__(kind, *args)
     try:
         base.__init__(made, *args)
@@ -316,7 +320,7 @@ def reduce_common(value):
     if type(value) in (pathlib.PosixPath, pathlib.PurePosixPath):
         return path, (type(value) is pathlib.PosixPath, str(value))
     if isinstance(value, BaseException):
-        base = next(base for base in type(value).__mro__ if base.__module__ == "builtins")
+        base = _builtin_base(type(value))
         names = {"name": value.name} if isinstance(value, ImportError) else {}
         return exception, (type(value), base.__reduce__(value)[1], vars(value) | names)
     return NotImplemented
