@@ -19,6 +19,9 @@ use figures::{Text, peers};
 
 /// Content security policy that prevents the HTML report from loading anything.
 const SECURITY_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
+/// Style sheet with the colours and base rules that the report shares with the page of
+/// `essaim serve`.
+pub const THEME: &str = include_str!("theme.css");
 const STYLE: &str = include_str!("style.css");
 
 /// Renders the benchmark report as an HTML page.
@@ -34,7 +37,7 @@ pub fn page(report: &Report) -> String {
                 meta http-equiv="Content-Security-Policy" content=(SECURITY_POLICY);
                 meta name="generator" content="essaim bench";
                 title { "essaim bench: " (Text(&machine.processor)) }
-                style { (PreEscaped(STYLE)) }
+                style { (PreEscaped(THEME)) (PreEscaped(STYLE)) }
             }
             body {
                 (heading(report))
