@@ -1,0 +1,98 @@
+// Charts of a job's throughput, and of its spread over machines and cores. uPlot draws them.
+
+import { compact, count, duration, rounded, runningTime } from "./format.js";
+import { useColours, useWidth } from "./hooks.js";
+import { Card } from "./parts.js";
+import { html, useEffect, useRef, useState } from "./vendor/htm-preact.js";
+import uPlot from "./vendor/uplot.js";
+
+const HEIGHT = 170;
+/** Distances between the ticks of a time axis, in seconds. */
+const TIME_STEPS = [0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800, 3600, 7200, 21600, 86400, 604800];
+/** Distances between the ticks of an axis that counts machines or cores. */
+const WHOLE_STEPS = [1, 10, 100, 1000, 10000].flatMap((power) => [power, 2 * power, 5 * power]);
+/** Shortest period over which a rate is computed. Results arrive in batches, so shorter periods show only noise. */
+const SMOOTHING_SECONDS = 2;
+
+const THROUGHPUT = [{ label: "chunks per second", colour: "run", area: true }];
+const SPREAD = [{ label: "cores", colour: "c2", area: true }, { label: "machines", colour: "c5", dashed: true }];
+
+/** Returns the rate at the time of each sample, in chunks per second. */
+function rates(samples) {
+  let start = 0;
+  return samples.map(({ seconds, sealed }) => {
+    while (seconds - samples[start + 1]?.seconds >= SMOOTHING_SECONDS) start += 1;
+    const period = seconds - samples[start].seconds;
+    return period > 0 ? Math.max(sealed - samples[start].sealed, 0) / period : 0;
+  });
+}
+
+export function Charts({ samples }) {
+  if (samples.length < 2) return null;
+  const [times, cores, machines] = ["seconds", "cores", "machines"].map((field) => samples.map((sample) => sample[field]));
+  const speeds = rates(samples);
+  const peak = `At most ${rounded(Math.max(...speeds))} chunks per second`;
+  const widest = `At most ${count(Math.max(...cores), "core")} and ${count(Math.max(...machines), "machine")}`;
+  return html`<div class="columns">
+    <${Chart} title="Throughput" summary=${peak} lines=${THROUGHPUT} data=${[times, speeds]} />
+    <${Chart} title="Spread" summary=${widest} lines=${SPREAD} data=${[times, cores, machines]} whole />
+  </div>`;
+}
+
+function options(lines, whole, colours, onCursor) {
+  const axis = {
+    stroke: colours("soft"),
+    font: `12px ${getComputedStyle(document.body).fontFamily}`,
+    grid: { stroke: colours("grid"), width: 1 },
+    ticks: { show: false },
+  };
+  const time = (seconds) => (seconds % 1 ? `${rounded(seconds)}s` : duration(seconds));
+  const series = lines.map(({ colour, area, dashed }) => ({
+    stroke: colours(colour),
+    // The colours of the theme have six hexadecimal digits. Two more digits make them translucent.
+    fill: area ? `${colours(colour)}22` : undefined,
+    dash: dashed ? [6, 5] : undefined,
+    width: 2,
+    points: { show: false },
+    paths: whole ? uPlot.paths.stepped({ align: 1 }) : undefined,
+  }));
+  return {
+    height: HEIGHT,
+    padding: [8, 16, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false, y: false } },
+    scales: { x: { time: false }, y: { range: (_, least, most) => [0, most * 1.15 || 1] } },
+    axes: [
+      { ...axis, grid: { show: false }, size: 26, space: 70, incrs: TIME_STEPS, values: (_, ticks) => ticks.map(time) },
+      { ...axis, size: 46, ...(whole && { incrs: WHOLE_STEPS }), values: (_, ticks) => ticks.map(compact) },
+    ],
+    series: [{}, ...series],
+    hooks: { setCursor: [(plot) => onCursor(plot.cursor.idx)] },
+  };
+}
+
+/** Card with a chart. `data` holds the times, and then the values of each line. `whole` is true for counts. */
+function Chart({ title, summary, lines, data, whole }) {
+  const [element, width] = useWidth();
+  const colours = useColours();
+  const plot = useRef();
+  const [pointed, setPointed] = useState(null);
+  useEffect(() => {
+    if (!width) return;
+    const created = new uPlot({ width, ...options(lines, whole, colours, setPointed) }, data, element.current);
+    plot.current = created;
+    return () => created.destroy();
+  }, [width, colours]);
+  useEffect(() => plot.current?.setData(data), [data]);
+  const at = data[0][pointed] == null ? null : pointed;
+  const legend = html`<ul class="legend">
+    ${at != null && html`<li>at ${runningTime(data[0][at])}</li>`}
+    ${lines.map(({ label, colour, dashed }, index) => html`<li>
+      <span class="line ${dashed ? "dashed" : ""}" style=${{ color: `var(--${colour})` }} />
+      <span>${at != null && html`<b>${rounded(data[index + 1][at])} </b>`}${label}</span>
+    </li>`)}
+  </ul>`;
+  return html`<${Card} title=${title} tools=${legend}>
+    <div class="chart" ref=${element} role="img" aria-label="${title} over time. ${summary}." />
+  <//>`;
+}

@@ -1,0 +1,84 @@
+// The view of this machine: the cores that it lends, its schedule and limits, and the jobs that it works on.
+
+import { capitalized, count, duration, number, size } from "./format.js";
+import { useCommand } from "./hooks.js";
+import { Badge, Card, Confirm, Facts, Problem, Prose, Table, Tile, Title } from "./parts.js";
+import { html } from "./vendor/htm-preact.js";
+
+/** Reasons for which the node offers fewer cores than it may. */
+const REASONS = {
+  paused: "You have paused this machine.",
+  "on-battery": "This machine is running on battery power.",
+  "outside-hours": "The time is outside the schedule.",
+  others: "Other programs need the cores.",
+};
+
+const JOB_COLUMNS = [
+  ["Job", (job) => job.name],
+  ["Running", (job) => count(job.running, "chunk")],
+  ["Assigned", (job) => count(job.held, "chunk")],
+];
+
+function State({ node }) {
+  if (node.leaving) return html`<${Badge} tone="warn">finishing<//>`;
+  if (node.paused) return html`<${Badge} tone="warn">paused<//>`;
+  if (!node.terms.lends) return html`<${Badge} tone="plain">own jobs only<//>`;
+  return node.lent ? html`<${Badge} tone="good">lending<//>` : html`<${Badge} tone="warn">waiting<//>`;
+}
+
+export function MachineView({ node }) {
+  const { send, failure } = useCommand();
+  const badge = html`<span role="status"><${State} node=${node} /></span>`;
+  const running = node.jobs.reduce((sum, job) => sum + job.running, 0);
+  const use = node.terms.lends ? "for all jobs of the swarm" : "for your own jobs";
+  return html`<${Title} text="This machine" about=${node.name} badge=${badge}>
+      <button class=${node.paused ? "primary" : ""} onClick=${() => send("POST", node.paused ? "/node/resume" : "/node/pause")}>
+        ${node.paused ? "Resume" : "Pause"}
+      </button>
+      ${node.accepts_jobs && !node.leaving && html`<${Confirm} label="Finish" question="Finish and stop the node?"
+        yes="Stop the node" no="Keep it running" onConfirm=${() => send("POST", "/node/finish")}>
+        The node finishes its running chunks, and then exits. This page stops working until you start the node again.
+      <//>`}
+    <//>
+    <${Problem} failure=${failure} />
+    <${Problem} failure=${node.trouble && { message: node.trouble, hint: "Run `essaim doctor` on this machine." }} />
+    <div class="tiles">
+      <${Tile} value="${number(node.lent)} of ${number(node.cpus)}" label="cores offered">${REASONS[node.why] ?? use}<//>
+      <${Tile} value=${number(running)} label="chunks running">of ${count(node.jobs.length, "job")}<//>
+      <${Tile} value=${number(node.chunks_run)} label="chunks run">${number(node.chunks_failed)} failed<//>
+      <${Tile} value=${number(node.connected)} label="peers connected"><a href="#/peers">Show peers</a><//>
+    </div>
+    <div class="columns"><${Terms} node=${node} /><${Identity} node=${node} /></div>
+    <${Card} title="Jobs on this machine">
+      ${node.jobs.length ? html`<${Table} label="Jobs on this machine" columns=${JOB_COLUMNS} rows=${node.jobs} />`
+        : html`<p class="soft">This machine is not working on any job.</p>`}
+    <//>`;
+}
+
+function Terms({ node: { cpus, terms } }) {
+  const rows = [
+    ["Works for", terms.lends ? "everybody in the swarm" : "you alone"],
+    ["Hours", terms.hours.length ? terms.hours.map((hours) => html`<div>${hours}</div>`) : "at any time"],
+    ["Cores", `at most ${number(cpus)}${terms.only_when_idle ? ", while no other program needs them" : ""}`],
+    ["Memory", `at most ${size(terms.memory_bytes)}`],
+    ["On battery", terms.on_battery ? "keeps working" : "stops lending"],
+    ["Priority", `nice value ${terms.nice}`],
+    ["Time per chunk", terms.max_chunk_seconds == null ? "no limit" : `at most ${duration(terms.max_chunk_seconds)}`],
+    ["Jobs per person", `at most ${number(terms.max_jobs_per_author)}`],
+  ];
+  return html`<${Card} title="Schedule and limits">
+    <${Facts} rows=${rows} />
+    <small>To change these, start the node with other options. <code>essaim help join</code> lists them.</small>
+  <//>`;
+}
+
+function Identity({ node }) {
+  const rows = [
+    ["Swarm", `${node.swarm} (${node.private ? "private" : "public"})`],
+    ["Reachability", html`<${Prose} text=${capitalized(node.reachable)} />`],
+    ["Address", node.address && html`<code>${node.address}</code>`],
+    ["Identifier", html`<code>${node.peer}</code>`],
+    ["Home folder", html`<code>${node.home}</code>`],
+  ];
+  return html`<${Card} title="Node"><${Facts} rows=${rows} /><//>`;
+}

@@ -1,0 +1,57 @@
+// Trust, cost and worth of a job in plain sentences. A sentence is left out if the node lacks the numbers for it.
+
+import { count, number, percent, rounded, runningTime, size } from "./format.js";
+import { Card } from "./parts.js";
+import { html } from "./vendor/htm-preact.js";
+
+const RULES = {
+  own: "This job accepts the results of all machines without checks.",
+  audit: "Some results of other people's machines are computed again, as a check.",
+  quorum: "Each result of other people's machines is computed again, as a check.",
+};
+
+const sum = (peers, field) => peers.reduce((total, peer) => total + peer[field], 0);
+
+function trust({ trust, copies, checks, peers }) {
+  const alone = sum(peers, "sealed") > 0 && peers.every((peer) => peer.here || peer.sealed === 0);
+  const liars = checks.wrong_peers;
+  const wrong = liars ? `${count(liars, "machine")} returned wrong results` : "none found a wrong result";
+  return [
+    copies > 1 ? `A result counts only if ${number(copies)} machines agree on it.` : RULES[trust],
+    alone && "All results so far come from this machine.",
+    (checks.checked > 0 || liars > 0) && `${count(checks.checked, "check")} ran, and ${wrong}.`,
+    checks.checked === 0 && !alone && trust !== "own" && "This node has counted no checks.",
+    checks.again > 0 && `${count(checks.again, "chunk")} ran again because of doubts.`,
+    checks.held > 0 && `Checks are pending for ${count(checks.held, "result")}.`,
+    checks.unchecked > 0 && `No machine was available to check ${count(checks.unchecked, "accepted result")}.`,
+  ];
+}
+
+function cost({ cpu_seconds, bytes_in, bytes_out, peers }) {
+  const here = sum(peers.filter((peer) => peer.here), "cpu_seconds");
+  const share = here > 0 && here < cpu_seconds * 0.995 ? `, ${runningTime(here)} of it on this machine` : "";
+  return [
+    cpu_seconds > 0 ? `The finished chunks used ${runningTime(cpu_seconds)} of CPU time${share}.` : "No CPU time is recorded.",
+    bytes_in + bytes_out > 0 && `This node sent ${size(bytes_out)} and received ${size(bytes_in)} of messages.`,
+  ];
+}
+
+function worth({ cpu_seconds, seconds, peers, samples }) {
+  const [all, others] = [peers, peers.filter((peer) => !peer.here)].map((some) => sum(some, "sealed"));
+  const speedup = cpu_seconds / seconds;
+  // After an attach, the CPU time includes work from before `seconds` began. The ratio then exceeds the number of cores.
+  const comparable = seconds > 0 && speedup > 0 && speedup <= 1.05 * Math.max(0, ...samples.map(({ cores }) => cores));
+  const comparison = speedup >= 1.1
+    ? `That is ${rounded(Number(speedup.toFixed(1)))} times as fast as one core.`
+    : "That is about as fast as one free core, or slower.";
+  const sentences = [
+    comparable && `${runningTime(cpu_seconds)} of work took ${runningTime(seconds)}. ${comparison}`,
+    all > 0 && (others ? `Other machines ran ${percent(others, all)} of the finished chunks.` : "No other machine has helped."),
+  ];
+  return sentences.some(Boolean) ? sentences : ["No chunk is finished, so there is nothing to compare."];
+}
+
+export function Summary({ activity }) {
+  const card = (title, sentences) => html`<${Card} title=${title}><p>${sentences(activity).filter(Boolean).join(" ")}</p><//>`;
+  return html`<div class="columns thirds">${card("Trust", trust)}${card("Cost", cost)}${card("Worth", worth)}</div>`;
+}
