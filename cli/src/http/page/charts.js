@@ -27,8 +27,8 @@ function rates(samples) {
   });
 }
 
+/** Both charts of a job. `samples` must not be empty. */
 export function Charts({ samples }) {
-  if (samples.length < 2) return null;
   const [times, cores, machines] = ["seconds", "cores", "machines"].map((field) => samples.map((sample) => sample[field]));
   const speeds = rates(samples);
   const peak = `At most ${rounded(Math.max(...speeds))} chunks per second`;

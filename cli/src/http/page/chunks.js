@@ -4,7 +4,7 @@ import { API, firstBytes } from "./api.js";
 import { Findings } from "./findings.js";
 import { NONE, count, machineName, number, runningTime, short, size } from "./format.js";
 import { useResource } from "./hooks.js";
-import { Badge, Choice, Dialog, Facts, Pending, Table } from "./parts.js";
+import { Badge, Choice, Dialog, Facts, Pending, Printed, Table } from "./parts.js";
 import { chunkLink, chunksLink, go, jobLink } from "./route.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./vendor/htm-preact.js";
 
@@ -93,20 +93,17 @@ function Story({ job, chunk }) {
     ["CPU time", story.cpu_seconds != null && runningTime(story.cpu_seconds)],
     ["Output", story.bytes != null && size(story.bytes)],
   ];
+  // For a finished chunk, the finding "done" only repeats the state and the standard error.
+  const findings = story.findings.filter(({ cause }) => cause !== "done");
   const file = ({ path: name, bytes }) => html`<li>
     <a href="${API}${path}/output?file=${encodeURIComponent(name)}" download=${name.split("/").at(-1)}>${name}</a>
     <small> ${size(bytes)}</small>
   </li>`;
   return html`<${Facts} rows=${rows} />
-    ${story.findings.length > 0 && html`<h3>What happened</h3><${Findings} key=${path} findings=${story.findings} />`}
+    ${findings.length > 0 && html`<h3>What happened</h3><${Findings} key=${path} findings=${findings} />`}
     ${story.stderr && html`<h3>Standard error</h3><${Printed} label="Standard error" text=${story.stderr} />`}
     ${story.state === "done" && html`<${Output} key=${path} path="${path}/output" name="${job.name}.${chunk}.out" />`}
     ${story.files.length > 0 && html`<h3>${count(story.files.length, "file")}</h3><ul>${story.files.map(file)}</ul>`}`;
-}
-
-/** Text that a program has printed. It can take the focus, so that the keyboard can scroll it. */
-function Printed({ label, text }) {
-  return html`<pre tabindex="0" role="group" aria-label=${label}>${text}</pre>`;
 }
 
 /** Returns the start of an output as `{ text, note }`. An output that is not text appears as hexadecimal numbers. */

@@ -1,7 +1,7 @@
 // The node's findings about a job or a chunk, as `essaim explain` prints them.
 
 import { capitalized, count } from "./format.js";
-import { Hint, Prose } from "./parts.js";
+import { Hint, Printed, Prose } from "./parts.js";
 import { chunkLink } from "./route.js";
 import { html, useState } from "./vendor/htm-preact.js";
 
@@ -14,8 +14,9 @@ export function Findings({ job, findings }) {
   const shown = all ? findings : findings.slice(0, FIRST);
   const hidden = findings.length - shown.length;
   return html`<ul class="findings">
-      ${shown.map(({ line, hint, chunk }, index) => html`<li>
+      ${shown.map(({ line, words, hint, chunk }, index) => html`<li>
         <p><${Prose} text=${capitalized(line)} /></p>
+        ${words && html`<${Printed} label="Error message" text=${words} />`}
         ${hint !== shown[index - 1]?.hint && html`<${Hint} text=${hint} />`}
         ${job && chunk != null && html`<a href=${chunkLink(job, chunk)}>Open chunk ${chunk}</a>`}
       </li>`)}

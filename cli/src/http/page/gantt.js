@@ -21,11 +21,12 @@ function periods(samples, index) {
   });
 }
 
-export function Gantt({ job, activity: { peers, samples } }) {
+/** Card with the machines of a job. Without samples, it has no time lines. */
+export function Gantt({ job, peers, samples }) {
   const running = job.state === "running";
   const lines = peers.map((_, index) => periods(samples, index));
   const fastest = Math.max(0, ...lines.map((line) => Math.max(0, ...line.map(({ rate }) => rate))));
-  const end = samples.length > 1 ? samples.at(-1).seconds : 0;
+  const end = samples.at(-1)?.seconds ?? 0;
   const total = peers.reduce((sum, peer) => sum + peer.sealed, 0);
   const tick = (part) => html`<span>${part && end < 20 ? runningTime(end * part) : duration(end * part)}</span>`;
   const help = end > 0 && html`<small>A bar shows when a machine has delivered results. Stronger colour means faster.</small>`;

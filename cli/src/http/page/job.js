@@ -37,7 +37,7 @@ export function JobView({ node, job, path, query }) {
       <${Buttons} node=${node} job=${job} gone=${gone} send=${command.send} />
     <//>
     <${Problem} failure=${command.failure} />
-    <${Figures} job=${job} activity=${activity.data} gone=${gone} />
+    <${Figures} job=${job} map=${map.data} activity=${activity.data} gone=${gone} />
     ${job.state === "detached" && html`<p class="note">
       This machine has left the job. Other machines continue it if they can. Attach the job to collect their results.
     </p>`}
@@ -67,15 +67,19 @@ function Buttons({ node, job, gone, send }) {
       yes="Remove the job" no="Keep it" onConfirm=${remove}>Its input and its results are deleted from this machine.<//>`}`;
 }
 
-function Figures({ job, activity, gone }) {
+function Figures({ job, map, activity, gone }) {
   const running = job.state === "running";
   const peers = activity?.peers ?? [];
   const cores = activity?.samples.at(-1)?.cores;
   const helpers = peers.filter((peer) => peer.sealed > 0).length;
-  const failed = gone ? "of all chunks" : html`<a href=${chunksLink(job, { state: "failed" })}>Show failed chunks</a>`;
+  const done = job.sealed - job.failed;
+  // A chunk whose failure has ended the job has no final result, so only the map counts it.
+  const fatal = job.state === "failed" ? (map?.cells ?? []).reduce((sum, cell) => sum + (cell.failed ?? 0), 0) : 0;
+  const failed = job.failed + fatal;
+  const details = gone ? "in all" : html`<a href=${chunksLink(job, { state: "failed" })}>Show failed chunks</a>`;
   return html`<div class="tiles">
-    <${Tile} value=${number(job.sealed - job.failed)} label="chunks done">
-      of ${number(job.chunks)} · ${percent(job.sealed - job.failed, job.chunks)}
+    <${Tile} value=${number(done)} label="${done === 1 ? "chunk" : "chunks"} done">
+      of ${number(job.chunks)} · ${percent(done, job.chunks)}
     <//>
     ${running && html`<${Tile} value=${rounded(job.rate)} label="chunks per second">
       ${count(job.machines, "machine")}${cores ? `, ${count(cores, "core")}` : ""}
@@ -87,9 +91,10 @@ function Figures({ job, activity, gone }) {
       with finished chunks
     <//>`}
     ${job.ended_ms != null && html`<${Tile} value=${timeTaken(job)} label="from start to end">ended ${date(job.ended_ms)}<//>`}
-    <${Tile} value=${html`<span class=${job.failed ? "alarm" : ""}>${number(job.failed)}</span>`} label="chunks failed">
-      ${job.failed ? failed : running ? "so far" : "in all"}
-    <//>
+    ${(failed > 0 || job.state !== "failed") && html`<${Tile} label="${failed === 1 ? "chunk" : "chunks"} failed"
+      value=${html`<span class=${failed ? "alarm" : ""}>${number(failed)}</span>`}>
+      ${failed ? details : running ? "so far" : "in all"}
+    <//>`}
   </div>`;
 }
 
@@ -110,8 +115,10 @@ function Diagnosis({ job }) {
 }
 
 function History({ job, activity }) {
-  return html`<${Gantt} job=${job} activity=${activity} />
-    <${Charts} samples=${activity.samples} />
+  // The samples of a job's start and end alone show no course of events.
+  const samples = activity.samples.length > 2 ? activity.samples : [];
+  return html`<${Gantt} job=${job} peers=${activity.peers} samples=${samples} />
+    ${samples.length > 0 && html`<${Charts} samples=${samples} />`}
     <${Summary} activity=${activity} />`;
 }
 

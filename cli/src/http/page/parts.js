@@ -53,6 +53,11 @@ export function Bar({ label, value, failed = 0, max }) {
   </div>`;
 }
 
+/** Text that a program has printed. It can take the focus, so that the keyboard can scroll it. */
+export function Printed({ label, text }) {
+  return html`<pre tabindex="0" role="group" aria-label=${label}>${text}</pre>`;
+}
+
 /** Advice on what to do about a problem. */
 export function Hint({ text }) {
   return text ? html`<p class="hint"><b>Hint: </b><${Prose} text=${text} /></p>` : null;

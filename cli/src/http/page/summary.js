@@ -29,7 +29,8 @@ function trust({ trust, copies, checks, peers }) {
 
 function cost({ cpu_seconds, bytes_in, bytes_out, peers }) {
   const here = sum(peers.filter((peer) => peer.here), "cpu_seconds");
-  const share = here > 0 && here < cpu_seconds * 0.995 ? `, ${runningTime(here)} of it on this machine` : "";
+  const helped = peers.some((peer) => !peer.here && peer.sealed > 0);
+  const share = here > 0 && helped ? `, ${runningTime(here)} of it on this machine` : "";
   return [
     cpu_seconds > 0 ? `The finished chunks used ${runningTime(cpu_seconds)} of CPU time${share}.` : "No CPU time is recorded.",
     bytes_in + bytes_out > 0 && `This node sent ${size(bytes_out)} and received ${size(bytes_in)} of messages.`,

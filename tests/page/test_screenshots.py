@@ -1,0 +1,41 @@
+"""Writes the pictures of the page for the documentation: `ESSAIM_SCREENSHOTS=docs pytest tests/page -k screenshots`."""
+
+import io
+import os
+from pathlib import Path
+
+import pytest
+from PIL import Image
+
+from nodes import GUESTS, until
+
+FOLDER = os.environ.get("ESSAIM_SCREENSHOTS")
+CHUNKS = 1200
+
+
+@pytest.mark.skipif(not FOLDER, reason="ESSAIM_SCREENSHOTS names no folder")
+def test_screenshots_of_a_running_job(world, screen):
+    peers = [world.join("lab-3"), world.join("workstation")]
+    for peer in peers:
+        peer.api("POST", "/node/pause")
+    server = world.serve("--cpus", "1", "--name", "laptop", "--peer", peers[0].address, "--peer", peers[1].address)
+    page = screen.page
+    program = world.folder / "simulate.wat"
+    program.write_text((GUESTS / "slow.wat").read_text())
+    job = server.submit(program, range=f"0..{CHUNKS}", options=["--block", "1"])
+    # The peers resume one after another, so that the charts show the job spreading.
+    for peer, share in zip(peers, [0.06, 0.18]):
+        server.job(job, lambda state: state["sealed"] >= share * CHUNKS)
+        peer.api("POST", "/node/resume")
+    server.job(job, lambda state: state["sealed"] >= 0.5 * CHUNKS)
+    screen.open(server, f"jobs/{job}")
+    for scheme, colouring in [("light", "By machine"), ("dark", "By state")]:
+        page.emulate_media(color_scheme=scheme)
+        page.get_by_role("radio", name=colouring).check()
+        for width in [390, 820, 1600]:
+            page.set_viewport_size({"width": width, "height": 900})
+            until(lambda: screen.map.locator("canvas").evaluate("(canvas) => canvas.width === canvas.clientWidth"))
+            screen.expect_state("running")
+            picture = Image.open(io.BytesIO(page.screenshot(full_page=True))).convert("RGB")
+            picture = picture.quantize(256, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE)
+            picture.save(Path(FOLDER, f"page-{width}-{scheme}.png"), optimize=True)
