@@ -1,6 +1,6 @@
 //! Answers the control-socket requests that every node supports.
 
-use essaim_jobs::Manifest;
+use essaim_jobs::{JobId, Manifest};
 
 use super::{JobSummary, Request, Response};
 use crate::node::{Node, Progress};
@@ -16,12 +16,23 @@ pub async fn answer(node: &Node, request: Request) -> Response {
         }
         Request::Jobs => {
             let saved = node.saved_jobs().await.unwrap_or_default();
+            let open = open_jobs(node).await;
             let summary = |(manifest, progress): &(Manifest, Progress)| {
-                JobSummary::new(manifest.id(), manifest, progress, false)
+                let job = manifest.id();
+                JobSummary::new(job, manifest, progress, open.contains(&job))
             };
             Response::Jobs(saved.iter().map(summary).collect())
         }
         Request::Outcomes => Response::outcomes(node.outcomes().unwrap_or_default()),
+        Request::Cancel { job } if open_jobs(node).await.contains(&job) => {
+            node.cancel(job).await;
+            Response::Cancelled
+        }
         Request::Lending(_) | Request::Cancel { .. } => Response::NotApplicable,
     }
+}
+
+/// Returns the identifiers of the user's jobs that the node works on.
+async fn open_jobs(node: &Node) -> Vec<JobId> {
+    node.open_jobs(1).await.iter().map(|job| job.segment.manifest.id()).collect()
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use essaim_jobs::{Diagnostic, JobId, Manifest};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use utoipa::ToSchema;
 
 use super::RESPONSE_BYTES;
 use crate::node::{
@@ -111,7 +112,7 @@ fn fitting<T: Serialize>(mut items: Vec<T>) -> Vec<T> {
 }
 
 /// Status of a node that lends cores, as printed by `essaim status --json`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
     /// Identifier of the node, in hexadecimal.
     pub peer: String,
@@ -128,6 +129,7 @@ pub struct NodeStatus {
     pub leaving: bool,
     /// Way in which peers in other networks can connect to the node.
     #[serde(default)]
+    #[schema(value_type = Value)]
     pub reachability: Reachability,
     /// Address for peers in other networks, if there is one.
     #[serde(default)]
@@ -165,7 +167,7 @@ impl NodeStatus {
 }
 
 /// Cores lent by a node, and the work done on them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Lending {
     /// Maximum number of cores that the node lends.
     pub cpus: u16,
@@ -201,7 +203,7 @@ impl From<&Status> for Lending {
 }
 
 /// Work done by a node for one job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobLending {
     /// Human-readable name of the job, safe to print on a terminal.
     pub name: String,
@@ -230,10 +232,11 @@ impl From<&JobStatus> for JobLending {
 }
 
 /// Summary of a submitted job: its name, size and progress.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobSummary {
     /// Identifier of the job.
     #[serde(with = "hex")]
+    #[schema(value_type = String)]
     pub job: JobId,
     /// Human-readable name of the job.
     pub name: String,

@@ -12,6 +12,7 @@ use essaim_worker::Workers;
 use serde::{Deserialize, Serialize};
 use sysinfo::{MINIMUM_CPU_UPDATE_INTERVAL, Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 use tokio::sync::watch;
+use utoipa::ToSchema;
 
 use super::admission::Admission;
 use super::failure::Watch;
@@ -94,7 +95,7 @@ impl Terms {
 }
 
 /// Reason why a node lends fewer cores than its owner allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum LendingLimit {
     /// The owner has paused the node.

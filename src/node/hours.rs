@@ -1,5 +1,6 @@
 //! Lending hours: times of the week at which a machine lends its cores.
 
+use std::fmt;
 use std::str::FromStr;
 
 /// Number of minutes in a day.
@@ -61,6 +62,17 @@ impl HourRange {
         } else {
             on(day) && minute >= self.from || on(day + 6) && minute < self.to
         }
+    }
+}
+
+impl fmt::Display for HourRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.days != [true; 7] {
+            let days = NAMES.iter().zip(self.days).filter(|(_, is_on)| *is_on);
+            write!(f, "{} ", days.map(|(name, _)| &name[..3]).collect::<Vec<_>>().join(","))?;
+        }
+        let (from, to) = (self.from, self.to);
+        write!(f, "{:02}:{:02}-{:02}:{:02}", from / 60, from % 60, to / 60, to % 60)
     }
 }
 
@@ -277,6 +289,13 @@ mod tests {
         ] {
             assert_eq!(text.parse::<HourRange>(), Err(error.clone()), "{text}");
             assert!(!error.hint().is_empty());
+        }
+    }
+
+    #[test]
+    fn a_range_is_printed_as_it_can_be_written() {
+        for text in ["00:00-24:00", "mon,wed,sun 19:05-07:30"] {
+            assert_eq!(text.parse::<HourRange>().unwrap().to_string(), text);
         }
     }
 }

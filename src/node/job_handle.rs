@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::assets;
+use super::fold::Segment;
 use super::handover::Handed;
+use super::snapshot::JobSnapshot;
 use super::standby::StandbyNotice;
 use crate::store::{Inputs, Outputs};
 
@@ -50,6 +52,18 @@ impl Job {
     pub fn spec(&self) -> JobSpec {
         assets::spec(&self.manifest, Arc::clone(&self.data))
     }
+}
+
+/// View of a job that the author's node works on. Unlike a [`Job`], anybody in the process can get
+/// one.
+#[derive(Clone, Debug)]
+pub struct OpenJob {
+    /// Manifest, inputs and outputs of the job.
+    pub segment: Segment,
+    /// Progress of the job. The channel keeps the last value after the end of the job.
+    pub progress: watch::Receiver<Progress>,
+    /// Members and chunks of the job, at the time of the request.
+    pub snapshot: JobSnapshot,
 }
 
 /// Progress of a job.

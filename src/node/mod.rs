@@ -51,7 +51,7 @@ pub use fold::{FRAME_BYTES, Fold, Frames, Lost, Ordered, Segment};
 pub use governor::{LendingLimit, Terms, When, Whose};
 pub use handover::Handed;
 pub use hours::{HourRange, Hours, HoursError};
-pub use job_handle::{End, Job, Progress, Traffic};
+pub use job_handle::{End, Job, OpenJob, Progress, Traffic};
 pub use opening::saved_progress;
 pub use outcome::{JobOutcome, outcomes};
 pub use own_nodes::runs_here;
@@ -69,8 +69,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use essaim_jobs::{JobId, Keypair, NodeId, Signed};
 use essaim_worker::EngineError;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
 
 use crate::net::Internet;
 pub use crate::net::Reachability;
@@ -87,19 +88,21 @@ use wire::Ownership;
 /// Maximum number of queued commands to the event loop.
 const COMMANDS: usize = 16;
 
-/// Handle of a running node. A dropped node stops at once; [`Node::shutdown`] leaves the swarm
-/// first.
-#[derive(Debug)]
+/// Handle of a running node. The node stops at once when its last handle is dropped;
+/// [`Node::shutdown`] leaves the swarm first.
+#[derive(Clone, Debug)]
 pub struct Node {
     net: net::Handle,
     /// Identifier of the swarm, which the manifests of this node's jobs contain.
     swarm: [u8; 32],
-    home: Home,
+    home: Arc<Home>,
+    terms: Arc<Terms>,
     blobs: Arc<Blobs>,
     commands: mpsc::Sender<Command>,
     status: watch::Receiver<Status>,
     requests: watch::Sender<OwnerRequest>,
-    event_loop: JoinHandle<()>,
+    /// End of the event loop. The value is true unless the loop has panicked.
+    event_loop: Shared<BoxFuture<'static, bool>>,
     alarm: Alarm,
     /// Protection of the sandbox processes; `None` if the node runs no programs of other people.
     protection: Option<Protection>,
@@ -161,7 +164,7 @@ impl Node {
             keypair,
             blobs: Arc::clone(&blobs),
             sandbox,
-            terms: config.terms,
+            terms: config.terms.clone(),
             requests: requested,
             status,
             store: Arc::clone(config.home.store()),
@@ -170,11 +173,13 @@ impl Node {
             own_nodes: OwnNodes::new(me, named),
         })?;
         let event_loop = tokio::spawn(event_loop.run(events, incoming));
-        let (home, status) = (config.home, watching);
+        let event_loop = event_loop.map(|ended| ended.is_ok()).boxed().shared();
+        let (home, terms, status) = (Arc::new(config.home), Arc::new(config.terms), watching);
         Ok(Node {
             net,
             swarm,
             home,
+            terms,
             blobs,
             commands,
             status,
@@ -196,6 +201,12 @@ impl Node {
     #[must_use]
     pub fn home(&self) -> &Home {
         &self.home
+    }
+
+    /// Returns the conditions under which the node lends its cores.
+    #[must_use]
+    pub fn terms(&self) -> &Terms {
+        &self.terms
     }
 
     /// Returns the handle to the node's network layer.
@@ -269,6 +280,15 @@ impl Node {
         answer.await.unwrap_or_default()
     }
 
+    /// Returns the jobs of this node's user that the node works on, except those that only combine
+    /// outputs. The chunks of each job are summarized in at most `cells` ranges.
+    pub async fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
+        let (reply, answer) = oneshot::channel();
+        // A node that has ended does not answer.
+        let _ = self.commands.send(Command::OpenJobs(cells.max(1), reply)).await;
+        answer.await.unwrap_or_default()
+    }
+
     /// Explains why a job or one of its chunks is not finished. The most immediate cause comes
     /// first. Returns none if there is no such job or chunk.
     pub async fn diagnose(&self, job: JobId, chunk: Option<u32>) -> Option<Vec<Finding>> {
@@ -297,7 +317,7 @@ impl Node {
     pub async fn shutdown(self) {
         self.requests.send_replace(OwnerRequest::Leave);
         let _ = self.commands.send(Command::Leave).await;
-        let _ = self.event_loop.await;
+        self.event_loop.await;
         self.net.shutdown().await;
     }
 }

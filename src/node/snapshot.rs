@@ -2,6 +2,7 @@
 //! most a few hundred KiB, for any number of jobs, members and chunks.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use super::{LendingLimit, Traffic};
 
@@ -101,7 +102,7 @@ pub struct MemberSnapshot {
 
 /// State of a range of chunks. Each chunk counts in the first field that applies. Fields of 0 are
 /// left out.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CellSnapshot {
     /// Number of chunks in the range.
     pub chunks: u32,

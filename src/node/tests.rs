@@ -60,7 +60,7 @@ async fn other_peoples_programs_never_run_in_the_process_of_the_node() {
 /// Waits for the failure of a node, and checks that its event loop has ended.
 async fn assert_fails(mut node: Node, expected: NodeFailure) {
     assert_eq!(timeout(PATIENCE, node.failure()).await.unwrap(), expected);
-    timeout(PATIENCE, &mut node.event_loop).await.unwrap().unwrap();
+    assert!(timeout(PATIENCE, &mut node.event_loop).await.unwrap());
     assert!(matches!(node.adopt("00", None).await, Err(SubmitError::Gone)));
 }
 

@@ -12,6 +12,7 @@ use essaim_jobs::{BlobRef, ChunkInput, FileName, Page, bounds, encode};
 use tempfile::TempDir;
 
 use super::Home;
+use super::http_files::HttpFiles;
 use super::inputs::{BlobLocation, Files};
 use super::saved_job::{self, JobRow, SavedJob};
 use super::{CacheKey, StoreError, inputs};
@@ -60,7 +61,7 @@ impl Code {
 }
 
 /// Gives a file a second name. Copies the file if the disk cannot do so.
-fn link(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn link(from: &Path, to: &Path) -> io::Result<()> {
     fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
 }
 
@@ -78,6 +79,8 @@ struct Copies {
 #[derive(Debug)]
 pub struct Draft {
     dir: TempDir,
+    /// Files of the home's HTTP server, among which are the uploads.
+    http: HttpFiles,
     pages: BufWriter<File>,
     page: Vec<ChunkInput>,
     page_refs: Vec<BlobRef>,
@@ -107,6 +110,7 @@ impl Draft {
             pages: BufWriter::new(private_files::options().create_new(true).open(pages)?),
             files: Files::new(dir.path().to_owned()),
             dir,
+            http: HttpFiles::of(home.dir()),
             page: Vec::new(),
             page_refs: Vec::new(),
             locations: Vec::new(),
@@ -181,11 +185,17 @@ impl Draft {
     }
 
     /// Adds one of the author's files to the draft of a job. The file is read in place, and must
-    /// not change while the job exists.
+    /// not change while the job exists. An uploaded file is deleted sooner, so the job's folder gets
+    /// a second name for it.
     ///
     /// # Errors
-    /// Returns an error if the current folder has been deleted.
+    /// Returns an error if the current folder has been deleted, or if the disk is full.
     pub fn file(&mut self, path: &Path, file: Arc<File>) -> io::Result<FileNumber> {
+        if self.http.contain(path) {
+            let name = self.unused_name();
+            link(path, &self.dir.path().join(&name))?;
+            return Ok(self.files.add(name, file));
+        }
         Ok(self.files.add(std::path::absolute(path)?, file))
     }
 

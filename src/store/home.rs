@@ -23,11 +23,12 @@ const BLOBS: &str = "blobs";
 pub(super) const PAST: &str = "past";
 const CONTROL: &str = "control";
 const PEERS: &str = "peers";
+pub(super) const HTTP: &str = "http";
 /// Name of the folder with the compiled programs. It is in a home only if the home cannot use the
 /// folder that the user's nodes share.
 pub(crate) const COMPILED: &str = "compiled";
 /// Names of all files and folders that essaim creates in a home folder.
-const NAMES: [&str; 12] = [
+const NAMES: [&str; 13] = [
     STORE,
     LOCK,
     JOBS,
@@ -35,6 +36,7 @@ const NAMES: [&str; 12] = [
     PAST,
     CONTROL,
     PEERS,
+    HTTP,
     account::FILE,
     programs::FOLDER,
     COMPILED,
@@ -170,6 +172,8 @@ impl Home {
         saved_job::sweep(&home)
             .and_then(|()| result_cache::sweep(&home.store, dir))
             .map_err(spoilt)?;
+        // A server that was killed has left its address.
+        super::HttpFiles::of(dir).withdraw();
         Ok(home)
     }
 
@@ -347,7 +351,7 @@ fn is_only_home(dir: &Path) -> bool {
 /// Returns a file or folder in `dir` that a node would overwrite, although `dir` is no home yet. A
 /// node deletes whatever it does not know in its folders.
 fn foreign(dir: &Path) -> Option<PathBuf> {
-    let names = [JOBS, BLOBS, PAST, CONTROL];
+    let names = [JOBS, BLOBS, PAST, CONTROL, HTTP];
     let found = names.iter().map(|name| dir.join(name)).find(|path| path.exists())?;
     // Another process may be creating the home at this moment. It creates the lock first.
     let is_home = dir.join(LOCK).exists() || dir.join(STORE).exists();

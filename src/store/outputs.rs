@@ -42,6 +42,19 @@ pub struct Output {
     pub permit: Option<OwnedSemaphorePermit>,
 }
 
+/// Description of a chunk whose output is final.
+#[derive(Clone, Copy, Debug)]
+pub struct SealedChunk<'a> {
+    /// Index of the chunk.
+    pub chunk: u32,
+    /// Worker that ran the chunk. `None` if the output came from an earlier job.
+    pub worker: Option<&'a NodeId>,
+    /// True if the chunk failed and will not run again.
+    pub failed: bool,
+    /// Approximate processor time of the chunk in microseconds; 0 if unknown.
+    pub cpu_micros: u32,
+}
+
 /// Result of storing a group of outputs. Contains the chunk and worker of each output, and an error
 /// unless all are durable.
 pub type WriteResult = (Vec<(u32, NodeId)>, Result<(), StoreError>);
@@ -107,6 +120,37 @@ impl Outputs {
         job: JobId,
         chunks: u32,
     ) -> Result<Outputs, StoreError> {
+        let outputs = Outputs::indexed(disk, file, store, job, chunks)?;
+        // Bytes beyond the last recorded batch are remains of an unfinished write.
+        outputs.file.set_len(outputs.index().end)?;
+        Ok(outputs)
+    }
+
+    /// Opens the outputs that `job` has at this moment, only for reading. The file is not changed,
+    /// so the node may be adding outputs to it.
+    ///
+    /// # Errors
+    /// Returns an error if the database or the file cannot be read.
+    pub(super) fn read(
+        dir: &Path,
+        store: Arc<Store>,
+        job: JobId,
+        chunks: u32,
+    ) -> Result<Outputs, StoreError> {
+        let file = Arc::new(File::open(dir.join(FILE))?);
+        let outputs = Outputs::indexed(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
+        outputs.close();
+        Ok(outputs)
+    }
+
+    /// Reads the index of a job's outputs from the database.
+    fn indexed(
+        disk: Box<dyn Disk>,
+        file: Arc<File>,
+        store: Arc<Store>,
+        job: JobId,
+        chunks: u32,
+    ) -> Result<Outputs, StoreError> {
         let mut entries = vec![OutputEntry::default(); chunks as usize];
         let mut end = 0;
         let mut workers = Workers::default();
@@ -133,8 +177,6 @@ impl Outputs {
             }
             end = end.max(offset);
         })?;
-        // Bytes beyond the last recorded batch are remains of an unfinished write.
-        file.set_len(end)?;
         let mut index = OutputIndex { entries, workers, end, next, ..OutputIndex::default() };
         index.order = index.all_sealed().map(|(chunk, _)| chunk).collect();
         let dir = PathBuf::new();
@@ -178,6 +220,18 @@ impl Outputs {
             *by.entry(index.workers.all[entry.worker as usize]).or_default() += 1;
         }
         by
+    }
+
+    /// Calls `each` for the chunks whose outputs became final after the first `skipped` ones, in
+    /// this order. The outputs are locked meanwhile, so `each` must be quick.
+    pub fn for_each_after(&self, skipped: usize, mut each: impl FnMut(SealedChunk<'_>)) {
+        let index = self.index();
+        for &chunk in index.order.get(skipped..).unwrap_or_default() {
+            let OutputEntry { worker, cpu_micros, from_cache, failed, .. } =
+                index.entries[chunk as usize];
+            let worker = index.workers.all.get(worker as usize).filter(|_| !from_cache);
+            each(SealedChunk { chunk, worker, failed, cpu_micros });
+        }
     }
 
     /// Returns the output of `chunk`, if the output is final (sealed).
@@ -356,6 +410,12 @@ impl Outputs {
     pub fn close(&self) {
         self.index().closed = true;
         self.changed.notify_all();
+    }
+
+    /// True if no further output becomes final.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.index().closed
     }
 
     /// Allows the job to end without the outputs of some chunks. Chunks missing at the close will

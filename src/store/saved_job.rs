@@ -243,6 +243,18 @@ impl SavedJob {
         Ok((self.row, inputs, outputs))
     }
 
+    /// Opens the inputs of the job, and the outputs that it has at this moment, only for reading.
+    /// Unlike [`SavedJob::open`], this is safe while the node works on the job.
+    ///
+    /// # Errors
+    /// Returns an error if the database cannot be read, or if a file of the job is missing.
+    pub fn read(self) -> Result<(JobRow, Inputs, Outputs), StoreError> {
+        let manifest = &self.row.manifest.body;
+        let outputs = Outputs::read(&self.dir, self.store, self.id, manifest.chunks)?;
+        let inputs = Inputs::open(&self.dir, manifest, self.files)?;
+        Ok((self.row, inputs, outputs))
+    }
+
     /// Deletes a stored job with all its files. Outputs that later jobs may reuse move to the
     /// result cache.
     ///

@@ -2,6 +2,7 @@
 
 use essaim_jobs::{Diagnostic, FailureKind, FailureNote, NodeId, bounds, printable};
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::net::PeerNames;
 use crate::node::wire::STANDBY_MESSAGE_BYTES;
@@ -9,7 +10,7 @@ use crate::store::SealedOutput;
 
 /// Reason why a job or a chunk is delayed, fails or ends. Programs read the names, so a name never
 /// changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Cause {
     /// No peer lends a core to the job.
@@ -95,7 +96,7 @@ impl Cause {
 }
 
 /// Reason why a job is delayed, fails or ends, with its evidence.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Finding {
     /// Reason why the job or chunk is delayed, has failed or has ended.

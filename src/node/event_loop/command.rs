@@ -11,7 +11,7 @@ use super::EventLoop;
 use crate::node::diagnosis::Finding;
 use crate::node::job::OwnJob;
 use crate::node::wire::VerifiedAnnouncement;
-use crate::node::{Segment, Snapshot};
+use crate::node::{OpenJob, Segment, Snapshot};
 
 /// Command to the event loop of a node.
 pub enum Command {
@@ -35,6 +35,8 @@ pub enum Command {
     Revoke(Box<Signed<Close>>, watch::Sender<usize>),
     /// Takes a snapshot of this node's state.
     Snapshot(oneshot::Sender<Snapshot>),
+    /// Lists the jobs of this node's user, each with at most the given number of chunk ranges.
+    OpenJobs(u32, oneshot::Sender<Vec<OpenJob>>),
     /// Leaves all jobs, and ends the event loop.
     Leave,
 }
@@ -58,6 +60,10 @@ impl EventLoop {
             Command::Snapshot(reply) => {
                 // The receiver may be gone.
                 let _ = reply.send(self.snapshot());
+            }
+            Command::OpenJobs(cells, reply) => {
+                // The receiver may be gone.
+                let _ = reply.send(self.open_jobs(cells));
             }
             Command::Leave => {
                 self.leaving = true;

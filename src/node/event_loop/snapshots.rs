@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 
 use coordinator_free::{Cell, MemberView};
-use essaim_jobs::{NodeId, bounds};
+use essaim_jobs::{NodeId, Role, bounds};
 
 use super::EventLoop;
 use super::status::printable;
+use crate::node::OpenJob;
 use crate::node::job::JobState;
 use crate::node::snapshot::{
     CELLS, CellSnapshot, DELAY_BYTES, JobSnapshot, LEAST_CELLS, LEAST_MEMBERS, MEMBERS,
@@ -32,6 +33,20 @@ impl EventLoop {
             trouble: status.trouble.map(|trouble| trouble.inline()),
             jobs: self.jobs.states().map(|state| self.job(state, members, cells as u32)).collect(),
         }
+    }
+
+    /// Returns the jobs of this node's user, each with at most `cells` chunk ranges.
+    pub(super) fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
+        let open = |state: &JobState| {
+            let (segment, progress) =
+                (state.segment()?, state.author.as_ref()?.progress.subscribe());
+            Some(OpenJob { segment, progress, snapshot: self.job(state, MEMBERS, cells) })
+        };
+        self.jobs
+            .states()
+            .filter(|state| state.manifest.role != Role::Combine)
+            .filter_map(open)
+            .collect()
     }
 
     fn job(&self, state: &JobState, max_members: usize, max_cells: u32) -> JobSnapshot {
