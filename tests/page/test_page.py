@@ -36,7 +36,7 @@ def test_a_job_from_the_form_fills_the_map_and_is_cancelled(world, screen):
     page.get_by_label("More options").fill("--timeout 10m --retries 0")
     screen.button("Start the job").click()
     expect(screen.tile("chunks done")).to_have_text("0")
-    until(lambda: screen.share("axis") + screen.share("track"))
+    until(lambda: screen.share("card") + screen.share("track"))
     assert screen.share("run") == 0
 
     peer.api("POST", "/node/resume")

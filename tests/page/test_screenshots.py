@@ -1,6 +1,7 @@
 """Writes the pictures of the page for the documentation: `ESSAIM_SCREENSHOTS=docs pytest tests/page -k screenshots`."""
 
 import io
+import math
 import os
 from pathlib import Path
 
@@ -10,7 +11,17 @@ from PIL import Image
 from nodes import GUESTS, until
 
 FOLDER = os.environ.get("ESSAIM_SCREENSHOTS")
-CHUNKS = 1200
+CHUNKS = 900
+
+
+def with_palette(picture):
+    """Reduces a picture to its 256 most frequent colours. Pillow's own methods would tint the large plain areas."""
+    colours = [colour for _, colour in sorted(picture.getcolors(1 << 24), reverse=True)]
+    palette = colours[:256]
+    nearest = {colour: palette.index(min(palette, key=lambda entry: math.dist(entry, colour))) for colour in colours}
+    reduced = Image.frombytes("P", picture.size, bytes(map(nearest.get, picture.get_flattened_data())))
+    reduced.putpalette([part for colour in palette for part in colour])
+    return reduced
 
 
 @pytest.mark.skipif(not FOLDER, reason="ESSAIM_SCREENSHOTS names no folder")
@@ -29,6 +40,7 @@ def test_screenshots_of_a_running_job(world, screen):
         peer.api("POST", "/node/resume")
     server.job(job, lambda state: state["sealed"] >= 0.5 * CHUNKS)
     screen.open(server, f"jobs/{job}")
+    pictures = {}
     for scheme, colouring in [("light", "By machine"), ("dark", "By state")]:
         page.emulate_media(color_scheme=scheme)
         page.get_by_role("radio", name=colouring).check()
@@ -37,5 +49,6 @@ def test_screenshots_of_a_running_job(world, screen):
             until(lambda: screen.map.locator("canvas").evaluate("(canvas) => canvas.width === canvas.clientWidth"))
             screen.expect_state("running")
             picture = Image.open(io.BytesIO(page.screenshot(full_page=True))).convert("RGB")
-            picture = picture.quantize(256, Image.Quantize.MAXCOVERAGE, dither=Image.Dither.NONE)
-            picture.save(Path(FOLDER, f"page-{width}-{scheme}.png"), optimize=True)
+            pictures[f"page-{width}-{scheme}.png"] = picture
+    for name, picture in pictures.items():
+        with_palette(picture).save(Path(FOLDER, name), optimize=True)

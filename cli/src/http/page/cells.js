@@ -68,8 +68,9 @@ export function countStates({ chunks, sealed = 0, given_up = 0, failed = 0, done
 /** Returns the look of a cell. A single failure outweighs all other chunks of its cell, so that no failure is hidden. */
 export function cellLook(cell, ended, byMachine) {
   const counts = countStates(cell, ended);
-  const urgent = ["failed", "retried", "running"].find((state) => counts[state] > 0);
-  if (urgent) return STATES[urgent].look;
+  if (counts.failed > 0) return STATES.failed.look;
+  if (counts.retried > 0) return STATES.retried.look;
+  if (counts.running > 0) return STATES.running.look;
   if (counts.done > 0) {
     const look = byMachine ? machineLook(cell.worker ?? Infinity) : STATES.done.look;
     if (counts.done === cell.chunks) return look;
@@ -81,33 +82,43 @@ export function cellLook(cell, ended, byMachine) {
   return STATES.queued.look;
 }
 
-/** Arranges `cells` squares in rows of at most `width` CSS pixels. `pitch` is the side of a square with its gap. */
-export function arrange(cells, width) {
-  const fitting = Math.floor(Math.sqrt((width * HEIGHT) / Math.max(cells, 1)));
-  const columns = Math.max(1, Math.floor(width / Math.min(Math.max(fitting, PITCH.least), PITCH.most)));
-  const pitch = Math.max(width / columns, 1);
-  return { columns, pitch, gap: pitch < 12 ? 1 : pitch < 24 ? 2 : 3, height: Math.ceil(Math.ceil(cells / columns) * pitch) };
+/** True if two looks paint the same pixels. The second look may be undefined. */
+export function isSameLook(a, b) {
+  return a.colour === b?.colour && a.mark === b.mark && a.level === b.level && a.outline === b.outline;
 }
 
-/** Paints a look into a box of a canvas, given in device pixels. `colours` resolves the names of colours. */
-export function paint(context, colours, { colour, mark, level, outline }, x, y, width, height) {
-  const stroke = Math.max(1, Math.round(width / 10));
+/**
+ * Arranges `cells` squares in rows of at most `width` CSS pixels. `pitch` is the side of a square with its gap. It is a
+ * whole number of device pixels, of which `scale` make one CSS pixel, so that all squares are sharp and alike.
+ */
+export function arrange(cells, width, scale) {
+  const fitting = Math.floor(Math.sqrt((width * HEIGHT) / Math.max(cells, 1)));
+  const pitch = Math.round(Math.min(Math.max(fitting, PITCH.least), PITCH.most) * scale) / scale;
+  const columns = Math.max(1, Math.floor(width / pitch));
+  const gap = pitch < 12 ? 1 : pitch < 24 ? 2 : 3;
+  return { columns, pitch, gap, scale, height: Math.ceil(Math.ceil(cells / columns) * pitch) };
+}
+
+/** Paints a look into a square of a canvas, given in device pixels. `colours` resolves the names of colours. */
+export function paint(context, colours, { colour, mark, level, outline }, x, y, side) {
   const box = (name, inset, top = 0) => {
     context.fillStyle = colours(name);
     context.beginPath();
-    context.roundRect(x + inset, y + inset + top, width - 2 * inset, height - 2 * inset - top, width / 6 - inset / 2);
+    context.roundRect(x + inset, y + inset + top, side - 2 * inset, side - 2 * inset - top, side / 6 - inset / 2);
     context.fill();
   };
-  context.clearRect(x, y, width, height);
+  context.clearRect(x, y, side, side);
+  context.globalAlpha = outline ? 0.55 : 1;
   box(level ? "track" : colour, 0);
-  if (level) box(colour, 0, Math.round(height * (1 - level)));
-  if (outline) box("card", stroke);
+  context.globalAlpha = 1;
+  if (level) box(colour, 0, Math.round(side * (1 - level)));
+  if (outline) box("card", Math.max(1, Math.round(side / 16)));
   if (!mark) return;
-  Object.assign(context, { strokeStyle: colours("card"), lineWidth: Math.max(1, width / 9), lineCap: "round" });
+  Object.assign(context, { strokeStyle: colours("card"), lineWidth: Math.max(1, side / 9), lineCap: "round" });
   context.beginPath();
   for (const [x1, y1, x2, y2] of MARKS[mark]) {
-    context.moveTo(x + x1 * width, y + y1 * height);
-    context.lineTo(x + x2 * width, y + y2 * height);
+    context.moveTo(x + x1 * side, y + y1 * side);
+    context.lineTo(x + x2 * side, y + y2 * side);
   }
   context.stroke();
 }

@@ -12,7 +12,7 @@ const TIME_STEPS = [0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 1800,
 /** Distances between the ticks of an axis that counts machines or cores. */
 const WHOLE_STEPS = [1, 10, 100, 1000, 10000].flatMap((power) => [power, 2 * power, 5 * power]);
 /** Shortest period over which a rate is computed. Results arrive in batches, so shorter periods show only noise. */
-const SMOOTHING_SECONDS = 2;
+const SMOOTHING_SECONDS = 3;
 
 const THROUGHPUT = [{ label: "chunks per second", colour: "run", area: true }];
 const SPREAD = [{ label: "cores", colour: "c2", area: true }, { label: "machines", colour: "c5", dashed: true }];

@@ -8,16 +8,22 @@ import { chunksLink } from "./route.js";
 import { html } from "./vendor/htm-preact.js";
 
 /** Opacities of a bar, from the slowest to the fastest machine. */
-const SHADES = [0.35, 0.55, 0.78, 1];
+const SHADES = [0.45, 0.65, 0.83, 1];
+/** Number of periods on each side over which a rate is averaged. A single period has too few results for a steady rate. */
+const NEIGHBOURS = 5;
 /** Width of a time line, in the units of its SVG. */
 const WIDTH = 1000;
 
 /** Returns the periods in which the machine with the given index has delivered results, with its rate in each. */
 function periods(samples, index) {
-  return samples.slice(1).flatMap((sample, at) => {
+  const all = samples.slice(1).flatMap((sample, at) => {
     const earlier = samples[at];
     const rate = ((sample.by[index] ?? 0) - (earlier.by[index] ?? 0)) / (sample.seconds - earlier.seconds);
     return rate > 0 && Number.isFinite(rate) ? [{ from: earlier.seconds, to: sample.seconds, rate }] : [];
+  });
+  return all.map((period, at) => {
+    const near = all.slice(Math.max(at - NEIGHBOURS, 0), at + NEIGHBOURS + 1);
+    return { ...period, rate: near.reduce((sum, { rate }) => sum + rate, 0) / near.length };
   });
 }
 
@@ -63,7 +69,7 @@ function TimeLine({ line, colour, end, fastest }) {
   const x = (seconds) => ((WIDTH * seconds) / end).toFixed(1);
   const paths = SHADES.map(() => "");
   for (const { from, to, rate } of line) {
-    paths[Math.ceil((SHADES.length * rate) / fastest) - 1] += `M${x(from)} 0H${x(to)}V1H${x(from)}z`;
+    paths[Math.ceil(SHADES.length * (rate / fastest)) - 1] += `M${x(from)} 0H${x(to)}V1H${x(from)}z`;
   }
   const label = line.length ? `Results from ${duration(line[0].from)} to ${duration(line.at(-1).to)}` : "No results";
   return html`<svg viewBox="0 0 ${WIDTH} 1" preserveAspectRatio="none" role="img" aria-label=${label}

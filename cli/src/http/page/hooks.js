@@ -1,13 +1,13 @@
 // Hooks that connect components to the node and to the browser.
 
 import { request } from "./api.js";
-import { live } from "./live.js";
+import { live, untilBeat } from "./live.js";
 import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/htm-preact.js";
 
 /**
  * Fetches the JSON at `path`, and returns `{ data, failure }`. Both are undefined until the first response arrives.
  *
- * The hook fetches again when `version` changes, and `everyMs` after each response if that option is set. At most one
+ * The hook fetches again when `version` changes, and at the interval `everyMs` if that option is set. At most one
  * request is in flight, and an unchanged response renders nothing. If `path` is null, the hook fetches nothing.
  */
 export function useResource(path, { everyMs, version } = {}) {
@@ -27,7 +27,7 @@ export function useResource(path, { everyMs, version } = {}) {
         // Without a response, the last data stays on the screen. The page's banner reports a lost connection.
         setResult((old) => (old.path === path && old.data && !failure.status ? old : { path, failure }));
       }
-      if (everyMs && !stop.signal.aborted) timer = setTimeout(load, everyMs);
+      if (everyMs && !stop.signal.aborted) timer = setTimeout(load, untilBeat(everyMs));
     };
     load();
     return () => {

@@ -14,8 +14,8 @@ import { chunksLink, go } from "./route.js";
 import { Summary } from "./summary.js";
 import { html, useMemo, useState } from "./vendor/htm-preact.js";
 
-/** Time between two requests for the map of a running job, and between two requests for its activity. */
-const REFRESH_MS = 1000;
+/** Time between two requests for the map of a running job, and for its activity. benches/page imitates both. */
+const REFRESH_MS = { map: 1000, activity: 2000 };
 /** Time without a finished chunk after which the page asks the node for the reason. */
 const STALLED_MS = 10_000;
 /** HTTP status for a job whose files are gone. */
@@ -25,9 +25,9 @@ const GONE = 410;
 export function JobView({ node, job, path, query }) {
   const running = job.state === "running";
   // Chunks start without an event, so a running job is polled. Any other job is fetched when it changes.
-  const refresh = running ? { everyMs: REFRESH_MS } : { version: `${job.state} ${job.sealed} ${job.stored}` };
-  const map = useResource(`/jobs/${job.job}/map`, refresh);
-  const activity = useResource(`/jobs/${job.job}/activity`, refresh);
+  const refresh = (everyMs) => (running ? { everyMs } : { version: `${job.state} ${job.sealed} ${job.stored}` });
+  const map = useResource(`/jobs/${job.job}/map`, refresh(REFRESH_MS.map));
+  const activity = useResource(`/jobs/${job.job}/activity`, refresh(REFRESH_MS.activity));
   const command = useCommand();
   const gone = map.failure?.status === GONE;
   const about = `Job ${short(job.job)} · started ${date(job.created_ms)}`;

@@ -1,6 +1,6 @@
 // The chunk map of a job: a canvas of cells with a legend, which the pointer and the keyboard can explore.
 
-import { STATES, arrange, cellLook, countStates, machineLook, paint } from "./cells.js";
+import { STATES, arrange, cellLook, countStates, isSameLook, machineLook, paint } from "./cells.js";
 import { machineName, number } from "./format.js";
 import { useColours, useWidth } from "./hooks.js";
 import { Card, Choice, Pending } from "./parts.js";
@@ -62,7 +62,8 @@ function Explorer({ job, map, ended, byMachine }) {
   const [keyboard, setKeyboard] = useState(false);
   // A screen reader gets a cell's description once per key, and not at each change of the cell.
   const [spoken, setSpoken] = useState("");
-  const layout = useMemo(() => arrange(map.cells.length, width), [map.cells.length, width]);
+  const scale = devicePixelRatio;
+  const layout = useMemo(() => arrange(map.cells.length, width, scale), [map.cells.length, width, scale]);
   const last = map.cells.length - 1;
 
   const cellAt = ({ clientX, clientY }) => {
@@ -120,30 +121,25 @@ function Cursor({ index, layout: { columns, pitch, gap }, width, text: [title, d
 function Cells({ map, ended, byMachine, layout, width }) {
   const canvas = useRef();
   const colours = useColours();
-  const scale = devicePixelRatio;
+  const { columns, pitch, gap, scale, height } = layout;
   const painted = useRef([]);
   useLayoutEffect(() => {
     // Setting the size clears the canvas.
-    Object.assign(canvas.current, { width: Math.round(width * scale), height: Math.round(layout.height * scale) });
+    Object.assign(canvas.current, { width: Math.round(width * scale), height: Math.round(height * scale) });
     painted.current = [];
-  }, [layout, colours, scale]);
+  }, [layout, colours]);
   useLayoutEffect(() => {
     if (!width) return;
     const context = canvas.current.getContext("2d");
-    // All edges lie on whole device pixels, so that they are sharp.
-    const edge = (position) => Math.round(position * layout.pitch * scale);
-    const gap = Math.round(layout.gap * scale);
+    const [step, side] = [pitch, pitch - gap].map((length) => Math.round(length * scale));
     map.cells.forEach((cell, index) => {
       const look = cellLook(cell, ended, byMachine);
-      const key = `${look.colour} ${look.mark} ${look.level} ${look.outline}`;
-      if (painted.current[index] === key) return;
-      painted.current[index] = key;
-      const [column, row] = [index % layout.columns, Math.floor(index / layout.columns)];
-      const [x, y] = [edge(column), edge(row)];
-      paint(context, colours, look, x, y, edge(column + 1) - x - gap, edge(row + 1) - y - gap);
+      if (isSameLook(look, painted.current[index])) return;
+      painted.current[index] = look;
+      paint(context, colours, look, (index % columns) * step, Math.floor(index / columns) * step, side);
     });
-  }, [map, ended, byMachine, layout, colours, scale]);
-  return html`<canvas ref=${canvas} aria-hidden="true" style=${{ height: `${width && layout.height}px` }} />`;
+  }, [map, ended, byMachine, layout, colours]);
+  return html`<canvas ref=${canvas} aria-hidden="true" style=${{ height: `${width && height}px` }} />`;
 }
 
 /** Small square with a look of the map. */
@@ -151,19 +147,18 @@ export function Swatch({ look }) {
   const canvas = useRef();
   const colours = useColours();
   const side = Math.round(14 * devicePixelRatio);
-  useLayoutEffect(() => paint(canvas.current.getContext("2d"), colours, look, 0, 0, side, side), [look, colours, side]);
+  useLayoutEffect(() => paint(canvas.current.getContext("2d"), colours, look, 0, 0, side), [look, colours, side]);
   return html`<canvas class="swatch" ref=${canvas} width=${side} height=${side} aria-hidden="true" />`;
 }
 
 /** Legend of the map, with the exact number of chunks in each state. */
 function Legend({ map, ended, byMachine }) {
   const totals = useMemo(() => {
-    const sums = Object.fromEntries(Object.keys(STATES).map((state) => [state, 0]));
+    const whole = { chunks: 0, sealed: 0, given_up: 0, failed: 0, done: 0, running: 0, held: 0 };
     for (const cell of map.cells) {
-      const counts = countStates(cell, ended);
-      for (const state in sums) sums[state] += counts[state];
+      for (const field in cell) if (field in whole) whole[field] += cell[field];
     }
-    return Object.entries(sums);
+    return Object.entries(countStates(whole, ended));
   }, [map, ended]);
   const states = totals.filter(([state, chunks]) => (state === "done" ? !byMachine : chunks > 0));
   const machines = byMachine ? map.peers.map((peer, index) => [machineLook(index), machineName(peer)]) : [];

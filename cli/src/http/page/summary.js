@@ -20,7 +20,7 @@ function trust({ trust, copies, checks, peers }) {
     copies > 1 ? `A result counts only if ${number(copies)} machines agree on it.` : RULES[trust],
     alone && "All results so far come from this machine.",
     (checks.checked > 0 || liars > 0) && `${count(checks.checked, "check")} ran, and ${wrong}.`,
-    checks.checked === 0 && !alone && trust !== "own" && "This node has counted no checks.",
+    checks.checked === 0 && !alone && trust !== "own" && "This node has counted no checks; it never checks your own machines.",
     checks.again > 0 && `${count(checks.again, "chunk")} ran again because of doubts.`,
     checks.held > 0 && `Checks are pending for ${count(checks.held, "result")}.`,
     checks.unchecked > 0 && `No machine was available to check ${count(checks.unchecked, "accepted result")}.`,
@@ -44,7 +44,7 @@ function worth({ cpu_seconds, seconds, peers, samples }) {
   const comparable = seconds > 0 && speedup > 0 && speedup <= 1.05 * Math.max(0, ...samples.map(({ cores }) => cores));
   const comparison = speedup >= 1.1
     ? `That is ${rounded(Number(speedup.toFixed(1)))} times as fast as one core.`
-    : "That is about as fast as one free core, or slower.";
+    : `On average, the program kept ${speedup < 0.9 ? "less than" : "about"} one core busy.`;
   const sentences = [
     comparable && `${runningTime(cpu_seconds)} of work took ${runningTime(seconds)}. ${comparison}`,
     all > 0 && (others ? `Other machines ran ${percent(others, all)} of the finished chunks.` : "No other machine has helped."),
