@@ -2,7 +2,7 @@
 //! that the result cache applies.
 
 use essaim_jobs::{decode, encode};
-use redb::{ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
 use super::{Store, StoreError};
@@ -50,7 +50,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn chunk_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, StoreError> {
-        let sizes = match self.db.begin_read()?.open_table(SIZES) {
+        let sizes = match self.read()?.open_table(SIZES) {
             Ok(sizes) => sizes,
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
             Err(error) => return Err(error.into()),

@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_jobs::{JobId, NodeId, WireError, decode, encode, manifest};
-use redb::backends::FileBackend;
 use redb::{
-    Builder, Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable,
-    ReadableTableMetadata, Table, TableDefinition, TableHandle, WriteTransaction,
+    Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
+    Table, TableDefinition, TableHandle, WriteTransaction,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::database_file::{self, DatabaseFile};
 use super::disk_budget::is_full;
 use super::result_cache::{BatchDigest, CacheKey, CachedJob};
 use super::saved_job::JobRow;
@@ -26,8 +26,6 @@ use crate::private_files;
 
 /// Version of the data format of a home folder.
 pub const VERSION: u64 = 1;
-/// Maximum memory for the database's cache, in bytes.
-const CACHE_BYTES: usize = 4 << 20;
 /// Maximum length of one database row, in bytes. The longest rows contain a manifest and the paths
 /// of its files.
 const ROW_BYTES: usize = 256 << 20;
@@ -177,7 +175,7 @@ pub struct Reputation {
 /// Database of one home folder.
 #[derive(Debug)]
 pub struct Store {
-    pub(super) db: Database,
+    file: DatabaseFile,
 }
 
 impl Store {
@@ -187,10 +185,10 @@ impl Store {
     /// # Errors
     /// Returns [`StoreError`] if the database cannot be opened.
     pub fn open(path: &Path) -> Result<Store, StoreError> {
-        let open = |path: &Path| {
-            let file = private_files::options().create(true).truncate(false).open(path)?;
-            let file = FileBackend::new(file)?;
-            Store::of(Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(file)?)
+        let open = |at: &Path| {
+            let mut store = Store::of(database_file::open(at)?)?;
+            store.file.path = Some(path.to_owned());
+            Ok(store)
         };
         if path.exists() {
             // Copies of the file, such as backups, keep its permissions.
@@ -210,14 +208,13 @@ impl Store {
     }
 
     pub(super) fn of(db: Database) -> Result<Store, StoreError> {
-        let store = Store { db };
-        let found = match store.db.begin_read()?.open_table(META) {
+        let store = Store { file: DatabaseFile::new(db) };
+        let found = match store.read()?.open_table(META) {
             Ok(meta) => meta.get("version")?.map(|version| version.value()),
             Err(redb::TableError::TableDoesNotExist(_)) => None,
             Err(error) => return Err(error.into()),
         };
-        let has_all =
-            store.db.begin_read()?.list_tables()?.any(|table| table.name() == FAILURES.name());
+        let has_all = store.read()?.list_tables()?.any(|table| table.name() == FAILURES.name());
         match found {
             // Tables that an older home lacks are created on its first use.
             Some(VERSION) if has_all => {}
@@ -241,19 +238,26 @@ impl Store {
         &self,
         of: impl FnOnce(&WriteTransaction) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        let mut change = self.db.begin_write()?;
-        change.set_durability(Durability::Immediate)?;
-        // Two-phase commit: bytes sent by a peer must not be able to pass for a complete
-        // transaction.
-        change.set_two_phase_commit(true);
-        let out = of(&change)?;
-        change.commit()?;
-        Ok(out)
+        let database = self.file.database()?;
+        let run = || {
+            let mut change = database.begin_write()?;
+            change.set_durability(Durability::Immediate)?;
+            // Bytes sent by a peer must not be able to pass for a complete transaction.
+            change.set_two_phase_commit(true);
+            let out = of(&change)?;
+            change.commit()?;
+            Ok(out)
+        };
+        let done: Result<T, StoreError> = run();
+        if done.as_ref().is_err_and(|error| error.io().is_some()) {
+            self.file.on_failure();
+        }
+        done
     }
 
     /// Opens a snapshot of the database for reading.
     pub(super) fn read(&self) -> Result<ReadTransaction, StoreError> {
-        Ok(self.db.begin_read()?)
+        Ok(self.file.database()?.begin_read()?)
     }
 
     /// Returns a number that is greater than all numbers returned before, by at least 2^32. A node
@@ -281,7 +285,7 @@ impl Store {
     /// Returns the jobs of this node's author from the database. Jobs saved by another version of
     /// essaim are left out, because this version cannot read them.
     pub(super) fn jobs(&self) -> Result<Vec<(JobId, JobRow)>, StoreError> {
-        let table = self.db.begin_read()?.open_table(JOBS)?;
+        let table = self.read()?.open_table(JOBS)?;
         let mut jobs = Vec::new();
         for entry in table.iter()? {
             let (job, row) = entry?;
@@ -296,7 +300,7 @@ impl Store {
 
     /// Returns the identifiers of all saved jobs, including those of other versions of essaim.
     pub(super) fn job_ids(&self) -> Result<Vec<JobId>, StoreError> {
-        let table = self.db.begin_read()?.open_table(JOBS)?;
+        let table = self.read()?.open_table(JOBS)?;
         table.iter()?.map(|entry| Ok(JobId(entry?.0.value()))).collect()
     }
 
@@ -305,7 +309,7 @@ impl Store {
         &self,
         table: TableDefinition<[u8; 32], &[u8]>,
     ) -> Result<Vec<(JobId, T)>, StoreError> {
-        let table = self.db.begin_read()?.open_table(table)?;
+        let table = self.read()?.open_table(table)?;
         table
             .iter()?
             .map(|entry| {
@@ -317,7 +321,7 @@ impl Store {
 
     /// Returns the database row of a job, if there is one.
     pub(super) fn job(&self, job: JobId) -> Result<Option<JobRow>, StoreError> {
-        let jobs = self.db.begin_read()?.open_table(JOBS)?;
+        let jobs = self.read()?.open_table(JOBS)?;
         Ok(jobs.get(job.0)?.map(|row| decode(row.value(), ROW_BYTES)).transpose()?)
     }
 
@@ -340,7 +344,7 @@ impl Store {
 
     /// Returns the cache key of a job, if later jobs may reuse the job's outputs.
     pub(super) fn cache_key(&self, job: JobId) -> Result<Option<CacheKey>, StoreError> {
-        let keys = self.db.begin_read()?.open_table(CACHE_KEYS)?;
+        let keys = self.read()?.open_table(CACHE_KEYS)?;
         Ok(keys.get(job.0)?.map(|key| decode(key.value(), ROW_BYTES)).transpose()?)
     }
 
@@ -349,7 +353,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn peers(&self) -> Result<Vec<(NodeId, Reputation)>, StoreError> {
-        let peers = match self.db.begin_read()?.open_table(PEERS) {
+        let peers = match self.read()?.open_table(PEERS) {
             Ok(peers) => peers,
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
             Err(error) => return Err(error.into()),
@@ -419,7 +423,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn own_peers(&self) -> Result<HashSet<NodeId>, StoreError> {
-        let own = match self.db.begin_read()?.open_table(OWN) {
+        let own = match self.read()?.open_table(OWN) {
             Ok(own) => own,
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(HashSet::new()),
             Err(error) => return Err(error.into()),
@@ -523,7 +527,7 @@ impl Store {
         job: JobId,
         mut each: impl FnMut(Batch, Option<BatchDigest>),
     ) -> Result<u32, StoreError> {
-        let read = self.db.begin_read()?;
+        let read = self.read()?;
         let (outputs, sums, failures) =
             (read.open_table(OUTPUTS)?, read.open_table(DIGESTS)?, read.open_table(FAILURES)?);
         let mut next = 0;
@@ -548,7 +552,7 @@ impl Store {
         job: JobId,
         mut each: impl FnMut(Batch, BatchDigest) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let read = self.db.begin_read()?;
+        let read = self.read()?;
         let (outputs, sums) = (read.open_table(OUTPUTS)?, read.open_table(DIGESTS)?);
         for entry in sums.range((job.0, 0)..=(job.0, u32::MAX))?.rev() {
             let (key, sum) = entry?;

@@ -96,6 +96,22 @@ impl HttpFiles {
         })
     }
 
+    /// Deletes an upload. Jobs that use it have names of their own for it.
+    ///
+    /// # Errors
+    /// Returns [`io::ErrorKind::NotFound`] if there is no such upload.
+    pub fn remove_upload(&self, id: BlobId) -> io::Result<()> {
+        fs::remove_file(self.dir.join(UPLOADS).join(id.to_string()))
+    }
+
+    /// Creates a file without a name, which is deleted when it is closed.
+    ///
+    /// # Errors
+    /// Returns the system's error if the file cannot be created.
+    pub fn scratch(&self) -> io::Result<fs::File> {
+        tempfile::tempfile_in(&self.dir)
+    }
+
     /// Deletes the uploads that no job has used for a day, and the remains of a crash. Jobs have
     /// names of their own for their files. Blocks.
     pub fn sweep(&self) {

@@ -9,6 +9,7 @@ mod chunk_sizes;
 mod closed_jobs;
 mod complete_blob;
 mod database;
+mod database_file;
 mod disk_budget;
 mod draft;
 mod hash_tree;

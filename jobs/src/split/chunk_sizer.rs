@@ -223,7 +223,7 @@ impl ChunkSizer {
     fn is_done(&self) -> bool {
         let count = self.trials.len();
         let spent: u64 = self.trials.iter().map(|piece| piece.nanos).sum();
-        let covered: u64 = self.trials.iter().map(|piece| piece.len).sum();
+        let covered = sum(self.trials.iter().map(|piece| piece.len));
         let (work, budget) = self.spent_and_budget();
         let is_expensive = match self.trials[..] {
             [first] => first.nanos >= MAX_NANOS / 2,
@@ -242,7 +242,7 @@ impl ChunkSizer {
         let one = self.one_item_nanos();
         let work = self.trials.iter().map(|piece| piece.nanos.saturating_sub(one)).sum();
         let Some(total) = self.input.total else { return (work, BUDGET_NANOS) };
-        let covered: u64 = self.trials.iter().map(|piece| piece.len).sum();
+        let covered = sum(self.trials.iter().map(|piece| piece.len));
         let all = work as f64 * total as f64 / covered.max(1) as f64;
         // If the program starts slowly, a piece that is too short shows nothing.
         let least = MIN_BUDGET_NANOS.max(one / 2);
@@ -269,7 +269,7 @@ impl ChunkSizer {
             beyond if len > first.len && beyond < one / 4 => len.saturating_mul(16),
             _ => len.saturating_mul(2),
         };
-        let beyond: u64 = self.trials.iter().map(|piece| piece.len.saturating_sub(first.len)).sum();
+        let beyond = sum(self.trials.iter().map(|piece| piece.len.saturating_sub(first.len)));
         let (work, budget) = self.spent_and_budget();
         let left = budget.saturating_sub(work) as f64 * beyond as f64 / work as f64;
         if beyond == 0 || work == 0 {
@@ -421,4 +421,9 @@ impl ChunkSizer {
             self.input.total.unwrap_or(0).div_ceil(u64::from(MAX_CHUNKS)).next_power_of_two();
         NonZeroU64::new((1_u64 << power).min(max_chunk).max(least)).unwrap_or(NonZeroU64::MIN)
     }
+}
+
+/// Adds lengths. Pieces of a range can be nearly as long as the largest integer.
+fn sum(lengths: impl Iterator<Item = u64>) -> u64 {
+    lengths.fold(0, u64::saturating_add)
 }
