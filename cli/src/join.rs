@@ -1,26 +1,27 @@
-//! `essaim join`: lends this machine's cores to the swarm until the user stops the command.
+//! `essaim join` and `essaim serve`: a node that runs until the user stops the command. The first
+//! lends this machine's cores to the swarm, and the second accepts jobs over HTTP.
 
-use std::path::Path;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
-use super::args::Join;
+use super::args::{Join, Serve};
 use super::console::Console;
 use super::fail::Fail;
 use super::format::{coarse_duration, count, size};
+use super::http::{self, Listener, Owner, Server};
 use super::interrupts::Interrupts;
+use super::lending;
 use super::node::{self, NodeOptions};
 use super::peer_label::{peer_label, peer_name};
 use essaim::control::{self, Call, Lending, LendingRequest, NodeStatus, Request, Response};
+use essaim::machine::all_cpus;
 use essaim::net::{self, SwarmName};
-use essaim::node::{JobStatus, LendingLimit, Node, Status};
+use essaim::node::{JobStatus, LendingLimit, Node, Status, Terms, Whose};
 use essaim::sandbox::Kind;
 use essaim::store::Home;
 
-/// Maximum time to wait for a request such as `essaim pause` to take effect.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between checks for changes in the node's status.
 const STATUS_EVERY: Duration = Duration::from_secs(10);
 
@@ -32,16 +33,40 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
     let mut terms = join.terms();
     terms.cpus = node::cores(console, terms.cpus);
     terms.memory_bytes = node::memory(console, terms.memory_bytes);
-    let (cpus, memory_bytes) = (terms.cpus, terms.memory_bytes);
-    let home = options.open_home()?;
-    let dir = home.dir().to_owned();
-    let node = options.start(home, Kind::Process, terms).await?;
+    let listener = Listener::bind_if_wanted(&join.http).await?;
+    stay(console, options, Kind::Process, terms, listener).await
+}
+
+/// Accepts jobs over HTTP until `essaim finish`, Ctrl-C, SIGTERM, or the end of the terminal.
+///
+/// # Errors
+/// Returns an error if the node or the server cannot start.
+pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
+    let cpus = node::cores(console, serve.machine.cpus.unwrap_or_else(all_cpus));
+    let (terms, listener) =
+        (node::terms(cpus, serve.machine.lend), Listener::bind(&serve.http).await?);
+    stay(console, options, serve.machine.sandbox.into(), terms, Some(listener)).await
+}
+
+/// Runs a node, perhaps with an HTTP server, until its user ends it.
+async fn stay(
+    console: Console,
+    options: &NodeOptions,
+    sandbox: Kind,
+    terms: Terms,
+    listener: Option<Listener>,
+) -> Result<(), Fail> {
+    let node = options.start(options.open_home()?, sandbox, terms).await?;
+    let dir = node.home().dir().to_owned();
     // Scripts may send a request or a signal as soon as the node reports that it has joined.
     let (mut requests, mut interrupts) = (node::listen(&dir)?, Interrupts::listen());
-    report_start(console, options, &node, &dir, (cpus, memory_bytes));
+    if node.terms().whose == Whose::Anyones {
+        report_start(console, options, &node);
+    }
     node::report_gaps(console, &node);
     node::report_unreached(console, &node);
-    let mut status = node.status();
+    let server = http::show(console, listener, &node, options, Owner::Api).await?;
+    let status = node.status();
     let mut reported = Status::default();
     let mut report = tokio::time::interval(STATUS_EVERY);
     loop {
@@ -58,7 +83,7 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
                     let _ = reply.send(control::answer(&node, request).await);
                     continue;
                 };
-                apply(&node, request, &mut status).await;
+                lending::apply(&node, request).await;
                 let leaving = request == LendingRequest::Finish;
                 let swarm = options.swarm.as_str();
                 let now = NodeStatus::new(&node, swarm, &dir, &status.borrow(), leaving);
@@ -68,12 +93,17 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
                     break;
                 }
             }
+            Some(()) = OptionFuture::from(server.as_ref().map(Server::finish_requested)) => break,
             _ = interrupts.next() => break,
         }
     }
     let message = "essaim: leaving: running chunks are finished first, the others are handed back";
     console.report(message, "leaving", json!({}));
     requests.close().await;
+    tokio::select! {
+        _ = OptionFuture::from(server.map(Server::close)) => {}
+        () = interrupts.insisted() => return Ok(()),
+    }
     let last = status.borrow().clone();
     interrupts.shut_down(node).await;
     console.report(status_line(&last), "left", fields_of(&last));
@@ -81,13 +111,8 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
 }
 
 /// Reports the cores and memory that the node lends, and how other machines can connect to it.
-fn report_start(
-    console: Console,
-    options: &NodeOptions,
-    node: &Node,
-    home: &Path,
-    (cpus, memory_bytes): (u16, u64),
-) {
+fn report_start(console: Console, options: &NodeOptions, node: &Node) {
+    let (home, Terms { cpus, memory_bytes, .. }) = (node.home().dir(), node.terms().clone());
     let own = node.net().addresses();
     let addresses: Vec<_> = own.iter().map(ToString::to_string).collect();
     let id = node.net().node();
@@ -129,18 +154,6 @@ fn swarm_option(swarm: &SwarmName) -> String {
     } else {
         format!("--swarm {swarm} ")
     }
-}
-
-/// Pauses or resumes the lending of cores, and waits for the node's status to change.
-async fn apply(node: &Node, request: LendingRequest, status: &mut watch::Receiver<Status>) {
-    let paused = match request {
-        LendingRequest::Pause => true,
-        LendingRequest::Resume => false,
-        LendingRequest::Status | LendingRequest::Finish => return,
-    };
-    node.pause(paused);
-    let changed = status.wait_for(|status| (status.why == Some(LendingLimit::Paused)) == paused);
-    let _ = tokio::time::timeout(CHANGE_TIMEOUT, changed).await;
 }
 
 /// True if the change in the node's status is worth reporting. In a large swarm, nodes connect and

@@ -14,7 +14,10 @@ use super::node::NodeOptions;
 use super::peer_label::label_of;
 use super::reachability;
 use essaim::control::{self, JobLending, LendingRequest, NodeStatus};
-use essaim::node::LendingLimit;
+use essaim::node::{LendingLimit, Node};
+
+/// Maximum time to wait for a request such as `essaim pause` to take effect.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends a request to the nodes of this user, and prints their status. With `--home`, only the node
 /// in that folder gets the request.
@@ -41,6 +44,19 @@ pub async fn send(
         print(text)?;
     }
     Ok(())
+}
+
+/// Pauses or resumes the node of this process, and waits for its status to change.
+pub async fn apply(node: &Node, request: LendingRequest) {
+    let paused = match request {
+        LendingRequest::Pause => true,
+        LendingRequest::Resume => false,
+        LendingRequest::Status | LendingRequest::Finish => return,
+    };
+    node.pause(paused);
+    let mut status = node.status();
+    let changed = status.wait_for(|status| (status.why == Some(LendingLimit::Paused)) == paused);
+    let _ = tokio::time::timeout(CHANGE_TIMEOUT, changed).await;
 }
 
 /// Formats the status of a node as several lines of text.

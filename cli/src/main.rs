@@ -10,6 +10,7 @@ mod explain;
 mod fail;
 mod format;
 mod homes;
+mod http;
 mod interrupts;
 mod jobs;
 mod join;
@@ -39,6 +40,7 @@ use std::process::ExitCode;
 
 use essaim::control::LendingRequest;
 use essaim::machine::{all_cpus, check_threads};
+use essaim::node::Node;
 use essaim_jobs::{TerminalFilter, printable};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
@@ -46,6 +48,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::args::Command;
 use crate::console::Console;
 use crate::fail::Fail;
+use crate::http::{Listener, Owner};
 use crate::node::NodeOptions;
 
 /// Exit status for invalid command-line arguments.
@@ -139,12 +142,10 @@ async fn run(
     options.check_peers().await?;
     match command {
         Command::Join(join) => join::join(console, options, &join).await,
-        Command::Run(run) => {
-            let mut run = run.options();
-            run.program = programs::locate(console, options, run.program)?;
-            run::run(console, options, run).await
-        }
-        Command::Serve(serve) => serve::serve(console, options, &serve).await,
+        Command::Run(run) => run_job(console, options, *run).await,
+        Command::Serve(serve) if serve.stdio => serve::serve(console, options, &serve).await,
+        Command::Serve(serve) => join::serve(console, options, &serve).await,
+        Command::Open(open) => http::open(console, options, &open).await,
         Command::New { path } => new::new(console, &path),
         Command::Install(install) => programs::install(console, options, &install).await,
         Command::Programs(_) => programs::list(console, options),
@@ -167,4 +168,20 @@ async fn run(
         Command::Resume => lending::send(console, options, LendingRequest::Resume).await,
         Command::Finish => lending::send(console, options, LendingRequest::Finish).await,
     }
+}
+
+/// Runs the job of `essaim run`, perhaps with a page on which the user can watch it.
+async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Result<(), Fail> {
+    let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
+    let mut run = run.options();
+    run.program = programs::locate(console, options, run.program)?;
+    let show = async |node: &Node| {
+        server = http::show(console, listener, node, options, Owner::Command).await?;
+        Ok(())
+    };
+    let done = run::run(console, options, run, show).await;
+    if let Some(server) = server {
+        server.close().await;
+    }
+    done
 }

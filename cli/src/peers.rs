@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use essaim_jobs::{NodeId, printable_line};
+use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use utoipa::ToSchema;
 
 use super::args::Peers;
 use super::console::{Console, print};
@@ -192,7 +194,7 @@ fn list(
         cores += u64::from(peer.advert.cores_spare);
         let is_own = own.contains(node);
         print(if console.is_json() {
-            as_json(peer, is_own, seen)
+            json!(PeerReport::new(peer, is_own, seen)).to_string()
         } else {
             format!("{:<width$} {}", peer_label(node), as_text(peer, is_own, seen))
         })?;
@@ -206,26 +208,83 @@ fn list(
     Ok(())
 }
 
-fn as_json(peer: &Found, is_own: bool, seen: Option<&PeerReputation>) -> String {
-    let advert = &peer.advert;
-    let addresses: Vec<_> = peer.addresses.iter().map(ToString::to_string).collect();
-    json!({
-        "peer": peer.node.to_string(),
-        "name": peer_name(&peer.node),
-        "cores_spare": advert.cores_spare,
-        "cores": advert.cores,
-        "memory_bytes": advert.memory_bytes,
-        "engine": advert.engine,
-        "version": advert.version,
-        "addresses": addresses,
-        "rtt_ms": peer.rtt.as_secs_f64() * 1e3,
-        "route": route(peer),
-        "agreed": seen.map_or(0, |seen| seen.repute.agreed),
-        "outvoted": seen.map_or(0, |seen| seen.repute.outvoted),
-        "trusted": seen.is_none_or(|seen| seen.distrusted_for.is_none()),
-        "mine": is_own,
-    })
-    .to_string()
+/// Peer that lends cores, as printed by `essaim peers --json`.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+#[schema(as = Peer)]
+pub struct PeerReport {
+    /// Identifier of the peer, in hexadecimal.
+    peer: String,
+    /// Name that the peer has given itself.
+    name: Option<String>,
+    /// Number of lent cores that are idle, as the peer claims.
+    cores_spare: u16,
+    /// Number of cores that the peer lends.
+    cores: u16,
+    /// Memory that the peer lends, in bytes.
+    memory_bytes: u64,
+    /// Name of the peer's WebAssembly engine.
+    engine: String,
+    /// Version of essaim at the peer.
+    version: String,
+    /// Network addresses of the peer.
+    addresses: Vec<String>,
+    /// Round-trip time to the peer, in milliseconds.
+    rtt_ms: f64,
+    /// Route to the peer: `direct` or `relayed`.
+    route: &'static str,
+    /// Number of the peer's results that were checked, and were right.
+    agreed: u64,
+    /// Number of the peer's results that were wrong.
+    outvoted: u64,
+    /// True unless the peer is banned.
+    trusted: bool,
+    /// True if the peer is a machine of this user.
+    mine: bool,
+    /// Credibility of the peer: `yours`, `new`, `banned`, or a number such as `12 right`.
+    credibility: String,
+    /// Sentence that explains the credibility.
+    why: String,
+}
+
+impl PeerReport {
+    /// Describes a peer. `seen` is its reputation, if it has one.
+    pub fn new(peer: &Found, is_own: bool, seen: Option<&PeerReputation>) -> PeerReport {
+        let advert = &peer.advert;
+        PeerReport {
+            peer: peer.node.to_string(),
+            name: peer_name(&peer.node),
+            cores_spare: advert.cores_spare,
+            cores: advert.cores,
+            memory_bytes: advert.memory_bytes,
+            engine: printable_line(&advert.engine),
+            version: printable_line(&advert.version),
+            addresses: peer.addresses.iter().map(|it| printable_line(&it.to_string())).collect(),
+            rtt_ms: peer.rtt.as_secs_f64() * 1e3,
+            route: route(peer),
+            agreed: seen.map_or(0, |seen| seen.repute.agreed),
+            outvoted: seen.map_or(0, |seen| seen.repute.outvoted),
+            trusted: seen.is_none_or(|seen| seen.distrusted_for.is_none()),
+            mine: is_own,
+            credibility: trust(is_own, seen),
+            why: reason_for_trust(is_own, seen),
+        }
+    }
+}
+
+/// Explains the result of [`trust`].
+fn reason_for_trust(is_own: bool, seen: Option<&PeerReputation>) -> String {
+    let Some(PeerReputation { repute, distrusted_for, .. }) = seen.filter(|_| !is_own) else {
+        let own = "This machine is your own, so its results are not checked.";
+        return if is_own { own } else { "No result of this machine has been checked yet." }
+            .to_owned();
+    };
+    let ban = distrusted_for
+        .map(|left| format!(" It gets no work for another {}.", coarse_duration(left)));
+    let (right, wrong) = (repute.agreed, repute.outvoted);
+    format!(
+        "Of its checked results, {right} were right and {wrong} wrong.{}",
+        ban.unwrap_or_default()
+    )
 }
 
 fn route(peer: &Found) -> &'static str {

@@ -22,6 +22,7 @@ mod finding;
 mod full;
 mod help;
 mod host;
+mod http;
 #[cfg(target_os = "linux")]
 mod inputs;
 mod installed;

@@ -3,6 +3,7 @@
 pub mod bench;
 mod convert;
 mod global;
+pub mod http;
 mod mistakes;
 pub mod programs;
 mod run;
@@ -22,6 +23,7 @@ use essaim_jobs::{AuthorId, split};
 use self::bench::{Bench, Own};
 use self::global::GENERAL;
 pub use self::global::Global;
+use self::http::{HttpArgs, Open};
 use self::programs::{Install, ListPrograms, Uninstall};
 pub use self::run::{Reduce, Run, TrustArg};
 use self::swarm::{Pair, SwarmKeys};
@@ -50,6 +52,7 @@ Examples:
   essaim new hello                       create a Rust program to start from
   essaim peers                           list the machines that lend cores
   essaim top                             watch the progress of jobs
+  essaim serve                           submit and watch jobs in a browser
   essaim jobs                            list your unfinished jobs
   essaim explain                         find out why a job is stuck
   essaim doctor                          check this machine for problems
@@ -110,6 +113,7 @@ pub enum Command {
     Config,
     Shell(Setup),
     Serve(Serve),
+    Open(Open),
     /// Show which jobs use this machine's cores at the moment
     ///
     /// If the machine lends fewer cores than it could, the command shows the reason.
@@ -192,17 +196,24 @@ pub struct Join {
     /// `essaim join -v` prints the key of each job's author.
     #[arg(long, value_name = "KEY", value_parser = author, help_heading = GUESTS)]
     pub never_authors: Vec<AuthorId>,
+    #[command(flatten)]
+    pub http: HttpArgs,
 }
 
-/// Run the jobs of another program, such as Python.
+/// Accept jobs from a web page and an HTTP API.
 ///
-/// The Python package `essaim` starts this command by itself. If the program dies, other machines
-/// continue its jobs.
+/// The command prints the address of the page, and runs until you press Ctrl-C. Other machines then
+/// continue its unfinished jobs. /api/openapi.json at the same address describes the API.
 #[derive(Debug, Args)]
 pub struct Serve {
-    /// Read requests from standard input, and write results to standard output
-    #[arg(long, required = true)]
+    /// Accept jobs on standard input instead, and write results to standard output
+    ///
+    /// The Python package `essaim` starts the command in this way. If the other program dies, other
+    /// machines continue its jobs.
+    #[arg(long)]
     pub stdio: bool,
+    #[command(flatten)]
+    pub http: HttpArgs,
     #[command(flatten)]
     pub machine: ThisMachine,
 }

@@ -10,6 +10,7 @@ use clap::{Args, ValueEnum};
 use essaim_jobs::{ExitStatuses, Halt, OutFile};
 use regex::bytes::Regex;
 
+use super::http::HttpArgs;
 use super::values::{
     Delimiter, block, chunk_memory, chunk_output, chunk_time, column_separator, data, delimiter,
     halt, keep, out_file, out_folder, positive, program_name, range, record, statuses, variable,
@@ -127,7 +128,9 @@ pub enum TrustArg {
     override_usage = "essaim run [OPTIONS] PROGRAM [INPUT]... [-- ARGS]...\n       \
                       essaim run [OPTIONS] PROGRAM [-- ARGS]... ::: VALUES... [:::: FILES...]",
     after_help = format!("{EXAMPLES}\n\n{MORE}"),
-    after_long_help = format!("{EXAMPLES}\n\n{TOPICS}")
+    after_long_help = format!("{EXAMPLES}\n\n{TOPICS}"),
+    // Otherwise, the program would be taken for the address.
+    mut_arg("http", |http| http.require_equals(true).conflicts_with_all(["detach", "dry_run"]))
 )]
 pub struct Run {
     /// Program to run: a WebAssembly file, a Python script, the folder of a Rust program, or the
@@ -166,6 +169,8 @@ pub struct Run {
     pub job: JobArgs,
     #[command(flatten)]
     pub machine: ThisMachine,
+    #[command(flatten)]
+    pub http: HttpArgs,
     /// Input values from the command line, in the syntax of GNU parallel (`::: 1 2 3`).
     #[arg(skip)]
     pub parameters: Option<Vec<OsString>>,

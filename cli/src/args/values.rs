@@ -171,6 +171,24 @@ pub fn dht_node(text: &str) -> Result<String, String> {
     }
 }
 
+/// Parses the address of the HTTP server: an IP address with a port, or a port on loopback.
+pub fn http_address(text: &str) -> Result<std::net::SocketAddr, String> {
+    let port = text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>();
+    let address = port.map(|port| (std::net::Ipv4Addr::LOCALHOST, port).into());
+    address.or_else(|_| text.parse()).map_err(|_| {
+        "write a port, such as 8000, or an IP address with a port, such as 127.0.0.1:8000"
+            .to_owned()
+    })
+}
+
+/// Parses a name under which browsers know the HTTP server.
+pub fn http_host(text: &str) -> Result<String, String> {
+    let is_host =
+        !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c));
+    let hint = "write it as in the browser, but without http://, such as localhost:8000";
+    is_host.then(|| text.to_owned()).ok_or_else(|| hint.to_owned())
+}
+
 /// Parses the name of this machine.
 pub fn machine_name(text: &str) -> Result<MachineName, String> {
     text.parse().map_err(|error: AddrError| hinted(&error, error.hint()))

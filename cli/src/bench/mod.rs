@@ -135,6 +135,10 @@ fn options(bench: &Bench) -> Options {
 
 /// Builds the program if necessary, and returns its options with the result cache disabled.
 async fn prepared(console: Console, node: &NodeOptions, run: &Run) -> Result<RunOptions, Fail> {
+    if run.http.address.is_some() {
+        let hint = "leave it out; --html FILE writes a report";
+        return Err(Fail::new("`essaim bench` has no page for --http", hint).with_status(2));
+    }
     let program = programs::locate(console, node, run.program.clone())?;
     let options = run.clone().options();
     let program = find_program(console, &program, options.simd).await?;

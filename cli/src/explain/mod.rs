@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use essaim_jobs::{Diagnostic, JobId, NodeId, printable_line};
+use serde::Serialize;
 use serde_json::json;
+use utoipa::ToSchema;
 
 use super::args::Explain;
 use super::console::{Console, print};
@@ -24,6 +26,25 @@ pub use diagnosis::{hint, sentence};
 
 /// Minimum free disk space, in bytes; a disk with less counts as full.
 const FULL_BYTES: u64 = 1 << 20;
+
+/// Reason why a job or a chunk is waiting or has failed, as printed by `essaim explain --json`.
+#[derive(Serialize, ToSchema)]
+pub struct Explanation {
+    #[serde(flatten)]
+    finding: Finding,
+    /// Sentence that states the reason.
+    line: String,
+}
+
+impl Explanation {
+    /// Puts a finding into words, and completes its hint. `job` is the short identifier of the job.
+    pub fn new(finding: Finding, job: &str) -> Explanation {
+        Explanation {
+            line: sentence(&finding),
+            finding: Finding { hint: Some(hint(&finding, job)), ..finding },
+        }
+    }
+}
 
 /// Report that explains the state of one job.
 struct Report {
@@ -96,7 +117,7 @@ fn nothing_known(job: Option<&str>) -> Fail {
 ///
 /// # Errors
 /// Returns an error that names the job's chunks.
-fn check_chunk(job: &str, chunk: Option<u32>, first: u32, chunks: u64) -> Result<(), Fail> {
+pub fn check_chunk(job: &str, chunk: Option<u32>, first: u32, chunks: u64) -> Result<(), Fail> {
     let end = u64::from(first) + chunks;
     match chunk {
         Some(chunk) if !(u64::from(first)..end).contains(&u64::from(chunk)) => {
@@ -131,12 +152,10 @@ impl Report {
     /// Formats the report as lines of JSON, one per reason.
     fn as_json(&self) -> Vec<String> {
         let lines = self.findings.iter().map(|finding| {
-            let mut fields = json!(finding);
+            let mut fields = json!(Explanation::new(finding.clone(), short(&self.job)));
             fields["job"] = self.job.as_str().into();
             fields["name"] = self.name.as_str().into();
             fields["state"] = self.state.into();
-            fields["line"] = sentence(finding).into();
-            fields["hint"] = hint(finding, short(&self.job)).into();
             fields.to_string()
         });
         lines.collect()

@@ -45,13 +45,17 @@ impl KnownJob {
     }
 
     /// Returns the state of the job: `followed` if a command waits for its results, `detached` if
-    /// peers continue it, and otherwise `interrupted`. `outcomes` are those in the job's home.
+    /// peers continue it, `uncollected` if it has ended but is still stored, and otherwise `interrupted`. `outcomes` are those in the job's home.
     pub fn state(&self, outcomes: &[JobOutcome]) -> &'static str {
         let is_handed_over = |outcome: &JobOutcome| outcome.is_handed_over && self.is(outcome);
         if self.followed {
             "followed"
         } else if outcomes.iter().any(is_handed_over) {
             "detached"
+        } else if self.sealed == self.chunks
+            || outcomes.iter().any(|end| self.is(end) && end.is_over())
+        {
+            "uncollected"
         } else {
             "interrupted"
         }

@@ -13,4 +13,5 @@ pub use cancel::cancel;
 pub use ended::{counts, ending, remedy};
 pub use find::{JobSource, KnownJob, job_prefix, over};
 pub use list::list;
+pub use reducer::stored_fold;
 pub use results::results;

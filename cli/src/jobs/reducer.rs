@@ -2,13 +2,15 @@
 
 use std::io::Read;
 
+use essaim_jobs::Manifest;
 use essaim_worker::{Engine, EngineConfig, Mode, Program};
 
 use crate::fail::Fail;
 use crate::options::OutputOptions;
 use crate::run::output::folded_in_order;
+use essaim::node::{Fold, mounted, spec};
 use essaim::sandbox;
-use essaim::store::SavedJob;
+use essaim::store::{Inputs, SavedJob};
 
 /// True if the outputs of a stored job have to be reduced to one result. False if the job has no
 /// reduce, or if each output is wanted by itself.
@@ -31,9 +33,28 @@ pub fn is_reduced(saved: &SavedJob, output: &OutputOptions) -> Result<bool, Fail
 /// # Errors
 /// Returns the error of [`is_reduced`], or an error if the program cannot be read or compiled.
 pub fn compile_reducer(saved: &SavedJob, output: &OutputOptions) -> Result<Option<Program>, Fail> {
-    if !is_reduced(saved, output)? {
-        return Ok(None);
-    }
+    is_reduced(saved, output)?.then(|| compile(saved)).transpose()
+}
+
+/// Prepares the program of a stored job to reduce the job's outputs to one result. Blocks until the
+/// program is compiled.
+///
+/// # Errors
+/// Returns an error if the program or its data files cannot be read, or if it does not compile.
+pub fn stored_fold(saved: &SavedJob, inputs: &Inputs) -> Result<Fold, Fail> {
+    with_data(compile(saved)?, &saved.row().manifest.body, inputs)
+}
+
+/// Adds the arguments and the data files of a job to its compiled program.
+///
+/// # Errors
+/// Returns an error if a data file cannot be read, or has changed.
+pub fn with_data(program: Program, manifest: &Manifest, inputs: &Inputs) -> Result<Fold, Fail> {
+    let data = mounted(inputs, manifest, true).map_err(|e| Fail::of(&e, e.hint()))?;
+    Ok(Fold { program, spec: spec(manifest, data) })
+}
+
+fn compile(saved: &SavedJob) -> Result<Program, Fail> {
     let manifest = &saved.row().manifest.body;
     let mode = Mode { metered: false, strict: manifest.options.strict };
     let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
@@ -46,5 +67,5 @@ pub fn compile_reducer(saved: &SavedJob, output: &OutputOptions) -> Result<Optio
         Fail::new(format!("cannot read the job's program: {e}"), "cancel the job, and run it again")
     })?;
     let program = sandbox::load(&engine, &bytes.into(), || {});
-    program.map(Some).map_err(|e| Fail::of(&e, e.hint()))
+    program.map_err(|e| Fail::of(&e, e.hint()))
 }

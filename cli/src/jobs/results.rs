@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use essaim_jobs::NodeId;
-use essaim_worker::{Program, StopFlag};
+use essaim_worker::StopFlag;
 
 use super::ended::{EndedJob, counts, remedy};
 use super::find::{self, Unavailable};
-use super::reducer::{compile_reducer, is_reduced};
+use super::reducer::{compile_reducer, is_reduced, with_data};
 use crate::args::Results;
 use crate::console::Console;
 use crate::fail::Fail;
@@ -16,8 +16,8 @@ use crate::node::NodeOptions;
 use crate::options::OutputOptions;
 use crate::run::Failures;
 use crate::run::output::{Destination, Folding, OutputError, write_outputs};
-use essaim::node::{ChunkLabels, Fold, Progress, Segment, mounted, saved_progress, spec};
-use essaim::store::{Home, Inputs, JobRow, SavedJob};
+use essaim::node::{ChunkLabels, Progress, Segment, saved_progress};
+use essaim::store::{Home, SavedJob};
 
 /// Prints the stored outputs of a job, in the order of its chunks.
 ///
@@ -78,7 +78,9 @@ fn write(
     }
     let program = compile_reducer(&saved, output)?;
     let (row, inputs, outputs) = saved.open().map_err(|e| Fail::of(&e, e.hint()))?;
-    let fold = program.map(|program| folding(program, &row, &inputs)).transpose()?;
+    let fold =
+        program.map(|program| with_data(program, &row.manifest.body, &inputs)).transpose()?;
+    let fold = fold.map(|fold| Folding { fold, combiner: None });
     outputs.close();
     let to = Destination::open(console, output, true)?.with_files_of(&row)?;
     let (inputs, outputs) = (Arc::new(inputs), Arc::new(outputs));
@@ -132,11 +134,4 @@ fn explain_end(segment: Segment, output: &OutputOptions) -> (String, &'static st
             (format!("the output ends before {missing}"), more)
         }
     }
-}
-
-/// Prepares a job's program to reduce the stored outputs to one result.
-fn folding(program: Program, row: &JobRow, inputs: &Inputs) -> Result<Folding, Fail> {
-    let manifest = &row.manifest.body;
-    let data = mounted(inputs, manifest, true).map_err(|e| Fail::of(&e, e.hint()))?;
-    Ok(Folding { fold: Fold { program, spec: spec(manifest, data) }, combiner: None })
 }

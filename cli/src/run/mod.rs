@@ -29,21 +29,22 @@ use self::combine::CombineSetup;
 use self::follow::{CompileFold, Followed, TimeLimit};
 use self::output::Destination;
 use self::segments::StreamInput;
-use self::trial::ThreadCount;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::count;
 use crate::node::{self, NodeOptions};
 use crate::options::RunOptions;
 use essaim::machine::all_cpus;
-use essaim::node::{Job, Progress};
+use essaim::node::{Job, Node, Progress};
 
 pub use self::failures::Failures;
 pub use self::invocation::Invocation;
 pub use self::plan::Plan;
 pub use self::program::{find as find_program, read as read_program};
+pub use self::trial::ThreadCount;
 
-/// Runs a program on the machines of the swarm, and prints its output.
+/// Runs a program on the machines of the swarm, and prints its output. Calls `on_start` when the
+/// node has started.
 ///
 /// # Errors
 /// Returns an error if the options contradict one another, if the program or the input cannot be
@@ -52,6 +53,7 @@ pub async fn run(
     console: Console,
     node_options: &NodeOptions,
     options: RunOptions,
+    on_start: impl AsyncFnOnce(&Node) -> Result<(), Fail>,
 ) -> Result<(), Fail> {
     let began = Instant::now();
     let cpus = node::cores(console, options.cpus.unwrap_or_else(all_cpus));
@@ -72,6 +74,7 @@ pub async fn run(
     let node = node_options.start(home, options.sandbox, terms).await?;
     node::report_gaps(console, &node);
     node::report_unreached(console, &node);
+    on_start(&node).await?;
     // The node finds peers while the program is compiled and tried.
     let threads =
         invocation.method.may_need_trial().then(|| ThreadCount::start(node.net().clone(), cpus));

@@ -35,6 +35,8 @@ pub enum Request {
     Explain { tag: u64, job: u64 },
     /// Asks for the peers that lend cores.
     Peers { tag: u64 },
+    /// Asks for the address of the node's web page.
+    Page { tag: u64 },
 }
 
 /// Description of a job. Its files must not change while the job exists, and its program never.

@@ -27,9 +27,11 @@ use self::files::{KnownFiles, UNKEPT_SECONDS};
 use self::followed::Followed;
 use self::frames::{Client, Frame, Request};
 use crate::args::Serve;
+use crate::args::http::HttpArgs;
 use crate::console::Console;
 use crate::explain::{hint, sentence};
 use crate::fail::Fail;
+use crate::http::{self, Listener, Owner};
 use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
 use crate::peer_label::peer_label;
@@ -43,12 +45,14 @@ use crate::stdio;
 pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
     let client = Client::new(stdio::stdout().map_err(stdio::unwritten)?);
     let cpus = node::cores(console, serve.machine.cpus.unwrap_or_else(all_cpus));
+    let listener = Listener::bind_if_wanted(&serve.http).await?;
     let home = options.open_home()?;
     let mut calls = node::listen(home.dir())?;
     let terms = node::terms(cpus, serve.machine.lend);
     let node = options.start(home, serve.machine.sandbox.into(), terms).await?;
     node::report_gaps(console, &node);
     node::report_unreached(console, &node);
+    let page = http::show(console, listener, &node, options, Owner::Command).await?;
     let (mut requests, mut interrupts) = (read_requests()?, Interrupts::listen());
     let ready = json!({
         "version": env!("CARGO_PKG_VERSION"),
@@ -60,14 +64,22 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     });
     client.send("ready", 0, ready, &[]);
     let (files, cores) = (KnownFiles::default(), PeerCores::start(node.net().clone()));
-    let mut server = Server { node, client, files, cores, jobs: BTreeMap::new() };
+    let mut server = Server {
+        node,
+        options: options.clone(),
+        client,
+        files,
+        cores,
+        page,
+        jobs: BTreeMap::new(),
+    };
     let served = server.serve(&mut requests, &mut calls, &mut interrupts).await;
     calls.close().await;
     tokio::select! {
         () = server.leave_jobs() => {}
         () = interrupts.insisted() => return served,
     }
-    drop(server.cores);
+    drop((server.cores, server.page));
     interrupts.shut_down(server.node).await;
     served
 }
@@ -95,9 +107,12 @@ fn no_thread(error: std::io::Error) -> Fail {
 /// Node with the jobs of one client.
 struct Server {
     node: Node,
+    options: NodeOptions,
     client: Client,
     files: KnownFiles,
     cores: PeerCores,
+    /// Server of the page, once it is wanted.
+    page: Option<http::Server>,
     /// Jobs by the tag of the request that has submitted or attached them.
     jobs: BTreeMap<u64, Followed>,
 }
@@ -134,6 +149,7 @@ impl Server {
             Request::Release { tag } => return self.release(tag).await,
             Request::Explain { tag, job } => return self.explain(tag, job).await,
             Request::Peers { tag } => return self.list_peers(tag),
+            Request::Page { tag } => return self.show_page(tag).await,
         };
         if let Err(fail) = self.follow(tag, job).await {
             self.client.refuse(tag, &fail);
@@ -202,6 +218,23 @@ impl Server {
             }
         }
         self.client.send("findings", tag, json!({ "findings": described }), &[]);
+    }
+
+    /// Sends the address of the node's page to the client. Starts the server of the page if necessary.
+    async fn show_page(&mut self, tag: u64) {
+        let started = async || {
+            let listener = Listener::bind(&HttpArgs::default()).await?;
+            listener.serve(&self.node, &self.options, Owner::Command).await
+        };
+        let server = match self.page.take() {
+            Some(server) => Ok(server),
+            None => started().await,
+        };
+        let fields = match server {
+            Ok(server) => json!({ "url": self.page.insert(server).page() }),
+            Err(fail) => json!({ "message": fail.parts().0, "hint": fail.parts().1 }),
+        };
+        self.client.send("page", tag, fields, &[]);
     }
 
     /// Searches for peers in the background, and sends their list to the client.

@@ -1,0 +1,54 @@
+//! `essaim open`: opens the page of a running node in the user's browser.
+
+use essaim::control;
+use essaim::store::HttpFiles;
+use serde_json::json;
+
+use crate::args::http::Open;
+use crate::console::{Console, print};
+use crate::fail::Fail;
+use crate::homes::homes;
+use crate::node::NodeOptions;
+
+/// Returns the address of the page of the server at `url`. Browsers do not send the part behind `#`.
+pub(super) fn page(url: &str, token: &str) -> String {
+    format!("{url}/#token={token}")
+}
+
+/// Returns a web page that leads to `page`. The browser is started with this file, because all users
+/// of a machine can read the arguments of a process.
+pub(super) fn redirect(page: &str) -> String {
+    format!(
+        "<!doctype html><meta charset=utf-8><title>essaim</title>\
+         <meta http-equiv=refresh content=\"0;url={page}\"><a href=\"{page}\">essaim</a>\n"
+    )
+}
+
+/// Prints the addresses of the pages of this user's nodes, and opens the pages in a browser.
+///
+/// # Errors
+/// Returns an error if no node serves a page, or if no browser can be started.
+pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Result<(), Fail> {
+    let mut found = Vec::new();
+    for home in homes(options)? {
+        let files = HttpFiles::of(&home);
+        // The port of a node that was killed may be another user's by now.
+        if let Some((url, token)) = files.published()
+            && matches!(control::snapshot(&home).await, Ok(Some(_)))
+        {
+            let page = page(&url, &token);
+            let fields = json!({ "url": page, "home": home.to_string_lossy() });
+            print(if console.is_json() { fields.to_string() } else { page })?;
+            found.push(files.redirect_file());
+        }
+    }
+    if found.is_empty() {
+        let hint = "start `essaim serve`, or add --http to `essaim join` or `essaim run`; if that command \
+                    has --home DIR, give the same option here";
+        return Err(Fail::new("none of your nodes serves a page", hint));
+    }
+    found.iter().filter(|_| !open.print).try_for_each(opener::open_browser).map_err(|error| {
+        Fail::of(&error, "copy the address above into a browser")
+            .in_context("cannot start a browser")
+    })
+}

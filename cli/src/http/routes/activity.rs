@@ -1,0 +1,213 @@
+//! Requests for the map of a job's chunks, and for the work of its machines over time. Their
+//! answers have a bounded size, for any number of chunks.
+
+use axum::Json;
+use axum::extract::{Path, State};
+use coordinator_free::Checks;
+use essaim::node::{CellSnapshot, MemberSnapshot};
+use essaim_jobs::{NodeId, Trust};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use super::{JobPath, Shared};
+use crate::http::monitor::fatal_chunks;
+use crate::http::problem::Problem;
+use crate::http::tally::{Range, Sample, Worker};
+use crate::peer_label::peer_name;
+
+/// Map of a job's chunks.
+#[derive(Serialize, ToSchema)]
+pub struct ChunkMap {
+    /// Number of chunks in the job.
+    chunks: u32,
+    /// Number of the first chunk.
+    first_chunk: u32,
+    /// Number of chunks per cell. The last cell may have fewer.
+    width: u32,
+    /// Machines to which the cells refer by their index.
+    peers: Vec<Machine>,
+    /// Ranges of chunks, at most 2,048.
+    cells: Vec<Cell>,
+}
+
+/// Identifier and name of a machine.
+#[derive(Serialize, ToSchema)]
+pub struct Machine {
+    /// Identifier of the machine's node, in hexadecimal.
+    peer: String,
+    /// Name that the machine has given itself, or an empty text.
+    name: String,
+}
+
+impl Machine {
+    fn of(node: &NodeId) -> Machine {
+        Machine { peer: node.to_string(), name: peer_name(node).unwrap_or_default() }
+    }
+}
+
+/// Range of chunks.
+#[derive(Serialize, ToSchema)]
+pub struct Cell {
+    #[serde(flatten)]
+    counts: CellSnapshot,
+    /// Number of the sealed chunks that have failed for good.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    given_up: Option<u32>,
+    /// Index of the machine that has run most of the sealed chunks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    worker: Option<usize>,
+}
+
+/// Work that a job has received.
+#[derive(Serialize, ToSchema)]
+pub struct Activity {
+    /// Rule for checking results: `own`, `audit` or `quorum`.
+    trust: &'static str,
+    /// Number of machines that run each chunk.
+    copies: u8,
+    /// True if the program folds all outputs into one result.
+    reduces: bool,
+    /// Time for which this node has worked on the job, in seconds; 0 if unknown.
+    seconds: f64,
+    /// Processor time of the sealed chunks, in seconds; 0 if unknown.
+    cpu_seconds: f64,
+    checks: CheckCounts,
+    /// Size of the messages received for the job, in bytes. Files are not included.
+    bytes_in: u64,
+    /// Size of the messages sent for the job, in bytes.
+    bytes_out: u64,
+    /// The first 64 machines that have worked on the job.
+    peers: Vec<Member>,
+    /// History of the job, at most 240 samples. It is lost when the node ends.
+    samples: Vec<Sample>,
+}
+
+/// Checks of other machines' results.
+#[derive(Serialize, ToSchema)]
+pub struct CheckCounts {
+    /// Number of runs that have checked another machine's result.
+    checked: u64,
+    /// Number of chunks that ran again because their results were not believed.
+    again: u64,
+    /// Number of results that were believed because no machine could check them.
+    unchecked: u64,
+    /// Number of results that are not believed yet.
+    held: u64,
+    /// Number of machines that have returned a wrong result.
+    wrong_peers: u64,
+}
+
+/// Work of one machine for a job.
+#[derive(Serialize, ToSchema)]
+pub struct Member {
+    #[serde(flatten)]
+    machine: Machine,
+    /// True for this machine.
+    here: bool,
+    /// True if the machine takes part in the job now.
+    alive: bool,
+    /// Number of cores that the machine lends to the job.
+    cores: u16,
+    /// Number of chunks that run there.
+    running: u32,
+    /// Number of unfinished chunks that the machine is responsible for.
+    held: u64,
+    /// Number of the machine's chunks with a final result.
+    sealed: u32,
+    /// Processor time of these chunks, in seconds.
+    cpu_seconds: f64,
+    /// Number of chunks per second, as the machine reports it.
+    rate: f64,
+    /// Reason why the machine does not work on the job, or works slowly.
+    delay: Option<String>,
+}
+
+/// Returns the state of a job's chunks, in ranges of equal length.
+#[utoipa::path(
+    get, path = "/jobs/{job}/map", tag = "chunks", params(JobPath),
+    responses((status = 200, description = "Map of the chunks.", body = ChunkMap))
+)]
+pub async fn show_map(
+    State(api): Shared,
+    Path(path): Path<JobPath>,
+) -> Result<Json<ChunkMap>, Problem> {
+    let job = api.monitor.find(&path.job).await?.summary.job;
+    let fatal = fatal_chunks(api.monitor.outcome(job).await.as_ref());
+    let record = api.monitor.record(job).await?;
+    let (tally, snapshot) = (&record.tally, record.snapshot.as_ref());
+    let (chunks, first_chunk, width) =
+        (record.manifest.chunks, record.manifest.first_chunk, tally.width);
+    let index = |member: &MemberSnapshot| {
+        let node = NodeId::parse(&member.peer)?;
+        tally.workers.iter().position(|worker| worker.node == node)
+    };
+    let holders: Vec<_> = snapshot.iter().flat_map(|job| &job.members).map(index).collect();
+    let cell = |(at, range): (u32, &Range)| {
+        let mut counts =
+            snapshot.and_then(|job| job.cells.get(at as usize)).cloned().unwrap_or_default();
+        counts.chunks = width.min(chunks - at * width);
+        counts.holder = counts.holder.and_then(|member| *holders.get(member)?);
+        let is_here = |chunk: &&u32| chunk.saturating_sub(first_chunk) / width == at;
+        counts.failed += fatal.iter().filter(is_here).count() as u32;
+        let given_up = Some(range.given_up).filter(|count| *count > 0);
+        Cell { counts: with_sealed(counts, range.sealed), given_up, worker: range.worker }
+    };
+    let peers = tally.workers.iter().map(|worker| Machine::of(&worker.node)).collect();
+    let cells = (0..).zip(&tally.ranges).map(cell).collect();
+    Ok(Json(ChunkMap { chunks, first_chunk, width, peers, cells }))
+}
+
+/// Sets the number of sealed chunks in a range. It was counted a moment after the other numbers, so
+/// these shrink until all chunks fit.
+fn with_sealed(mut cell: CellSnapshot, sealed: u32) -> CellSnapshot {
+    let mut left = cell.chunks - sealed;
+    cell.sealed = sealed;
+    for count in [&mut cell.failed, &mut cell.running, &mut cell.held, &mut cell.done] {
+        *count = left.min(*count);
+        left -= *count;
+    }
+    cell
+}
+
+/// Returns the machines, the checks, the cost and the history of a job.
+#[utoipa::path(
+    get, path = "/jobs/{job}/activity", tag = "jobs", params(JobPath),
+    responses((status = 200, description = "Work that the job has received.", body = Activity))
+)]
+pub async fn show_activity(
+    State(api): Shared,
+    Path(path): Path<JobPath>,
+) -> Result<Json<Activity>, Problem> {
+    let job = api.monitor.find(&path.job).await?.summary.job;
+    let record = api.monitor.record(job).await?;
+    let (tally, options, me) =
+        (&record.tally, &record.manifest.options, api.monitor.node.net().node());
+    let member = |worker: &Worker| {
+        let machine = Machine::of(&worker.node);
+        let now =
+            record.snapshot.iter().flat_map(|job| &job.members).find(|it| it.peer == machine.peer);
+        let MemberSnapshot { alive, cores, running, held, rate, delay, .. } =
+            now.cloned().unwrap_or_default();
+        let (here, sealed, cpu_seconds) =
+            (worker.node == me, worker.sealed, worker.cpu_micros as f64 / 1e6);
+        Member { machine, here, alive, cores, running, held, sealed, cpu_seconds, rate, delay }
+    };
+    let checks = record.progress.as_ref().map(|progress| progress.borrow().checks);
+    let Checks { checked, again, unchecked, held, wrong_peers } = checks.unwrap_or_default();
+    Ok(Json(Activity {
+        trust: match options.trust {
+            Trust::Own => "own",
+            Trust::Audit => "audit",
+            Trust::Quorum => "quorum",
+        },
+        copies: options.copies,
+        reduces: options.reduces,
+        seconds: tally.seconds(),
+        cpu_seconds: tally.cpu_micros as f64 / 1e6,
+        checks: CheckCounts { checked, again, unchecked, held, wrong_peers },
+        bytes_in: record.traffic.bytes_in,
+        bytes_out: record.traffic.bytes_out,
+        peers: tally.workers.iter().map(member).collect(),
+        samples: tally.samples.clone(),
+    }))
+}

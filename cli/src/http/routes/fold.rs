@@ -1,0 +1,88 @@
+//! Folds the outputs of a job for a request. The result is complete on the disk before the response
+//! begins. So a fold that fails late is still an error with a reason, and a client that reads slowly
+//! delays no other fold.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use essaim::blob::Blob;
+use essaim::node::{Ordered, Segment};
+use essaim::store::free_bytes;
+use essaim_worker::{Failure, StopFlag};
+
+use crate::fail::Fail;
+use crate::http::api::Api;
+use crate::http::monitor::gone;
+use crate::http::problem::Problem;
+use crate::jobs::stored_fold;
+
+/// Returns the result of the program's function `reduce`, for a job that does not run any more. The
+/// fold stops if the future is dropped.
+///
+/// # Errors
+/// Returns an error if a chunk has no final result, if the fold fails, or if its result takes more
+/// than half of the free disk space.
+pub async fn fold(api: Arc<Api>, segment: Segment) -> Result<Blob, Problem> {
+    let job = segment.manifest.id();
+    if segment.outputs.sealed().len() < segment.manifest.chunks.into() {
+        let message =
+            format!("job {} has stopped, and a fold needs the results of all chunks", job.short());
+        return Err(Problem::conflict(
+            message,
+            "with from=0&partial=true, the outputs are not folded",
+        ));
+    }
+    let is_stored = api.monitor.find(&job.to_string()).await?.stored;
+    let (permit, stopper) = (Arc::clone(&api.folds).acquire_owned().await, Stopper::default());
+    let stop = stopper.0.clone();
+    let run = move || {
+        let _permit = permit;
+        let failed = |fail: Fail| {
+            Problem::of(StatusCode::CONFLICT, &fail.in_context("folding the outputs failed"))
+        };
+        let of_disk = |error| Problem::of_disk(&error);
+        let fold = stored_fold(&api.monitor.saved(job)?, &segment.inputs);
+        // The result cache keeps no data files.
+        let fold = fold.map_err(|fail| if is_stored { failed(fail) } else { gone(job) })?;
+        let file = Arc::new(api.files.scratch().map_err(of_disk)?);
+        let left = free_bytes(api.monitor.node.home().dir()).map_err(of_disk)? / 2;
+        let to = Limited { file: Arc::clone(&file), left };
+        match fold.run(Ordered::new(std::iter::once(segment)), to, &stop) {
+            Ok(()) => {
+                Ok(Blob::File { offset: 0, len: file.metadata().map_err(of_disk)?.len(), file })
+            }
+            Err(Failure::Sink { .. }) => Err(of_disk(io::ErrorKind::StorageFull.into())),
+            Err(failure) => Err(failed(failure.note().diagnostic().into())),
+        }
+    };
+    tokio::task::spawn_blocking(run).await?
+}
+
+/// Stops a fold when its client has gone.
+#[derive(Default)]
+struct Stopper(StopFlag);
+
+impl Drop for Stopper {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+/// Writer that appends at most `left` bytes to a file.
+struct Limited {
+    file: Arc<File>,
+    left: u64,
+}
+
+impl Write for Limited {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.left = self.left.checked_sub(bytes.len() as u64).ok_or(io::ErrorKind::StorageFull)?;
+        self.file.write_all(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! Requests about this node and its peers.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use essaim::control::LendingRequest;
+use essaim::node::{own_peers, reputations, runs_here};
+
+use super::Shared;
+use crate::http::api::Api;
+use crate::http::problem::Problem;
+use crate::http::state::NodeInfo;
+use crate::lending;
+use crate::peers::PeerReport;
+
+/// Time for which the result of a search for peers is shown again.
+const PEERS_KEPT: Duration = Duration::from_secs(5);
+
+/// Sets a cookie with which a browser can read, but change nothing.
+#[utoipa::path(
+    post, path = "/session", tag = "node",
+    responses((status = 204, description = "The cookie is set."))
+)]
+pub async fn open_session(State(api): Shared) -> impl IntoResponse {
+    (StatusCode::NO_CONTENT, [(header::SET_COOKIE, api.guard.set_cookie())])
+}
+
+/// Returns the state of this node.
+#[utoipa::path(
+    get, path = "/node", tag = "node",
+    responses((status = 200, description = "State of the node.", body = NodeInfo))
+)]
+pub async fn show_node(State(api): Shared) -> Json<NodeInfo> {
+    Json(api.monitor.state().borrow().node.clone())
+}
+
+/// Suspends all chunks that run on this machine, also those of the user's own jobs.
+#[utoipa::path(
+    post, path = "/node/pause", tag = "node",
+    responses((status = 200, description = "New state of the node.", body = NodeInfo))
+)]
+pub async fn pause_node(State(api): Shared) -> Json<NodeInfo> {
+    apply(&api, LendingRequest::Pause).await
+}
+
+/// Runs chunks on this machine again after a pause.
+#[utoipa::path(
+    post, path = "/node/resume", tag = "node",
+    responses((status = 200, description = "New state of the node.", body = NodeInfo))
+)]
+pub async fn resume_node(State(api): Shared) -> Json<NodeInfo> {
+    apply(&api, LendingRequest::Resume).await
+}
+
+/// Ends the node, and with it this server.
+///
+/// Running chunks are finished first. Unfinished jobs are handed over to their peers.
+#[utoipa::path(
+    post, path = "/node/finish", tag = "node",
+    responses((status = 200, description = "Last state of the node.", body = NodeInfo))
+)]
+pub async fn finish_node(State(api): Shared) -> Result<Json<NodeInfo>, Problem> {
+    api.check_open()?;
+    api.monitor.is_leaving.store(true, Ordering::Relaxed);
+    let last = apply(&api, LendingRequest::Finish).await;
+    api.finish.notify_one();
+    Ok(last)
+}
+
+async fn apply(api: &Api, request: LendingRequest) -> Json<NodeInfo> {
+    lending::apply(&api.monitor.node, request).await;
+    api.monitor.refresh().await;
+    Json(api.monitor.state().borrow().node.clone())
+}
+
+/// Lists the machines that lend cores.
+///
+/// The search can take some seconds. Its result is repeated for five seconds.
+#[utoipa::path(
+    get, path = "/peers", tag = "node",
+    responses((status = 200, description = "Peers, sorted by identifier.", body = Vec<PeerReport>))
+)]
+pub async fn list_peers(State(api): Shared) -> Result<Json<Vec<PeerReport>>, Problem> {
+    let mut latest = api.peers.lock().await;
+    if let Some((_, peers)) = latest.as_ref().filter(|(at, _)| at.elapsed() < PEERS_KEPT) {
+        return Ok(Json(peers.clone()));
+    }
+    let node = &api.monitor.node;
+    let mut found = node.net().find_spare().await;
+    found.sort_by_key(|found| found.node);
+    let known = reputations(node.home()).map_err(|error| Problem::of_disk(&error))?;
+    let own = own_peers(node.home()).map_err(|error| Problem::of_disk(&error))?;
+    let report = |found: &essaim::net::Found| {
+        let seen = known.iter().find(|known| known.node == found.node);
+        PeerReport::new(found, own.contains(&found.node) || runs_here(&found.node), seen)
+    };
+    let peers: Vec<PeerReport> = found.iter().map(report).collect();
+    *latest = Some((Instant::now(), peers.clone()));
+    Ok(Json(peers))
+}

@@ -1,0 +1,252 @@
+//! Requests for the outputs of a job. They are read from the disk only as fast as the client takes
+//! them. If an output is missing after the response has begun, the connection is cut, so that no
+//! client takes a part for the whole.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::{Path, Query, State};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use essaim::blob::{Blob, PIECE};
+use essaim::node::Segment;
+use essaim::store::Outputs;
+use essaim_jobs::printable_line;
+use futures::{Stream, StreamExt, stream};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::chunks::index_of;
+use super::fold::fold;
+use super::{Binary, ChunkPath, JobPath, Shared};
+use crate::http::problem::Problem;
+
+/// Shortest and longest interval at which a request looks for an output that has not arrived.
+const POLL: Range<Duration> = Duration::from_millis(2)..Duration::from_millis(100);
+/// Maximum number of outputs that are read at once.
+const CHUNKS_AT_ONCE: u32 = 4_096;
+/// Hint for a request that needs outputs which do not exist.
+const PARTIAL: &str =
+    "with partial=true, these chunks are left out; GET …/explain tells the reason";
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct Selection {
+    /// Number of the first chunk. With `from` or `to`, the outputs are not folded.
+    from: Option<u32>,
+    /// Number of the chunk behind the last one.
+    to: Option<u32>,
+    /// True if chunks are left out that have failed, or that the job has ended without.
+    partial: Option<bool>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub struct Part {
+    /// Path of an output file to return, instead of what the program has printed.
+    file: Option<String>,
+}
+
+/// Returns the outputs of a job in the order of its chunks, as `essaim run` prints them.
+///
+/// The response waits for chunks that are not done. If the program has a function `reduce`, the
+/// response is its result. If a chunk fails meanwhile, the connection is cut.
+#[utoipa::path(
+    get, path = "/jobs/{job}/output", tag = "outputs", params(JobPath, Selection),
+    responses((
+        status = 200, description = "Outputs.",
+        body = inline(Binary),
+        content_type = "application/octet-stream"
+    ))
+)]
+pub async fn read_output(
+    State(api): Shared,
+    Path(path): Path<JobPath>,
+    Query(wanted): Query<Selection>,
+) -> Result<Response, Problem> {
+    let job = api.monitor.find(&path.job).await?.summary;
+    let (segment, is_partial) =
+        (api.monitor.segment(job.job).await?, wanted.partial.unwrap_or(false));
+    let from = wanted.from.map_or(Ok(0), |from| index_of(&job, from))?;
+    let to = wanted.to.map_or(job.chunks, |to| to.saturating_sub(job.first_chunk).min(job.chunks));
+    let name = format!("{}.out", job.job.short());
+    if to < from {
+        return Err(Problem::invalid(
+            "the range of chunks ends before it begins",
+            "exchange `from` and `to`",
+        ));
+    }
+    if segment.manifest.options.reduces && (wanted.from, wanted.to) == (None, None) {
+        wait_until(|| segment.outputs.is_closed()).await;
+        check(&segment, from..to, is_partial)?;
+        let (outputs, folded) = (Arc::clone(&segment.outputs), fold(api, segment).await?);
+        return download(&name, Reader::of(outputs, folded).pieces()).await;
+    }
+    check(&segment, from..to, is_partial)?;
+    download(
+        &name,
+        Reader { outputs: segment.outputs, chunks: from..to, rest: None, is_partial }.pieces(),
+    )
+    .await
+}
+
+/// Returns what the program has printed for one chunk, or one of the chunk's output files.
+#[utoipa::path(
+    get, path = "/jobs/{job}/chunks/{chunk}/output", tag = "outputs", params(ChunkPath, Part),
+    responses((
+        status = 200, description = "Output.",
+        body = inline(Binary),
+        content_type = "application/octet-stream"
+    ))
+)]
+pub async fn read_chunk_output(
+    State(api): Shared,
+    Path(path): Path<ChunkPath>,
+    Query(part): Query<Part>,
+) -> Result<Response, Problem> {
+    let job = api.monitor.find(&path.job).await?.summary;
+    let (index, chunk) = (index_of(&job, path.chunk)?, path.chunk);
+    let outputs = api.monitor.segment(job.job).await?.outputs;
+    let output = outputs.get(index).filter(|output| !output.failed);
+    let output = output.ok_or_else(|| {
+        Problem::conflict(format!("chunk {chunk} has no output"), "GET …/explain tells the reason")
+    })?;
+    let blob = match &part.file {
+        None => output.printed().map_err(|error| unreadable(&error))?,
+        Some(file) => {
+            let files = output.written().map_err(|error| unreadable(&error))?.files;
+            let found = files.into_iter().find_map(|(path, blob)| (path == *file).then_some(blob));
+            let message = format!("chunk {chunk} has no file {}", printable_line(file));
+            found.ok_or_else(|| {
+                Problem::not_found(message, "the description of the chunk lists its files")
+            })?
+        }
+    };
+    download(&format!("{}-{chunk}.out", job.job.short()), Reader::of(outputs, blob).pieces()).await
+}
+
+/// Checks that no chunk is known to stay without an output, unless the client accepts that.
+fn check(segment: &Segment, mut chunks: Range<u32>, is_partial: bool) -> Result<(), Problem> {
+    let is_closed = segment.outputs.is_closed();
+    let is_lost =
+        |chunk: &u32| segment.outputs.get(*chunk).map_or(is_closed, |output| output.failed);
+    match tokio::task::block_in_place(|| if is_partial { None } else { chunks.find(is_lost) }) {
+        Some(chunk) => Err(no_output(segment.number(chunk))),
+        None => Ok(()),
+    }
+}
+
+fn no_output(chunk: u32) -> Problem {
+    Problem::conflict(
+        format!("chunk {chunk} has no output, because it has failed or the job has stopped"),
+        PARTIAL,
+    )
+}
+
+/// Returns the error for an output that cannot be read. A peer may have sent nonsense.
+fn unreadable(error: &io::Error) -> Problem {
+    if error.kind() != io::ErrorKind::InvalidData {
+        return Problem::of_disk(error);
+    }
+    let hint = "another machine has sent it: submit the job again with --no-cache --trust quorum";
+    Problem::conflict(format!("an output cannot be read: {error}"), hint)
+}
+
+/// Returns bytes of a program as a file, which no browser shows or runs. An error before the first
+/// byte is the response.
+async fn download(
+    name: &str,
+    pieces: impl Stream<Item = Result<Bytes, Problem>> + Send + 'static,
+) -> Result<Response, Problem> {
+    let mut pieces = Box::pin(pieces.fuse());
+    let first = pieces.next().await.transpose()?;
+    let pieces = stream::iter(first.map(Ok)).chain(pieces);
+    let body = Body::from_stream(
+        pieces.map(|piece| piece.map_err(|_| io::Error::other("an output is missing"))),
+    );
+    let disposition = format!("attachment; filename=\"{name}\"");
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream"),
+        (header::CONTENT_DISPOSITION, &disposition),
+    ];
+    Ok((headers, body).into_response())
+}
+
+/// Waits for a state of the outputs. They can wake only threads, and a request should not hold one.
+async fn wait_until(is_ready: impl Fn() -> bool) {
+    let mut pause = POLL.start;
+    while !is_ready() {
+        tokio::time::sleep(pause).await;
+        pause = POLL.end.min(2 * pause);
+    }
+}
+
+/// Reader of the outputs of some chunks.
+struct Reader {
+    outputs: Arc<Outputs>,
+    /// Indices of the chunks that have not been begun.
+    chunks: Range<u32>,
+    /// Unread part of the current output.
+    rest: Option<Blob>,
+    is_partial: bool,
+}
+
+impl Reader {
+    /// Creates a reader of nothing but `blob`.
+    fn of(outputs: Arc<Outputs>, blob: Blob) -> Reader {
+        Reader { outputs, chunks: 0..0, rest: Some(blob), is_partial: false }
+    }
+
+    fn pieces(self) -> impl Stream<Item = Result<Bytes, Problem>> {
+        stream::try_unfold(self, async |mut reader| {
+            while reader.rest.is_some() || !reader.chunks.is_empty() {
+                let Reader { outputs, chunks, rest, .. } = &reader;
+                wait_until(|| {
+                    rest.is_some() || outputs.is_closed() || outputs.get(chunks.start).is_some()
+                })
+                .await;
+                let piece;
+                (piece, reader) =
+                    tokio::task::spawn_blocking(move || (reader.read(), reader)).await?;
+                if let Some(piece) = Some(piece?).filter(|piece| !piece.is_empty()) {
+                    return Ok(Some((piece.into(), reader)));
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    /// Reads the next bytes that have arrived, at most [`PIECE`]. Blocks for the disk.
+    fn read(&mut self) -> Result<Vec<u8>, Problem> {
+        let (mut piece, is_closed) = (Vec::new(), self.outputs.is_closed());
+        for _ in 0..CHUNKS_AT_ONCE {
+            if let Some(blob) = self.rest.take() {
+                let read = blob.read(0, PIECE - piece.len()).map_err(|error| unreadable(&error))?;
+                let len = read.len() as u64;
+                piece.extend_from_slice(&read);
+                self.rest = (len < blob.len()).then(|| blob.part(len, blob.len() - len));
+            }
+            if self.rest.is_some() || self.chunks.is_empty() {
+                break;
+            }
+            match self.outputs.get(self.chunks.start) {
+                None if !is_closed => break,
+                Some(output) if !output.failed => {
+                    self.rest = Some(output.printed().map_err(|error| unreadable(&error))?)
+                }
+                _ if self.is_partial => {}
+                // The client gets the outputs before the missing one.
+                _ if !piece.is_empty() => break,
+                _ => return Err(no_output(self.chunks.start)),
+            }
+            self.chunks.start += 1;
+        }
+        Ok(piece)
+    }
+}
