@@ -132,6 +132,9 @@ class Dispatcher:
     def list_peers(self, answer: Callable[[dict], object]) -> None:
         self._questions[self._connection.request("peers")] = answer
 
+    def show_page(self, answer: Callable[[dict], object]) -> None:
+        self._questions[self._connection.request("page")] = answer
+
     def explain(self, calls: Mapped | None, answer: Callable[[dict], object]) -> None:
         """Asks the node why the oldest unfinished job of a map, or of any calls, has not ended."""
         tags = [tag for tag, job in self._jobs.items() if calls in (None, job.owner)]

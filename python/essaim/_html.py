@@ -21,6 +21,11 @@ def table(title: str, head: Sequence[str], rows: Iterable[Sequence[object]]) -> 
     return f"<p><b>{escape(title)}</b></p><table>{''.join(f'<tr>{line}</tr>' for line in lines)}</table>"
 
 
+def link(text: str, url: str) -> str:
+    """Returns a link that opens a new tab."""
+    return f'<p><a href="{escape(url)}" target="_blank" rel="noopener">{escape(text)}</a></p>'
+
+
 def job(title: str, total: int, parts: list[Part], machines: dict[str, int]) -> str:
     """Returns a map of the calls, in which each has the colour of the machine that ran it, and the list of machines."""
     colours = {peer: _COLOURS[nth % len(_COLOURS)] for nth, peer in enumerate(machines)}

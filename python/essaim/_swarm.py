@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import functools
 import os
@@ -175,6 +176,23 @@ class Swarm(Executor):
         answer = ask(dispatcher, dispatcher.list_peers)
         return sorted(Peer(**peer) for peer in (answer["peers"] if answer else []))
 
+    def page(self) -> str:
+        """Returns the address of a web page that shows this swarm's jobs and machines.
+
+        The first call starts a server on 127.0.0.1. The address contains a secret with which other users of this machine could
+        read results and cancel jobs, until the swarm is shut down.
+
+        Raises
+        ------
+        SwarmError
+            If the swarm is shut down, or if the server cannot start.
+        """
+        dispatcher = self._session.dispatcher
+        answer = ask(dispatcher, dispatcher.show_page) or {"message": "the swarm is shut down", "hint": "create a new Swarm"}
+        if "url" not in answer:
+            raise SwarmError(answer["message"], answer["hint"])
+        return answer["url"]
+
     def jobs(self) -> list[Unfinished]:
         """Returns the maps that `attach` can continue, oldest first: those of this swarm, and those of ended processes."""
         found = [about for about, *_ in self._session.maps() if about["calls"]]
@@ -241,4 +259,6 @@ class Swarm(Executor):
             way = f"{peer.round_trip * 1_000:.1f} ms{', relayed' if peer.is_relayed else ''}"
             rows.append((peer.name, peer.cores, f"{peer.memory / 2**30:.1f} GiB", way))
         maps = [Job(about["id"], *rest, Reading())._repr_html_() for about, *rest in self._session.maps() if about["calls"]]
+        with contextlib.suppress(SwarmError):
+            maps.append(_html.link("Watch in a page of its own", self.page()))
         return _html.table(repr(self)[1:-1], ["machine", "cores", "memory", "round trip"], rows) + "".join(maps)

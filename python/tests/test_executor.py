@@ -2,7 +2,9 @@
 
 import asyncio
 import concurrent.futures
+import contextlib
 import gc
+import http.client
 import itertools
 import os
 import random
@@ -52,6 +54,21 @@ def test_unordered_results_overtake_a_call_that_never_ends_and_dropping_the_job_
     assert "49 of 50 calls" in job.explain() and "<rect x=" in job._repr_html_()
     del job
     gc.collect()
+    until(lambda: not saved_jobs(swarm))
+
+
+def test_a_notebook_links_to_a_page_that_shows_the_jobs(swarm):
+    endless = swarm.submit(forever)
+    host, token = swarm.page().removeprefix("http://").split("/#token=")
+    assert f'href="{swarm.page()}"' in swarm._repr_html_()
+
+    def jobs():
+        with contextlib.closing(http.client.HTTPConnection(host)) as connection:
+            connection.request("GET", "/api/v1/jobs", headers={"Authorization": f"Bearer {token}"})
+            return connection.getresponse().read()
+
+    until(lambda: b'"state":"running"' in jobs())
+    endless.cancel()
     until(lambda: not saved_jobs(swarm))
 
 
