@@ -1,5 +1,6 @@
 //! Open file of a node's database. After one failed write, redb refuses all further ones until the
-//! file is opened again. A node can run for weeks, so it opens the file again once the disk has room.
+//! file is opened again. A node can run for weeks, so it opens the file again once the disk has
+//! room.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -185,8 +185,8 @@ impl Draft {
     }
 
     /// Adds one of the author's files to the draft of a job. The file is read in place, and must
-    /// not change while the job exists. An uploaded file is deleted sooner, so the job's folder gets
-    /// a second name for it.
+    /// not change while the job exists. An uploaded file is deleted sooner, so the job's folder
+    /// gets a second name for it.
     ///
     /// # Errors
     /// Returns an error if the current folder has been deleted, or if the disk is full.

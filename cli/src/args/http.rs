@@ -57,7 +57,8 @@ pub struct HttpArgs {
     ///
     /// Without this option, the address in the browser must be an IP address of this machine, or
     /// localhost, with the same port. The option can be repeated.
-    #[arg(long = "http-host", value_name = "HOST", value_parser = http_host, hide_short_help = true)]
+    #[arg(long = "http-host", value_name = "HOST", value_parser = http_host)]
+    #[arg(hide_short_help = true)]
     pub hosts: Vec<String>,
 }
 

@@ -22,7 +22,8 @@ use super::state::JobInfo;
 use crate::fail::Fail;
 use crate::peers::PeerReport;
 
-/// Maximum number of jobs that are planned at once, and of folds. Both run a program in this process.
+/// Maximum number of jobs that are planned at once, and of folds. Both run a program in this
+/// process.
 const PROGRAMS: usize = 4;
 
 /// State that all requests share.

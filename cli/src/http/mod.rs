@@ -1,5 +1,5 @@
-//! HTTP server of a node: an API for programs, and a page for people. It belongs to the user of this
-//! machine; peers never use it. docs/http.md describes it.
+//! HTTP server of a node: an API for programs, and a page for people. It belongs to the user of
+//! this machine; peers never use it. docs/http.md describes it.
 //!
 //! A request passes `connections` and `guard`, and is answered in `routes`. The answers come from
 //! `monitor`, which observes the node for all clients together.
@@ -163,7 +163,8 @@ impl Server {
         // Other users may be able to read a log.
         let shown = if std::io::stderr().is_terminal() { page.clone() } else { self.url() };
         let message = format!(
-            "essaim: `essaim open` opens the page of this node:\n  {shown}\n  the token for the API is in {}",
+            "essaim: `essaim open` opens the page of this node:\n  {shown}\n  the token for the API \
+             is in {}",
             file.display()
         );
         console.report(
@@ -176,7 +177,8 @@ impl Server {
                 "other machines can connect to {}, and the token travels unencrypted",
                 self.address
             );
-            let hint = "in a network that you do not trust, use a port on 127.0.0.1, and `ssh -L PORT:127.0.0.1:PORT`";
+            let hint = "in a network that you do not trust, use a port on 127.0.0.1, and \
+                        `ssh -L PORT:127.0.0.1:PORT`";
             console.warn(&Diagnostic::new(message, hint), "open-http");
         }
     }

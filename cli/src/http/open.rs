@@ -10,13 +10,14 @@ use crate::fail::Fail;
 use crate::homes::homes;
 use crate::node::NodeOptions;
 
-/// Returns the address of the page of the server at `url`. Browsers do not send the part behind `#`.
+/// Returns the address of the page of the server at `url`. Browsers do not send the part behind
+/// `#`.
 pub(super) fn page(url: &str, token: &str) -> String {
     format!("{url}/#token={token}")
 }
 
-/// Returns a web page that leads to `page`. The browser is started with this file, because all users
-/// of a machine can read the arguments of a process.
+/// Returns a web page that leads to `page`. The browser is started with this file, because all
+/// users of a machine can read the arguments of a process.
 pub(super) fn redirect(page: &str) -> String {
     format!(
         "<!doctype html><meta charset=utf-8><title>essaim</title>\
@@ -43,8 +44,8 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
         }
     }
     if found.is_empty() {
-        let hint = "start `essaim serve`, or add --http to `essaim join` or `essaim run`; if that command \
-                    has --home DIR, give the same option here";
+        let hint = "start `essaim serve`, or add --http to `essaim join` or `essaim run`; if that \
+                    command has --home DIR, give the same option here";
         return Err(Fail::new("none of your nodes serves a page", hint));
     }
     found.iter().filter(|_| !open.print).try_for_each(opener::open_browser).map_err(|error| {

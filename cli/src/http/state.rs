@@ -158,8 +158,8 @@ impl State {
         self.version > before
     }
 
-    /// Returns the changes for a client that has the version `seen`, in the order of their versions.
-    /// Of several changes to one job, only the last one is included.
+    /// Returns the changes for a client that has the version `seen`, in the order of their
+    /// versions. Of several changes to one job, only the last one is included.
     pub fn changes(&self, seen: u64) -> Vec<(u64, Change<'_>)> {
         if !(self.oldest..=self.version).contains(&seen) {
             return vec![(self.version, Change::All)];

@@ -45,7 +45,8 @@ impl KnownJob {
     }
 
     /// Returns the state of the job: `followed` if a command waits for its results, `detached` if
-    /// peers continue it, `uncollected` if it has ended but is still stored, and otherwise `interrupted`. `outcomes` are those in the job's home.
+    /// peers continue it, `uncollected` if it has ended but is still stored, and otherwise
+    /// `interrupted`. `outcomes` are those in the job's home.
     pub fn state(&self, outcomes: &[JobOutcome]) -> &'static str {
         let is_handed_over = |outcome: &JobOutcome| outcome.is_handed_over && self.is(outcome);
         if self.followed {

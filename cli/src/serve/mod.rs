@@ -220,7 +220,8 @@ impl Server {
         self.client.send("findings", tag, json!({ "findings": described }), &[]);
     }
 
-    /// Sends the address of the node's page to the client. Starts the server of the page if necessary.
+    /// Sends the address of the node's page to the client. Starts the server of the page if
+    /// necessary.
     async fn show_page(&mut self, tag: u64) {
         let started = async || {
             let listener = Listener::bind(&HttpArgs::default()).await?;

@@ -138,7 +138,8 @@ fn a_job_of_the_api_is_a_job_like_any_other() {
     let world = World::new("alike");
     let mut server = Server::start(world.author("serve").args(["--cpus", "0"]));
     let text = "honey\n".repeat(2_000);
-    let job = json!({ "inputs": [server.upload("text", text.as_bytes())], "options": ["--lines", "1000"] });
+    let input = server.upload("text", text.as_bytes());
+    let job = json!({ "inputs": [input], "options": ["--lines", "1000"] });
     let [first, second, third] = [(); 3].map(|()| server.submit("echo", job.clone()));
     let id = |job: &str| job.trim_start_matches("/jobs/").to_owned();
     let explained = run(world.author("explain").arg(id(&first)), b"").well().values();
@@ -278,8 +279,10 @@ fn a_client_that_could_not_notice_a_cut_is_refused() {
 fn with_long_fold(server: &Server, last: &str) -> String {
     let program = format!(
         r#"(module
-            (import "wasi_snapshot_preview1" "fd_write" (func $write (param i32 i32 i32 i32) (result i32)))
-            (import "wasi_snapshot_preview1" "environ_sizes_get" (func $sizes (param i32 i32) (result i32)))
+            (import "wasi_snapshot_preview1" "fd_write"
+                (func $write (param i32 i32 i32 i32) (result i32)))
+            (import "wasi_snapshot_preview1" "environ_sizes_get"
+                (func $sizes (param i32 i32) (result i32)))
             (@custom "essaim" "reduce")
             (memory (export "memory") 2)
             (func (export "_start") (local $count i32)
@@ -289,7 +292,8 @@ fn with_long_fold(server: &Server, last: &str) -> String {
                 (i32.store (i32.const 4) (i32.const 65536))
                 (loop $again
                     (drop (call $write (i32.const 1) (i32.const 0) (i32.const 1) (i32.const 8)))
-                    (br_if $again (i32.lt_u (local.tee $count (i32.add (local.get $count) (i32.const 1))) (i32.const 600))))
+                    (local.set $count (i32.add (local.get $count) (i32.const 1)))
+                    (br_if $again (i32.lt_u (local.get $count) (i32.const 600))))
                 {last}))"#
     );
     let job =
@@ -319,7 +323,8 @@ fn a_fold_that_fails_late_tells_why_and_unread_folds_block_nothing() {
 fn a_failed_job_keeps_its_outputs_and_its_reason_whatever_follows() {
     let world = World::new("kept");
     let server = Server::new(&world);
-    let job = server.submit("picky", json!({ "values": [["a", "x"]], "options": ["--no-cache", "--no-reduce", "--halt", "soon,fail=1"] }));
+    let options = ["--no-cache", "--no-reduce"];
+    let job = server.submit("picky", json!({ "values": [["a", "x"]], "options": options }));
     assert_eq!(server.ended(&job)["state"], "failed");
     let reason = server.get(&format!("{job}/explain"));
     let later: Vec<_> =

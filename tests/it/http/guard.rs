@@ -1,4 +1,5 @@
-//! Attacks on the HTTP server by web pages in the user's browser, and by other users of the machine.
+//! Attacks on the HTTP server by web pages in the user's browser, and by other users of the
+//! machine.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -35,8 +35,8 @@ pub struct Following {
 /// Follows the changes of the node and its jobs.
 ///
 /// The event `state` has a `WholeState`, `node` a `Node`, and `job` a `Job` that is new or has
-/// changed. A client that returns with the identifier of its last event gets the latest state of all
-/// that has changed since. Without a valid identifier, the first event is `state`.
+/// changed. A client that returns with the identifier of its last event gets the latest state of
+/// all that has changed since. Without a valid identifier, the first event is `state`.
 #[utoipa::path(
     get, path = "/events", tag = "node", params(Following),
     responses((

@@ -1,6 +1,6 @@
 //! Folds the outputs of a job for a request. The result is complete on the disk before the response
-//! begins. So a fold that fails late is still an error with a reason, and a client that reads slowly
-//! delays no other fold.
+//! begins. So a fold that fails late is still an error with a reason, and a client that reads
+//! slowly delays no other fold.
 
 use std::fs::File;
 use std::io::{self, Write};

@@ -67,7 +67,8 @@ pub async fn cancel_job(
 #[utoipa::path(
     post, path = "/jobs/{job}/detach", tag = "jobs", params(JobPath),
     responses((
-        status = 200, description = "New state of the job. It still runs if the handover takes long.",
+        status = 200,
+        description = "New state of the job. It still runs if the handover takes long.",
         body = JobInfo
     ))
 )]

@@ -50,7 +50,7 @@ const ERRORS: [(&str, &str); 13] = [
 
 #[derive(OpenApi)]
 #[openapi(
-    info(title = "essaim", description = "Submits jobs to a swarm, follows them, and controls this node."),
+    info(title = "essaim", description = "Runs jobs on a swarm, and controls this node."),
     components(schemas(Problem, chunks::ChunkState, events::WholeState)),
     security(("token" = []))
 )]

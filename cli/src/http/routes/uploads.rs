@@ -1,4 +1,5 @@
-//! Request that uploads a program, an input or a data file. The bytes go to the disk as they arrive.
+//! Request that uploads a program, an input or a data file. The bytes go to the disk as they
+//! arrive.
 
 use std::io::ErrorKind;
 use std::time::Duration;
