@@ -9,9 +9,11 @@ from nodes import until
 
 # Returns the share of the map's painted pixels that have the colour of a CSS variable.
 SHARE_OF_COLOUR = """(canvas, name) => {
-    const wanted = parseInt(getComputedStyle(canvas).getPropertyValue(name).trim().slice(1), 16);
     // A copy is read, because repeated reads would make the browser change how it draws the original.
     const copy = new OffscreenCanvas(canvas.width || 1, canvas.height || 1).getContext("2d");
+    // A context converts any colour to six hexadecimal digits.
+    copy.fillStyle = getComputedStyle(canvas).getPropertyValue(name);
+    const wanted = parseInt(copy.fillStyle.slice(1), 16);
     if (canvas.width && canvas.height) copy.drawImage(canvas, 0, 0);
     const { data } = copy.getImageData(0, 0, copy.canvas.width, copy.canvas.height);
     let [painted, matching] = [0, 0];

@@ -48,7 +48,6 @@ def test_screenshots_of_a_running_job(world, screen):
             page.set_viewport_size({"width": width, "height": 900})
             until(lambda: screen.map.locator("canvas").evaluate("(canvas) => canvas.width === canvas.clientWidth"))
             screen.expect_state("running")
-            picture = Image.open(io.BytesIO(page.screenshot(full_page=True))).convert("RGB")
-            pictures[f"page-{width}-{scheme}.png"] = picture
+            pictures[f"page-{width}-{scheme}.png"] = Image.open(io.BytesIO(page.screenshot(full_page=True))).convert("RGB")
     for name, picture in pictures.items():
         with_palette(picture).save(Path(FOLDER, name), optimize=True)
