@@ -121,7 +121,7 @@ def test_dropped_files_become_a_job_whose_output_is_downloaded(server, screen):
         for (const [name, text] of files) dataTransfer.items.add(new File([text], name));
         document.body.dispatchEvent(new DragEvent("drop", { dataTransfer, bubbles: true, cancelable: true }));
     }"""
-    page.evaluate(drop, [["a.txt", "alpha"], ["echo.wat", (GUESTS / "echo.wat").read_text()], ["b.txt", "beta"]])
+    page.evaluate(drop, [["a.txt", "alpha"], ["echo.wat", (GUESTS / "echo.wat").read_text()], ["b.bin", "\0beta"]])
     page.get_by_label("One chunk per file").check()
 
     screen.tolerate("status of 422")
@@ -135,7 +135,9 @@ def test_dropped_files_become_a_job_whose_output_is_downloaded(server, screen):
     screen.button("Start the job").click()
     with page.expect_download() as download:
         screen.link("Download output").click()
-    assert Path(download.value.path()).read_text() == "alpha\nbeta\n"
+    assert Path(download.value.path()).read_text() == "alpha\n\0beta\n"
+    screen.map.click(position={"x": 54, "y": 18})
+    expect(screen.dialog.get_by_label("Output")).to_have_text("00 62 65 74 61 0a")
 
 
 def test_the_keyboard_alone_explores_the_map(server, small_job, screen):
@@ -193,11 +195,17 @@ def test_counts_are_true_where_a_cell_has_many_chunks(server, screen):
 
 
 def test_the_chunk_that_has_ended_a_job_counts_as_failed(server, screen):
-    screen.open(server, f"jobs/{server.submit(FUSSY, values=[['x-fatal']])}")
+    job = server.submit(FUSSY, values=[["x-fatal"]])
+    screen.open(server, f"jobs/{job}")
     screen.expect_state("failed")
     expect(screen.tile("chunk failed")).to_have_text("1")
     screen.link("Open chunk 0").click()
     expect(screen.dialog.get_by_label("Error message")).to_contain_text("x-fatal")
+
+    screen.tolerate("status of 410")
+    screen.button("Close").click()
+    server.api("DELETE", f"/jobs/{job}")
+    expect(screen.page.get_by_role("heading", name="The files of this job are gone")).to_be_visible()
 
 
 def test_markup_of_a_program_appears_as_text(server, screen):

@@ -31,6 +31,7 @@ export const STATES = {
   running: { label: "running", look: { colour: "start", mark: "play" } },
   queued: { label: "queued", look: { colour: "axis", outline: true } },
   waiting: { label: "not started", look: { colour: "track" } },
+  unfinished: { label: "unfinished", look: { colour: "track" } },
   retried: { label: "to be retried", look: { colour: "tail", mark: "slash" } },
   failed: { label: "failed", look: { colour: "bad", mark: "cross" } },
 };
@@ -54,12 +55,14 @@ export function machineLook(index) {
 
 /** Returns the number of a cell's chunks in each state. If the job has ended, no failed chunk is retried. */
 export function countStates({ chunks, sealed = 0, given_up = 0, failed = 0, done = 0, running = 0, held = 0 }, ended) {
+  const rest = chunks - sealed - failed - done - running - held;
   return {
     done: sealed - given_up,
     checking: done,
     running,
     queued: held,
-    waiting: chunks - sealed - failed - done - running - held,
+    waiting: ended ? 0 : rest,
+    unfinished: ended ? rest : 0,
     retried: ended ? 0 : failed,
     failed: given_up + (ended ? failed : 0),
   };

@@ -37,7 +37,7 @@ export function Gantt({ job, peers, samples }) {
   const tick = (part) => html`<span>${part && end < 20 ? runningTime(end * part) : duration(end * part)}</span>`;
   const help = end > 0 && html`<small>A bar shows when a machine has delivered results. Stronger colour means faster.</small>`;
   return html`<${Card} title="Machines" tools=${help}>
-    ${peers.length === 0 && html`<p class="soft">No machine has worked on this job${running ? " yet" : ""}.</p>`}
+    ${peers.length === 0 && html`<p class="soft">No machine has finished a chunk${running ? " yet" : ""}.</p>`}
     <ul class="gantt">${peers.map((peer, index) => html`<li key=${peer.peer}>
       <div>
         <div class="machine">

@@ -64,7 +64,9 @@ function Buttons({ node, job, gone, send }) {
     ${job.state === "detached" && node.accepts_jobs && html`<button class="primary"
       onClick=${() => send("POST", `${path}/attach`)}>Attach</button>`}
     ${!running && job.stored && node.accepts_jobs && html`<${Confirm} label="Remove" question="Remove this job?"
-      yes="Remove the job" no="Keep it" onConfirm=${remove}>Its input and its results are deleted from this machine.<//>`}`;
+      yes="Remove the job" no="Keep it" onConfirm=${remove}>
+      The job's files are deleted from this machine. The result cache may keep a copy of its outputs.
+    <//>`}`;
 }
 
 function Figures({ job, map, activity, gone }) {
