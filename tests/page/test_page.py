@@ -98,19 +98,14 @@ def test_the_node_is_paused_resumed_and_finished(world, screen):
     screen.audit()
 
 
-def test_a_job_is_detached_attached_and_removed(world, screen):
+def test_a_job_is_detached_and_attached(world, screen):
     server = world.serve("--cpus", "0")
     job = server.submit(FUSSY, values=[["a", "b"]])
     screen.open(server, f"jobs/{job}")
-    for button, state in [("Detach", "detached"), ("Attach", "running"), ("Detach", "detached")]:
+    for button, state in [("Detach", "detached"), ("Attach", "running")]:
         screen.button(button).click()
         screen.expect_state(state)
         assert server.job(job)["state"] == state
-    screen.tolerate("status of (404|410)")
-    screen.button("Remove").click()
-    screen.button("Remove the job").click()
-    expect(screen.page.get_by_role("heading", name="Jobs", exact=True)).to_be_visible()
-    assert not any(job["stored"] for job in server.api("GET", "/jobs"))
 
 
 def test_dropped_files_become_a_job_whose_output_is_downloaded(server, screen):
@@ -194,7 +189,7 @@ def test_counts_are_true_where_a_cell_has_many_chunks(server, screen):
     expect(rows).to_have_text([f"Chunk {number}" for number in range(50, 100)])
 
 
-def test_the_chunk_that_has_ended_a_job_counts_as_failed(server, screen):
+def test_a_failed_job_shows_its_fatal_chunk_and_is_removed(server, screen):
     job = server.submit(FUSSY, values=[["x-fatal"]])
     screen.open(server, f"jobs/{job}")
     screen.expect_state("failed")
@@ -204,7 +199,11 @@ def test_the_chunk_that_has_ended_a_job_counts_as_failed(server, screen):
 
     screen.tolerate("status of 410")
     screen.button("Close").click()
-    server.api("DELETE", f"/jobs/{job}")
+    screen.button("Remove").click()
+    screen.button("Remove the job").click()
+    expect(screen.page.get_by_role("heading", name="Jobs", exact=True)).to_be_visible()
+    assert not server.job(job)["stored"]
+    screen.page.go_back()
     expect(screen.page.get_by_role("heading", name="The files of this job are gone")).to_be_visible()
 
 

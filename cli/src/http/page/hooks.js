@@ -38,17 +38,18 @@ export function useResource(path, { everyMs, version } = {}) {
   return result.path === path ? result : {};
 }
 
-/** Returns `{ send, busy, failure }`. `send` sends a request that changes something, and resolves to true on success. */
+/** Returns `{ send, failure }`. `send` sends a request that changes something, and resolves to true on success. */
 export function useCommand() {
   const [state, setState] = useState({});
   const send = async (method, path) => {
-    if (state.busy) return false;
-    setState({ busy: true });
+    // A double click sends one request. Another command must pass, because an event can overtake the last response.
+    if (state.pending === path) return false;
+    setState({ pending: path });
     const failure = await request(method, path).then(() => null, (failure) => failure);
     setState({ failure });
     return !failure;
   };
-  return { send, ...state };
+  return { send, failure: state.failure };
 }
 
 /** Returns the value of `read()`, and renders again when `target` fires the event `name`. */

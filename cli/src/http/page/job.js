@@ -39,7 +39,7 @@ export function JobView({ node, job, path, query }) {
     <${Problem} failure=${command.failure} />
     <${Figures} job=${job} map=${map.data} activity=${activity.data} gone=${gone} />
     ${job.state === "detached" && html`<p class="note">
-      This machine has left the job. Other machines continue it if they can. Attach the job to collect their results.
+      This machine has left the job. Other machines continue it if they can. Attach the job to collect results or cancel it.
     </p>`}
     ${gone ? html`<${Gone} />` : html`<${ChunkMap} job=${job} resource=${map} />`}
     <${Diagnosis} job=${job} />
@@ -53,6 +53,7 @@ function Buttons({ node, job, gone, send }) {
   const complete = job.state === "done" && !job.failed;
   // The download of a running job would occupy one of the browser's six connections until the job ends.
   const download = !gone && !running && (complete || job.sealed > job.failed);
+  const removable = !running && job.state !== "detached" && job.stored && node.accepts_jobs;
   const remove = async () => (await send("DELETE", path)) && go("#/jobs");
   return html`
     ${download && html`<a class="button ${complete ? "primary" : ""}" download="${job.name}.out"
@@ -63,7 +64,7 @@ function Buttons({ node, job, gone, send }) {
       onConfirm=${() => send("POST", `${path}/cancel`)}>All machines stop working on it. You cannot continue it later.<//>`}
     ${job.state === "detached" && node.accepts_jobs && html`<button class="primary"
       onClick=${() => send("POST", `${path}/attach`)}>Attach</button>`}
-    ${!running && job.stored && node.accepts_jobs && html`<${Confirm} label="Remove" question="Remove this job?"
+    ${removable && html`<${Confirm} label="Remove" question="Remove this job?"
       yes="Remove the job" no="Keep it" onConfirm=${remove}>
       The job's files are deleted from this machine. The result cache may keep a copy of its outputs.
     <//>`}`;
