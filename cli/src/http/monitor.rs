@@ -3,6 +3,8 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -11,7 +13,7 @@ use essaim::control::{JobSummary, NodeStatus};
 use essaim::net::SwarmName;
 use essaim::node::{Cause, JobOutcome, JobSnapshot, Node, OpenJob, Progress, Segment, Traffic};
 use essaim::store::SavedJob;
-use essaim_jobs::{JobId, printable_line};
+use essaim_jobs::{JobId, Manifest, printable_line};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard, watch};
 
 use super::problem::Problem;
@@ -40,7 +42,7 @@ pub struct Record {
     /// Latest progress of the job, if it has run while the monitor was there.
     pub progress: Option<watch::Receiver<Progress>>,
     pub traffic: Traffic,
-    pub manifest: std::sync::Arc<essaim_jobs::Manifest>,
+    pub manifest: Arc<Manifest>,
     /// Files of the job, if they are open.
     segment: Option<Segment>,
     used: Instant,
@@ -56,9 +58,7 @@ impl Record {
 
     /// True if the record counts the same outputs as `segment`. A job that is continued has others.
     fn is_of(&self, segment: &Segment) -> bool {
-        self.segment
-            .as_ref()
-            .is_some_and(|own| std::sync::Arc::ptr_eq(&own.outputs, &segment.outputs))
+        self.segment.as_ref().is_some_and(|own| Arc::ptr_eq(&own.outputs, &segment.outputs))
     }
 
     fn observe(&mut self, snapshot: Option<JobSnapshot>) {
@@ -211,8 +211,8 @@ impl Monitor {
     /// Returns an error if the job has ended, and its files are gone.
     pub async fn record(&self, job: JobId) -> Result<MappedMutexGuard<'_, Record>, Problem> {
         let mut jobs = self.jobs.lock().await;
-        if !jobs.records.contains_key(&job) {
-            jobs.records.insert(job, Record::new(self.read(job)?));
+        if let Entry::Vacant(place) = jobs.records.entry(job) {
+            place.insert(Record::new(self.read(job)?));
         }
         let mut record =
             MutexGuard::try_map(jobs, |jobs| jobs.records.get_mut(&job)).map_err(|_| gone(job))?;

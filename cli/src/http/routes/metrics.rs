@@ -35,7 +35,7 @@ fn text(state: &state::State) -> String {
     ];
     let jobs =
         states.map(|it| (format!("{{state=\"{}\"}}", it.name()), in_state(it).count() as f64));
-    let metrics: [(&str, &str, Vec<(String, f64)>); 11] = [
+    let metrics = [
         ("cores", "Maximum number of cores that the node lends.", one(lending.cpus.into())),
         ("cores_lent", "Number of cores that the node lends now.", one(lending.lent.into())),
         ("paused", "1 if the owner has paused the node.", one(u8::from(status.paused).into())),

@@ -238,7 +238,7 @@ impl Reader {
             match self.outputs.get(self.chunks.start) {
                 None if !is_closed => break,
                 Some(output) if !output.failed => {
-                    self.rest = Some(output.printed().map_err(|error| unreadable(&error))?)
+                    self.rest = Some(output.printed().map_err(|error| unreadable(&error))?);
                 }
                 _ if self.is_partial => {}
                 // The client gets the outputs before the missing one.
