@@ -310,7 +310,10 @@ class Dispatcher:
     def _end_batch(self, job: _Job, batch: Batch, event: dict) -> None:
         calls, count = batch.calls, len(batch.numbers)
         calls.running -= 1
-        calls.sizer.record(count, event["cpu"] if event["event"] == "output" else None)
+        # A label gains the name of the machine when the node learns it.
+        peer, own = (label.partition("@")[0] for label in [event["peer"], self.node["peer"]])
+        is_trusted = calls.settings.options.trust == "own" or peer == own
+        calls.sizer.record(count, event["cpu"] if event["event"] == "output" else None, "" if is_trusted else peer)
         if event["event"] == "output":
             calls.deliver(batch, event["data"], event["peer"])
         elif job.is_attached:

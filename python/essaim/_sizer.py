@@ -2,10 +2,14 @@
 
 The cost of the calls is unknown at first, so they are sent in waves of growing batches, like TCP's slow start. When a
 batch takes long enough to be measured, all other calls follow. The sandbox has no real clock; the node measures the time.
+
+A stranger could claim that short calls are expensive, and so force batches of one. Its claim therefore counts only as far as
+a second machine confirms it, unless no other machine reports.
 """
 
 from __future__ import annotations
 
+import heapq
 import math
 
 # Processor time of a batch, in seconds: the minimum at which it is measured, and the range of the target.
@@ -16,6 +20,8 @@ _WAVE, _BALANCED = 2, 16
 _OVERDUE_SECONDS, _OVERDUE_WAVE = 1.0, 2_048
 # Maximum number of calls in a batch.
 _MOST_CALLS = 50_000
+# Number of machines whose last claims are kept after the waves.
+_WITNESSES = 8
 
 
 class Sizer:
@@ -31,7 +37,15 @@ class Sizer:
 
     def _begin_wave(self) -> None:
         self._sent = self._finished = 0
-        self._began, self._slowest = math.inf, 0.0
+        self._began = math.inf
+        # Time per call by stranger: the highest of the wave, and later the last one. Trusted machines have the name "".
+        self._claims: dict[str, float] = {}
+        # Names of those whose batch was long enough to be measured.
+        self._measured: set[str] = set()
+
+    def _confirmed(self) -> float:
+        """Returns the highest time per call that does not rest on the word of a single stranger."""
+        return max(self._claims.get("", 0), heapq.nlargest(2, self._claims.values())[-1])
 
     def plan(self, waiting: int, cores: int, now: float) -> tuple[int, int]:
         """Returns the size and the number of the batches that are to be sent now, of `waiting` calls."""
@@ -39,25 +53,36 @@ class Sizer:
             return self.fixed, math.ceil(waiting / self.fixed)
         is_overdue = now > self._began + _OVERDUE_SECONDS
         # One call that never ends must not hold back the others.
-        if self._finished and self._finished >= self._sent * (0.5 if is_overdue else 1):
-            self._seconds = self._slowest
+        if self.is_probing and self._finished and self._finished >= self._sent * (0.5 if is_overdue else 1):
+            self._seconds = self._confirmed()
             self._begin_wave()
         target = _LONGEST if self.is_probing else min(max(waiting * self._seconds / (cores * _BALANCED), _SHORTEST), _LONGEST)
-        size = max(1, min(int(target / self._seconds), math.ceil(waiting / cores), _MOST_CALLS))
+        # The number of cores is a claim of peers, too.
+        share = max(math.ceil(waiting / cores), int(_MEASURABLE / self._seconds))
+        size = max(1, min(int(target / self._seconds), share, _MOST_CALLS))
         count = math.ceil(waiting / size)
         if self.is_probing:
             is_overdue = now > self._began + _OVERDUE_SECONDS
-            count = max(0, min(count, (_OVERDUE_WAVE if is_overdue else _WAVE * cores) - self._sent))
+            count = max(0, min(count, (_OVERDUE_WAVE if is_overdue else min(_WAVE * cores, _OVERDUE_WAVE)) - self._sent))
             self._sent, self._began = self._sent + count, min(self._began, now) if count else self._began
         return size, count
 
-    def record(self, calls: int, seconds: float | None) -> None:
-        """Notes that a batch has ended. `seconds` is its processor time, or `None` if it has failed."""
+    def record(self, calls: int, seconds: float | None, stranger: str = "") -> None:
+        """Notes that a batch has ended. `seconds` is its processor time, or `None` if it has failed.
+
+        `stranger` names the machine that reports this, unless it is trusted.
+        """
         per_call = max(seconds, 1e-4) / calls if seconds is not None else self._seconds
         if not self.is_probing:
-            self._seconds += (per_call - self._seconds) / 4
+            # Older claims give way, which also bounds their number.
+            self._claims.pop(stranger, None)
+            self._claims = dict([*self._claims.items(), (stranger, per_call)][-_WITNESSES:])
+            self._seconds += (min(per_call, self._confirmed()) - self._seconds) / 4
             return
-        self._finished, self._slowest = self._finished + 1, max(self._slowest, per_call)
+        self._finished += 1
+        self._claims[stranger] = max(self._claims.get(stranger, 0), per_call)
         if seconds is not None and seconds >= _MEASURABLE:
-            self.is_probing, self._seconds = False, self._slowest
-            self._begin_wave()
+            self._measured.add(stranger)
+        is_alone = self._finished >= self._sent and len(self._claims) == 1
+        if "" in self._measured or len(self._measured) > (0 if is_alone else 1):
+            self.is_probing, self._seconds = False, self._confirmed()
