@@ -1,8 +1,11 @@
 """Builds a result from the plain data that `_guest/data.py` has written, or that a lying peer has made up.
 
 Unpickling would let a stranger run code on this machine, and a list of allowed names does not prevent that. This format has
-no references and no callables, so a value is no larger than its encoding. Each builder gets only arguments of the exact
-types that are listed for it. No constructor of the user's classes runs.
+no references and no callables. Each builder gets only arguments of the exact types that are listed for it. No constructor
+of the user's classes runs.
+
+Building a value should take time and memory in proportion to its encoding. Three things could take more: arithmetic with
+long integers, ranges that a library expands, and keys whose hashes collide. Each has a limit here.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ import enum
 import fractions
 import functools
 import sys
+import time
 import types
 import uuid
 import zoneinfo
@@ -22,8 +26,18 @@ from collections.abc import Callable
 
 from ._guest import arrays, data, rebuild
 
-# Maximum number of keys with the same hash, and maximum size of the numbers in a fraction. Both take quadratic time.
-_EQUAL_HASHES, _FRACTION_BITS = 256, 1 << 18
+# Maximum size of an integer, except in the builders that only store their arguments. Division takes quadratic time.
+_OPERAND_BITS = 1 << 18
+_STORING = frozenset("list tuple dict counter ordered_dict default_dict deque namespace instance objects series frame".split())
+# Maximum length of a range in the builders whose library may turn it into an array.
+_EXPANDED_ITEMS = 256
+_EXPANDING = frozenset("masked generator legacy_generator multi_index categorical".split())
+# Processor time for filling the sets and dictionaries of an output, in seconds: a fixed part, and a part per byte.
+_KEYS_SECONDS, _KEYS_SECONDS_PER_BYTE = 2, 1e-6
+# Number of plain keys that are inserted between two looks at the clock.
+_KEYS_STEP = 64
+# Attributes of the class of an exception that do not act when it is printed.
+_PASSIVE = frozenset("__init__ __new__ __reduce__ __dict__ __weakref__".split())
 
 
 def _kind(value: object) -> str:
@@ -51,30 +65,17 @@ def _names(attributes: dict) -> dict:
     return attributes
 
 
-def _keys(keys: list) -> list:
-    """Checks the keys of a set or a dictionary. With equal hashes, building it would take quadratic time."""
-    if len(keys) > _EQUAL_HASHES and max(collections.Counter(map(hash, keys)).values()) > _EQUAL_HASHES:
-        raise ValueError("too many keys have the same hash")
-    return keys
-
-
-def _fraction(numerator: int, denominator: int) -> fractions.Fraction:
-    if max(numerator.bit_length(), denominator.bit_length()) > _FRACTION_BITS:
-        raise ValueError("a fraction has too many digits")
-    return fractions.Fraction(numerator, denominator)
-
-
 def _is_passive(kind: type) -> bool:
     """True if a class adds no method that could act on the attributes of an instance."""
-    methods = {name for name, value in vars(kind).items() if isinstance(value, (types.FunctionType, property))}
-    return kind.__module__ == "builtins" or methods <= {"__init__", "__reduce__"}
+    methods = {name for name, value in vars(kind).items() if callable(value) or hasattr(value, "__get__")}
+    return kind.__module__ == "builtins" or methods - data.slots(kind).keys() <= _PASSIVE
 
 
 def _fill(made: object, attributes: dict) -> None:
     kind = type(made)
     slots = data.slots(kind)
     for name, value in _names(attributes).items():
-        if isinstance(getattr(kind, name, None), (types.FunctionType, types.MethodDescriptorType)):
+        if isinstance(getattr(kind, name, None), (types.FunctionType, types.MethodType, types.MethodDescriptorType)):
             raise ValueError(f"the attribute `{name}` would hide a method")
         slots[name].__set__(made, value) if name in slots else vars(made).update({name: value})
 
@@ -111,7 +112,7 @@ _BUILDERS: dict[str, tuple[Callable, str]] = {
     "duration": (datetime.timedelta, "int int int"),
     "timezone": (lambda offset, name: datetime.timezone(offset, *name), "timedelta [str]"),
     "decimal": (decimal.Decimal, "str"),
-    "fraction": (_fraction, "int int"),
+    "fraction": (fractions.Fraction, "int int"),
     "path": (rebuild.path, "bool str"),
     "namespace": (lambda attributes: types.SimpleNamespace(**_names(attributes)), "dict"),
     "uuid": (lambda number: uuid.UUID(int=number), "int"),
@@ -137,20 +138,26 @@ _BUILDERS: dict[str, tuple[Callable, str]] = {
     "period": (arrays.period, "int str"),
     "interval": (arrays.interval, f"{_POINT} {_POINT} str"),
 }
-_CONTAINERS = {
-    "list": list,
-    "tuple": tuple,
-    "set": lambda items: set(_keys(items)),
-    "frozenset": lambda items: frozenset(_keys(items)),
-    "dict": lambda parts: dict(zip(_keys(parts[::2]), parts[1::2], strict=True)),
-}
 
 
 class Decoder:
-    """Builds the values of one output. `sent_class` returns the user's class for a token, and `sent` all of them."""
+    """Builds the values of one output, which has `length` bytes.
 
-    def __init__(self, buffers: list[memoryview], sent_class: Callable[[str], type], sent: Callable[[], set[type]]) -> None:
+    `sent_class` returns the user's class for a token, and `sent` all of them.
+    """
+
+    def __init__(
+        self, length: int, buffers: list[memoryview], sent_class: Callable[[str], type], sent: Callable[[], set[type]]
+    ) -> None:
         self._buffers, self._sent_class, self._sent = dict(enumerate(buffers)), sent_class, functools.cache(sent)
+        self._keys_seconds = _KEYS_SECONDS + length * _KEYS_SECONDS_PER_BYTE
+        self._containers = {
+            "list": list,
+            "tuple": tuple,
+            "set": lambda items: self._filled(set(), items, items),
+            "frozenset": lambda items: frozenset(items if self._filled(set(), items, items) else ()),
+            "dict": lambda parts: self._filled({}, parts[::2], list(zip(parts[::2], parts[1::2], strict=True))),
+        }
         self._builders = _BUILDERS | {
             "bytes": (lambda number: bytes(self.buffer(number)), "int"),
             "bytearray": (lambda number: bytearray(self.buffer(number)), "int"),
@@ -163,19 +170,49 @@ class Decoder:
         """Returns a buffer. Each can be used once."""
         return self._buffers.pop(number)
 
-    def decode(self, tree: object) -> object:
-        """Returns the value of a tree. Raises any `Exception` if the tree is malformed."""
+    def decode(self, tree: object, is_operand: bool = False, is_expanded: bool = False) -> object:
+        """Returns the value of a tree. Raises any `Exception` if the tree is malformed.
+
+        `is_operand` is true if an enclosing builder may compute with the value, and `is_expanded` if it may iterate over it.
+        """
         if type(tree) is dict:
             raise ValueError("a JSON object has no meaning here")
         if type(tree) is not list:
             return tree
-        name, parts = tree[0], [self.decode(part) if type(part) in (list, dict) else part for part in tree[1:]]
-        if name in _CONTAINERS:
-            return _CONTAINERS[name](parts)
+        name, parts = tree[0], tree[1:]
+        computes, expands = is_operand or name not in _STORING, is_expanded or name in _EXPANDING
+        for at, part in enumerate(parts):
+            if type(part) in (list, dict):
+                parts[at] = self.decode(part, computes or (name == "dict" and at % 2 == 0), expands)
+        if name in self._containers:
+            return self._containers[name](parts)
         build, kinds = self._builders[name]
         if not all(_fits(*pair) for pair in zip(parts, kinds.split(), strict=True)):
             raise ValueError(f"an argument of `{name}` has a wrong type")
-        return build(*parts)
+        value = build(*parts)
+        if is_operand and name == "int" and value.bit_length() > _OPERAND_BITS:
+            raise ValueError("an integer has too many digits for its place")
+        if is_expanded and name in ("range", "range_index") and len(value) > _EXPANDED_ITEMS:
+            raise ValueError("a range is too long for its place")
+        return value
+
+    def _filled(self, made: set | dict, keys: list, entries: list) -> set | dict:
+        """Adds entries to a set or a dictionary.
+
+        A peer can choose numbers that collide in Python's tables, also with different hashes. Only the clock shows this.
+        """
+        is_plain = set(map(type, keys)) <= {int, *data.PLAIN}
+        if is_plain and len(keys) <= _KEYS_STEP:
+            made.update(entries)
+            return made
+        step = _KEYS_STEP if is_plain else 1
+        for at in range(0, len(entries), step):
+            if self._keys_seconds < 0:
+                raise ValueError("too many keys of a set or a dictionary collide")
+            began = time.thread_time()
+            made.update(entries[at : at + step])
+            self._keys_seconds -= time.thread_time() - began
+        return made
 
     def _member(self, token: str, value: object) -> enum.Enum:
         kind = self._sent_class(token)

@@ -8,13 +8,15 @@ import sys
 import warnings
 from concurrent.futures import BrokenExecutor
 
-# Control characters except tab and line feed, and characters that change the direction of text.
-_UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
+# Control characters except tab and line feed, and characters that change the direction of text or end a line.
+_UNPRINTABLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+# Maximum number of characters of a peer's text. An honest guest cuts what it has printed a little earlier.
+_TEXT_LENGTH = (1 << 20) + 100
 
 
-def printable(text: str) -> str:
-    """Escapes the characters of a peer's text that could control a terminal."""
-    return _UNPRINTABLE.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
+def printable(text: str, length: int = _TEXT_LENGTH) -> str:
+    """Cuts a peer's text after `length` characters, and escapes those that could control a terminal."""
+    return _UNPRINTABLE.sub(lambda found: found[0].encode("unicode_escape").decode(), text[:length])
 
 
 def tell(message: str) -> None:

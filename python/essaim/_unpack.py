@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import builtins
 import concurrent.futures
+import contextlib
 import io
+import itertools
 import json
 import operator
 import pickle
@@ -15,10 +17,14 @@ from typing import NamedTuple
 
 from ._decode import Decoder
 from ._errors import BadResult, RemoteError, RemoteTraceback, printable
-from ._guest import rebuild, sections
+from ._guest import data, rebuild, sections
 
 # Exceptions that would end the user's loop without a word, or look like those of the executor.
 _MISLEADING = (StopIteration, StopAsyncIteration, concurrent.futures.CancelledError)
+# Maximum depth of a report, and of the groups in an exception. A traceback shows no deeper groups.
+_DEPTH, _GROUP_DEPTH = 2_000, 10
+# Arguments of `bytes.translate` that keep only quotes and brackets, the latter as the signed bytes 1 and -1.
+_BRACKETS = bytes.maketrans(b"[{]}", b"\1\1\xff\xff"), bytes(set(range(256)) - set(b'[{]}"'))
 _PICKLE_HINT = (
     "return numbers, texts, containers, arrays, tables or instances of your own classes; if you trust all machines of the "
     "swarm to run code on this one, use the option allow_pickle=True"
@@ -48,9 +54,9 @@ class Unpacker:
             if type(report["values"]) is not list or len(report["values"]) != count:
                 raise ValueError(f"it does not have {count} results")
         except Exception as error:
-            message = f"the output of {peer} is malformed: {printable(str(error))[:200]}"
+            message = f"the output of {peer} is malformed: {_described(error)}"
             return [Outcome(None, BadResult(message, 'if the machine lies, trust="quorum" checks all results'))] * count
-        decoder = Decoder(buffers, self._sent_class, self._sent_classes)
+        decoder = Decoder(len(output), buffers, self._sent_class, self._sent_classes)
         return [
             self._outcome(tree, decoder, peer) if type(tree) in (list, dict) else Outcome(tree) for tree in report["values"]
         ]
@@ -64,13 +70,13 @@ class Unpacker:
                     object.__setattr__(error, "__cause__", RemoteTraceback(f"on {peer}\n{printable(frames).rstrip()}"))
                     return Outcome(None, error)
                 case ["refused", str(name)]:
-                    message = f"a result contains a `{printable(name)[:100]}`, which can travel only as a pickle"
+                    message = f"a result contains a `{printable(name, 100)}`, which can travel only as a pickle"
                     return Outcome(None, BadResult(message, _PICKLE_HINT))
                 case ["pickle", int(number)] if self._allows_pickle:
                     return Outcome(_Unpickler(decoder.buffer(number), self._sent_class).load())
             return Outcome(decoder.decode(tree))
         except Exception as error:
-            message = f"a result of {peer} cannot be rebuilt here: {type(error).__name__}: {printable(str(error))[:200]}"
+            message = f"a result of {peer} cannot be rebuilt here: {_described(error)}"
             return Outcome(None, BadResult(message, "define its classes, and install the packages that it needs"))
 
     def _sent_class(self, token: str) -> type:
@@ -96,24 +102,54 @@ class Unpacker:
 def read_report(output: bytes) -> tuple[dict, list[memoryview]]:
     """Returns the report and the buffers in the output of a chunk, and prints what the chunk has printed."""
     stray, (report, *buffers) = sections.split(output)
-    report = json.loads(str(report, "utf-8", "surrogatepass"))
+    report = _parsed(bytes(report))
     for text, stream in [(str(stray, "utf-8", "replace") + report["stdout"], sys.stdout), (report["stderr"], sys.stderr)]:
-        if text and stream:
-            stream.write(printable(text))
+        if text := printable(text):
+            # The stream may be missing, closed, or unable to encode the text. The results are valid nevertheless.
+            with contextlib.suppress(AttributeError, OSError, ValueError):
+                encoding = getattr(stream, "encoding", None) or "utf-8"
+                stream.write(text.encode(encoding, "backslashreplace").decode(encoding))
     return report, buffers
 
 
-def _is_harmless(error: object) -> bool:
-    """True if an exception from a peer can be raised, and printed as it is."""
-    if not isinstance(error, Exception) or isinstance(error, _MISLEADING):
-        return False
+def _parsed(text: bytes) -> dict:
+    """Parses JSON. Python's own limits on depth and digits do not suffice, because programs often lift them."""
+    marks = text.replace(b"\\\\", b"").replace(b'\\"', b"").translate(*_BRACKETS)
+    steps = b"".join(marks.replace(b'""', b"").split(b'"')[::2])
+    if max(itertools.accumulate(memoryview(steps).cast("b")), default=0) > _DEPTH:
+        raise ValueError("it is nested too deeply")
+    has_limit = 0 < getattr(sys, "get_int_max_str_digits", int)() <= 2 * data.DECIMAL_BITS
+    return json.loads(str(text, "utf-8", "surrogatepass"), parse_int=None if has_limit else _short_integer)
+
+
+def _short_integer(digits: str) -> int:
+    if len(digits) > data.DECIMAL_BITS:
+        raise ValueError("an integer has too many digits")
+    return int(digits)
+
+
+def _described(error: Exception) -> str:
+    """Returns a short text for an error of decoding. Its arguments come from the peer, and may have no text."""
     try:
-        text = "".join(traceback.format_exception(error)) + str(error)
+        return printable(f"{type(error).__name__}: {error}", 200)
     except Exception:
+        return type(error).__name__
+
+
+def _is_harmless(error: object, depth: int = 0) -> bool:
+    """True if an exception from a peer can be raised, and printed as it is."""
+    if not isinstance(error, Exception) or isinstance(error, _MISLEADING) or depth > _GROUP_DEPTH:
         return False
     # A traceback shows only the first exceptions of a group.
     inner = error.exceptions if isinstance(error, getattr(builtins, "ExceptionGroup", ())) else ()
-    return printable(text) == text and all(map(_is_harmless, inner))
+    if not all(_is_harmless(one, depth + 1) for one in inner):
+        return False
+    try:
+        # IPython shows the notes also where Python does not.
+        texts = [*traceback.format_exception(error), str(error), repr(error), *getattr(error, "__notes__", ())]
+    except Exception:
+        return False
+    return all(printable(text) == text for text in texts)
 
 
 class _Unpickler(pickle.Unpickler):

@@ -1,10 +1,14 @@
 """Outputs that a lying peer has made up. They must become errors, and do no harm to this process."""
 
 import enum
+import functools
+import io
+import itertools
 import json
 import os
 import pickle
 import random
+import sys
 import traceback
 
 import pytest
@@ -12,6 +16,7 @@ import pytest
 from essaim import BadResult, RemoteError
 from essaim._decode import _BUILDERS
 from essaim._guest import sections
+from essaim._sizer import Sizer
 from essaim._unpack import Unpacker
 
 
@@ -22,6 +27,7 @@ class Log:
         pytest.exit("a constructor has run")
 
     __setstate__ = __init__
+    opened = classmethod(__init__)
 
 
 class Temporary:
@@ -32,6 +38,12 @@ class Temporary:
 class Formatting(Exception):
     def __str__(self):
         return self.args[0].format(self)
+
+
+class Wrapping(Exception):
+    """Exception whose method is no plain function, like those of Cython."""
+
+    __str__ = functools.partialmethod(Formatting.__str__)
 
 
 class Unsent:
@@ -45,6 +57,17 @@ class Colour(enum.Enum):
 SENT = {f"{__name__}:Log:1": Log, f"{__name__}:Colour:1": Colour, f"{__name__}:Temporary:1": Temporary}
 LOG, COLOUR, TEMPORARY = SENT
 ARRAY = ["array", "<i8", ["tuple", 1], "C", ["bytes", 0]]
+# Values whose few bytes stand for much work: a number of a million bits, and sequences of a million items.
+LONG = ["int", "f" * 250_000]
+RANGE, ROWS = ["range", 0, 10**6, 1], ["range_index", 0, 10**6, 1, None]
+
+
+def array(description, shape, buffer):
+    return ["array", description, ["tuple", *shape], "C", ["bytes", buffer]]
+
+
+def boxed(item, *shape):
+    return ["objects", "O", ["tuple", *shape], ["list", item]]
 
 
 def outcome(tree, *buffers, text=None):
@@ -56,6 +79,10 @@ def outcome(tree, *buffers, text=None):
 
 def raised(name, *args, **attributes):
     return ["raise", "summary", "frames", ["exception", name, ["tuple", *args], ["dict", *sum(attributes.items(), ())]]]
+
+
+def group(inner):
+    return raised("builtins:ExceptionGroup", "group", ["list", inner])[3]
 
 
 def test_honest_outputs_are_read():
@@ -78,7 +105,6 @@ def test_honest_outputs_are_read():
         ["extension", ["list", "a"], "S2000"],
         ["series", ["array", "<i8", ["tuple"], "C", ["bytes", 0]], ["range_index", 0, 1_000, 1, None], None, ["dict"]],
         ["objects", "T", ["tuple", 1], ["list", ["list", "a"]]],
-        ["set", *(number * (2**61 - 1) for number in range(300))],
         ["namespace", ["dict", "__array_interface__", ["dict"]]],
         ["masked", ["namespace", ["dict"]], False, False, False],
         ["array", "|O", ["tuple", 1], "C", ["bytes", 0]],
@@ -92,6 +118,21 @@ def test_honest_outputs_are_read():
         ["extension", ["list"], "datetime64[ns, dateutil//etc/passwd]"],
         ["datetime", "2020-01-01", "../../etc/passwd", 0],
         ["exception", "os:system", ["tuple", "true"], ["dict"]],
+        ["exception", f"{__name__}:Wrapping", ["tuple", "{0.__class__}"], ["dict"]],
+        ["instance", LOG, None, ["dict", "opened", 1]],
+        ["bytes", ["int", "f" * 5_000]],
+        ["range", 0, LONG, 3],
+        ["fraction", LONG, 3],
+        ["set", ["tuple", LONG]],
+        ["dict", LONG, 1],
+        ["categorical", ARRAY, ROWS, False],
+        ["multi_index", ["list", ROWS], ["list", ARRAY], ["list", None]],
+        ["masked", boxed(1, 1), array("|b1", [1], 1), boxed(RANGE), False],
+        ["masked", array("|S999999999", [0], 2), array("|b1", [0], 3), array("|S1", [], 1), False],
+        ["dtype", ["list", ["tuple", "a", "<i8"], ["tuple", "b", "<i8", ["tuple", 10**9, 0]]]],
+        ["dtype", ["list", ["tuple", "a", "<i8"], ["tuple", "b", ["list"], ["tuple", 10**9]]]],
+        ["extension", ["list", "1 May 2020"], "datetime64[ns]"],
+        ["times", boxed("1 May 2020", 1), "UTC"],
         ["system", "true"],
         [],
         {},
@@ -99,7 +140,68 @@ def test_honest_outputs_are_read():
     ids=lambda tree: str(tree)[:60],
 )
 def test_a_made_up_value_is_an_error(tree):
-    assert type(outcome(tree).error) is BadResult
+    assert type(outcome(tree, bytes(8), bytes(1), b"", b"").error) is BadResult
+
+
+def test_long_numbers_and_ranges_travel_where_nothing_computes_with_them():
+    number = int(LONG[1], 16)
+    assert outcome(["dict", RANGE, ["list", LONG]]).value == {range(10**6): [number]}
+    assert outcome(["instance", LOG, None, ["dict", "n", LONG]]).value.n == number
+
+
+def test_keys_that_collide_are_refused_and_honest_ones_are_not():
+    # The hash of an integer is its remainder, and that of a set depends only on the hashes of its items.
+    same = [number * (2**61 - 1) for number in range(500)]
+    nested = ["set", *(["frozenset", *same[:250], last] for last in same[250:])]
+    for tree in [nested, ["dict", *(part for number in range(100_000) for part in [number * same[1], 0])]]:
+        assert type(outcome(tree).error) is BadResult
+    # -1 and -2 have the same hash.
+    honest = set(itertools.product([-1, -2], repeat=9))
+    assert outcome(["set", *(["tuple", *key] for key in honest)]).value == honest
+
+
+def without_limits():
+    sys.setrecursionlimit(10**7)
+    sys.set_int_max_str_digits(0)
+    # The escapes and the bracket in the texts must not confuse the count of the depth.
+    start = json.dumps({"unused": ["\\", '"', "]"], "stdout": "", "stderr": ""})[:-1]
+    for value in ["1", "1" * 100_000, '["set", ' + '["tuple", ' * 10**6 + "1" + "]" * (10**6 + 1)]:
+        print(type(outcome(None, text=f'{start}, "values": [{value}]}}').error).__name__)
+
+
+def test_limits_that_the_user_has_lifted_do_not_open_a_way(script):
+    text = f"import sys; sys.path.insert(0, {os.path.dirname(__file__)!r}); import test_lies; test_lies.without_limits()"
+    assert script(text).communicate() == ("NoneType\nBadResult\nBadResult\n", "")
+    assert outcome(["list", "[" * 10_000, '\\"[' * 10_000]).value == ["[" * 10_000, '\\"[' * 10_000]
+
+
+def test_a_peer_cannot_flood_or_control_the_terminal(capsys):
+    flood = "\u2028\u200f" + "a" * 5_000_000
+    report = {"values": [["raise", flood, flood, None]], "stdout": flood, "stderr": flood}
+    error = outcome(None, text=json.dumps(report)).error
+    for text in [*capsys.readouterr(), str(error), str(error.__cause__)]:
+        assert len(text) < 2_000_000 and text.replace("\n", "").isprintable()
+
+
+def test_a_text_that_the_terminal_cannot_show_spoils_no_result(monkeypatch):
+    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(io.BytesIO(), "ascii"))
+    assert outcome(None, text='{"values": [1], "stdout": "é", "stderr": ""}').value == 1
+
+
+def batches(cores, claim):
+    """Returns the number of batches for a million calls of 1 µs. A liar answers first, and claims `claim` seconds."""
+    sizer, waiting, total = Sizer(), 10**6, 0
+    while waiting > 0:
+        size, count = sizer.plan(waiting, cores, 0)
+        waiting, total = waiting - size * count, total + count
+        for nth in range(count):
+            sizer.record(size, 1e-3 + size * 1e-6) if nth % 2 else sizer.record(size, claim, "liar")
+    return total
+
+
+@pytest.mark.parametrize(("cores", "claim"), [(4, 1e9), (4, 0.1), (4, None), (10**6, 1e-3)])
+def test_a_false_claim_of_time_or_of_cores_does_not_force_batches_of_one(cores, claim):
+    assert batches(cores, claim) < 10_000
 
 
 def test_a_pickle_is_not_loaded(tmp_path):
@@ -127,14 +229,14 @@ def test_a_pickle_is_not_loaded(tmp_path):
             ["list", *(raised("builtins:OSError", text)[3] for text in [*"a" * 16, "\x1b[2J"])],
         ),
         raised("builtins:ValueError", print_file_and_line=1, msg="\x1b[2J"),
+        ["raise", "", "", functools.reduce(lambda inner, _: group(inner), range(50), raised("builtins:OSError")[3])],
         ["raise", "\x1b[2J", "\x1b[2J", None],
     ],
     ids=lambda tree: ascii(tree)[30:90],
 )
 def test_a_misleading_exception_is_replaced(tree):
     error = outcome(tree).error
-    # Python 3.10 does not print notes.
-    assert type(error) is RemoteError or not hasattr(error, "add_note")
+    assert type(error) is RemoteError
     assert "\x1b" not in "".join(traceback.format_exception(error))
 
 

@@ -13,6 +13,8 @@ import sys
 _LARGE_BYTES = 4_096
 # Maximum number of rows of a table.
 _ROWS = 1 << 28
+# Maximum length of an element of a masked array without elements, in bytes. Its fill value has this length.
+_FILL_BYTES = 4_096
 # Names of the types of numpy's elements, and of pandas' own columns. Other names can open a file, or divide by zero.
 _ELEMENT_TYPE = re.compile(r"[<>|](O|[biufcSUVMm]\d{1,9}(\[([1-9]\d{0,8})?[A-Za-z]+\])?)")
 _EXTENSION_TYPE = re.compile(
@@ -91,7 +93,15 @@ def dtype(description):
 
     if not _is_description(description):
         raise ValueError("the type of an array is not valid")
-    return np.lib.format.descr_to_dtype(description)
+    made = np.lib.format.descr_to_dtype(description)
+    if not _has_bytes_in_all_fields(made):
+        raise ValueError("a field of an array is empty")
+    return made
+
+
+def _has_bytes_in_all_fields(kind):
+    """True if no field is empty. Such a field could have billions of items, which a mask or a text would spell out."""
+    return all(field.itemsize and _has_bytes_in_all_fields(field.base) for field, *_ in (kind.fields or {}).values())
 
 
 def _is_description(description):
@@ -131,6 +141,8 @@ def scalar(value):
 def masked(data, mask, fill, is_hard):
     import numpy as np
 
+    if data.itemsize > max(data.nbytes, _FILL_BYTES):
+        raise ValueError("the elements of an empty array are too large")
     return np.ma.MaskedArray(data, mask, fill_value=fill[()], hard_mask=is_hard)
 
 
@@ -183,7 +195,7 @@ def _reduce_pandas(value, pd):
     if kind is pd.RangeIndex:
         return range_index, (value.start, value.stop, value.step, value.name)
     if kind is pd.MultiIndex:
-        return multi_index, (list(value.levels), list(value.codes), list(value.names))
+        return multi_index, ([_spelled_out(level) for level in value.levels], list(value.codes), list(value.names))
     if isinstance(value, pd.Index):
         # The name of a custom frequency does not tell its holidays, so such an index arrives without a frequency.
         has_frequency = kind in (pd.DatetimeIndex, pd.TimedeltaIndex) and not type(value.freq).__name__.startswith(
@@ -191,7 +203,7 @@ def _reduce_pandas(value, pd):
         )
         return index, (_values(value), value.name, value.freqstr if has_frequency else None)
     if kind is pd.Categorical:
-        return categorical, (value.codes, value.categories, bool(value.ordered))
+        return categorical, (value.codes, _spelled_out(value.categories), bool(value.ordered))
     if isinstance(value, pd.api.extensions.ExtensionArray):
         if getattr(value, "tz", None) is not None:
             return times, (value.tz_convert(None).to_numpy(), _zone(value.tz))
@@ -207,6 +219,12 @@ def _reduce_pandas(value, pd):
     if kind is pd.Interval:
         return interval, (value.left, value.right, value.closed)
     return NotImplemented
+
+
+def _spelled_out(index):
+    """Returns an index that is no range. pandas would expand a range, so the host refuses a long one in these places."""
+    pd = sys.modules["pandas"]
+    return pd.Index(index.to_numpy(), name=index.name) if type(index) is pd.RangeIndex else index
 
 
 def _values(column):
@@ -276,6 +294,8 @@ def categorical(codes, categories, ordered):
 def times(universal, zone):
     import pandas as pd
 
+    if universal.dtype.kind != "M":
+        raise ValueError("a column of times contains something else")
     return pd.DatetimeIndex(universal, tz="UTC").tz_convert(_checked_zone(zone)).array
 
 
@@ -284,6 +304,9 @@ def extension(items, name):
 
     if not _EXTENSION_TYPE.fullmatch(name):
         raise ValueError(f"a column of the type {name} cannot travel")
+    # pandas would pass a text to its parsers of dates.
+    if not name.startswith("str") and any(type(item) is str for item in items):
+        raise ValueError(f"a column of the type {name} contains a text")
     return pd.array(items, name)
 
 
