@@ -12,8 +12,10 @@ from __future__ import annotations
 import heapq
 import math
 
-# Processor time of a batch, in seconds: the minimum at which it is measured, and the range of the target.
-_MEASURABLE, _SHORTEST, _LONGEST = 0.010, 0.020, 0.100
+# Range of the processor time that a batch should take, in seconds.
+_SHORTEST, _LONGEST = 0.020, 0.100
+# Processor time from which on a batch shows the cost of its calls, in seconds. A cold chunk alone can take half of it.
+_MEASURABLE = 0.040
 # Number of batches per core in a wave, and in a job that is long enough for it.
 _WAVE, _BALANCED = 2, 16
 # Seconds after which a wave counts as overdue, and the number of batches that it may then have.
@@ -58,7 +60,7 @@ class Sizer:
             self._begin_wave()
         target = _LONGEST if self.is_probing else min(max(waiting * self._seconds / (cores * _BALANCED), _SHORTEST), _LONGEST)
         # The number of cores is a claim of peers, too.
-        share = max(math.ceil(waiting / cores), int(_MEASURABLE / self._seconds))
+        share = max(math.ceil(waiting / cores), int(_SHORTEST / self._seconds))
         size = max(1, min(int(target / self._seconds), share, _MOST_CALLS))
         count = math.ceil(waiting / size)
         if self.is_probing:

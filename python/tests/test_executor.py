@@ -17,6 +17,7 @@ from conftest import forever, spin, until
 import essaim
 from essaim import BrokenSwarm, CallFailed, CannotSend, Swarm
 from essaim._connection import command
+from essaim._sizer import Sizer
 
 
 def saved_jobs(swarm):
@@ -35,6 +36,13 @@ def test_short_calls_share_chunks_and_long_ones_do_not(swarm):
     calls = []
     assert list(swarm.map(lambda _: calls.append(0) or len(calls), range(5_000))).count(1) < 2_500
     assert set(swarm.map(lambda _: spin(2_000_000) and calls.append(0) or len(calls), range(8))) == {1}
+
+
+def test_a_slow_start_of_the_first_chunk_is_not_taken_for_the_cost_of_a_call():
+    sizer = Sizer()
+    sizer.plan(10**6, 2, 0)
+    sizer.record(1, 0.025)
+    assert sizer.plan(10**6, 2, 0)[1] == 0
 
 
 def test_futures_work_with_wait_and_as_completed(swarm):

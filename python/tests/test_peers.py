@@ -12,7 +12,10 @@ from essaim import BrokenSwarm, Swarm, SwarmError
 
 # Prints the identifier of a map when some of its calls have ended, and then waits for all.
 SLOW_MAP = """
-import dataclasses, time, essaim
+import dataclasses, signal, time, essaim
+
+# A shell lets the processes in its background ignore Ctrl-C.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 @dataclasses.dataclass
 class Square:
@@ -23,7 +26,7 @@ def slow(n):
     return Square(n * n)
 
 with essaim.Swarm(cpus=0, trust="own") as swarm:
-    job = swarm.map(slow, range(40))
+    job = swarm.map(slow, range(40), chunksize=1)
     while job.progress()[0] < 4:
         time.sleep(0.01)
     try:
@@ -50,8 +53,11 @@ def test_two_workers_share_a_map_and_one_of_them_may_die(worker):
     with Swarm(cpus=0) as swarm:
         until(lambda: {peer.name for peer in swarm.peers()} == {one.peer for one in workers})
         assert all(one.peer in swarm._repr_html_() for one in workers)
-        job = swarm.map(lambda n: spin(300_000) + n, range(100))
-        until(lambda: len(job.machines()) == 2)
+        # On a busy machine, one worker may finish a map before the other one has joined it.
+        job = None
+        while not job or len(job.machines()) < 2:
+            job = swarm.map(lambda n: spin(300_000) + n, range(100))
+            until(lambda: len(job.machines()) == 2 or job.progress()[0] == 100)
         workers[0].kill()
         assert list(job) == [150_000 + n for n in range(100)]
 
