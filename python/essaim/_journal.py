@@ -88,6 +88,7 @@ def abandoned() -> list[dict]:
     found = []
     for path in _paths():
         with contextlib.suppress(OSError), path.open() as file:
-            if _files.try_lock(file):
+            # The lock is also free if the map has just ended.
+            if _files.try_lock(file) and path.exists():
                 found += _entries(file)[:1]
     return found

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from conftest import forever, spin, until
 
-from essaim import BrokenSwarm, Swarm, SwarmError
+from essaim import BrokenSwarm, Swarm, SwarmError, _files, _journal
 
 # Prints the identifier of a map when some of its calls have ended, and then waits for all.
 SLOW_MAP = """
@@ -82,6 +82,13 @@ def test_a_map_outlives_its_process(worker, script):
     assert "Square" in script("import essaim\nwith essaim.Swarm(cpus=1) as swarm: list(swarm.attach())").communicate()[1]
     output, errors = script(ATTACH.format(cpus=1)).communicate()
     assert output == f"[('{id}', 'slow', 40)]\nTrue []\n", errors
+
+
+def test_a_map_that_ends_while_the_maps_are_listed_is_not_among_them(monkeypatch):
+    journal, try_lock = _journal.Journal.create("ending", {"id": "ending"}), _files.try_lock
+    monkeypatch.setattr(_files, "try_lock", lambda file: journal.delete() or try_lock(file))
+    monkeypatch.setattr(_journal, "_paths", lambda: [journal._path])
+    assert _journal.abandoned() == []
 
 
 def test_ctrl_c_in_a_notebook_leaves_the_map_running(worker, script):
