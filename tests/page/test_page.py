@@ -238,6 +238,9 @@ def test_the_page_is_locked_without_the_right_token(server, screen):
     expect(page.get_by_role("heading", name="The token is wrong")).to_be_visible()
     screen.open(server)
     assert server.token not in page.url
+    # Any site can link to the page with a wrong token.
+    with page.expect_response(lambda response: response.status == 401):
+        screen.visit(server, "#token=junk")
     page.reload()
     expect(page.get_by_role("navigation")).to_be_visible()
 

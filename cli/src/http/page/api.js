@@ -24,8 +24,15 @@ export function token() {
   }
 }
 
-/** Saves the token of the node for this tab and all others. */
-export function saveToken(text) {
+/**
+ * Saves a token for this tab and all others. It replaces an earlier one only if the node accepts it, because any site can
+ * link to the page with a wrong token.
+ */
+export async function offerToken(text) {
+  if (token()) {
+    const options = { method: "POST", headers: { Authorization: `Bearer ${text}` } };
+    if (!(await fetch(`${API}/session`, options).catch(() => null))?.ok) return;
+  }
   try {
     localStorage.setItem(TOKEN_KEY, text);
   } catch {

@@ -1,6 +1,6 @@
 // Entry point of the page: the frame around all views, and the screens for a missing token or connection.
 
-import { saveToken } from "./api.js";
+import { offerToken } from "./api.js";
 import { acceptDrops } from "./draft.js";
 import { count } from "./format.js";
 import { JobView } from "./job.js";
@@ -70,8 +70,7 @@ function Door({ connection }) {
   if (!connection.endsWith("token")) return html`<${Title} key="connecting" text="Connecting…" />`;
   const unlock = (event) => {
     event.preventDefault();
-    saveToken(event.target.elements.token.value.trim().match(/\w*$/)[0]);
-    connect();
+    offerToken(event.target.elements.token.value.trim().match(/\w*$/)[0]).then(connect);
   };
   const wrong = connection === "wrong-token";
   return html`<${Title} key="locked" text="This page is locked" />

@@ -1,6 +1,6 @@
 // The view that the fragment of the address selects, such as `#/jobs/1a2b3c4d/chunks?state=failed`.
 
-import { saveToken } from "./api.js";
+import { offerToken } from "./api.js";
 import { connect } from "./live.js";
 import { Store } from "./store.js";
 
@@ -28,11 +28,11 @@ export function chunksLink(job, filter = {}) {
   return `${jobLink(job)}/chunks${query.size ? `?${query}` : ""}`;
 }
 
-/** Saves the token in the fragment, and removes it from the address bar. Returns true if there was a token. */
+/** Connects with the token in the fragment, and removes it from the address bar. Returns true if there was a token. */
 function takeToken() {
   const found = location.hash.match(/^#token=(\w+)/);
   if (!found) return false;
-  saveToken(found[1]);
+  offerToken(found[1]).then(connect);
   history.replaceState(null, "", "#/jobs");
   return true;
 }
@@ -44,11 +44,10 @@ function readRoute() {
 
 /** Reads the address, connects to the node, and follows all later changes of the address. */
 export function start() {
-  takeToken();
+  if (!takeToken()) connect();
   readRoute();
-  connect();
   addEventListener("hashchange", () => {
-    if (takeToken()) connect();
+    takeToken();
     readRoute();
   });
 }
