@@ -83,7 +83,10 @@ impl EventLoop {
         }
         self.announcer.provide(&self.node, &self.jobs).await;
         self.send_standby_notices();
-        Announcer::announce_directly(&self.node, &self.jobs, &self.connected, job);
+        // A peer may have connected just before the greetings were set. It is not in `connected`
+        // until its event is handled, but the network layer knows it.
+        let peers = self.node.net.peers().await.into_iter().map(|peer| peer.node).collect();
+        Announcer::announce_directly(&self.node, &self.jobs, &peers, job);
         // Otherwise, the connected peers pass the announcement on to all others, which costs less.
         if self.connected.len() < MEMBERS_LOW {
             self.find_workers();
