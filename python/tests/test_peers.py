@@ -150,6 +150,10 @@ def test_a_worker_that_lies_is_outvoted(worker):
 
     liar, *honest = (worker(stranger=True) for _ in range(3))
     data = {"truth": b"right" * 100_000}
+    for one in honest:
+        # A result is believed unchecked if no other worker is ready within ten seconds.
+        with Swarm(cpus=0, trust="own", data=data, peers=[one.address]) as swarm:
+            assert swarm.submit(read, 0).result() == "right"
     with Swarm(cpus=0, trust="own", data=data, peers=[liar.address]) as swarm:
         assert swarm.submit(read, 0).result() == "right"
         large = [file for file in Path(liar.home).rglob("*") if file.is_file() and file.stat().st_size >= 500_000]

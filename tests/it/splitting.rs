@@ -63,8 +63,10 @@ fn text_is_split_by_every_option() {
         author.chunks(&["--delimiter", r"\x1e\0", "--block", "1", "ECHO"], "a\x1e\0b"),
         "a\x1e\0\nb\n"
     );
-    // A short input without a given number of chunks is one chunk.
-    assert_eq!(author.chunks(&["--records", "2", "ECHO"], "abcdef"), "abcdef\n");
+    // A trial chooses the size, which varies with the load. Each chunk has whole records.
+    let tried = author.chunks(&["--records", "2", "ECHO"], "abcdef");
+    assert_eq!(tried.replace('\n', ""), "abcdef");
+    assert!(tried.lines().all(|chunk| chunk.len() % 2 == 0), "{tried}");
 }
 
 #[test]

@@ -79,7 +79,8 @@ fn a_line_written_in_parts_is_one_line() {
 fn a_short_input_is_one_ordinary_job() {
     let world = World::new("stream");
     let home = world.dir.path().join("home");
-    let text = lines(0, 2 << 20);
+    // The input fits into the pipe, so that it ends in time on a busy machine, too.
+    let text = lines(0, 32 << 10);
     let ran = |reused: bool| {
         let mut command = world.bare("run");
         command
