@@ -2,6 +2,7 @@
 
 use std::io::Write;
 use std::sync::Arc;
+use std::time::Duration;
 
 use essaim_jobs::archive::{Entry, Index};
 use essaim_test_support::until;
@@ -86,6 +87,22 @@ fn a_process_with_the_data_files_of_an_ended_job_ends() {
     node.forget_job(job);
     until("the process ends", || node.processes() == 0);
     assert!(node.run(other, "").unwrap().is_empty());
+}
+
+#[test]
+fn jobs_with_data_files_that_follow_one_another_share_a_process() {
+    let mut node = Node::with(|config| {
+        (config.cpus, config.linger) = (1, Duration::from_secs(3_600));
+    });
+    let mut job = node.load_with(NOTHING, limits(|_| {}), folders(10, 0)).unwrap();
+    assert!(node.run(job, "").unwrap().is_empty());
+    let first = node.ids();
+    for _ in 0..20 {
+        node.forget_job(job);
+        job = node.job_of(job, folders(10, 0));
+        assert!(node.run(job, "").unwrap().is_empty());
+    }
+    assert_eq!(node.ids(), first);
 }
 
 #[test]

@@ -74,6 +74,9 @@ pub struct ProcessConfig {
     pub cache_bytes: u64,
     /// Maximum CPU time of one compilation.
     pub compile_within: Duration,
+    /// Time for which an idle process may keep the data files of a job that has ended. The next job
+    /// of its author often follows at once, and then needs no new process.
+    pub linger: Duration,
     /// Nice value of the programs of other people, from 0 (the priority of this node) to 19 (the
     /// lowest).
     pub nice: u8,
@@ -86,8 +89,8 @@ impl ProcessConfig {
     }
 
     /// Returns the default configuration of the sandbox processes. It has all cores, 4 GiB per
-    /// chunk, no limit on the sum, 2 GiB of compiled programs, 10 minutes per compilation,
-    /// and the lowest priority for other people's programs.
+    /// chunk, no limit on the sum, 2 GiB of compiled programs, 10 minutes per compilation, a
+    /// second to linger, and the lowest priority for other people's programs.
     #[must_use]
     pub fn new(launch: Launch, cache: PathBuf) -> ProcessConfig {
         ProcessConfig {
@@ -98,6 +101,7 @@ impl ProcessConfig {
             cache,
             cache_bytes: cache::CACHE_BYTES,
             compile_within: Duration::from_secs(600),
+            linger: Duration::from_secs(1),
             nice: 19,
         }
     }

@@ -426,6 +426,7 @@ impl Shared {
             // others.
             self.changed.notify_all();
         }
+        let mut ends_at = None;
         loop {
             if queue.quit {
                 return Next::Go;
@@ -442,11 +443,17 @@ impl Shared {
                 self.cores.notify_all();
             }
             if data_job.is_some_and(|job| !queue.jobs.contains_key(&job)) {
-                return Next::End;
+                ends_at.get_or_insert_with(|| Instant::now() + self.config.linger);
             }
             // New chunks do not wake the many workers without a core.
             let signal = if has_core { &self.changed } else { &self.cores };
-            queue = signal.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue = match ends_at.map(|at| at.saturating_duration_since(Instant::now())) {
+                None => signal.wait(queue).unwrap_or_else(PoisonError::into_inner),
+                Some(Duration::ZERO) => return Next::End,
+                Some(left) => {
+                    signal.wait_timeout(queue, left).unwrap_or_else(PoisonError::into_inner).0
+                }
+            };
         }
     }
 
