@@ -111,7 +111,7 @@ class Executor(concurrent.futures.Executor):
         timeout : float, optional
             Seconds from now on after which the iteration raises `TimeoutError` instead of waiting.
         chunksize : int, optional
-            Number of calls that travel and run together. By default, a batch takes 20 to 100 ms.
+            Number of calls that travel and run together. By default, a batch takes 20 to 200 ms.
         buffersize : int, optional
             Maximum number of calls whose results have not been read. The iterables are then read as the iteration goes
             on, and can be endless. By default, they are read at once.

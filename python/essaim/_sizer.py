@@ -1,7 +1,8 @@
 """Chooses how many calls form one chunk (a batch). A chunk costs some milliseconds, which is much for a short call.
 
 The cost of the calls is unknown at first, so they are sent in waves of growing batches, like TCP's slow start. When a
-batch takes long enough to be measured, all other calls follow. The sandbox has no real clock; the node measures the time.
+batch takes long enough to be measured, or when few batches are left, all other calls follow. The sandbox has no real clock;
+the node measures the time.
 
 A stranger could claim that short calls are expensive, and so force batches of one. Its claim therefore counts only as far as
 a second machine confirms it, unless no other machine reports.
@@ -14,7 +15,10 @@ import math
 
 # Range of the processor time that a batch should take, in seconds.
 _SHORTEST, _LONGEST = 0.020, 0.100
-# Processor time from which on a batch shows the cost of its calls, in seconds. A cold chunk alone can take half of it.
+# Processor time that a batch of a wave takes at most, in seconds. Most take far less.
+_PROBING = 0.200
+# Processor time from which on a batch shows the cost of its calls, in seconds. A single call needs `_LONGEST`, because it
+# may be the first chunk of a new process, which can take as long as this.
 _MEASURABLE = 0.040
 # Number of batches per core in a wave, and in a job that is long enough for it.
 _WAVE, _BALANCED = 2, 16
@@ -34,7 +38,7 @@ class Sizer:
         # True while the calls are sent in waves.
         self.is_probing = fixed is None
         # Upper bound on the processor time of a call. It contains a share of the chunk's own cost.
-        self._seconds = _LONGEST
+        self._seconds = _PROBING
         self._begin_wave()
 
     def _begin_wave(self) -> None:
@@ -58,16 +62,23 @@ class Sizer:
         if self.is_probing and self._finished and self._finished >= self._sent * (0.5 if is_overdue else 1):
             self._seconds = self._confirmed()
             self._begin_wave()
-        target = _LONGEST if self.is_probing else min(max(waiting * self._seconds / (cores * _BALANCED), _SHORTEST), _LONGEST)
+        target = _PROBING if self.is_probing else min(max(waiting * self._seconds / (cores * _BALANCED), _SHORTEST), _LONGEST)
         # The number of cores is a claim of peers, too.
         share = max(math.ceil(waiting / cores), int(_SHORTEST / self._seconds))
         size = max(1, min(int(target / self._seconds), share, _MOST_CALLS))
         count = math.ceil(waiting / size)
         if self.is_probing:
-            is_overdue = now > self._began + _OVERDUE_SECONDS
-            count = max(0, min(count, (_OVERDUE_WAVE if is_overdue else min(_WAVE * cores, _OVERDUE_WAVE)) - self._sent))
+            count = max(0, min(count, self._wave_length(count, cores, now) - self._sent))
             self._sent, self._began = self._sent + count, min(self._began, now) if count else self._began
         return size, count
+
+    def _wave_length(self, wanted: int, cores: int, now: float) -> int:
+        """Returns the maximum number of batches of the present wave. The waiting calls need `wanted` batches."""
+        if now > self._began + _OVERDUE_SECONDS:
+            return _OVERDUE_WAVE
+        # A further wave would take longer than the few chunks that it could save.
+        is_last = not self._sent and wanted <= _BALANCED * cores
+        return min(wanted if is_last else _WAVE * cores, _OVERDUE_WAVE)
 
     def record(self, calls: int, seconds: float | None, stranger: str = "") -> None:
         """Notes that a batch has ended. `seconds` is its processor time, or `None` if it has failed.
@@ -83,7 +94,7 @@ class Sizer:
             return
         self._finished += 1
         self._claims[stranger] = max(self._claims.get(stranger, 0), per_call)
-        if seconds is not None and seconds >= _MEASURABLE:
+        if seconds is not None and seconds >= (_MEASURABLE if calls > 1 else _LONGEST):
             self._measured.add(stranger)
         is_alone = self._finished >= self._sent and len(self._claims) == 1
         if "" in self._measured or len(self._measured) > (0 if is_alone else 1):

@@ -43,8 +43,17 @@ def test_short_calls_share_chunks_and_long_ones_do_not(swarm):
 def test_a_slow_start_of_the_first_chunk_is_not_taken_for_the_cost_of_a_call():
     sizer = Sizer()
     sizer.plan(10**6, 2, 0)
-    sizer.record(1, 0.025)
+    sizer.record(1, 0.060)
     assert sizer.plan(10**6, 2, 0)[1] == 0
+
+
+def test_calls_that_fit_into_few_batches_wait_for_no_further_wave():
+    assert Sizer().plan(30, 2, 0) == (1, 30)
+    sizer = Sizer()
+    assert sizer.plan(404, 2, 0) == (1, 4)
+    for _ in range(4):
+        sizer.record(1, 0.005)
+    assert sizer.plan(400, 2, 0) == (40, 10)
 
 
 def test_futures_work_with_wait_and_as_completed(swarm):
