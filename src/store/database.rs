@@ -7,10 +7,10 @@
 use std::collections::HashSet;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use essaim_jobs::{JobId, NodeId, WireError, decode, encode, manifest};
+use essaim_jobs::{JobId, NodeId, decode, encode, manifest};
 use redb::{
     Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
     Table, TableDefinition, TableHandle, WriteTransaction,
@@ -18,8 +18,8 @@ use redb::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::StoreError;
 use super::database_file::{self, DatabaseFile};
-use super::disk_budget::is_full;
 use super::result_cache::{BatchDigest, CacheKey, CachedJob};
 use super::saved_job::JobRow;
 use crate::private_files;
@@ -58,89 +58,6 @@ const PEERS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("peers");
 const OWN: TableDefinition<[u8; 32], ()> = TableDefinition::new("own peers");
 /// Maximum number of nodes with a stored reputation. The least recently seen are forgotten first.
 pub const PEERS_KEPT: usize = 4_096;
-
-/// Reason why a database cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// The home folder was created by another version of essaim.
-    #[error("this home has format version {0}, but this essaim reads version {VERSION}")]
-    Version(u64),
-    /// The database cannot be read or written, or is corrupt.
-    #[error("the home's database cannot be used: {0}")]
-    Database(Box<redb::Error>),
-    /// A file in the home folder cannot be read or written.
-    #[error("a file of the home cannot be used: {0}")]
-    Io(#[from] std::io::Error),
-    /// The disk that contains the home folder is full.
-    #[error("the disk of {0} is full")]
-    Full(PathBuf),
-    /// A row of the database cannot be decoded.
-    #[error("the home's database is corrupt: {0}")]
-    Spoilt(#[from] WireError),
-}
-
-macro_rules! from_redb {
-    ($($error:ident),*) => {
-        $(impl From<redb::$error> for StoreError {
-            fn from(error: redb::$error) -> StoreError {
-                StoreError::Database(Box::new(error.into()))
-            }
-        })*
-    };
-}
-from_redb!(
-    CommitError,
-    DatabaseError,
-    SetDurabilityError,
-    StorageError,
-    TableError,
-    TransactionError
-);
-
-impl StoreError {
-    /// Returns advice on how to resolve the error.
-    #[must_use]
-    pub fn hint(&self) -> &'static str {
-        match self {
-            StoreError::Version(_) => {
-                "use the version of essaim that made the home, or another home with --home DIR"
-            }
-            _ if self.is_full() => "make room, or choose a home on another disk with --home DIR",
-            _ if self.io().is_some_and(|error| error.kind() == ErrorKind::FileTooLarge) => {
-                "raise `ulimit -f`, which limits the length of files"
-            }
-            StoreError::Database(_) | StoreError::Io(_) | StoreError::Full(_) => {
-                "check that the home's folder is writable, or choose another home with --home DIR"
-            }
-            StoreError::Spoilt(_) => {
-                "move store.redb out of that folder; the jobs in the file are then lost"
-            }
-        }
-    }
-
-    /// Adds the path of `dir` to an error caused by a full disk. The user may have several disks.
-    pub(super) fn at(self, dir: &Path) -> StoreError {
-        if self.is_full() { StoreError::Full(dir.to_owned()) } else { self }
-    }
-
-    /// True if the error was caused by a full disk.
-    #[must_use]
-    pub fn is_full(&self) -> bool {
-        matches!(self, StoreError::Full(_)) || self.io().is_some_and(is_full)
-    }
-
-    /// Returns the operating system's error, if there is one.
-    fn io(&self) -> Option<&std::io::Error> {
-        match self {
-            StoreError::Io(error) => Some(error),
-            StoreError::Database(error) => match &**error {
-                redb::Error::Io(error) => Some(error),
-                _ => None,
-            },
-            _ => None,
-        }
-    }
-}
 
 /// Batch of outputs written together to a job's output file. They are adjacent in the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -252,7 +169,10 @@ impl Store {
         if done.as_ref().is_err_and(|error| error.io().is_some()) {
             self.file.on_failure();
         }
-        done
+        match self.file.path.as_deref().and_then(Path::parent) {
+            Some(home) => done.map_err(|error| error.at(home)),
+            None => done,
+        }
     }
 
     /// Opens a snapshot of the database for reading.
@@ -290,10 +210,7 @@ impl Store {
         for entry in table.iter()? {
             let (job, row) = entry?;
             let job = JobId(job.value());
-            match decode::<JobRow>(row.value(), ROW_BYTES) {
-                Ok(row) if row.manifest.body.version == manifest::VERSION => jobs.push((job, row)),
-                _ => tracing::warn!(job = %job.short(), "another version of essaim saved this job"),
-            }
+            jobs.extend(job_row(job, row.value()).map(|row| (job, row)));
         }
         Ok(jobs)
     }
@@ -319,10 +236,10 @@ impl Store {
             .collect()
     }
 
-    /// Returns the database row of a job, if there is one.
+    /// Returns the database row of a job, if there is one that this version of essaim can read.
     pub(super) fn job(&self, job: JobId) -> Result<Option<JobRow>, StoreError> {
         let jobs = self.read()?.open_table(JOBS)?;
-        Ok(jobs.get(job.0)?.map(|row| decode(row.value(), ROW_BYTES)).transpose()?)
+        Ok(jobs.get(job.0)?.and_then(|row| job_row(job, row.value())))
     }
 
     /// Adds a job to the database. Adds the job's cache key too, if later jobs may reuse its
@@ -581,6 +498,16 @@ pub(super) fn keep_latest(
         }
     }
     Ok(())
+}
+
+/// Decodes the database row of a job. Returns `None` if another version of essaim has saved it.
+fn job_row(job: JobId, bytes: &[u8]) -> Option<JobRow> {
+    let is_current = |row: &JobRow| row.manifest.body.version == manifest::VERSION;
+    let row = decode(bytes, ROW_BYTES).ok().filter(is_current);
+    if row.is_none() {
+        tracing::warn!(job = %job.short(), "another version of essaim saved this job");
+    }
+    row
 }
 
 fn remove_cached(change: &WriteTransaction, jobs: &[JobId]) -> Result<(), StoreError> {

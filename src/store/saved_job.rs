@@ -135,6 +135,14 @@ impl SavedJob {
         Ok(rows.into_iter().map(|(job, row)| SavedJob::of_row(home, job, row)).collect())
     }
 
+    /// Returns the job with the identifier `job`, if it is stored in `home`.
+    ///
+    /// # Errors
+    /// Returns an error if the home's database cannot be read.
+    pub fn find(home: &Home, job: JobId) -> Result<Option<SavedJob>, StoreError> {
+        Ok(home.store().job(job)?.map(|row| SavedJob::of_row(home, job, row)))
+    }
+
     /// Returns an ended job whose outputs are still in the result cache. Its program is there only
     /// if the program reduces the outputs to one result.
     #[must_use]

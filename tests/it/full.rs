@@ -173,15 +173,17 @@ fn a_disk_that_fills_during_spooling_or_saving_damages_nothing() {
     let Some(disk) = Disk::new(&world) else { return };
     let (worker, home) = (Worker::start(world.alone("join")), disk.path("home"));
     let input: String = (0..300_000).map(|n| format!("{n}\n")).collect();
+    let (last, whole) = (world.file("last", "end\n"), format!("{input}end\n").into_bytes());
     let try_in = |home: &Path| {
         let mut command = world.bare("run");
         command
             .args(["--no-mdns", "--cpus", "0", "--peer", &worker.address])
             .arg("--home")
             .arg(home);
-        run(command.arg(guest("echo")), input.as_bytes())
+        // The output of this program does not depend on the chunk size, which varies with the load.
+        // Beside a file, standard input is spooled to its end, however long that takes.
+        run(command.arg(guest("through")).arg("-").arg(&last), input.as_bytes())
     };
-    let elsewhere = try_in(&world.dir.path().join("large")).well();
     // Free space rises from try to try, so that each step fails once: creating the home, spooling,
     // saving the job.
     for free in (0..).map(|step| step * 200) {
@@ -190,8 +192,10 @@ fn a_disk_that_fills_during_spooling_or_saving_damages_nothing() {
         disk.make_room();
         if ran.status == 0 {
             assert!(free > 2_000, "the input has two megabytes");
+            assert!(ran.stdout == whole, "the output differs");
             break;
         }
+        assert!(whole.starts_with(&ran.stdout), "the part of the output differs");
         let has_begun = ran.stderr.contains("essaim attach");
         says(&ran, &[&home.display().to_string(), "make room"]);
         assert!(!has_begun || ran.stderr.contains("cannot keep an output"), "{}", ran.stderr);
@@ -212,7 +216,31 @@ fn a_disk_that_fills_during_spooling_or_saving_damages_nothing() {
         );
         fs::remove_dir_all(&home).unwrap();
     }
-    assert!(try_in(&home).well().stdout == elsewhere.stdout, "the output differs");
+    assert!(try_in(&home).well().stdout == whole, "the output differs");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_run_succeeds_if_its_disk_refuses_all_writes_after_the_last_output() {
+    use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+    let world = World::new("last");
+    let (worker, home) = (Worker::start(world.alone("join")), world.dir.path().join("home"));
+    let mut command = world.bare("run");
+    job(command.arg("--json"), &worker, &home);
+    // The command cannot end before its output is read.
+    let (mut child, events) = spawn(command.stdout(Stdio::piped()));
+    wait_for(&events, "submitted");
+    until("all outputs are safe", || world.jobs(&home).iter().any(|job| job["sealed"] == CHUNKS));
+    // On a full disk, the database might still have room in its own file.
+    let nothing = Rlimit { current: Some(0), maximum: Some(0) };
+    prlimit(Some(Pid::from_child(&child)), Resource::Fsize, nothing).unwrap();
+    let mut output = Vec::new();
+    child.stdout.take().unwrap().read_to_end(&mut output).unwrap();
+    assert!(output == whole(), "the output differs");
+    let remains = wait_for(&events, "remains");
+    assert!(remains["hint"].as_str().unwrap().contains("ulimit -f"), "{remains}");
+    assert!(child.wait().unwrap().success());
 }
 
 #[test]

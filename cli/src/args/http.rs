@@ -6,7 +6,7 @@ use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches};
 
 use super::values::{http_address, http_host};
-use super::{Run, TrustArg, command};
+use super::{Run, TrustArg, command, trusts_all_by_default};
 use crate::config::Config;
 use crate::fail::Fail;
 use crate::options::{InputOptions, OutputOptions, RunOptions};
@@ -117,7 +117,7 @@ pub fn job_options(words: &[String], is_private: bool) -> Result<RunOptions, Fai
         }
     }
     let mut run = Run::from_arg_matches(&matches).map_err(wrong)?;
-    if is_private && !is_given("trust") && !config.has("run", "trust") {
+    if trusts_all_by_default(is_private, &config) && !is_given("trust") {
         run.checks.trust = TrustArg::Own;
     }
     let options = run.options();

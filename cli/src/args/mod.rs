@@ -489,7 +489,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
         }
     };
     let is_private = matches.get_one("swarm").is_some_and(SwarmName::is_private);
-    let trusts_all = is_private && !config.has("run", "trust");
+    let trusts_all = trusts_all_by_default(is_private, &config);
     if trusts_all {
         let own = |run: clap::Command| run.mut_arg("trust", |trust| trust.default_value("own"));
         defaults = defaults.mut_subcommand("run", own);
@@ -530,4 +530,9 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
         None => {}
     }
     Ok(Parsed { global: cli.global, command: cli.command, configured })
+}
+
+/// True if `--trust own` is the default. It is in a private swarm, unless the settings say otherwise.
+fn trusts_all_by_default(is_private: bool, config: &Config) -> bool {
+    is_private && !config.has("run", "trust")
 }

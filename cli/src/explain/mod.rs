@@ -258,8 +258,7 @@ fn of_detached(home: &Path, job: &KnownJob, outcomes: &[JobOutcome]) -> Finding 
 fn of_stored(home: &Path, job: JobId, chunk: u32) -> Option<Finding> {
     let home = Home::open(home).ok()?;
     let me = NodeId(home.keypair("node").ok()?.public());
-    let saved = SavedJob::all(&home).ok()?.into_iter().find(|saved| saved.id() == job);
-    let saved = saved.or_else(|| SavedJob::ended(&home, job))?;
+    let saved = SavedJob::find(&home, job).ok()?.or_else(|| SavedJob::ended(&home, job))?;
     let (row, inputs, outputs) = saved.open().ok()?;
     let (manifest, inputs, outputs) =
         (Arc::new(row.manifest.body), Arc::new(inputs), Arc::new(outputs));

@@ -236,8 +236,7 @@ impl Monitor {
     /// Returns an error if the job has ended, and its files are gone.
     pub fn saved(&self, job: JobId) -> Result<SavedJob, Problem> {
         let home = self.node.home();
-        let all = SavedJob::all(home).map_err(|error| Problem::of_disk(&error))?;
-        let saved = all.into_iter().find(|saved| saved.id() == job);
+        let saved = SavedJob::find(home, job).map_err(|error| Problem::of_disk(&error))?;
         saved.or_else(|| SavedJob::ended(home, job)).ok_or_else(|| gone(job))
     }
 

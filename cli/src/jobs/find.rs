@@ -248,8 +248,8 @@ pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Home, SavedJob
         HomeError::InUse(_) => Unavailable::HomeInUse(in_use(&job.id.short(), &job.home)),
         error => Fail::of(&error, error.hint()).into(),
     })?;
-    let mut saved = SavedJob::all(&home).map_err(|e| Fail::of(&e, e.hint()))?.into_iter();
-    let saved = saved.find(|saved| saved.id() == job.id).ok_or_else(|| {
+    let saved = SavedJob::find(&home, job.id).map_err(|e| Fail::of(&e, e.hint()))?;
+    let saved = saved.ok_or_else(|| {
         let message = format!("job {prefix} has just finished");
         Fail::new(message, "`essaim jobs` lists the remaining jobs")
     })?;

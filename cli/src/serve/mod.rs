@@ -163,15 +163,14 @@ impl Server {
     }
 
     async fn attach(&self, name: &str) -> Result<Job, Fail> {
-        let id = JobId::parse(name);
-        if self.jobs.values().any(|followed| Some(followed.job.id) == id) {
+        let unknown =
+            || Fail::new(format!("this machine has no job {name}"), "`essaim jobs` lists its jobs");
+        let id = JobId::parse(name).ok_or_else(unknown)?;
+        if self.jobs.values().any(|followed| followed.job.id == id) {
             return Err(Fail::new(format!("job {name} is attached already"), "use that job"));
         }
-        let saved = SavedJob::all(self.node.home()).map_err(|e| Fail::of(&e, e.hint()))?;
-        let saved = saved.into_iter().find(|saved| Some(saved.id()) == id).ok_or_else(|| {
-            Fail::new(format!("this machine has no job {name}"), "`essaim jobs` lists its jobs")
-        })?;
-        self.node.attach(saved).await.map_err(|e| Fail::of(&e, e.hint()))
+        let saved = SavedJob::find(self.node.home(), id).map_err(|e| Fail::of(&e, e.hint()))?;
+        self.node.attach(saved.ok_or_else(unknown)?).await.map_err(|e| Fail::of(&e, e.hint()))
     }
 
     /// Tells the client that a job has started, and then sends its results.

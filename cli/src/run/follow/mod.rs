@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
+use essaim_jobs::Diagnostic;
 use essaim_worker::{Program, StopFlag};
 use serde_json::json;
 use tokio::sync::oneshot;
@@ -141,7 +142,11 @@ pub async fn follow_to_end(
         console.report(format!("essaim: {failures}"), "failures", fields);
     }
     let summary = outcome.map_err(Stop::into_fail)?;
-    forgotten.map_err(|e| Fail::of(&e, e.hint()))?;
+    if let Err(error) = forgotten {
+        let message = format!("the job is done, but remains on this machine: {error}");
+        let hint = format!("{}; `essaim cancel` then removes the job", error.hint());
+        console.warn(&Diagnostic::new(message, hint), "remains");
+    }
     let summary = Summary { combined, trusts_all, ..summary.without(segments.failures().chunks()) };
     let took = began.elapsed();
     let fields = summary.fields(&total, me, took, job_took);
