@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_jobs::archive::{Entry, Index};
-use essaim_test_support::until;
+use essaim_test_support::{until, until_every};
 use essaim_worker::{DataFile, Failure};
 
 use crate::corpus;
@@ -103,6 +103,26 @@ fn jobs_with_data_files_that_follow_one_another_share_a_process() {
         assert!(node.run(job, "").unwrap().is_empty());
     }
     assert_eq!(node.ids(), first);
+}
+
+#[test]
+fn chunks_of_a_job_without_data_do_not_keep_the_data_files_of_an_ended_job_open() {
+    let mut node = Node::with(|config| {
+        (config.cpus, config.linger) = (1, Duration::from_secs(3_600));
+    });
+    // The lock lasts as long as any process has this file open.
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let locked = Arc::new(file.reopen().unwrap());
+    locked.lock().unwrap();
+    let data = vec![DataFile::of("data".into(), locked).unwrap()];
+    let job = node.load_with(NOTHING, limits(|_| {}), data).unwrap();
+    assert!(node.run(job, "").unwrap().is_empty());
+    assert!(file.as_file().try_lock().is_err());
+    node.forget_job(job);
+    let other = node.job_of(job, Vec::new());
+    assert!(node.run(other, "").unwrap().is_empty());
+    let (pause, patience) = (Duration::from_millis(10), Duration::from_secs(30));
+    until_every(pause, patience, "the file is closed", || file.as_file().try_lock().is_ok());
 }
 
 #[test]

@@ -49,8 +49,8 @@ struct Process {
     service: Service,
     node: Reader<UnixStream>,
     jobs: HashSet<u64>,
-    /// The only one of `jobs` with data files, if there is one. The process has the files open, and
-    /// their names in memory.
+    /// Job with data files, which is then the only one of `jobs`. The process has the files open,
+    /// and their names in memory.
     data_job: Option<u64>,
     /// True if the process keeps much memory that a chunk has used. It gets no more chunks.
     is_worn: bool,
@@ -197,7 +197,7 @@ fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let say = |request: &Request| frame::write(process.node.get_ref(), request);
     if !process.jobs.contains(&job) {
         let has_data = !spec.data.files().is_empty();
-        if has_data || process.jobs.len() >= KNOWN_JOBS {
+        if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
             process.jobs.drain().try_for_each(|job| say(&Request::ForgetJob { job }))?;
             process.data_job = has_data.then_some(job);
         }
