@@ -17,11 +17,13 @@ import math
 _SHORTEST, _LONGEST = 0.020, 0.100
 # Processor time that a batch of a wave takes at most, in seconds. Most take far less.
 _PROBING = 0.200
-# Processor time from which on a batch shows the cost of its calls, in seconds. A single call needs `_LONGEST`, because it
-# may be the first chunk of a new process, which can take as long as this.
+# Processor time from which on a batch shows the cost of its calls, in seconds. The first wave needs `_LONGEST`,
+# because the first chunk of a new process can take as long as this.
 _MEASURABLE = 0.040
 # Number of batches per core in a wave, and in a job that is long enough for it.
 _WAVE, _BALANCED = 2, 16
+# Maximum ratio of the size of a batch in the last wave to the number of calls in all earlier waves.
+_LEAP = 16
 # Seconds after which a wave counts as overdue, and the number of batches that it may then have.
 _OVERDUE_SECONDS, _OVERDUE_WAVE = 1.0, 2_048
 # Maximum number of calls in a batch.
@@ -39,6 +41,8 @@ class Sizer:
         self.is_probing = fixed is None
         # Upper bound on the processor time of a call. It contains a share of the chunk's own cost.
         self._seconds = _PROBING
+        # Number of the calls of all waves that have ended.
+        self._sampled = 0
         self._begin_wave()
 
     def _begin_wave(self) -> None:
@@ -68,16 +72,16 @@ class Sizer:
         size = max(1, min(int(target / self._seconds), share, _MOST_CALLS))
         count = math.ceil(waiting / size)
         if self.is_probing:
-            count = max(0, min(count, self._wave_length(count, cores, now) - self._sent))
+            count = max(0, min(count, self._wave_length(size, count, cores, now) - self._sent))
             self._sent, self._began = self._sent + count, min(self._began, now) if count else self._began
         return size, count
 
-    def _wave_length(self, wanted: int, cores: int, now: float) -> int:
-        """Returns the maximum number of batches of the present wave. The waiting calls need `wanted` batches."""
+    def _wave_length(self, size: int, wanted: int, cores: int, now: float) -> int:
+        """Returns the maximum number of batches of the present wave. The waiting calls need `wanted` batches of `size`."""
         if now > self._began + _OVERDUE_SECONDS:
             return _OVERDUE_WAVE
         # A further wave would take longer than the few chunks that it could save.
-        is_last = not self._sent and wanted <= _BALANCED * cores
+        is_last = not self._sent and wanted <= _BALANCED * cores and size <= max(1, _LEAP * self._sampled)
         return min(wanted if is_last else _WAVE * cores, _OVERDUE_WAVE)
 
     def record(self, calls: int, seconds: float | None, stranger: str = "") -> None:
@@ -92,9 +96,10 @@ class Sizer:
             self._claims = dict([*self._claims.items(), (stranger, per_call)][-_WITNESSES:])
             self._seconds += (min(per_call, self._confirmed()) - self._seconds) / 4
             return
-        self._finished += 1
+        self._finished, self._sampled = self._finished + 1, self._sampled + calls
+        is_first_wave = self._sampled == self._finished
         self._claims[stranger] = max(self._claims.get(stranger, 0), per_call)
-        if seconds is not None and seconds >= (_MEASURABLE if calls > 1 else _LONGEST):
+        if seconds is not None and seconds >= (_LONGEST if is_first_wave else _MEASURABLE):
             self._measured.add(stranger)
         is_alone = self._finished >= self._sent and len(self._claims) == 1
         if "" in self._measured or len(self._measured) > (0 if is_alone else 1):

@@ -33,11 +33,23 @@ def test_a_map_returns_all_results_in_order_and_leaves_nothing_behind(swarm):
     until(lambda: not saved_jobs(swarm) and not swarm.jobs())
 
 
-def test_short_calls_share_chunks_and_long_ones_do_not(swarm):
+def test_short_calls_share_chunks(swarm):
     # Each chunk has its own copy of the list.
     calls = []
     assert list(swarm.map(lambda _: calls.append(0) or len(calls), range(5_000))).count(1) < 2_500
-    assert set(swarm.map(lambda _: spin(2_000_000) and calls.append(0) or len(calls), range(8))) == {1}
+
+
+def after_first_wave(calls, seconds):
+    """Returns a sizer for two cores whose first four calls, of `calls`, have taken `seconds` each."""
+    sizer = Sizer()
+    assert sizer.plan(calls, 2, 0) == (1, 4)
+    for _ in range(4):
+        sizer.record(1, seconds)
+    return sizer
+
+
+def test_long_calls_do_not_share_chunks():
+    assert after_first_wave(1_004, 0.150).plan(1_000, 2, 0) == (1, 1_000)
 
 
 def test_a_slow_start_of_the_first_chunk_is_not_taken_for_the_cost_of_a_call():
@@ -49,11 +61,18 @@ def test_a_slow_start_of_the_first_chunk_is_not_taken_for_the_cost_of_a_call():
 
 def test_calls_that_fit_into_few_batches_wait_for_no_further_wave():
     assert Sizer().plan(30, 2, 0) == (1, 30)
-    sizer = Sizer()
-    assert sizer.plan(404, 2, 0) == (1, 4)
-    for _ in range(4):
-        sizer.record(1, 0.005)
-    assert sizer.plan(400, 2, 0) == (40, 10)
+    assert after_first_wave(404, 0.005).plan(400, 2, 0) == (40, 10)
+
+
+def test_four_cheap_calls_do_not_decide_the_batches_of_thousands():
+    assert after_first_wave(6_404, 0.001).plan(6_400, 2, 0) == (200, 4)
+
+
+def test_single_calls_of_a_later_wave_show_their_cost():
+    sizer = after_first_wave(1_004, 0.060)
+    assert sizer.plan(1, 2, 0) == (1, 1)
+    sizer.record(1, 0.060)
+    assert not sizer.is_probing
 
 
 def test_futures_work_with_wait_and_as_completed(swarm):
