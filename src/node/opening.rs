@@ -131,10 +131,7 @@ impl Node {
         if saved.row().manifest.body.swarm != self.swarm {
             return Err(SubmitError::OtherSwarm);
         }
-        let author = match saved.author_key()? {
-            Some(seed) => Keypair::from_seed(&seed),
-            None => self.home.keypair("author")?,
-        };
+        let author = self.author(saved.author_key()?)?;
         if saved.row().manifest.body.author.0 != author.public() {
             return Err(SubmitError::NotTheAuthor);
         }

@@ -41,8 +41,7 @@ impl Node {
         prefix: &str,
         key: Option<[u8; 32]>,
     ) -> Result<SavedJob, SubmitError> {
-        let author =
-            key.map_or_else(|| self.home.keypair("author"), |seed| Ok(Keypair::from_seed(&seed)))?;
+        let author = self.author(key)?;
         let announcement = self.find_job(prefix, &author, Search::Latest).await?;
         let (manifest, location) = (announcement.manifest(), announcement.location());
         let source = self.source().await;
@@ -74,6 +73,20 @@ impl Node {
     pub async fn revoke(&self, prefix: &str, key: [u8; 32]) -> Result<(JobId, usize), SubmitError> {
         let author = Keypair::from_seed(&key);
         let job = self.find_job(prefix, &author, Search::Job).await?.location().job;
+        Ok((job, self.revoke_known(job, Some(key)).await?))
+    }
+
+    /// Tells all members of a job that is not open at this node that it is cancelled. `key` is its
+    /// author's, by default the home's own key. Returns the number of members that have confirmed.
+    ///
+    /// # Errors
+    /// Returns an error if the home's key cannot be read, or if the node is shutting down.
+    pub async fn revoke_known(
+        &self,
+        job: JobId,
+        key: Option<[u8; 32]>,
+    ) -> Result<usize, SubmitError> {
+        let author = self.author(key)?;
         let statement = Box::new(Signed::sign(Close { job, reason: Reason::Cancelled }, &author));
         let (count, mut confirmed) = watch::channel(0);
         let command = Command::Revoke(statement, count);
@@ -83,8 +96,15 @@ impl Node {
         while let Ok(Ok(())) = tokio::time::timeout(within, confirmed.changed()).await {
             within = NEXT_CONFIRMATION_WITHIN;
         }
-        let confirmed = *confirmed.borrow();
-        Ok((job, confirmed))
+        Ok(*confirmed.borrow())
+    }
+
+    /// Returns the author's key with the seed `key`, or else the home's own one.
+    pub(super) fn author(&self, key: Option<[u8; 32]>) -> Result<Keypair, SubmitError> {
+        match key {
+            Some(seed) => Ok(Keypair::from_seed(&seed)),
+            None => Ok(self.home.keypair("author")?),
+        }
     }
 
     /// Returns the latest announcement of the author's job whose identifier starts with `prefix`.

@@ -155,8 +155,8 @@ impl Store {
         &self,
         of: impl FnOnce(&WriteTransaction) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
-        let database = self.file.database()?;
         let run = || {
+            let database = self.file.database()?;
             let mut change = database.begin_write()?;
             change.set_durability(Durability::Immediate)?;
             // Bytes sent by a peer must not be able to pass for a complete transaction.
@@ -165,19 +165,13 @@ impl Store {
             change.commit()?;
             Ok(out)
         };
-        let done: Result<T, StoreError> = run();
-        if done.as_ref().is_err_and(|error| error.io().is_some()) {
-            self.file.on_failure();
-        }
-        match self.file.path.as_deref().and_then(Path::parent) {
-            Some(home) => done.map_err(|error| error.at(home)),
-            None => done,
-        }
+        run().map_err(|error| self.file.on_failure(error))
     }
 
     /// Opens a snapshot of the database for reading.
     pub(super) fn read(&self) -> Result<ReadTransaction, StoreError> {
-        Ok(self.file.database()?.begin_read()?)
+        let begin = || Ok(self.file.database()?.begin_read()?);
+        begin().map_err(|error| self.file.on_failure(error))
     }
 
     /// Returns a number that is greater than all numbers returned before, by at least 2^32. A node

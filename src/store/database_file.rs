@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError};
 
-use super::free_bytes;
+use super::{StoreError, free_bytes};
 use crate::private_files;
 
 /// Maximum memory for the database's cache, in bytes.
@@ -38,6 +38,11 @@ pub(super) fn open(path: &Path) -> Result<Database, DatabaseError> {
     Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(FileBackend::new(file)?)
 }
 
+/// True if the disk of `path` has enough free space to open a database again.
+fn has_room(path: &Path) -> bool {
+    free_bytes(path).is_ok_and(|free| free >= ROOM_BYTES)
+}
+
 impl DatabaseFile {
     pub(super) fn new(database: Database) -> DatabaseFile {
         let state = State { database: Some(Arc::new(database)), has_failed: false };
@@ -47,8 +52,7 @@ impl DatabaseFile {
     /// Returns the database for one transaction.
     pub(super) fn database(&self) -> Result<Arc<Database>, DatabaseError> {
         let mut state = self.state();
-        let has_room = |path: &&PathBuf| free_bytes(path).is_ok_and(|free| free >= ROOM_BYTES);
-        let reopened = self.path.as_ref().filter(|_| state.has_failed).filter(has_room);
+        let reopened = self.path.as_ref().filter(|path| state.has_failed && has_room(path));
         if let Some(path) = reopened {
             // The old database has locked the file.
             state.database = None;
@@ -58,12 +62,42 @@ impl DatabaseFile {
         state.database.clone().ok_or_else(full)
     }
 
-    /// Notes that the disk has refused a write.
-    pub(super) fn on_failure(&self) {
-        self.state().has_failed = true;
+    /// Notes a failed transaction. Returns its error, which names the folder if its disk is full.
+    pub(super) fn on_failure(&self, error: StoreError) -> StoreError {
+        if error.io().is_some() || error.is_of_earlier_failure() {
+            self.state().has_failed = true;
+        }
+        match self.path.as_deref().and_then(Path::parent) {
+            Some(dir) if error.is_of_earlier_failure() && !has_room(dir) => {
+                StoreError::Full(dir.to_owned())
+            }
+            Some(dir) => error.at(dir),
+            None => error,
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use redb::backends::InMemoryBackend;
+
+    use super::*;
+
+    #[test]
+    fn an_earlier_failure_is_blamed_on_the_disk_only_if_that_has_no_room() {
+        let message = |dir: &Path| {
+            let database = Builder::new().create_with_backend(InMemoryBackend::new()).unwrap();
+            let file = DatabaseFile { path: Some(dir.join("file")), ..DatabaseFile::new(database) };
+            let error = file.on_failure(redb::StorageError::PreviousIo.into());
+            assert!(file.state().has_failed);
+            error.to_string()
+        };
+        // This file system has no free blocks.
+        assert_eq!(message(Path::new("/proc")), "the disk of /proc is full");
+        assert!(!message(&std::env::temp_dir()).contains("full"));
     }
 }

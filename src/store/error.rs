@@ -32,7 +32,7 @@ macro_rules! from_redb {
     ($($error:ident),*) => {
         $(impl From<redb::$error> for StoreError {
             fn from(error: redb::$error) -> StoreError {
-                StoreError::of_database(error.into())
+                StoreError::Database(Box::new(error.into()))
             }
         })*
     };
@@ -47,14 +47,6 @@ from_redb!(
 );
 
 impl StoreError {
-    fn of_database(error: redb::Error) -> StoreError {
-        match error {
-            // After a failed write, the database is opened again unless the disk has no room.
-            redb::Error::PreviousIo => StoreError::Io(ErrorKind::StorageFull.into()),
-            error => StoreError::Database(Box::new(error)),
-        }
-    }
-
     /// Returns advice on how to resolve the error.
     #[must_use]
     pub fn hint(&self) -> &'static str {
@@ -86,6 +78,11 @@ impl StoreError {
         matches!(self, StoreError::Full(_)) || self.io().is_some_and(is_full)
     }
 
+    /// True if the database refuses to work because an earlier read or write has failed.
+    pub(super) fn is_of_earlier_failure(&self) -> bool {
+        matches!(self, StoreError::Database(error) if matches!(**error, redb::Error::PreviousIo))
+    }
+
     /// Returns the operating system's error, if there is one.
     pub(super) fn io(&self) -> Option<&std::io::Error> {
         match self {
@@ -96,16 +93,5 @@ impl StoreError {
             },
             _ => None,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_database_that_refuses_after_a_failed_write_reports_a_full_disk() {
-        let error = StoreError::from(redb::StorageError::PreviousIo).at(Path::new("/home"));
-        assert_eq!(error.to_string(), "the disk of /home is full");
     }
 }

@@ -266,6 +266,21 @@ fn a_job_without_its_author_can_be_cancelled() {
 }
 
 #[test]
+fn a_job_whose_data_file_was_deleted_can_be_cancelled() {
+    let begun = Begun::new("deleted");
+    let data = begun.world.file("data", "bees");
+    let mut command = begun.verb("run");
+    command.args(["--cpus", "0", "--data"]).arg(format!("data={}", data.display()));
+    command.arg(guest("brief")).arg(":::").args((0..CHUNKS).map(|n| n.to_string()));
+    let (author, job) = begun.submit_by(command);
+    author.kill();
+    std::fs::remove_file(data).unwrap();
+    let cancelled = run(begun.verb("cancel").arg(&job), b"").well().event("cancelled");
+    assert_eq!(cancelled["peers"], 1, "{cancelled}");
+    assert!(begun.listed().is_empty());
+}
+
+#[test]
 fn a_job_can_be_attached_on_another_machine_with_the_authors_key() {
     let begun = Begun::new("elsewhere");
     let (mut others, mut doomed) =

@@ -16,7 +16,7 @@ use crate::node::NodeOptions;
 use crate::run::live_peers;
 use essaim::control;
 use essaim::machine::half_memory;
-use essaim::node::{Job, Node, Terms};
+use essaim::node::{Job, Node, SubmitError, Terms};
 use essaim::sandbox;
 use essaim::store::{Home, SavedJob};
 
@@ -72,16 +72,27 @@ async fn cancel_stored(
 ) -> Result<(), Fail> {
     let id = saved.id();
     let node = start(options, home).await?;
-    let mut job = node.attach(saved).await.map_err(|e| Fail::of(&e, e.hint()))?;
-    let informed = wait_for_workers(&mut job, node.net().node()).await;
-    node.cancel(id).await;
-    // The job may have finished already.
-    let _ = tokio::time::timeout(PEERS_TIMEOUT, job.ended).await;
+    let informed = inform_workers(&node, saved).await.map_err(|e| Fail::of(&e, e.hint()))?;
     let forgotten = node.forget(id);
     node.shutdown().await;
     forgotten.map_err(|e| Fail::of(&e, e.hint()))?;
     report(console, id, informed);
     Ok(())
+}
+
+/// Tells the peers that work on a stored job that it is cancelled. Returns their number.
+async fn inform_workers(node: &Node, saved: SavedJob) -> Result<usize, SubmitError> {
+    let (id, key) = (saved.id(), saved.author_key()?);
+    let mut job = match node.attach(saved).await {
+        // Without its data files, a job cannot be opened.
+        Err(SubmitError::Changed(_)) => return node.revoke_known(id, key).await,
+        job => job?,
+    };
+    let informed = wait_for_workers(&mut job, node.net().node()).await;
+    node.cancel(id).await;
+    // The job may have finished already.
+    let _ = tokio::time::timeout(PEERS_TIMEOUT, job.ended).await;
+    Ok(informed)
 }
 
 /// Cancels a job that was submitted on another machine.

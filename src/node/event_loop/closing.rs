@@ -153,6 +153,7 @@ impl EventLoop {
         for peer in self.connected.clone() {
             self.send_close(peer);
         }
+        self.find_workers();
     }
 
     /// Tells a peer that a job was cancelled, and asks the peer to confirm. A peer that has ended

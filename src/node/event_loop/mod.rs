@@ -328,7 +328,7 @@ impl EventLoop {
     /// that connects is greeted.
     fn find_workers(&self) {
         let is_searching = self.wanted.as_ref().is_some_and(|(_, found)| !found.is_closed());
-        if !self.jobs.own().is_empty() || is_searching {
+        if !self.jobs.own().is_empty() || is_searching || self.revoked.is_some() {
             let net = self.node.net.clone();
             self.tasks.spawn(async move { drop(net.find_spare().await) });
         }

@@ -144,7 +144,8 @@ pub async fn follow_to_end(
     let summary = outcome.map_err(Stop::into_fail)?;
     if let Err(error) = forgotten {
         let message = format!("the job is done, but remains on this machine: {error}");
-        let hint = format!("{}; `essaim cancel` then removes the job", error.hint());
+        let remove = "`essaim jobs` lists the job, and `essaim cancel JOB` removes it";
+        let hint = format!("{}; {remove}", error.hint());
         console.warn(&Diagnostic::new(message, hint), "remains");
     }
     let summary = Summary { combined, trusts_all, ..summary.without(segments.failures().chunks()) };

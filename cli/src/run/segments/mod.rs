@@ -95,6 +95,8 @@ pub struct Segments {
     queue: SegmentSender,
     /// Error that occurred while reading the input.
     trouble: Option<Fail>,
+    /// Reason why a finished job has remained on the disk after the end of the input.
+    remains: Option<StoreError>,
     failures: Failures,
     is_streamed: bool,
     is_cut_short: bool,
@@ -124,6 +126,7 @@ impl Segments {
             forgotten_bytes: 0,
             queue: sender,
             trouble: None,
+            remains: None,
             failures: Failures::new(me),
             is_cut_short: false,
             is_left: false,
@@ -209,8 +212,10 @@ impl Segments {
     /// Deletes the jobs whose outputs have been written, and requests more input. Blocks for a
     /// moment.
     pub fn tick(&mut self, node: &Node) {
-        if let Err(error) = self.forget_written(node) {
-            self.end_input(Fail::of(&error, error.hint()));
+        match self.forget_written(node) {
+            Ok(()) => {}
+            Err(error) if self.stream.is_some() => self.end_input(Fail::of(&error, error.hint())),
+            Err(error) => self.remains = Some(error),
         }
         if self.stream.is_some() {
             self.measure();
@@ -341,7 +346,8 @@ impl Segments {
         if is_left {
             return self.forget_written(node);
         }
-        self.open.drain(..).try_for_each(|open| node.forget(open.job.id))
+        self.open.drain(..).try_for_each(|open| node.forget(open.job.id))?;
+        self.remains.take().map_or(Ok(()), Err)
     }
 
     /// True if all jobs of the run are finished, including those that combine outputs.
