@@ -216,10 +216,11 @@ impl Blobs {
     pub fn finish(&self, writer: BlobWriter) -> BlobRef {
         let BlobWriter { file, offset, hasher, .. } = writer;
         let name = BlobRef { id: BlobId(*hasher.finalize().as_bytes()), len: hasher.count() };
-        if self.state().known.contains_key(&name.id) {
+        // The use is counted first. Otherwise, an equal blob could be forgotten in between.
+        let blob = Blob::File { file: Arc::clone(&file), offset, len: name.len };
+        if self.add_use(name.id, blob) > 1 {
             self.release(&file, offset, name.len);
         }
-        self.add_use(name.id, Blob::File { file, offset, len: name.len });
         name
     }
 
@@ -302,14 +303,17 @@ impl Blobs {
         }
     }
 
-    fn add_use(&self, id: BlobId, blob: Blob) {
+    /// Adds one to a blob's reference count, and returns the count. Keeps `blob` only if it is new.
+    fn add_use(&self, id: BlobId, blob: Blob) -> u32 {
         let mut state = self.state();
         let in_memory = if let Blob::Memory(bytes) = &blob { bytes.len() } else { 0 };
         let stored = state.known.entry(id).or_insert(StoredBlob { blob, uses: 0 });
         stored.uses += 1;
-        if stored.uses == 1 {
+        let uses = stored.uses;
+        if uses == 1 {
             state.in_memory += in_memory;
         }
+        uses
     }
 
     fn segments(&self) -> MutexGuard<'_, Segments> {

@@ -243,3 +243,22 @@ fn blobs_that_arrive_at_the_same_time_keep_to_their_authors_shares() {
     drop(one);
     fill(&other, 2).unwrap();
 }
+
+#[test]
+fn a_blob_is_whole_if_an_equal_one_is_forgotten_while_it_is_stored() {
+    let dir = tempfile::tempdir().unwrap();
+    let (blobs, bytes) = (limited(dir.path(), 1 << 30), [7; 4_096]);
+    let store_and_forget = || {
+        for _ in 0..5_000 {
+            let mut writer = blobs.begin_write(None, bytes.len() as u64).unwrap();
+            writer.write(&bytes).unwrap();
+            let name = blobs.finish(writer);
+            assert!(blobs.find(&name.id).unwrap().read(0, bytes.len()).unwrap() == bytes[..]);
+            blobs.forget(&name.id);
+        }
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(store_and_forget);
+        store_and_forget();
+    });
+}
