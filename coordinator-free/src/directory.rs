@@ -1,7 +1,8 @@
 //! Directory of the members of other groups, and the choice of a group for each new member. Only
 //! the author's member has one.
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use essaim_jobs::{NodeId, Signed};
@@ -18,8 +19,28 @@ pub(crate) struct Directory {
     records: BTreeMap<NodeId, Signed<Record>>,
     /// Arrival times of each member's two latest reports.
     told: BTreeMap<NodeId, [Duration; 2]>,
-    /// New members that were assigned to a group but have not reported from it yet.
+    /// New members that were assigned to a group but have not reported from it yet, each with the
+    /// group and the time.
     sent: BTreeMap<NodeId, (u64, Duration)>,
+    /// The members in `sent`, ordered by the time of their assignment.
+    sent_at: BTreeSet<(Duration, NodeId)>,
+    /// The members in `records` and in `sent`, by group. No group is empty.
+    groups: BTreeMap<u64, Group>,
+}
+
+/// Members of one group, as known to the author.
+#[derive(Clone, Debug, Default)]
+struct Group {
+    /// Members that have reported from the group.
+    reported: BTreeSet<NodeId>,
+    /// Members that were assigned to the group but have not reported from it yet.
+    sent: BTreeSet<NodeId>,
+}
+
+impl Group {
+    fn size(&self) -> usize {
+        self.reported.len() + self.sent.len()
+    }
 }
 
 impl Directory {
@@ -27,8 +48,17 @@ impl Directory {
         &self.records
     }
 
+    /// Returns the latest reports of the members of `group`.
+    pub(crate) fn records_of(
+        &self,
+        group: u64,
+    ) -> impl Iterator<Item = (&NodeId, &Signed<Record>)> {
+        let members = self.groups.get(&group).into_iter().flat_map(|group| &group.reported);
+        members.filter_map(|node| self.records.get_key_value(node))
+    }
+
     pub(crate) fn forget(&mut self, node: &NodeId) {
-        self.records.remove(node);
+        self.take_record(node);
         self.told.remove(node);
     }
 
@@ -39,10 +69,38 @@ impl Directory {
         node: NodeId,
         record: Signed<Record>,
     ) -> Option<Signed<Record>> {
-        self.sent.remove(&node);
-        let [.., last] = self.told.get(&node).copied().unwrap_or_default();
-        self.told.insert(node, [last, now]);
-        self.records.insert(node, record)
+        self.take_assignment(&node);
+        let told = self.told.entry(node).or_default();
+        *told = [told[1], now];
+        let old = self.take_record(&node);
+        self.groups.entry(record.body.group).or_default().reported.insert(node);
+        self.records.insert(node, record);
+        old
+    }
+
+    /// Removes and returns the latest report of a member.
+    fn take_record(&mut self, node: &NodeId) -> Option<Signed<Record>> {
+        let record = self.records.remove(node)?;
+        self.shrink(record.body.group, |group| group.reported.remove(node));
+        Some(record)
+    }
+
+    /// Removes the assignment of a new member, and returns the assigned group.
+    fn take_assignment(&mut self, node: &NodeId) -> Option<u64> {
+        let (group, at) = self.sent.remove(node)?;
+        self.sent_at.remove(&(at, *node));
+        self.shrink(group, |group| group.sent.remove(node));
+        Some(group)
+    }
+
+    /// Removes a member from a group with `remove`, and drops the group if it is then empty.
+    fn shrink(&mut self, group: u64, remove: impl FnOnce(&mut Group) -> bool) {
+        if let Entry::Occupied(mut entry) = self.groups.entry(group)
+            && remove(entry.get_mut())
+            && entry.get().size() == 0
+        {
+            entry.remove();
+        }
     }
 
     /// Returns the time of a recent report from each member selected by `counts`. `which` is 1 for
@@ -64,30 +122,32 @@ impl Directory {
         newcomer: NodeId,
         tuning: &Tuning,
     ) -> (u64, Vec<Contact>) {
-        let GroupSize { least, full, .. } = tuning.group;
-        self.sent.retain(|_, (_, at)| now < *at + BELIEVED);
-        let mut sizes: BTreeMap<u64, usize> = BTreeMap::new();
-        for signed in self.records.values() {
-            *sizes.entry(signed.body.group).or_default() += 1;
+        while let Some(&(_, node)) = self.sent_at.first().filter(|(at, _)| now >= *at + BELIEVED) {
+            self.take_assignment(&node);
         }
-        for (group, _) in self.sent.values() {
-            *sizes.entry(*group).or_default() += 1;
-        }
-        let sent_before = self.sent.get(&newcomer).map(|(group, _)| *group);
-        let others = || sizes.iter().filter(|(group, _)| **group != FIRST_GROUP);
-        let fullest = others().filter(|(_, size)| **size < full).max_by_key(|(_, size)| **size);
-        // A member that founds a group must not be alone there for long.
-        let smallest =
-            others().filter(|(_, size)| **size < full + least / 2).min_by_key(|(_, size)| **size);
-        let there = fullest.or(smallest).map(|(group, _)| *group);
-        let group = sent_before.or(there).unwrap_or_else(|| named_after(&newcomer));
-        self.sent.insert(newcomer, (group, now));
-        let there = self.records.iter().filter(|(_, signed)| signed.body.group == group);
-        let heard = there.map(|(node, signed)| (*node, left_ms(&signed.body)));
-        let sent = self.sent.iter().filter(|(node, (to, _))| *to == group && **node != newcomer);
-        let known = heard.chain(sent.map(|(node, _)| (*node, 0)));
+        let group = self.take_assignment(&newcomer).or_else(|| self.group_with_room(tuning.group));
+        let group = group.unwrap_or_else(|| named_after(&newcomer));
+        let heard = self.records_of(group).map(|(node, signed)| (*node, left_ms(&signed.body)));
+        let sent = self.groups.get(&group).into_iter().flat_map(|group| &group.sent);
+        let known = heard.chain(sent.map(|node| (*node, 0)));
         let contact = |(node, left_ms)| Contact { node, group, left_ms, members: 0 };
-        (group, known.map(contact).take(CONTACTS - 1).collect())
+        let contacts = known.map(contact).take(CONTACTS - 1).collect();
+        self.sent.insert(newcomer, (group, now));
+        self.sent_at.insert((now, newcomer));
+        self.groups.entry(group).or_default().sent.insert(newcomer);
+        (group, contacts)
+    }
+
+    /// Returns the fullest group with room, else the smallest group below the maximum size.
+    fn group_with_room(&self, GroupSize { least, full, .. }: GroupSize) -> Option<u64> {
+        let below = |limit: usize| {
+            let sizes = self.groups.iter().map(|(group, members)| (*group, members.size()));
+            sizes.filter(move |(group, size)| *group != FIRST_GROUP && *size < limit)
+        };
+        let fullest = below(full).max_by_key(|(_, size)| *size);
+        // A member that founds a group must not be alone there for long.
+        let chosen = fullest.or_else(|| below(full + least / 2).min_by_key(|(_, size)| *size));
+        chosen.map(|(group, _)| group)
     }
 }
 

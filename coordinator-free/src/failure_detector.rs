@@ -13,7 +13,6 @@ use essaim_jobs::NodeId;
 
 use crate::chunks::Chunks;
 use crate::context::Context;
-use crate::intervals;
 use crate::message::Record;
 use crate::peer::Peer;
 use crate::work_stealing::UNKNOWN_MICROS;
@@ -256,9 +255,9 @@ impl FailureDetector {
     /// Records a member's progress if its new report shows finished chunks, or no chunks to run.
     pub(crate) fn note_progress(&self, ctx: &mut Context, owner: NodeId, old: &Record) {
         let Some(new) = ctx.record_of(&owner) else { return };
-        let ran = !intervals::minus(&new.done, &old.done).is_empty();
-        let open = intervals::minus(&old.held, &old.done);
-        let idle = intervals::minus(&open, ctx.ledger.sealed()).is_empty();
+        let ran = !new.done.difference(&old.done).is_empty();
+        let open = old.held.difference(&old.done);
+        let idle = open.difference(ctx.ledger.sealed()).is_empty();
         let now = ctx.now;
         if let Some(peer) = ctx.peers.get_mut(&owner).filter(|_| ran || idle) {
             peer.liveness.progress = now;
@@ -285,8 +284,8 @@ impl FailureDetector {
         let (least, most) = (typical * u64::from(least), typical * u64::from(most));
         let sealed = ledger.sealed();
         let open = |record: &Record| {
-            let open = intervals::minus(&record.held, &record.done);
-            !intervals::minus(&open, sealed).is_empty()
+            let open = record.held.difference(&record.done);
+            !open.difference(sealed).is_empty()
         };
         let mut found = false;
         for (node, peer) in peers.iter_mut().filter(|(node, _)| **node != config.author_node) {

@@ -271,11 +271,10 @@ impl Gossip {
     ) -> impl Iterator<Item = &'a Signed<Record>> {
         let version = |node: &NodeId| known.get(&initials(node)).copied();
         let (me, fellow) = (ctx.config.me, ctx.is_fellow(&from));
-        let group = ctx.record_of(&from).map(|record| record.group);
+        let group = ctx.record_of(&from).map(|record| record.group).filter(|_| !fellow);
         // Members of another group tell one another; the author only sees to it that they have met.
-        let unmet = ctx.directory.records().iter().filter(move |(node, signed)| {
-            !fellow && **node != from && Some(signed.body.group) == group && version(node).is_none()
-        });
+        let there = group.into_iter().flat_map(|group| ctx.directory.records_of(group));
+        let unmet = there.filter(move |(node, _)| **node != from && version(node).is_none());
         // A member that lists this one and is no fellow does not know yet that this one has moved.
         let told = move |node: &NodeId| {
             if fellow { *node != from } else { *node == me && version(node).is_some() }

@@ -6,26 +6,6 @@ use std::ops::Range;
 use essaim_jobs::IntervalSet;
 use essaim_jobs::interval::Element;
 
-/// Returns the elements of `a` that are not in `b`.
-pub(crate) fn minus<T: Element>(a: &IntervalSet<T>, b: &IntervalSet<T>) -> IntervalSet<T> {
-    let (Some(first), holes) = (a.first(), b.spans()) else { return IntervalSet::new() };
-    let mut out = IntervalSet::new();
-    let mut from = holes.partition_point(|hole| hole.end <= first.into());
-    for span in a.spans() {
-        let mut start = span.start;
-        while from < holes.len() && holes[from].start < span.end {
-            out.insert(start..holes[from].start.max(start));
-            start = start.max(holes[from].end);
-            if holes[from].end > span.end {
-                break;
-            }
-            from += 1;
-        }
-        out.insert(start..span.end);
-    }
-    out
-}
-
 /// Returns the union of `sets`.
 pub(crate) fn union<'a, T: Element + 'a>(
     sets: impl IntoIterator<Item = &'a IntervalSet<T>>,
@@ -58,7 +38,7 @@ pub(crate) fn subtract<T: Element>(set: &mut IntervalSet<T>, elements: &Interval
     if elements.spans().len() <= 8 {
         set.subtract(elements);
     } else {
-        *set = minus(set, elements);
+        *set = set.difference(elements);
     }
 }
 
@@ -100,7 +80,7 @@ mod tests {
         #[test]
         fn sets_agree_with_element_by_element_operations((a, b) in sets()) {
             let (x, y) = (slow(&a), slow(&b));
-            prop_assert_eq!(slow(&minus(&a, &b)), &x - &y);
+            prop_assert_eq!(slow(&a.difference(&b)), &x - &y);
             prop_assert_eq!(slow(&union([&a, &b])), &x | &y);
             prop_assert_eq!(meet(&a, &b), !(&x & &y).is_empty());
         }

@@ -244,7 +244,7 @@ impl Ledger {
         if new.body.chunks.end() > self.chunks {
             return Err(Rejection::Chunks);
         }
-        let fresh = intervals::minus(&new.body.chunks, &self.sealed);
+        let fresh = new.body.chunks.difference(&self.sealed);
         if new.body.term < self.term || (fresh.is_empty() && new.body.term == self.term) {
             return Ok(ChunkSet::new());
         }
@@ -260,7 +260,7 @@ impl Ledger {
             self.seals.clear();
         }
         self.sealed = intervals::union([&self.sealed, &new.body.chunks]);
-        self.seals.retain(|old| !intervals::minus(&old.body.chunks, &new.body.chunks).is_empty());
+        self.seals.retain(|old| !old.body.chunks.difference(&new.body.chunks).is_empty());
         if self.seals.len() == SEALS {
             self.seals.remove(0);
         }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Keypair, Leaf, Receipt, Results, Signed};
 
 use crate::config::Tuning;
-use crate::intervals;
 
 /// A result kept by this member until the author has stored it.
 #[derive(Clone, Debug)]
@@ -149,7 +148,7 @@ impl Outbox {
             batch.chunks.subtract(chunks);
         }
         self.sent.retain(|_, batch| !batch.chunks.is_empty());
-        let sent = intervals::minus(&self.kept(chunks), &self.pending);
+        let sent = self.kept(chunks).difference(&self.pending);
         self.remember(now + self.tuning.resend_counted, sent, 0);
     }
 

@@ -39,7 +39,7 @@ impl Replication {
         let living = ctx.ledger.records().iter().filter(|(node, _)| ctx.holds(node));
         let elsewhere = intervals::union(living.map(|(_, signed)| &signed.body.done));
         let known = intervals::union([&elsewhere, &self.given]);
-        let only_here = intervals::minus(chunks.done(), &known);
+        let only_here = chunks.done().difference(&known);
         let Some(keeper) = takeover::next_heir(ctx).filter(|_| !only_here.is_empty()) else {
             return;
         };

@@ -74,18 +74,18 @@ impl Takeover {
     ) -> Vec<ChunkSet> {
         let gone = ctx.ledger.records().iter().filter(|(node, _)| !ctx.holds(node));
         let left: Vec<(NodeId, ChunkSet)> = gone
-            .map(|(node, signed)| (*node, intervals::minus(&signed.body.held, ctx.ledger.sealed())))
+            .map(|(node, signed)| (*node, signed.body.held.difference(ctx.ledger.sealed())))
             .collect();
         let held = held_by_the_living(ctx, chunks);
         let (now, tuning) = (ctx.now, &ctx.config.tuning);
         let again = tuning.orphan_grace + 2 * tuning.tell_gap;
         let mut inherited = Vec::new();
         for (node, left) in left {
-            let mut left = intervals::minus(&left, &held);
+            let mut left = left.difference(&held);
             // Chunks that show up again are not taken over again, unless they do so for long.
             let known = ctx.peers.get(&node).and_then(|peer| peer.inherited.within(now, again));
             if let Some(known) = known {
-                left = intervals::minus(&left, known);
+                left = left.difference(known);
             }
             if left.is_empty() {
                 let peer = ctx.peers.get(&node);
@@ -137,7 +137,7 @@ impl Takeover {
         let elsewhere = intervals::union(&elsewhere);
         let here = held_by_the_living(ctx, chunks);
         let held = intervals::union([ctx.ledger.sealed(), &here, &elsewhere]);
-        let orphans = intervals::minus(&(0..ctx.config.chunks).into(), &held);
+        let orphans = ChunkSet::from(0..ctx.config.chunks).difference(&held);
         let since = settled_since(ctx);
         // Only the last search before that time matters, and all later ones.
         while self.orphans.get(1).is_some_and(|(at, _)| *at <= since) {
@@ -164,7 +164,7 @@ pub(crate) fn inherit_from_leaver(
     let Some(handed_back) = handed_back.filter(|_| old.seq > 0) else { return ChunkSet::new() };
     let held = held_by_the_living(ctx, chunks);
     let gone = intervals::union(old.leaving.iter().chain([ctx.ledger.sealed(), &held]));
-    let freed = intervals::minus(handed_back, &gone);
+    let freed = handed_back.difference(&gone);
     if is_heir(ctx, chunks, &node) { freed } else { ChunkSet::new() }
 }
 
@@ -179,9 +179,9 @@ pub(crate) fn conflicts_lost(ctx: &Context, chunks: &Chunks, other: NodeId) -> C
     if let Some(excluded) = ctx.exclusions.of(&other) {
         ignored.union(excluded);
     }
-    let both = intervals::minus(&theirs.held, &ignored).intersection(&chunks.unstarted());
+    let both = theirs.held.difference(&ignored).intersection(&chunks.unstarted());
     let mut lost = both.intersection(&theirs.done);
-    for span in intervals::minus(&both, &theirs.done).spans() {
+    for span in both.difference(&theirs.done).spans() {
         let mut start = span.start;
         while start < span.end {
             let end = span.end.min((start / BLOCK + 1) * BLOCK);
@@ -219,7 +219,7 @@ fn valid_leases(ctx: &Context, node: &NodeId, record: &Record) -> ChunkSet {
         _ => ChunkSet::new(),
     };
     match ctx.exclusions.of(node) {
-        Some(excluded) => intervals::minus(&held, excluded),
+        Some(excluded) => held.difference(excluded),
         None => held,
     }
 }

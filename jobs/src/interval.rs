@@ -170,27 +170,38 @@ impl<T: Element> IntervalSet<T> {
         }
     }
 
-    /// Returns the elements common to this set and `other`.
+    /// Returns the elements common to this set and `other`. Intervals of one set that lie between
+    /// those of the other cost logarithmic time.
     #[must_use]
     pub fn intersection(&self, other: &IntervalSet<T>) -> IntervalSet<T> {
         let mut out = IntervalSet::new();
-        let (mut a, mut b) = (self.spans.iter().peekable(), other.spans.iter().peekable());
-        while let (Some(x), Some(y)) = (a.peek(), b.peek()) {
+        let (mut a, mut b) = (self.spans(), other.spans());
+        while let (Some(x), Some(y)) = (a.first(), b.first()) {
             out.insert(x.start.max(y.start)..x.end.min(y.end));
             if x.end <= y.end {
-                a.next();
+                a = ending_after(&a[1..], y.start);
             } else {
-                b.next();
+                b = ending_after(&b[1..], x.start);
             }
         }
         out
     }
 
-    /// Returns the elements of the set that are not in `other`.
+    /// Returns the elements of the set that are not in `other`. Intervals of `other` that lie
+    /// between those of this set cost logarithmic time.
     #[must_use]
     pub fn difference(&self, other: &IntervalSet<T>) -> IntervalSet<T> {
-        let mut out = self.clone();
-        out.subtract(other);
+        let mut out = IntervalSet::new();
+        let mut holes = other.spans();
+        for span in &self.spans {
+            holes = ending_after(holes, span.start);
+            let mut start = span.start;
+            for hole in holes.iter().take_while(|hole| hole.start < span.end) {
+                out.insert(start..hole.start);
+                start = hole.end;
+            }
+            out.insert(start..span.end);
+        }
         out
     }
 
@@ -218,6 +229,17 @@ impl<T: Element> IntervalSet<T> {
         let front = self.take_front(keep);
         std::mem::replace(self, front)
     }
+}
+
+/// Returns the ascending intervals `spans` without those that end at or before `number`. The time is
+/// logarithmic in the number of intervals left out (exponential search: Bentley and Yao, 1976).
+fn ending_after(spans: &[Range<u32>], number: u32) -> &[Range<u32>] {
+    let mut bound = 1;
+    while spans.get(bound - 1).is_some_and(|span| span.end <= number) {
+        bound *= 2;
+    }
+    let (from, to) = (bound / 2, spans.len().min(bound - 1));
+    &spans[from + spans[from..to].partition_point(|span| span.end <= number)..]
 }
 
 fn width(span: &Range<u32>) -> u64 {

@@ -19,7 +19,7 @@ pub struct Checks {
     pub honest_banned: u64,
     pub violation: Option<String>,
     /// Nodes that have computed or copied the correct output of each chunk.
-    ran: BTreeMap<ChunkIndex, BTreeSet<usize>>,
+    ran: Vec<Vec<usize>>,
     /// Chunks that were sealed (made final) since the author last lost its data.
     sealed: ChunkSet,
     /// Chunks that were final before each of the author's data losses.
@@ -45,7 +45,7 @@ impl Checks {
             wrong: 0,
             honest_banned: 0,
             violation: None,
-            ran: BTreeMap::new(),
+            ran: vec![Vec::new(); chunks as usize],
             sealed: ChunkSet::new(),
             former: Vec::new(),
             safe: BTreeSet::new(),
@@ -61,10 +61,11 @@ impl Checks {
     }
 
     pub fn ran(&mut self, node: usize, chunk: ChunkIndex) {
-        if chunk.0 >= self.chunks {
-            self.fail(format!("node {node} ran chunk {chunk}, which does not exist"));
+        match self.ran.get_mut(chunk.index()) {
+            Some(nodes) if nodes.contains(&node) => {}
+            Some(nodes) => nodes.push(node),
+            None => self.fail(format!("node {node} ran chunk {chunk}, which does not exist")),
         }
-        self.ran.entry(chunk).or_default().insert(node);
     }
 
     /// Records that the author has stored an output on its disk.
@@ -130,7 +131,8 @@ impl Checks {
         }
     }
 
-    pub fn notice(&mut self, notice: &Notice, worker: Option<usize>, honest: bool) {
+    /// Checks a notice of the author's member. `honest` returns true if no node lies.
+    pub fn notice(&mut self, notice: &Notice, worker: Option<usize>, honest: impl Fn() -> bool) {
         match notice {
             Notice::Sealed { chunk, .. } => {
                 let is_safe = |worker: usize| self.safe.contains(&(*chunk, worker));
@@ -138,8 +140,7 @@ impl Checks {
                     self.wrong += u64::from(!worker.is_some_and(is_safe));
                     return self.seal(*chunk);
                 }
-                let none = BTreeSet::new();
-                let ran = self.ran.get(chunk).unwrap_or(&none);
+                let ran = self.ran.get(chunk.index()).map_or(&[][..], Vec::as_slice);
                 let (enough, really) = (
                     // The author's own run decides.
                     ran.contains(&0) || ran.len() >= usize::from(self.copies),
@@ -169,7 +170,7 @@ impl Checks {
                 self.given_up.insert(*chunk);
                 self.seal(*chunk);
             }
-            Notice::Disagreement { chunk, .. } if honest => {
+            Notice::Disagreement { chunk, .. } if honest() => {
                 self.fail(format!("chunk {chunk}: honest peers disagree"));
             }
             Notice::Disagreement { .. } | Notice::Failed { .. } | Notice::Lost { .. } => {}

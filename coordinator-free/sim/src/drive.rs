@@ -273,7 +273,7 @@ impl World {
                 }
                 let lies =
                     |nature: Nature| matches!(nature, Nature::Liar(_)) || nature.is_hostile();
-                let honest = self.nodes.iter().all(|node| !lies(node.nature));
+                let honest = || self.nodes.iter().all(|node| !lies(node.nature));
                 self.checks.notice(&notice, worker, honest);
             }
             Output::Invite => self.announce(),
@@ -326,8 +326,7 @@ impl World {
             }
             return;
         }
-        if large {
-            self.nodes[from].spoken.insert(to);
+        if large && self.nodes[from].spoken.insert(to) {
             self.nodes[to].spoken.insert(from);
         }
         let cut = self.links.blocked(from, to);

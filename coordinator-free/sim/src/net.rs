@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator_free::Message;
+use rustc_hash::FxHashMap;
 
 use crate::event::Cut;
 
@@ -113,7 +114,8 @@ pub struct Links {
     pub kinds: BTreeMap<&'static str, u64>,
     /// Number of bytes sent, by kind of message.
     pub sizes: BTreeMap<&'static str, u64>,
-    last: BTreeMap<(usize, usize), Duration>,
+    /// Latest arrival time of a message on each link.
+    last: FxHashMap<(u32, u32), Duration>,
     /// Time at which each node will have sent all its messages, if bandwidth is limited.
     sent: BTreeMap<usize, Duration>,
 }
@@ -130,7 +132,7 @@ impl Links {
             bytes: 0,
             kinds: BTreeMap::new(),
             sizes: BTreeMap::new(),
-            last: BTreeMap::new(),
+            last: FxHashMap::default(),
             sent: BTreeMap::new(),
         }
     }
@@ -172,7 +174,7 @@ impl Links {
                 way = way.mul_f64(10_f64.powf(rng.between(1.0, 2.0)));
             }
             let at = now + way;
-            let last = self.last.entry((from, to)).or_default();
+            let last = self.last.entry((from as u32, to as u32)).or_default();
             let reordered = *last > at;
             *last = (*last).max(at);
             if reordered {

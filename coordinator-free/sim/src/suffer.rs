@@ -180,7 +180,7 @@ impl World {
             resume.term = self.checks.term();
             resume.given_up = self.checks.given_up();
         }
-        let config = Config {
+        let mut config = Config {
             job: self.job,
             chunks: self.scenario.chunks,
             me: node.id,
@@ -196,27 +196,24 @@ impl World {
             seed,
             incarnation: node.starts * 1_000_000,
             retries: 1,
-            bears: (0..self.scenario.chunks)
-                .filter(|chunk| self.scenario.is_doomed(ChunkIndex(*chunk)))
-                .count() as u32,
+            bears: 0,
             resume,
             distrusted: Vec::new(),
             credible: Vec::new(),
             tuning: Tuning { group: self.scenario.group, ..Tuning::default() },
         };
+        if number == 0 {
+            let chunks = (0..self.scenario.chunks).map(ChunkIndex);
+            config.bears = chunks.filter(|chunk| self.scenario.is_doomed(*chunk)).count() as u32;
+        }
         node.member = Some(Member::new(config, node.clock.local(self.now)));
         (node.ended, node.leaving) = (None, false);
         self.checks.begins(number);
         self.taking_part += 1;
-        for other in 0..self.nodes.len() {
-            if other != number
-                && self.nodes[other].member.is_some()
-                && self.connected(number, other)
-            {
-                let at = self.now + self.links.latency(&mut self.rng, number, other);
-                self.queue.at(at, Event::Up { at: number, peer: other });
-                self.queue.at(at, Event::Up { at: other, peer: number });
-            }
+        for other in self.connected(number) {
+            let at = self.now + self.links.latency(&mut self.rng, number, other);
+            self.queue.at(at, Event::Up { at: number, peer: other });
+            self.queue.at(at, Event::Up { at: other, peer: number });
         }
         self.drain(number);
     }
@@ -239,10 +236,17 @@ impl World {
         }
     }
 
-    /// True if two nodes are connected. In a small swarm all nodes are; in a large one, only nodes
-    /// that have exchanged messages.
-    fn connected(&self, one: usize, other: usize) -> bool {
-        self.nodes.len() <= MESH || one.min(other) == 0 || self.nodes[one].spoken.contains(&other)
+    /// Returns the running nodes that are connected to a node, in ascending order. In a small swarm
+    /// all nodes are connected; in a large one, only nodes that have exchanged messages, and the
+    /// author's node to all.
+    fn connected(&self, number: usize) -> Vec<usize> {
+        let mut others: Vec<usize> = if self.nodes.len() <= MESH || number == 0 {
+            (0..self.nodes.len()).collect()
+        } else {
+            [0].into_iter().chain(self.nodes[number].spoken.range(1..).copied()).collect()
+        };
+        others.retain(|other| *other != number && self.nodes[*other].member.is_some());
+        others
     }
 
     /// Ends the process of a node suddenly.
@@ -259,12 +263,9 @@ impl World {
         if !node.disk {
             node.kept.clear();
         }
-        for other in 0..self.nodes.len() {
+        for other in self.connected(number) {
             // Most connections are reset; some only stay silent.
-            let there = other != number
-                && self.nodes[other].member.is_some()
-                && self.connected(number, other);
-            if there && self.rng.chance(0.8) {
+            if self.rng.chance(0.8) {
                 let at = self.now + Duration::from_millis(1 + self.rng.below(300));
                 self.queue.at(at, Event::Down { at: other, peer: number });
             }

@@ -10,6 +10,7 @@ use coordinator_free::{Member, Message, Reason, Tuning};
 use essaim_jobs::{
     BlobRef, ChunkIndex, JobId, Keypair, Leaf, NodeId, SignatureCache, Signed, decode, encode,
 };
+use rustc_hash::FxHashMap;
 
 use crate::bounds::{self, Excuses};
 use crate::checks::Checks;
@@ -148,7 +149,7 @@ pub struct World {
     pub(crate) now: Duration,
     pub(crate) nodes: Vec<Node>,
     /// Index of each node, by public key.
-    ids: BTreeMap<NodeId, usize>,
+    ids: FxHashMap<NodeId, usize>,
     /// Number of running members whose job has not ended yet.
     pub(crate) taking_part: usize,
     pub(crate) job: JobId,

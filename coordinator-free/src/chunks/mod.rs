@@ -142,9 +142,9 @@ impl Chunks {
     /// Assigns `chunks` to this member. Chunks that are held, at the worker or run already stay as
     /// they are. Returns the chunks that were not held before.
     pub(crate) fn adopt(&mut self, chunks: &ChunkSet, deferred: bool) -> ChunkSet {
-        let new = intervals::minus(chunks, &self.held);
+        let new = chunks.difference(&self.held);
         self.held = intervals::union([&self.held, &new]);
-        let mut idle = intervals::minus(&new, &self.done);
+        let mut idle = new.difference(&self.done);
         for (chunk, flight) in self.flight.iter_mut().filter(|(_, flight)| !flight.owned) {
             if new.contains(*chunk) {
                 idle.discard(*chunk);
@@ -229,9 +229,9 @@ impl Chunks {
         self.grants.withdraw(chunks);
         let flight: ChunkSet = self.flight.keys().copied().collect();
         let busy = intervals::union([&flight, &self.deferred]);
-        self.done = intervals::minus(&self.done, chunks);
+        self.done = self.done.difference(chunks);
         self.held = intervals::union([&self.held, chunks]);
-        self.queue = intervals::union([&self.queue, &intervals::minus(chunks, &busy)]);
+        self.queue = intervals::union([&self.queue, &chunks.difference(&busy)]);
         self.blocked_stale = true;
     }
 
@@ -293,8 +293,8 @@ impl Chunks {
     /// comes back in a late grant must be passed on, so it does not count as run either.
     pub(crate) fn drop_refused(&mut self, chunks: &ChunkSet) -> ChunkSet {
         let refused = chunks.intersection(&self.done);
-        self.held = intervals::minus(&self.held, &refused);
-        self.done = intervals::minus(&self.done, &refused);
+        self.held = self.held.difference(&refused);
+        self.done = self.done.difference(&refused);
         self.failed = intervals::union([&self.failed, &refused]);
         self.blocked_stale = true;
         refused
@@ -309,7 +309,7 @@ impl Chunks {
     /// grant is pending.
     pub(crate) fn grant_taken(&mut self, by: &NodeId) -> bool {
         let Some(grant) = self.grants.remove(by) else { return false };
-        self.held = intervals::minus(&self.held, &grant.chunks);
+        self.held = self.held.difference(&grant.chunks);
         true
     }
 
@@ -321,7 +321,7 @@ impl Chunks {
     }
 
     fn requeue(&mut self, chunks: &ChunkSet) {
-        let back = intervals::minus(&chunks.intersection(&self.held), &self.done);
+        let back = chunks.intersection(&self.held).difference(&self.done);
         self.queue = intervals::union([&self.queue, &back]);
         self.blocked_stale = true;
     }
@@ -340,7 +340,7 @@ impl Chunks {
             self.drop_flight(*chunk);
         }
         for set in [&mut self.held, &mut self.queue, &mut self.deferred, &mut self.urgent] {
-            *set = intervals::minus(set, &gone);
+            *set = set.difference(&gone);
         }
         self.blocked_stale = true;
         (gone, stop)
@@ -394,9 +394,9 @@ impl Chunks {
         let owned = self.flight.iter().filter(|(_, f)| f.owned).map(|(chunk, _)| *chunk).collect();
         let granted = self.grants.chunks();
         let kept = intervals::union([&self.queue, &self.deferred, &granted, &owned]);
-        let lost = intervals::minus(&self.held, &intervals::union([&kept, &self.done]));
+        let lost = self.held.difference(&intervals::union([&kept, &self.done]));
         assert!(lost.is_empty(), "held and nowhere: {lost:?}");
-        let strange = intervals::minus(&kept, &self.held);
+        let strange = kept.difference(&self.held);
         assert!(strange.is_empty(), "kept and not held: {strange:?}");
         assert!(!intervals::meet(&self.queue, &granted), "granted and in the queue");
     }

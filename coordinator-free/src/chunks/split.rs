@@ -38,16 +38,16 @@ impl Chunks {
         if self.blocked > 0 {
             // First the chunks that only others can run.
             let blocked = self.queue.intersection(&self.failed);
-            given = intervals::minus(&blocked, forbidden).take_back(wanted);
+            given = blocked.difference(forbidden).take_back(wanted);
         }
         if given.len() < wanted {
             let taken = intervals::union([forbidden, &given]);
-            let mut free = intervals::minus(&self.queue, &taken);
+            let mut free = self.queue.difference(&taken);
             let rest = free.take_back(wanted - given.len());
             given = intervals::union([&given, &rest]);
         }
         let given = intervals::last_spans(&given, GRANT_SPANS);
-        self.queue = intervals::minus(&self.queue, &given);
+        self.queue = self.queue.difference(&given);
         let (mut given, mut stop) = (given, Vec::new());
         if given.len() < wanted && self.waiting_owned > 0 {
             for (chunk, flight) in self.flight.iter().rev() {
@@ -69,9 +69,9 @@ impl Chunks {
     /// `forbidden`. The chunks stay held.
     pub(crate) fn take_next(&mut self, wanted: u64, forbidden: &ChunkSet) -> ChunkSet {
         let forbidden = intervals::union([forbidden, &self.urgent]);
-        let mut free = intervals::minus(&self.queue, &forbidden);
+        let mut free = self.queue.difference(&forbidden);
         let given = intervals::first_spans(&free.take_front(wanted), GRANT_SPANS);
-        self.queue = intervals::minus(&self.queue, &given);
+        self.queue = self.queue.difference(&given);
         self.blocked_stale = true;
         given
     }

@@ -76,11 +76,11 @@ impl Chunks {
         }
         let chunks = if !urgent.is_empty() {
             let chunks = { urgent }.take_front(u64::from(free));
-            self.queue = intervals::minus(&self.queue, &chunks);
+            self.queue = self.queue.difference(&chunks);
             chunks
         } else if !self.failed.is_empty() {
-            let chunks = intervals::minus(&self.queue, &self.failed).take_front(u64::from(free));
-            self.queue = intervals::minus(&self.queue, &chunks);
+            let chunks = self.queue.difference(&self.failed).take_front(u64::from(free));
+            self.queue = self.queue.difference(&chunks);
             chunks
         } else {
             self.queue.take_front(u64::from(free))
@@ -98,7 +98,7 @@ impl Chunks {
     /// Returns the chunks to hand to the worker.
     pub(crate) fn run_duplicates(&mut self, now: Duration, chunks: &ChunkSet) -> Vec<ChunkIndex> {
         let known = intervals::union([&self.failed, &self.held, &self.done]);
-        let wanted = intervals::minus(chunks, &known);
+        let wanted = chunks.difference(&known);
         let new = wanted.iter().filter(|chunk| !self.flight.contains_key(chunk));
         let taken: Vec<ChunkIndex> = new.take(self.window() as usize).collect();
         for chunk in &taken {

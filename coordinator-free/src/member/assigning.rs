@@ -202,13 +202,13 @@ impl Member {
             self.stealing.retry(self.ctx.now);
         }
         self.ctx.send(from, Message::Taken { ask });
-        let chunks = intervals::minus(chunks, self.ctx.ledger.sealed());
+        let chunks = chunks.difference(self.ctx.ledger.sealed());
         // A result that this member has only kept for another one checks nothing.
         self.outbox.drop_foreign(&chunks);
         // The author may have lost the results of chunks that this member has run.
         let known = self.outbox.kept(&chunks);
         self.outbox.resend(self.ctx.now, &known);
-        for chunk in intervals::minus(&chunks, &known).iter() {
+        for chunk in chunks.difference(&known).iter() {
             self.chunks.run_first(chunk);
         }
         self.gossip.lease_moved();
@@ -246,7 +246,7 @@ impl Member {
 
     /// Puts chunks back into the author's queue.
     fn requeue(&mut self, chunks: &ChunkSet) {
-        let open = intervals::minus(chunks, self.ctx.ledger.sealed());
+        let open = chunks.difference(self.ctx.ledger.sealed());
         if !open.is_empty() {
             self.chunks.take_back(&open);
             self.gossip.lease_moved();

@@ -47,8 +47,7 @@ impl Member {
         for (node, signed) in self.ctx.records() {
             let Some(peer) = self.ctx.peers.get(node) else { continue };
             let record = &signed.body;
-            let mut waiting =
-                intervals::minus(&intervals::minus(&record.held, &record.done), sealed);
+            let mut waiting = record.held.difference(&record.done).difference(sealed);
             running.push(waiting.take_front(if peer.alive() {
                 peer.load.running.into()
             } else {
@@ -81,7 +80,7 @@ fn cells(
     let count = chunks.div_ceil(width) as usize;
     let mut counted = ChunkSet::new();
     let [sealed, failed, done, running, held] = layers.map(|layer| {
-        let counts = spread(&intervals::minus(&layer, &counted), width);
+        let counts = spread(&layer.difference(&counted), width);
         counted = intervals::union([&counted, &layer]);
         counts
     });

@@ -15,8 +15,7 @@ impl Member {
     #[must_use]
     pub fn view(&self) -> View {
         let sealed = self.ctx.ledger.sealed();
-        let open =
-            intervals::minus(&intervals::minus(self.chunks.held(), self.chunks.done()), sealed);
+        let open = self.chunks.held().difference(self.chunks.done()).difference(sealed);
         let mut members = vec![MemberView {
             node: self.ctx.config.me,
             load: self.chunks.load(),
@@ -32,14 +31,13 @@ impl Member {
         }];
         for (node, signed) in self.ctx.records() {
             let Some(peer) = self.ctx.peers.get(node) else { continue };
-            let open =
-                intervals::minus(&intervals::minus(&signed.body.held, &signed.body.done), sealed);
+            let open = signed.body.held.difference(&signed.body.done).difference(sealed);
             let since = self.ctx.now.saturating_sub(peer.liveness.progress_at());
             members.push(MemberView {
                 node: *node,
                 load: peer.load,
-                held: intervals::minus(&signed.body.held, sealed).len(),
-                done: intervals::minus(&signed.body.done, sealed).len(),
+                held: signed.body.held.difference(sealed).len(),
+                done: signed.body.done.difference(sealed).len(),
                 alive: peer.alive(),
                 silent: self.ctx.now.saturating_sub(peer.liveness.heard_at()),
                 behind: if open.is_empty() { Duration::ZERO } else { since },
@@ -108,7 +106,7 @@ impl Member {
             else {
                 continue;
             };
-            let open = intervals::minus(&intervals::minus(&record.held, &record.done), sealed);
+            let open = record.held.difference(&record.done).difference(sealed);
             let done = record.done.contains(chunk);
             // Only the number of running chunks is known: if it covers all open chunks, this chunk
             // is among them.
@@ -128,10 +126,7 @@ impl Member {
             return self.chunks.running().take(most).collect();
         }
         let Some(record) = self.ctx.record_of(&node) else { return Vec::new() };
-        let open = intervals::minus(
-            &intervals::minus(&record.held, &record.done),
-            self.ctx.ledger.sealed(),
-        );
+        let open = record.held.difference(&record.done).difference(self.ctx.ledger.sealed());
         open.iter().take(most).collect()
     }
 

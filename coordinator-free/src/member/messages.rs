@@ -135,7 +135,7 @@ impl Member {
         if let Some(grant) = self.chunks.grants().get(&owner) {
             let body = &record.body;
             let shown = intervals::union([&body.held, &body.done, self.ctx.ledger.sealed()]);
-            if intervals::minus(&grant.chunks, &shown).is_empty() {
+            if grant.chunks.difference(&shown).is_empty() {
                 self.grant_taken(owner);
             }
         }

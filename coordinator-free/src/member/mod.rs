@@ -27,7 +27,6 @@ use crate::context::Context;
 use crate::failure_detector::FailureDetector;
 use crate::gossip::Gossip;
 use crate::groups::Groups;
-use crate::intervals;
 use crate::io::{Input, Output};
 use crate::message::{Close, Message, Reason};
 use crate::outbox::Outbox;
@@ -132,7 +131,7 @@ impl Member {
         let results = std::mem::take(&mut config.resume.results);
         if self.ctx.is_author() {
             let sealed = std::mem::take(&mut self.ctx.config.resume.sealed);
-            let open = intervals::minus(&(0..chunks).into(), &sealed);
+            let open = ChunkSet::from(0..chunks).difference(&sealed);
             if self.ctx.config.are_results_checked() {
                 // Members send their results first, and give back what they have not started.
                 self.chunks.adopt(&open, again);

@@ -6,7 +6,6 @@ use essaim_jobs::NodeId;
 
 use super::Member;
 use crate::context::{Context, FIRST_GROUP};
-use crate::intervals;
 use crate::io::Notice;
 use crate::message::{Contact, Message, Reason, Record};
 use crate::takeover;
@@ -96,7 +95,7 @@ impl Member {
         }
         let Some(author) = &self.author else { return };
         let Some(record) = self.ctx.record_of(&node) else { return };
-        let held = intervals::minus(&record.held, self.ctx.ledger.sealed());
+        let held = record.held.difference(self.ctx.ledger.sealed());
         let run = held.intersection(&record.done);
         let safe = run.iter().filter(|chunk| author.has_vote(node, *chunk)).count();
         let running = u64::from(record.load.running).min(held.len() - run.len());

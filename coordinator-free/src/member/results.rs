@@ -47,9 +47,9 @@ impl Member {
         }
         let threads = self.ctx.peers.get(&from).map_or(1, |peer| peer.load.threads);
         if let Some(author) = &mut self.author {
-            let asked = intervals::minus(&receipt.chunks, &unasked);
+            let asked = receipt.chunks.difference(&unasked);
             author.verification.answered(self.ctx.now, from, &asked, threads);
-            let open = intervals::minus(&asked, self.ctx.ledger.sealed());
+            let open = asked.difference(self.ctx.ledger.sealed());
             author.run_reports.add(from, receipt, &open);
         }
         for (chunk, leaf) in results.iter().filter(|(chunk, _)| !unasked.contains(*chunk)) {
@@ -66,14 +66,14 @@ impl Member {
             author.verification.close_answered(&mut self.ctx, from);
         }
         self.follow_votes();
-        let left = intervals::minus(&receipt.chunks, self.ctx.ledger.sealed());
+        let left = receipt.chunks.difference(self.ctx.ledger.sealed());
         self.remind(from, &receipt.chunks);
         let mut useless = unasked;
         if let Some(excluded) = self.ctx.exclusions.of(&from) {
             useless = intervals::union([&useless, excluded]);
         }
         let useless = left.intersection(&useless);
-        let left = intervals::minus(&left, &useless);
+        let left = left.difference(&useless);
         if !useless.is_empty() {
             self.ctx.send(from, Message::Refused { chunks: useless });
         }
@@ -90,7 +90,7 @@ impl Member {
         else {
             return ChunkSet::new();
         };
-        let open = intervals::minus(chunks, self.ctx.ledger.sealed());
+        let open = chunks.difference(self.ctx.ledger.sealed());
         open.iter()
             .filter(|chunk| !author.verification.may_answer(&self.ctx, &from, *chunk, is_own_run))
             .collect()

@@ -5,7 +5,6 @@ use essaim_jobs::{ChunkSet, NodeId};
 
 use super::Member;
 use crate::chunks::Grant;
-use crate::intervals;
 use crate::io::Output;
 use crate::ledger::Rejection;
 use crate::message::{Load, Message};
@@ -102,7 +101,7 @@ impl Member {
         self.stealing.on_answer(&mut self.ctx, from, ask)?;
         self.stealing.note_grant(&mut self.ctx, from, ask, chunks.len());
         self.ctx.send(from, Message::Taken { ask });
-        let chunks = intervals::minus(chunks, self.ctx.ledger.sealed());
+        let chunks = chunks.difference(self.ctx.ledger.sealed());
         if self.ctx.is_supervised() {
             // The author may have lost the results of chunks that this member has run.
             self.outbox.resend(self.ctx.now, &chunks.intersection(self.chunks.done()));
@@ -124,7 +123,7 @@ impl Member {
         self.stealing.on_answer(&mut self.ctx, from, ask)?;
         self.stealing.skip(&mut self.ctx, from);
         if !self.chunks.is_leaving() {
-            let open = intervals::minus(chunks, self.ctx.ledger.sealed());
+            let open = chunks.difference(self.ctx.ledger.sealed());
             let run = self.chunks.run_duplicates(self.ctx.now, &open);
             if !run.is_empty() {
                 self.ctx.emit(Output::Run(run));

@@ -123,7 +123,7 @@ impl Verification {
     /// counts.
     pub(crate) fn end_lease(&mut self, node: NodeId, chunks: &ChunkSet) {
         if let Some(member) = self.members.get_mut(&node) {
-            member.leased = intervals::minus(&member.leased, chunks);
+            member.leased = member.leased.difference(chunks);
         }
     }
 
@@ -182,7 +182,7 @@ impl Verification {
             (member.is_silent, member.lapses) = (false, 0);
             member.pace.add(now, answered, member.awaited(), threads);
         }
-        member.leased = intervals::minus(&member.leased, chunks);
+        member.leased = member.leased.difference(chunks);
         // Repetitions are no progress.
         if leased > 0 {
             (member.answered_at, member.progress) = (now, now);
@@ -209,7 +209,7 @@ impl Verification {
     pub(crate) fn handed_back(&mut self, node: NodeId, chunks: &ChunkSet) -> ChunkSet {
         let Some(member) = self.members.get_mut(&node) else { return ChunkSet::new() };
         let ended = member.leased.intersection(chunks);
-        member.leased = intervals::minus(&member.leased, &ended);
+        member.leased = member.leased.difference(&ended);
         self.unanswered(&ended)
     }
 
@@ -260,8 +260,8 @@ impl Verification {
                 continue;
             };
             let known = intervals::union([&record.held, &record.done, &recent]);
-            let unknown = intervals::minus(&member.leased, &known);
-            member.leased = intervals::minus(&member.leased, &unknown);
+            let unknown = member.leased.difference(&known);
+            member.leased = member.leased.difference(&unknown);
             lost = intervals::union([&lost, &unknown]);
         }
         self.unanswered(&lost)

@@ -29,7 +29,6 @@ use essaim_jobs::{BlobId, ChunkIndex, ChunkSet, Leaf, NodeId, Trust};
 
 use crate::config::Config;
 use crate::context::Context;
-use crate::intervals;
 use ballot::{Ballot, VOTES, Vote};
 use credibility::Credibility;
 use level::Level;
@@ -191,8 +190,8 @@ impl Verification {
             checks: Checks::default(),
         };
         if config.resume.again {
-            let all = (0..config.chunks).into();
-            verification.lost = intervals::minus(&all, &config.resume.sealed);
+            let all = ChunkSet::from(0..config.chunks);
+            verification.lost = all.difference(&config.resume.sealed);
         }
         verification
     }

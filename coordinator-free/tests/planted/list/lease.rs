@@ -10,7 +10,7 @@ pub fn plants() -> Vec<Plant> {
             what: "a member that grants chunks runs them too",
             edits: &[Edit {
                 file: "coordinator-free/src/chunks/split.rs",
-                old: "let given = intervals::last_spans(&given, GRANT_SPANS); self.queue = intervals::minus(&self.queue, &given);",
+                old: "let given = intervals::last_spans(&given, GRANT_SPANS); self.queue = self.queue.difference(&given);",
                 new: "let given = intervals::last_spans(&given, GRANT_SPANS);",
             }],
             sim: SIM,
@@ -30,7 +30,7 @@ pub fn plants() -> Vec<Plant> {
             what: "a member whose grant is acknowledged goes on holding the chunks",
             edits: &[Edit {
                 file: "coordinator-free/src/chunks/mod.rs",
-                old: "self.held = intervals::minus(&self.held, &grant.chunks);",
+                old: "self.held = self.held.difference(&grant.chunks);",
                 new: "drop(grant);",
             }],
             sim: SIM,
@@ -51,7 +51,7 @@ pub fn plants() -> Vec<Plant> {
             edits: &[Edit {
                 file: "coordinator-free/src/chunks/mod.rs",
                 old: "self.requeue(&grant.chunks);",
-                new: "self.held = intervals::minus(&self.held, &grant.chunks);",
+                new: "self.held = self.held.difference(&grant.chunks);",
             }],
             sim: SIM,
         },

@@ -66,12 +66,12 @@ pub fn plants() -> Vec<Plant> {
             sim: SIM,
         },
         Plant {
-            name: "minus-forgets-a-hole",
+            name: "difference-forgets-a-hole",
             what: "a hole that spans two intervals is cut out of the first only",
             edits: &[Edit {
-                file: "coordinator-free/src/intervals.rs",
-                old: "if holes[from].end > span.end { break; } from += 1;",
-                new: "from += 1;",
+                file: "jobs/src/interval.rs",
+                old: "start = hole.end;",
+                new: "start = hole.end; holes = &holes[1..];",
             }],
             sim: SIM,
         },
