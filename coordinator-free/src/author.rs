@@ -5,6 +5,7 @@ use std::time::Duration;
 use essaim_jobs::{ChunkIndex, NodeId};
 
 use crate::config::Config;
+use crate::endgame::Endgame;
 use crate::failures::Failures;
 use crate::invitation::Invitations;
 use crate::run_reports::RunReports;
@@ -19,16 +20,19 @@ pub(crate) struct Author {
     pub(crate) seals: Seals,
     pub(crate) run_reports: RunReports,
     pub(crate) invitations: Invitations,
+    pub(crate) endgame: Endgame,
 }
 
 impl Author {
     pub(crate) fn new(config: &Config, now: Duration) -> Author {
+        let open = u64::from(config.chunks).saturating_sub(config.resume.sealed.len());
         Author {
             verification: Verification::new(config),
             failures: Failures::new(config.resume.given_up),
             seals: Seals::default(),
             run_reports: RunReports::default(),
             invitations: Invitations::new(now, config.resume.sealed.len()),
+            endgame: Endgame::Far { at: now, open },
         }
     }
 

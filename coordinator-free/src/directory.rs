@@ -57,6 +57,27 @@ impl Directory {
         members.filter_map(|node| self.records.get_key_value(node))
     }
 
+    /// Returns all members, beginning with the first one whose key starts with at least the number
+    /// `from`. Keys are random, so the first few are a random sample if that number is.
+    pub(crate) fn contacts_from(&self, from: u64) -> impl Iterator<Item = Contact> {
+        let mut first = NodeId([0; 32]);
+        first.0[..8].copy_from_slice(&from.to_be_bytes());
+        let all = self.records.range(first..).chain(self.records.range(..first));
+        all.map(|(node, signed)| Contact::of(*node, &signed.body))
+    }
+
+    /// Returns the number of new members that have not reported from their groups yet.
+    pub(crate) fn on_their_way(&self) -> usize {
+        self.sent.len()
+    }
+
+    /// Forgets the new members that have not reported from their groups in time.
+    pub(crate) fn expire(&mut self, now: Duration) {
+        while let Some(&(_, node)) = self.sent_at.first().filter(|(at, _)| now >= *at + BELIEVED) {
+            self.take_assignment(&node);
+        }
+    }
+
     pub(crate) fn forget(&mut self, node: &NodeId) {
         self.take_record(node);
         self.told.remove(node);
@@ -122,9 +143,6 @@ impl Directory {
         newcomer: NodeId,
         tuning: &Tuning,
     ) -> (u64, Vec<Contact>) {
-        while let Some(&(_, node)) = self.sent_at.first().filter(|(at, _)| now >= *at + BELIEVED) {
-            self.take_assignment(&node);
-        }
         let group = self.take_assignment(&newcomer).or_else(|| self.group_with_room(tuning.group));
         let group = group.unwrap_or_else(|| named_after(&newcomer));
         let heard = self.records_of(group).map(|(node, signed)| (*node, left_ms(&signed.body)));

@@ -115,15 +115,15 @@ impl Groups {
             let (left_ms, node) = fellows.swap_remove(chosen);
             contacts.push(Contact { node, group, left_ms, members });
         }
-        let others: Vec<Contact> = if ctx.is_author() {
-            let records = ctx.directory.records().iter();
-            records.map(|(node, signed)| Contact::of(*node, &signed.body)).collect()
-        } else {
-            self.contacts.aged(ctx.now).collect()
-        };
         let room = CONTACTS - contacts.len();
-        for _ in 0..room.min(others.len()) {
-            contacts.push(others[(ctx.chance() * others.len() as f64) as usize]);
+        if ctx.is_author() {
+            let from = (ctx.chance() * u64::MAX as f64) as u64;
+            contacts.extend(ctx.directory.contacts_from(from).take(room));
+        } else {
+            let others: Vec<Contact> = self.contacts.aged(ctx.now).collect();
+            for _ in 0..room.min(others.len()) {
+                contacts.push(others[(ctx.chance() * others.len() as f64) as usize]);
+            }
         }
         ctx.send(from, Message::Contacts { contacts });
     }

@@ -13,8 +13,8 @@
 //! the dead (`takeover`). Results go to the author (`outbox`), which has some of them checked by
 //! others (`verification`), makes their outputs safe and seals the chunks (`seals`), and gives up
 //! chunks that fail everywhere (`failures`). The author invites as many idle peers as the job is
-//! worth ([`invitation`]). While the author is away, results are kept at two members
-//! (`replication`).
+//! worth ([`invitation`]), and has the last chunks of a late job copied (`endgame`). While the
+//! author is away, results are kept at two members (`replication`).
 //!
 //! If results are checked, the author's member gives all chunks away itself as long as it is there:
 //! only then does it know who may answer for a chunk.
@@ -30,6 +30,7 @@ mod config;
 mod contacts;
 mod context;
 mod directory;
+mod endgame;
 mod exclusions;
 mod failure_detector;
 mod failures;

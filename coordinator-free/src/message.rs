@@ -189,7 +189,7 @@ pub enum Message {
         chunks: ChunkSet,
     },
     /// Chunks assigned to the receiver by the author, to be run before all others. Only the author
-    /// sends this, if results are checked.
+    /// sends this: if results are checked, or for copies of late chunks.
     Assign {
         /// Identifier of the request for work answered by this message; 0 if there is none. The
         /// acknowledgement repeats it.

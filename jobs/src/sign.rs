@@ -159,7 +159,7 @@ mod cache {
     use super::SignatureError;
 
     /// Maximum number of cached signature checks.
-    const MAX_RESULTS: usize = 1 << 14;
+    const MAX_RESULTS: usize = 1 << 18;
 
     type Key = ([u8; 32], [u8; 32], [[u8; 32]; 2]);
     type Verdict = Result<(), SignatureError>;

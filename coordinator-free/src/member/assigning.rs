@@ -29,22 +29,23 @@ const FIRST: u16 = 8;
 /// Minimum interval between searches for chunks that the author's idle threads can take over.
 const HELP_GAP: Duration = Duration::from_millis(20);
 
-/// Orders from the author to one member: chunks to check, and chunks to cancel.
+/// Orders from the author to one member: chunks to run first, and chunks to cancel. The former are
+/// checks, or copies of late chunks.
 #[derive(Debug, Default)]
 pub(super) struct Orders {
-    pub(super) check: ChunkSet,
+    pub(super) run: ChunkSet,
     pub(super) stop: ChunkSet,
 }
 
 impl Member {
-    /// Sends each member its collected orders: chunks to check, and chunks to cancel.
+    /// Sends each member its collected orders: chunks to run first, and chunks to cancel.
     pub(super) fn send_orders(&mut self) {
-        for (node, Orders { check, stop }) in std::mem::take(&mut self.orders) {
+        for (node, Orders { run, stop }) in std::mem::take(&mut self.orders) {
             if !stop.is_empty() {
                 self.ctx.send(node, Message::Refused { chunks: stop });
             }
-            if !check.is_empty() {
-                self.ctx.send(node, Message::Assign { ask: 0, chunks: check });
+            if !run.is_empty() {
+                self.ctx.send(node, Message::Assign { ask: 0, chunks: run });
             }
         }
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use essaim_jobs::NodeId;
 
 use super::Member;
+use crate::author::Author;
 use crate::context::{Context, FIRST_GROUP};
 use crate::io::Notice;
 use crate::message::{Contact, Message, Reason, Record};
@@ -45,10 +46,26 @@ impl Member {
         if self.detector.begin_search(self.ctx.now) {
             self.search();
         }
+        self.copy_late_chunks();
+    }
+
+    /// Has idle members run copies of the last chunks if the job is late. In a single group, or if
+    /// the author gives all chunks away, idle members ask for copies themselves.
+    fn copy_late_chunks(&mut self) {
+        let is_needed = !self.ctx.is_supervised() && !self.ctx.directory.records().is_empty();
+        let Some(author) = self.author.as_mut().filter(|_| is_needed && !self.ended) else {
+            return;
+        };
+        let Author { endgame, verification, failures, .. } = author;
+        let is_wanted = |chunk| !verification.has_vote(chunk) && !failures.gives_up(chunk);
+        for (node, chunks) in endgame.copies(&self.ctx, is_wanted) {
+            self.orders.entry(node).or_default().run.union(&chunks);
+        }
     }
 
     /// Searches for chunks that need a new holder. Runs once a second.
     fn search(&mut self) {
+        self.ctx.directory.expire(self.ctx.now);
         self.replication.replicate(&mut self.ctx, &self.chunks, &self.outbox);
         if self.ctx.is_author() && self.ctx.is_supervised() {
             self.look_after_leases();

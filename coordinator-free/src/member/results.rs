@@ -180,7 +180,9 @@ impl Member {
         };
         // Strangers do not make a failure final that the author's node alone cannot repeat.
         let counts = |node: &NodeId| !is_checked || is_doubtful || self.ctx.is_own(node);
-        let tries = author.failures.count(chunk, counts);
+        // A copy is no retry: the first run may still succeed.
+        let is_try = |node: &NodeId| counts(node) && !author.endgame.is_copy(node, chunk);
+        let tries = author.failures.count(chunk, is_try);
         let is_final = tries > most as usize || hopeless || (is_own && note.deterministic);
         if is_final && !may_decide {
             return self.fail(chunk);
@@ -225,13 +227,17 @@ impl Member {
                 self.seal(chunk, Notice::Sealed { chunk, worker }, is_proven);
             }
             Some(Err(gone)) => {
-                for worker in gone {
+                let me = self.ctx.config.me;
+                for worker in gone.iter().copied().filter(|worker| *worker != me) {
                     self.ctx.exclusions.add(worker, chunk);
-                    if worker == self.ctx.config.me {
-                        self.disown(chunk);
-                    } else {
-                        self.ctx.send(worker, Message::Refused { chunks: ChunkSet::of(chunk) });
-                    }
+                    self.ctx.send(worker, Message::Refused { chunks: ChunkSet::of(chunk) });
+                }
+                if gone.contains(&me) {
+                    // No other member may ever come, so the job must not just wait for one.
+                    let message = "its output cannot be read back from this machine's disk";
+                    let hint = "check the disk, and run the command again with --resume";
+                    let note = FailureNote::new(FailureKind::Worker, message, hint);
+                    self.on_failure(me, chunk, &note);
                 }
             }
         }
@@ -260,7 +266,7 @@ impl Member {
                 return;
             }
             match step {
-                Step::Check(node, chunk) => self.orders.entry(node).or_default().check.add(chunk),
+                Step::Check(node, chunk) => self.orders.entry(node).or_default().run.add(chunk),
                 Step::Stop(node, chunk) => self.orders.entry(node).or_default().stop.add(chunk),
                 Step::Decide(chunk) | Step::Reopen(chunk) if self.is_final(chunk) => {}
                 Step::Decide(chunk) => self.chunks.run_first(chunk),

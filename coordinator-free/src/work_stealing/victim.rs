@@ -8,7 +8,7 @@ use super::{FASTER, UNKNOWN_MICROS, WorkStealing};
 use crate::chunks::{Chunks, Stragglers};
 use crate::context::Context;
 use crate::intervals;
-use crate::message::Load;
+use crate::message::{Load, MEMBERS};
 use crate::peer::{Peer, rate};
 
 /// Multiple of the mean running time after which a running chunk counts as a straggler. Any idle
@@ -44,14 +44,21 @@ impl WorkStealing {
 /// Returns the thief's share of chunks that this member will not run itself. All idle members share
 /// them in proportion to their threads.
 fn share_among_idle(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load, chunks: u32) -> u64 {
+    if chunks == 0 {
+        return 0;
+    }
     let idle = |(node, peer): (&NodeId, &Peer)| {
         let record = ctx.record_of(node).filter(|record| record.leaving.is_none())?;
         let empty =
             record.held.is_empty() && record.done.is_empty() && own.grants().get(node).is_none();
         (*node != thief && peer.alive() && empty).then_some(u64::from(peer.load.threads))
     };
-    let others: u64 = ctx.peers.iter().filter_map(idle).sum();
+    // Keys are random, so the first peers are a sample of all. Only the author knows more of them.
+    let sampled: u64 = ctx.peers.iter().take(MEMBERS).filter_map(idle).sum();
+    let known = sampled * ctx.peers.len().max(MEMBERS) as u64 / MEMBERS as u64;
     let threads = u64::from(load.threads).max(1);
+    // Members that are on their way to a group will ask soon. Otherwise, whole groups get nothing.
+    let others = known + threads * ctx.directory.on_their_way() as u64;
     (u64::from(chunks) * threads).div_ceil(threads + others)
 }
 

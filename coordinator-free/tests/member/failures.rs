@@ -90,6 +90,21 @@ fn an_output_that_is_lost_is_run_again_elsewhere() {
 }
 
 #[test]
+fn an_own_output_that_is_lost_does_not_stall_the_job() {
+    for trust in [Trust::Own, Trust::Audit] {
+        let mut author = Member::new(Config { trust, ..config(0, 1, 1) }, Duration::ZERO);
+        let chunk = ChunkIndex(0);
+        let results = vec![(chunk, right(chunk))];
+        author.handle(MS, Input::Finished { results, cpu_micros: 1, wall_micros: 1 });
+        author.handle(MS, Input::Collected { chunk, worker: node(0), safe: false });
+        let outputs = drain(&mut author);
+        let is_told = |output: &Output| matches!(output, Output::Notice(Notice::Failed { .. }));
+        assert!(outputs.iter().any(is_told), "{outputs:?}");
+        assert!(matches!(outputs.last(), Some(Output::Ended { reason: Reason::Failed, .. })));
+    }
+}
+
+#[test]
 fn a_chunk_that_failed_at_a_stranger_waits_for_members_that_are_asleep() {
     let mut author =
         Member::new(Config { trust: Trust::Audit, ..config(0, 0, CHUNKS) }, Duration::ZERO);

@@ -5,6 +5,7 @@
 mod absent;
 mod failures;
 mod grants;
+mod groups;
 mod inviting;
 mod statements;
 mod support;

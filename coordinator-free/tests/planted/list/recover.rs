@@ -36,6 +36,26 @@ pub fn plants() -> Vec<Plant> {
             sim: "--seeds 400 --with flaky",
         },
         Plant {
+            name: "late-chunk-copied-again",
+            what: "every idle member gets a copy of the same late chunk",
+            edits: &[Edit {
+                file: "coordinator-free/src/endgame.rs",
+                old: "left.subtract(&chunks);",
+                new: "left.subtract(&ChunkSet::new());",
+            }],
+            sim: SIM,
+        },
+        Plant {
+            name: "copied-before-due",
+            what: "the last chunks of a job are copied although it is not late",
+            edits: &[Edit {
+                file: "coordinator-free/src/endgame.rs",
+                old: "Endgame::Near { due } if now >= due",
+                new: "Endgame::Near { due } if now <= due",
+            }],
+            sim: SIM,
+        },
+        Plant {
             name: "dead-not-inherited",
             what: "the chunks of a dead member are not taken over",
             edits: &[Edit {

@@ -10,7 +10,7 @@ use super::{Asked, chart, median, pull};
 
 const PEERS: [usize; 5] = [2, 8, 64, 512, 4_096];
 /// Maximum number of peers for which several random seeds are simulated. With 4,096 peers, one seed
-/// takes a quarter of an hour.
+/// takes about ten minutes.
 const SEVERAL_SEEDS: usize = 1_024;
 
 /// Line of the result table, with medians over all random seeds.
