@@ -58,6 +58,17 @@ fn large_inputs_and_outputs_are_not_held_in_memory() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn an_idle_worker_has_no_threads_for_sandbox_processes_without_a_core() {
+    let world = World::new("threads");
+    let worker = Worker::start(world.alone("join"));
+    let threads = std::fs::read_dir(format!("/proc/{}/task", worker.process())).unwrap();
+    let names = threads.filter_map(|entry| std::fs::read(entry.ok()?.path().join("comm")).ok());
+    let count = names.filter(|name| name.starts_with(b"essaim-worker")).count();
+    assert!(count <= usize::from(essaim::machine::all_cpus()), "{count} threads");
+}
+
+#[test]
 fn a_program_holds_its_input_in_memory_once() {
     let world = World::new("once");
     // A buffer that doubled as the input arrives would need 64 MiB beside 32 MiB.

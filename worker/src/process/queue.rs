@@ -38,9 +38,9 @@ const SHUT_OUT: Duration = Duration::from_secs(10);
 const BATCH_MICROS: u64 = 2_000;
 const BATCH_BYTES: u64 = 1 << 20;
 const BATCH_CHUNKS: u64 = 256;
-/// Number of sandbox processes in addition to two per core. Each suspended chunk occupies a
-/// process. A node works on 64 jobs at the same time, so there is a process for each author. It
-/// starts when it is needed, and has about 4 MB of memory of its own.
+/// Maximum number of sandbox processes in addition to two per core. Each suspended chunk occupies
+/// a process. A node works on 64 jobs at the same time, so there is a process for each author. It
+/// starts when it is needed, as does its thread, and has about 4 MB of memory of its own.
 pub(super) const SPARE: usize = 64;
 
 /// State shared by the threads that manage sandbox processes. It consists of the waiting chunks,
@@ -173,6 +173,11 @@ impl WorkerState {
     /// Returns the memory currently reserved for the chunks of the sandbox process, in bytes.
     fn taken(&self) -> u64 {
         if self.window.is_empty() { 0 } else { self.bytes }
+    }
+
+    /// True if the sandbox process has neither a core nor chunks.
+    pub(super) fn is_spare(&self) -> bool {
+        !self.lent && self.window.is_empty()
     }
 
     /// Returns the author whose chunks the sandbox process has, if there are any.
@@ -337,8 +342,7 @@ impl Queue {
         };
         // A process that has served the author before need not be started again.
         let is_prepared = |other: &WorkerState| {
-            let is_idle = !other.lent && other.window.is_empty() && other.child.is_some();
-            is_idle && other.service == Some(service)
+            other.is_spare() && other.child.is_some() && other.service == Some(service)
         };
         if current.is_none_or(|current| current.author != service.author)
             && let Some(other) = self.workers.iter().position(is_prepared)
@@ -436,7 +440,7 @@ impl Queue {
     pub(super) fn preempt(&mut self, worker: usize, ran: Duration, now: Instant) -> bool {
         let state = &self.workers[worker];
         let Some(own) = state.author().filter(|_| state.lent) else { return false };
-        let idle = self.workers.iter().position(|other| !other.lent && other.window.is_empty());
+        let idle = self.workers.iter().position(WorkerState::is_spare);
         // The suspended process keeps its memory.
         let taken = self.workers.iter().map(WorkerState::taken);
         let waiting = self.ready.open(taken, 0, now, self.has_turn()).map(|lane| lane.kind.author);
@@ -493,7 +497,7 @@ impl Queue {
             taken.fold(lane.bytes, u64::saturating_add) <= self.ready.total()
         };
         let state = &self.workers[worker];
-        let has_process = self.workers.iter().any(|other| !other.lent && other.window.is_empty());
+        let has_process = self.workers.iter().any(WorkerState::is_spare);
         let larger = state.taken().saturating_add(1);
         may_end(state) && fits_without(0) && !(has_process && fits_without(larger))
     }

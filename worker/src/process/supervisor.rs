@@ -2,9 +2,9 @@
 //! thread of the node ([`worker`]); all workers take chunks from one queue ([`super::queue`]).
 
 use std::collections::{BTreeMap, HashSet};
-use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+use std::{fmt, io, thread};
 
 use essaim_jobs::{AuthorId, Role};
 
@@ -58,7 +58,6 @@ impl Processes {
         report: impl Fn(Vec<Report>) + Send + Sync + 'static,
     ) -> Result<Processes, EngineError> {
         config.cpus = config.cpus.max(1);
-        let workers = 2 * config.cpus + SPARE;
         config.memory_bytes = config.memory_bytes.min(config.total_bytes);
         let cache = Cache::open(&config.cache, config.cache_bytes).map_err(|e| {
             EngineError::Cache { message: bounded(format!("{}: {e}", config.cache.display())) }
@@ -66,9 +65,6 @@ impl Processes {
         let queue = Queue {
             ready: Lanes::new(config.total_bytes),
             memory_bytes: config.memory_bytes,
-            workers: (0..workers)
-                .map(|worker| WorkerState { lent: worker < config.cpus, ..WorkerState::default() })
-                .collect(),
             ..Queue::default()
         };
         let shared = Arc::new(Shared {
@@ -79,22 +75,19 @@ impl Processes {
             cores: Condvar::new(),
             report: Box::new(report),
         });
-        let thread = |name: String, work: Box<dyn FnOnce() + Send>| {
-            let started = std::thread::Builder::new().name(name).spawn(work);
-            started.map(|_| ()).map_err(|e| EngineError::Thread { message: bounded(e) })
-        };
-        for number in 0..workers {
-            let shared = Arc::clone(&shared);
-            thread(
-                format!("essaim-worker-{number}"),
-                Box::new(move || worker::serve(&shared, number)),
-            )?;
+        // The threads end when this value is dropped, so it is created before them.
+        let processes = Processes { shared };
+        let (shared, refused) =
+            (&processes.shared, |e| EngineError::Thread { message: bounded(e) });
+        for _ in 0..shared.config.cpus {
+            shared.add_worker(&mut shared.queue(), true).map_err(refused)?;
         }
         for number in 0..COMPILERS {
-            let shared = Arc::clone(&shared);
-            thread(format!("essaim-compile-{number}"), Box::new(move || shared.compile_all()))?;
+            let shared = Arc::clone(shared);
+            let thread = thread::Builder::new().name(format!("essaim-compile-{number}"));
+            thread.spawn(move || shared.compile_all()).map_err(refused)?;
         }
-        Ok(Processes { shared })
+        Ok(processes)
     }
 
     /// Accepts a request from the node, for example to run chunks. Blocks for a short lock and for
@@ -246,6 +239,16 @@ impl Shared {
         if !reports.is_empty() {
             (self.report)(reports);
         }
+    }
+
+    /// Starts the thread of a further worker, which has a core if `lent` is true.
+    fn add_worker(self: &Arc<Self>, queue: &mut Queue, lent: bool) -> io::Result<()> {
+        let (shared, number) = (Arc::clone(self), queue.workers.len());
+        let thread = thread::Builder::new().name(format!("essaim-worker-{number}"));
+        // The thread finds its state, because the queue is locked until then.
+        thread.spawn(move || worker::serve(&shared, number))?;
+        queue.workers.push(WorkerState { lent, ..WorkerState::default() });
+        Ok(())
     }
 
     fn run(&self, job: u64, role: Role, chunks: Vec<Chunk>) {
@@ -459,7 +462,12 @@ impl Shared {
 
     /// Lets another author use the core of a sandbox process in the middle of a chunk, if it is the
     /// other author's turn. The chunk has used the CPU time `ran`.
-    pub(super) fn preempt(&self, queue: &mut Queue, worker: usize, ran: Duration) {
+    pub(super) fn preempt(self: &Arc<Self>, queue: &mut Queue, worker: usize, ran: Duration) {
+        let has_spare = queue.workers.iter().any(WorkerState::is_spare);
+        if !has_spare && queue.workers.len() < 2 * self.config.cpus + SPARE {
+            // If the system refuses a thread, authors take turns as if all workers were in use.
+            let _ = self.add_worker(queue, false);
+        }
         if queue.preempt(worker, ran, Instant::now()) {
             self.cores.notify_all();
         }

@@ -7,6 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, getrlimit};
@@ -80,7 +81,7 @@ struct Used {
 }
 
 /// Manages one sandbox process. Returns when the supervisor is dropped.
-pub(super) fn serve(shared: &Shared, worker: usize) {
+pub(super) fn serve(shared: &Arc<Shared>, worker: usize) {
     let mut process: Option<Process> = None;
     loop {
         let (service, data_job, since, micros) =
@@ -222,7 +223,7 @@ fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
 }
 
 /// Receives the reports of a sandbox process until the process has no unfinished chunk left.
-fn receive(shared: &Shared, worker: usize, process: &mut Process) -> io::Result<()> {
+fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Result<()> {
     let mut look = LOOK;
     (process.used.at, process.used.heard) = (Instant::now(), None);
     loop {
@@ -440,7 +441,7 @@ fn charge(queue: &mut Queue, worker: usize, process: &mut Process, cpu: Duration
 
 /// Kills a sandbox process that exceeds a chunk's time limit or does not answer, and suspends it if
 /// it is another author's turn. Returns the time until the next check.
-fn check(shared: &Shared, worker: usize, process: &mut Process) -> Duration {
+fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration {
     let cpu = cpu_time(process.pid);
     let mut queue = shared.queue();
     charge(&mut queue, worker, process, cpu);
