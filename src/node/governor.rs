@@ -4,8 +4,11 @@
 //! s.
 
 use std::collections::{HashMap, VecDeque};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
+use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use essaim_worker::Workers;
@@ -19,8 +22,8 @@ use super::failure::Watch;
 use super::hours::{Hours, Moment};
 use super::power::Power;
 
-/// Interval between measurements of the machine's load and power supply. The number of cores
-/// follows within two measurements.
+/// Interval between measurements of the machine's load and power supply, if only idle cores are
+/// lent. The number of cores follows within two measurements.
 const MEASURE_EVERY: Duration = Duration::from_millis(300);
 /// Time that other programs must be quiet before a node lends more cores.
 const QUIET: Duration = Duration::from_secs(10);
@@ -28,9 +31,9 @@ const QUIET: Duration = Duration::from_secs(10);
 /// entirely idle.
 const NEGLIGIBLE: f32 = 0.25;
 
-/// Number of measurements of which one includes the load of other programs, if this load only
-/// affects messages.
-const SELDOM: u32 = 10;
+/// Interval between measurements if the load of other programs only affects messages. Each wakes an
+/// idle node up.
+const SELDOM: Duration = Duration::from_secs(3);
 /// Time over which the load of other programs is averaged before it counts as lasting, in seconds.
 const LASTING: f32 = 3.0;
 /// Limits for the number of cores that other programs leave free, as fractions of the lent cores. A
@@ -227,42 +230,50 @@ impl Crowd {
 pub fn watch_machine(
     mut governor: Governor,
     workers: Arc<Workers>,
-    requests: watch::Receiver<OwnerRequest>,
+    mut requests: watch::Receiver<OwnerRequest>,
     mut power: Power,
     guard: Watch,
     is_crowded: Arc<AtomicBool>,
 ) -> std::io::Result<watch::Receiver<Lent>> {
-    let (mut machine, every) = match governor.terms.when {
-        When::Idle => (Some(Machine::new(Arc::clone(&workers))?), 1),
+    let (mut machine, pause) = match governor.terms.when {
+        When::Idle => (Some(Machine::new(Arc::clone(&workers))?), MEASURE_EVERY),
         // Without a meter, the messages do not say that the machine is busy.
         When::Always => (Machine::new(Arc::clone(&workers)).ok(), SELDOM),
     };
     let cores = governor.cores;
-    let mut measure = move |others: f32| {
+    let mut measure = move |request: OwnerRequest, others: f32| {
         let now = Instant::now();
         // The power supply is not asked if it does not matter.
         let on_battery = !governor.terms.on_battery && power.on_battery(now);
-        let request = *requests.borrow();
         governor.update(now, Measurement { request, on_battery, moment: Moment::now(), others })
     };
     // The first measurement comes before the first chunk, so that nothing runs outside the lending
     // hours.
-    let first = measure(0.0);
+    let first = measure(*requests.borrow_and_update(), 0.0);
     workers.lend(usize::from(first.cores));
     let (sender, lent) = watch::channel(first);
     let watching = move || {
         let _guard = guard;
-        let (mut crowd, mut others, mut count) = (Crowd::default(), 0.0, 0);
-        let pause = MEASURE_EVERY.max(MINIMUM_CPU_UPDATE_INTERVAL);
+        let (mut crowd, mut others) = (Crowd::default(), 0.0);
+        let pause = pause.max(MINIMUM_CPU_UPDATE_INTERVAL);
+        let mut due = Instant::now() + pause;
         while !sender.is_closed() {
-            std::thread::sleep(pause);
-            count = (count + 1) % every;
-            if let Some(machine) = machine.as_mut().filter(|_| count == 0) {
-                others = machine.used_by_others();
-                let (seconds, lent) = (pause.as_secs_f32() * every as f32, sender.borrow().cores);
-                is_crowded.store(crowd.update(others, seconds, cores, lent), Ordering::Relaxed);
+            sleep_until(due, async {
+                tokio::select! {
+                    Ok(()) = requests.changed() => {}
+                    () = sender.closed() => {}
+                }
+            });
+            if Instant::now() >= due {
+                due = Instant::now() + pause;
+                if let Some(machine) = &mut machine {
+                    others = machine.used_by_others();
+                    let (seconds, lent) = (pause.as_secs_f32(), sender.borrow().cores);
+                    is_crowded.store(crowd.update(others, seconds, cores, lent), Ordering::Relaxed);
+                }
             }
-            let now = measure(others);
+            let request = *requests.borrow_and_update();
+            let now = measure(request, others);
             if *sender.borrow() != now {
                 workers.lend(usize::from(now.cores));
                 // The receiver may have been dropped meanwhile.
@@ -272,6 +283,24 @@ pub fn watch_machine(
     };
     std::thread::Builder::new().name("essaim-governor".to_owned()).spawn(watching)?;
     Ok(lent)
+}
+
+/// Blocks this thread until the time `due`, or until `event` has happened. Needs no runtime, which
+/// may end before the thread.
+fn sleep_until(due: Instant, event: impl Future<Output = ()>) {
+    struct Unpark(Thread);
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    let mut event = pin!(event);
+    while event.as_mut().poll(&mut Context::from_waker(&waker)).is_pending()
+        && let Some(left) = due.checked_duration_since(Instant::now())
+    {
+        std::thread::park_timeout(left);
+    }
 }
 
 /// Meter for the number of cores used by other programs.
