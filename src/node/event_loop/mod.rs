@@ -123,6 +123,8 @@ pub struct EventLoop {
     /// Latest search for a job by a prefix of its identifier. The channel receives announcements,
     /// and is closed when the search has ended.
     wanted: Option<(String, mpsc::Sender<VerifiedAnnouncement>)>,
+    /// Time of the next search for workers for a new job, if one is planned.
+    search_at: Option<Instant>,
     /// Ongoing cancellation of a job submitted by this node's user from another node.
     revoked: Option<Revoked>,
     unknown_closes: UnknownCloses,
@@ -233,6 +235,7 @@ impl EventLoop {
             weights: BTreeMap::new(),
             addresses: HashMap::new(),
             wanted: None,
+            search_at: None,
             revoked: None,
             unknown_closes: UnknownCloses::default(),
             contradicted: BTreeSet::new(),
@@ -297,6 +300,9 @@ impl EventLoop {
                 }
                 _ = timers.find_workers.tick() => self.find_workers(),
                 _ = timers.report.tick(), if needs_report => {
+                    if self.search_at.take_if(|at| *at <= Instant::now()).is_some() {
+                        self.find_workers();
+                    }
                     self.limit_kept();
                     self.share_threads();
                     self.report_status();

@@ -40,6 +40,9 @@ const BATCHES: usize = 8_192;
 /// Age of a job's latest announcement from which on its author counts as absent. The clocks of two
 /// machines may differ by less.
 const SILENT_AFTER: Duration = Duration::from_secs(60);
+/// Age of a new job at which a node with few connections searches the DHT for workers. A shorter
+/// job would only pay for the search.
+const SEARCH_AFTER: Duration = Duration::from_millis(100);
 
 impl EventLoop {
     /// Starts work on a job submitted by this node's user.
@@ -89,7 +92,7 @@ impl EventLoop {
         Announcer::announce_directly(&self.node, &self.jobs, &peers, job);
         // Otherwise, the connected peers pass the announcement on to all others, which costs less.
         if self.connected.len() < MEMBERS_LOW {
-            self.find_workers();
+            self.search_at = Some(Instant::now() + SEARCH_AFTER);
         }
     }
 
