@@ -246,13 +246,14 @@ class Bench(Servers):
             if workload == "W4":
                 warm = [*plan["essaim"], "-q", str(self.count_wasm), ":::", "a few words"]
             self.output(warm, environment)
+        right = self.right_words() if workload == "W4" else "7\n"
         began = time.perf_counter()
         if workload == "W4":
-            answer, right = self.output(command, environment), self.right_words()
+            answer = self.output(command, environment)
             wall = time.perf_counter() - began
         else:
             running = start(command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
-            answer, right = running.stdout.readline(), "7\n"
+            answer = running.stdout.readline()
             wall = time.perf_counter() - began
             running.stdout.read()
             running.wait()
