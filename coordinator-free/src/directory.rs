@@ -22,8 +22,6 @@ pub(crate) struct Directory {
     /// New members that were assigned to a group but have not reported from it yet, each with the
     /// group and the time.
     sent: BTreeMap<NodeId, (u64, Duration)>,
-    /// The members in `sent`, ordered by the time of their assignment.
-    sent_at: BTreeSet<(Duration, NodeId)>,
     /// The members in `records` and in `sent`, by group. No group is empty.
     groups: BTreeMap<u64, Group>,
 }
@@ -73,7 +71,8 @@ impl Directory {
 
     /// Forgets the new members that have not reported from their groups in time.
     pub(crate) fn expire(&mut self, now: Duration) {
-        while let Some(&(_, node)) = self.sent_at.first().filter(|(at, _)| now >= *at + BELIEVED) {
+        let late = self.sent.iter().filter(|(_, (_, at))| now >= *at + BELIEVED);
+        for node in late.map(|(node, _)| *node).collect::<Vec<_>>() {
             self.take_assignment(&node);
         }
     }
@@ -108,8 +107,7 @@ impl Directory {
 
     /// Removes the assignment of a new member, and returns the assigned group.
     fn take_assignment(&mut self, node: &NodeId) -> Option<u64> {
-        let (group, at) = self.sent.remove(node)?;
-        self.sent_at.remove(&(at, *node));
+        let (group, _) = self.sent.remove(node)?;
         self.shrink(group, |group| group.sent.remove(node));
         Some(group)
     }
@@ -151,7 +149,6 @@ impl Directory {
         let contact = |(node, left_ms)| Contact { node, group, left_ms, members: 0 };
         let contacts = known.map(contact).take(CONTACTS - 1).collect();
         self.sent.insert(newcomer, (group, now));
-        self.sent_at.insert((now, newcomer));
         self.groups.entry(group).or_default().sent.insert(newcomer);
         (group, contacts)
     }

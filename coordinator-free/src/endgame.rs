@@ -47,13 +47,16 @@ impl Endgame {
         let covered = intervals::union(helpers.values().chain([ctx.ledger.sealed()]));
         let left = ChunkSet::from(0..ctx.config.chunks).difference(&covered);
         let mut left: ChunkSet = left.iter().filter(|chunk| is_wanted(*chunk)).collect();
+        if left.is_empty() {
+            return Vec::new();
+        }
         let mut copies = Vec::new();
         for (node, idle) in idle_members(ctx).filter(|(node, _)| !helpers.contains_key(node)) {
             let barred = work_stealing::barred(ctx, node);
             let allowed = left.iter().filter(|chunk| !barred.contains(*chunk));
             let chunks: ChunkSet = allowed.take(idle).collect();
             if !chunks.is_empty() {
-                left.subtract(&chunks);
+                left = left.difference(&chunks);
                 copies.push((node, chunks));
             }
         }

@@ -36,7 +36,7 @@ pub(crate) fn last_spans<T: Element>(set: &IntervalSet<T>, limit: usize) -> Inte
 /// Removes `elements` from `set`. Cheap if one of them has few intervals.
 pub(crate) fn subtract<T: Element>(set: &mut IntervalSet<T>, elements: &IntervalSet<T>) {
     if elements.spans().len() <= 8 {
-        set.subtract(elements);
+        elements.spans().iter().for_each(|span| set.remove(span.clone()));
     } else {
         *set = set.difference(elements);
     }
@@ -80,7 +80,9 @@ mod tests {
         #[test]
         fn sets_agree_with_element_by_element_operations((a, b) in sets()) {
             let (x, y) = (slow(&a), slow(&b));
-            prop_assert_eq!(slow(&a.difference(&b)), &x - &y);
+            let mut rest = a.clone();
+            subtract(&mut rest, &b);
+            prop_assert_eq!(slow(&rest), &x - &y);
             prop_assert_eq!(slow(&union([&a, &b])), &x | &y);
             prop_assert_eq!(meet(&a, &b), !(&x & &y).is_empty());
         }

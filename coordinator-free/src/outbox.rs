@@ -145,7 +145,7 @@ impl Outbox {
     /// Records that the results for `chunks` have reached the author and await confirmation.
     pub(crate) fn counted(&mut self, now: Duration, chunks: &ChunkSet) {
         for batch in self.sent.values_mut() {
-            batch.chunks.subtract(chunks);
+            intervals::subtract(&mut batch.chunks, chunks);
         }
         self.sent.retain(|_, batch| !batch.chunks.is_empty());
         let sent = self.kept(chunks).difference(&self.pending);

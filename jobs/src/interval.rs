@@ -160,16 +160,6 @@ impl<T: Element> IntervalSet<T> {
         }
     }
 
-    /// Removes all elements of `other` from the set.
-    pub fn subtract(&mut self, other: &IntervalSet<T>) {
-        // Usually `self` has few intervals and `other` many: visit only those that overlap.
-        let (Some(first), end) = (self.spans.first(), self.end()) else { return };
-        let from = other.spans.partition_point(|span| span.end <= first.start);
-        for span in other.spans[from..].iter().take_while(|span| span.start < end) {
-            self.remove(span.clone());
-        }
-    }
-
     /// Returns the elements common to this set and `other`. Intervals of one set that lie between
     /// those of the other cost logarithmic time.
     #[must_use]

@@ -40,8 +40,8 @@ pub fn plants() -> Vec<Plant> {
             what: "every idle member gets a copy of the same late chunk",
             edits: &[Edit {
                 file: "coordinator-free/src/endgame.rs",
-                old: "left.subtract(&chunks);",
-                new: "left.subtract(&ChunkSet::new());",
+                old: "left = left.difference(&chunks);",
+                new: "left = left.difference(&ChunkSet::new());",
             }],
             sim: SIM,
         },
