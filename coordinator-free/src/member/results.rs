@@ -235,7 +235,7 @@ impl Member {
                 if gone.contains(&me) {
                     // No other member may ever come, so the job must not just wait for one.
                     let message = "its output cannot be read back from this machine's disk";
-                    let hint = "check the disk, and run the command again with --resume";
+                    let hint = "check the disk, and run the command again";
                     let note = FailureNote::new(FailureKind::Worker, message, hint);
                     self.on_failure(me, chunk, &note);
                 }

@@ -464,7 +464,9 @@ impl Shared {
     /// other author's turn. The chunk has used the CPU time `ran`.
     pub(super) fn preempt(self: &Arc<Self>, queue: &mut Queue, worker: usize, ran: Duration) {
         let has_spare = queue.workers.iter().any(WorkerState::is_spare);
-        if !has_spare && queue.workers.len() < 2 * self.config.cpus + SPARE {
+        let own = queue.workers[worker].author();
+        let has_rival = queue.ready.iter().any(|lane| Some(lane.kind.author) != own);
+        if has_rival && !has_spare && queue.workers.len() < 2 * self.config.cpus + SPARE {
             // If the system refuses a thread, authors take turns as if all workers were in use.
             let _ = self.add_worker(queue, false);
         }
