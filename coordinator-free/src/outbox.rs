@@ -8,6 +8,7 @@ use std::time::Duration;
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Keypair, Leaf, Receipt, Results, Signed};
 
 use crate::config::Tuning;
+use crate::intervals;
 
 /// A result kept by this member until the author has stored it.
 #[derive(Clone, Debug)]

@@ -138,6 +138,7 @@ impl LocalDiscovery {
 fn dht(me: PeerId, name: &SwarmName) -> Dht {
     let protocol = StreamProtocol::try_from_owned(format!("/essaim/{}/kad/1", name.scope()))
         .expect("the protocol name begins with a slash");
+    let (shortest, longest) = limits::PROVIDE;
     let mut config = kad::Config::new(protocol);
     config
         .set_query_timeout(limits::QUERY_FAILS)
@@ -146,7 +147,7 @@ fn dht(me: PeerId, name: &SwarmName) -> Dht {
         // liar cannot lead a whole query astray.
         .disjoint_query_paths(true)
         .set_provider_record_ttl(Some(limits::PROVIDED_FOR))
-        .set_provider_publication_interval(Some(limits::PROVIDE))
+        .set_provider_publication_interval(Some(rand::random_range(shortest..longest)))
         .set_periodic_bootstrap_interval(Some(limits::DHT_REFRESH))
         // No record has a value, so the swarm task stores provider records only.
         .set_record_filtering(kad::StoreInserts::FilterBoth)

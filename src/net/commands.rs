@@ -73,6 +73,8 @@ pub(super) enum Command {
     Publish(Topic, Bytes, oneshot::Sender<Result<(), PublishError>>),
     Greetings(Vec<Bytes>),
     Advertise(Advert),
+    /// Ends the delay with which a new node joins the DHT.
+    JoinDht,
     View(oneshot::Sender<View>),
     /// Sets the DHT keys under which this node announces its large blobs.
     Provide(HashSet<kad::RecordKey>),

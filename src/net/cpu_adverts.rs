@@ -122,6 +122,7 @@ pub(super) async fn find(
     mut members: watch::Receiver<usize>,
     mut joined: watch::Receiver<bool>,
 ) -> Vec<Found> {
+    client.tell(Command::JoinDht).await;
     let _ = timeout(limits::JOIN, members.wait_for(|members| *members > 0)).await;
     let _ = timeout(limits::JOIN, joined.wait_for(|joined| *joined)).await;
     let Some(view) = client.ask(Command::View).await else { return Vec::new() };
@@ -143,7 +144,8 @@ pub(super) async fn find(
 }
 
 /// Estimates the number of cores that all peers lend together. In a large swarm, asks the connected
-/// peers only: connections to all others would cost more than a small job.
+/// peers only: connections to all others would cost more than a small job. A node with enough peers
+/// does not join the DHT for this. Until it has joined, it underestimates the swarm.
 pub(super) async fn estimate_cores(
     client: &Client,
     me: NodeId,
@@ -151,17 +153,21 @@ pub(super) async fn estimate_cores(
     mut joined: watch::Receiver<bool>,
 ) -> u32 {
     let _ = timeout(limits::JOIN, members.wait_for(|members| *members > 0)).await;
-    let _ = timeout(limits::JOIN, joined.wait_for(|joined| *joined)).await;
+    let has_enough = tokio::select! {
+        biased;
+        _ = timeout(limits::JOIN, joined.wait_for(|joined| *joined)) => false,
+        _ = members.wait_for(|members| *members >= limits::MEMBERS_LOW) => true,
+    };
     let size = client.ask(Command::View).await.map_or(0, |view| view.size);
     let cores =
         |found: &[Found]| -> u32 { found.iter().map(|found| u32::from(found.advert.cores)).sum() };
-    if size <= 2 * limits::MEMBERS_HIGH {
+    if !has_enough && size <= 2 * limits::MEMBERS_HIGH {
         return cores(&find(client, me, members, joined).await);
     }
     let connected = client.ask(Command::Peers).await.unwrap_or_default();
     let sample: HashSet<PeerId> = connected.iter().map(|peer| addr::peer_id(peer.node)).collect();
     let asked = sample.len();
-    scaled(cores(&ask_each(client, sample).await), asked, size - 1)
+    scaled(cores(&ask_each(client, sample).await), asked, size.saturating_sub(1).max(asked))
 }
 
 /// Returns the number of cores that `all` peers lend if `asked` of them lend `cores`.

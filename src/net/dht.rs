@@ -2,8 +2,11 @@
 //! dials such addresses by itself while it searches the DHT (distributed hash table), so they are
 //! filtered before `libp2p-kad` receives them. The addresses of providers are only stored for
 //! others, so they may contain some that this node must not dial.
+//!
+//! A new node may also postpone these dials. Joining the DHT takes tens of connections, which cost
+//! more than a short job.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::ops::{Deref, DerefMut};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -11,6 +14,7 @@ use std::time::Duration;
 use libp2p::core::Endpoint;
 use libp2p::core::transport::PortUse;
 use libp2p::kad::{self, KadPeer};
+use libp2p::swarm::dial_opts::DialOpts;
 use libp2p::swarm::{
     ConnectionDenied, ConnectionId, FromSwarm, ListenAddresses, NetworkBehaviour, THandler,
     THandlerInEvent, THandlerOutEvent, ToSwarm,
@@ -32,11 +36,23 @@ pub(super) struct Dht {
     ends: HashMap<ConnectionId, Multiaddr>,
     /// Addresses on which this node listens.
     own: ListenAddresses,
+    /// True if queries may connect to further peers.
+    may_dial: bool,
+    /// Dials that wait for this permission. A query waits for only a few peers at a time.
+    postponed: VecDeque<DialOpts>,
 }
 
 impl Dht {
+    /// Creates the behaviour. Its queries use only existing connections until
+    /// [`Dht::allow_dials`] is called.
     pub(super) fn new(kademlia: Kademlia) -> Dht {
-        Dht { kademlia, ends: HashMap::new(), own: ListenAddresses::default() }
+        let (ends, own, postponed) = Default::default();
+        Dht { kademlia, ends, own, may_dial: false, postponed }
+    }
+
+    /// Lets all queries connect to further peers, including the queries that wait for this.
+    pub(super) fn allow_dials(&mut self) {
+        self.may_dial = true;
     }
 
     /// Ends the queries that have run for `most` or longer, with the peers that have answered so
@@ -165,7 +181,19 @@ impl NetworkBehaviour for Dht {
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<ToSwarm<kad::Event, THandlerInEvent<Self>>> {
-        self.kademlia.poll(context)
+        if self.may_dial
+            && let Some(opts) = self.postponed.pop_front()
+        {
+            return Poll::Ready(ToSwarm::Dial { opts });
+        }
+        loop {
+            match self.kademlia.poll(context) {
+                Poll::Ready(ToSwarm::Dial { opts }) if !self.may_dial => {
+                    self.postponed.push_back(opts);
+                }
+                other => return other,
+            }
+        }
     }
 }
 
@@ -258,6 +286,27 @@ mod tests {
             dialled("/ip4/198.51.100.7/tcp/1", &[public, near, far]),
             addrs(&[public, near])
         );
+    }
+
+    #[tokio::test]
+    async fn a_query_dials_only_once_it_may_and_loses_no_dial() {
+        let (peer, other, end) = (PeerId::random(), PeerId::random(), "/ip4/198.51.100.7/tcp/1");
+        let mut dht = connected(peer, end);
+        dht.add_address(&other, addrs(&[end]).remove(0));
+        dht.get_closest_peers(other);
+        let dialled = |dht: &mut Dht| {
+            let mut peers = Vec::new();
+            while let Poll::Ready(action) = dht.poll(&mut Context::from_waker(Waker::noop())) {
+                if let ToSwarm::Dial { opts } = action {
+                    peers.extend(opts.get_peer_id());
+                }
+            }
+            peers
+        };
+        assert_eq!(dialled(&mut dht), []);
+        dht.allow_dials();
+        assert_eq!(dialled(&mut dht), [other]);
+        assert_eq!(dialled(&mut dht), []);
     }
 
     /// True if `dht` now sends an announcement to a peer.

@@ -269,7 +269,7 @@ pub(super) const DHT_MESSAGE_BYTES: usize = 64 << 10;
 /// Maximum number of providers stored by one node per DHT key.
 pub(super) const PROVIDERS_PER_KEY: usize = 20;
 /// Maximum number of large blobs announced by a node on the DHT. Each is announced to twenty peers,
-/// every quarter of an hour.
+/// about every quarter of an hour.
 pub const BLOBS_PROVIDED: usize = 32;
 /// Maximum number of blob providers returned by one lookup. All are dialled.
 pub(super) const BLOB_PROVIDERS: usize = 8;
@@ -277,10 +277,14 @@ pub(super) const BLOB_PROVIDERS: usize = 8;
 /// doubles after each failure.
 pub(super) const ANNOUNCE_AGAIN: (Duration, Duration) =
     (Duration::from_secs(5), Duration::from_secs(240));
-/// Interval between a node's repeated announcements on the DHT. Each costs tens of connections.
-pub(super) const PROVIDE: Duration = Duration::from_mins(15);
+/// Shortest and longest interval between a node's repeated announcements on the DHT. Each costs tens
+/// of connections. A node draws its interval, so that nodes that start together do not stay in step.
+pub(super) const PROVIDE: (Duration, Duration) = (Duration::from_mins(10), Duration::from_mins(20));
 /// Lifetime of an announcement on the DHT. A vanished worker is forgotten after this time.
-pub(super) const PROVIDED_FOR: Duration = Duration::from_mins(35);
+pub(super) const PROVIDED_FOR: Duration = Duration::from_mins(45);
+/// Age at which a node with enough peers joins the DHT, unless it needs the DHT sooner. It must be
+/// far less than [`QUERY`], because the node's first queries wait for it.
+pub(super) const DHT_DELAY: Duration = Duration::from_secs(2);
 /// Interval between a node's searches for new peers in the DHT. Each costs tens of connections.
 pub(super) const DHT_REFRESH: Duration = Duration::from_hours(1);
 /// Interval at which a node looks after its connections, and adapts its DHT keys to the size of the

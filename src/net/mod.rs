@@ -58,7 +58,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -203,6 +203,8 @@ pub struct Handle {
     outboxes: direct_messages::Outboxes,
     fetcher: blob_fetch::Fetcher,
     exchanges: pieces::Exchanges,
+    /// Folder in which the swarm's nodes on this machine publish their addresses.
+    rendezvous: Option<Arc<Path>>,
     addresses: watch::Receiver<Vec<Multiaddr>>,
     nat: watch::Receiver<nat::NatStatus>,
     members: watch::Receiver<usize>,
@@ -407,7 +409,7 @@ impl Handle {
 
     /// Announces on the DHT that this node provides the given blobs. Only the first
     /// [`BLOBS_PROVIDED`] blobs are announced. Earlier announcements are not renewed, so they
-    /// expire within 35 minutes.
+    /// expire within 45 minutes.
     pub async fn provide(&self, blobs: impl IntoIterator<Item = BlobId>) {
         let keys =
             blobs.into_iter().take(BLOBS_PROVIDED).map(|blob| blob_providers::key(&blob)).collect();
@@ -471,6 +473,14 @@ impl Handle {
     /// Returns the estimated number of nodes in the swarm, including this one.
     pub async fn swarm_size(&self) -> usize {
         self.client.ask(Command::View).await.map_or(1, |view| view.size)
+    }
+
+    /// Returns the number of this user's nodes of the swarm on this machine, including this one. A
+    /// crashed node counts until another one fails to dial it.
+    pub async fn nodes_on_machine(&self) -> usize {
+        let Some(folder) = self.rendezvous.clone() else { return 1 };
+        let count = tokio::task::spawn_blocking(move || rendezvous::published(&folder).count());
+        count.await.unwrap_or(1).max(1)
     }
 
     /// Remembers a peer's addresses for later dials. The peer has announced the addresses, perhaps

@@ -90,17 +90,20 @@ fn parse(text: &str) -> Vec<Multiaddr> {
     text.lines().filter_map(|line| line.parse().ok()).take(limits::HINTS_PER_PEER).collect()
 }
 
+/// Returns the nodes that have published their addresses in `folder`, each with its file.
+pub(super) fn published(folder: &Path) -> impl Iterator<Item = (PathBuf, PeerId)> {
+    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let named = paths.filter_map(|path| {
+        let peer = PeerId::from_str(path.file_name()?.to_str()?.strip_suffix(".addrs")?).ok()?;
+        Some((path, peer))
+    });
+    named.take(limits::RENDEZVOUS_FILES)
+}
+
 /// Returns up to `count` of the other nodes that have published their addresses in `folder`, chosen
 /// at random.
 fn others(folder: &Path, me: PeerId, count: usize) -> Vec<(PathBuf, PeerId, Vec<Multiaddr>)> {
-    let Ok(entries) = fs::read_dir(folder) else { return Vec::new() };
-    let paths = entries.filter_map(|entry| Some(entry.ok()?.path()));
-    let named = paths.filter_map(|path| {
-        let name = path.file_name()?.to_str()?.strip_suffix(".addrs")?;
-        let peer = PeerId::from_str(name).ok().filter(|peer| *peer != me)?;
-        Some((path, peer))
-    });
-    let chosen = sample(named.take(limits::RENDEZVOUS_FILES).collect(), count);
+    let chosen = sample(published(folder).filter(|(_, peer)| *peer != me).collect(), count);
     let others = chosen.into_iter().filter_map(|(path, peer)| {
         let addresses = parse(&read(&path).ok()?);
         Some((path, peer, addresses))

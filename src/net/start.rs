@@ -122,9 +122,10 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
     let nat = task.nat.status.subscribe();
     early.into_iter().for_each(|event| task.on_swarm_event(event));
     let local = LocalNodes::new(node, &config.swarm, config.local_dir.clone());
-    if let Some(folder) = &config.local_dir {
+    let meeting = config.local_dir.as_ref().map(|folder| folder.join(&*config.swarm.scope()));
+    if let Some((folder, meeting)) = config.local_dir.as_ref().zip(meeting.as_ref()) {
         task.tasks.spawn(local_files::answer(folder, &config.swarm, node, config.serve));
-        let own = rendezvous::RendezvousFile::new(&folder.join(&*config.swarm.scope()), me);
+        let own = rendezvous::RendezvousFile::new(meeting, me);
         let (client, addresses) = (client.clone(), addresses_now.clone());
         let members = members_now.clone();
         task.tasks.spawn(rendezvous::keep(own, me, client, addresses, members, same_key.clone()));
@@ -150,6 +151,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
             outboxes,
             fetcher,
             exchanges,
+            rendezvous: meeting.map(Into::into),
             addresses: addresses_now,
             nat,
             members: members_now,

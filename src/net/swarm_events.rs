@@ -349,6 +349,7 @@ impl SwarmTask {
                 if self.joining.is_none() {
                     self.joining = self.parts.swarm.behaviour_mut().dht.bootstrap().ok();
                 }
+                self.join_dht_if_due();
             }
             // All keys are hashes. The kad behaviour ensures that a peer announces only itself.
             kad::Event::InboundRequest {

@@ -87,6 +87,7 @@ pub(super) struct SwarmTask {
     greetings: Vec<Bytes>,
     pub(super) nat: Nat,
     pub(super) candidates: Candidates,
+    pub(super) started: Instant,
     /// Time at which this node has started, or has got its latest address.
     pub(super) moved: Instant,
     /// Events and streams waiting for space in the event queue, in order.
@@ -178,6 +179,7 @@ impl SwarmTask {
             greetings: Vec::new(),
             nat: Nat::new(),
             candidates: Candidates::new(Instant::now()),
+            started: Instant::now(),
             moved: Instant::now(),
             deferred: VecDeque::new(),
             serving: ServingPlaces::new(),
@@ -277,6 +279,7 @@ impl SwarmTask {
             Command::IsStranger(peer, reply) => {
                 let _ = reply.send(self.strangers.contains(&peer));
             }
+            Command::JoinDht => behaviour.dht.allow_dials(),
             Command::View(reply) => {
                 let _ = reply.send(self.view());
             }
@@ -287,6 +290,7 @@ impl SwarmTask {
             }
             Command::Providers(key, most, reply) => {
                 if self.queries.len() < limits::QUERIES {
+                    behaviour.dht.allow_dials();
                     let id = behaviour.dht.get_providers(self.parts.name.record_key(key));
                     self.queries
                         .insert(id, Query::Providers { found: HashSet::new(), most, reply });
@@ -294,6 +298,7 @@ impl SwarmTask {
             }
             Command::Locate(peer, reply) => {
                 if self.queries.len() < limits::QUERIES {
+                    behaviour.dht.allow_dials();
                     let id = behaviour.dht.get_closest_peers(peer);
                     self.queries.insert(id, Query::Locate(reply));
                 }

@@ -157,6 +157,7 @@ impl SwarmTask {
         let now = Instant::now();
         let heard = self.parts.heard.take();
         self.seek_members(now);
+        self.join_dht_if_due();
         if self.is_working() {
             self.probe_members(now, &heard);
         } else {
@@ -178,12 +179,10 @@ impl SwarmTask {
 
     /// Connects to more peers if this node has few members.
     pub(super) fn seek_members(&mut self, now: Instant) {
-        let network = self.parts.swarm.network_info();
-        let dialled = network.connection_counters().num_pending_outgoing() as usize;
         let chosen = self.members().filter(|(_, peer)| peer.is_chosen);
         let chosen = reach::independent(chosen.map(|(_, peer)| peer.public_network()));
         let missing = missing(self.members().count(), chosen);
-        let mut wanted = missing.saturating_sub(dialled);
+        let mut wanted = missing.saturating_sub(self.pending_dials());
         while wanted > 0
             && let Some((peer, addresses)) = self.candidates.near.pop_front()
         {
@@ -201,6 +200,21 @@ impl SwarmTask {
         }
     }
 
+    /// Lets the DHT make its connections if this node has few peers, or is no longer new. Gossip
+    /// needs no DHT, so a node that runs one short job among enough peers never pays for it.
+    pub(super) fn join_dht_if_due(&mut self) {
+        let peers = self.peers.len() + self.pending_dials();
+        let is_lonely = self.joining.is_some() && peers < limits::MEMBERS_LOW;
+        if is_lonely || self.started.elapsed() >= limits::DHT_DELAY {
+            self.parts.swarm.behaviour_mut().dht.allow_dials();
+        }
+    }
+
+    /// Returns the number of connections that this node is establishing.
+    fn pending_dials(&self) -> usize {
+        self.parts.swarm.network_info().connection_counters().num_pending_outgoing() as usize
+    }
+
     /// Dials a peer that this node has chosen as a member.
     fn choose(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
         // The channel marks the attempt as this node's own choice. Nobody waits for the outcome.
@@ -214,6 +228,7 @@ impl SwarmTask {
         let searches = self.queries.values().filter(is_search).count();
         if self.is_working() && searches < limits::LOCATED_AT_ONCE {
             let dht = &mut self.parts.swarm.behaviour_mut().dht;
+            dht.allow_dials();
             let id = dht.get_n_closest_peers(peer, limits::NEAREST);
             self.queries.insert(id, Query::Locate(reply));
         }

@@ -1,5 +1,5 @@
 //! Estimate of the cores that peers lend. A search for them can take seconds, so it runs in the
-//! background, and only while the client submits jobs.
+//! background: at the start, and then only while the client submits jobs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,9 +8,12 @@ use std::time::Duration;
 use essaim::net;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// Minimum time between two searches.
 const PAUSE: Duration = Duration::from_millis(500);
+/// Time after which a new node knows the size of its swarm. Earlier searches may find too few cores.
+const SETTLED: Duration = Duration::from_secs(3);
 
 /// Number of cores that peers lend, as of the latest search.
 #[derive(Debug)]
@@ -26,10 +29,15 @@ impl PeerCores {
         let (count, wanted) = (Arc::new(AtomicU32::new(0)), Arc::new(Notify::new()));
         let (found, is_wanted) = (Arc::clone(&count), Arc::clone(&wanted));
         let search = tokio::spawn(async move {
+            let settled = Instant::now() + SETTLED;
             loop {
+                let is_early = Instant::now() < settled;
                 found.store(net.estimate_cores().await, Ordering::Relaxed);
-                tokio::time::sleep(PAUSE).await;
-                is_wanted.notified().await;
+                sleep(PAUSE).await;
+                tokio::select! {
+                    () = is_wanted.notified() => {}
+                    () = sleep_until(settled), if is_early => {}
+                }
             }
         });
         PeerCores { count, wanted, search: search.abort_handle() }

@@ -192,9 +192,26 @@ async fn nodes_of_one_machine_meet_through_a_folder() {
         .await;
     eventually("the stale file is gone", || async { !stale.exists() }).await;
     assert!(odd.iter().all(|odd| odd.exists()));
+    assert_eq!(third.net.nodes_on_machine().await, 3);
 
     one.net.shutdown().await;
     eventually("the node's own file is gone", || async { files().len() == 2 + odd.len() }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_enough_peers_joins_the_dht_without_being_asked_to() {
+    let folder = tempfile::tempdir().unwrap();
+    let in_folder = || Config { local_dir: Some(folder.path().to_owned()), ..config() };
+    let mut nodes = Vec::new();
+    for _ in 0..limits::MEMBERS_LOW + 4 {
+        nodes.push(Node::new(in_folder()).await);
+    }
+    let all = nodes.len();
+    eventually("all are in the folder", || async { nodes[0].net.nodes_on_machine().await == all })
+        .await;
+    // The folder leads it to only some of them, and they have enough peers without it.
+    let late = Node::new(in_folder()).await;
+    eventually("it knows all nodes", || async { late.net.swarm_size().await == all + 1 }).await;
 }
 
 #[tokio::test]

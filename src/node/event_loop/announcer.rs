@@ -7,7 +7,7 @@ use bytes::Bytes;
 use essaim_jobs::bounds::Text;
 use essaim_jobs::{BlobId, JobId, NodeId, Signed, encode};
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{debug, warn};
 
 use super::job_table::JobTable;
 use super::local::LocalNode;
@@ -27,6 +27,8 @@ pub(super) struct Announcer {
     passed_on: Vec<JobId>,
     /// Large blobs announced by this node on the distributed hash table (DHT).
     provided: BTreeSet<BlobId>,
+    /// Jobs of this node's user whose latest announcement had no listener.
+    unheard: BTreeSet<JobId>,
 }
 
 impl Announcer {
@@ -63,7 +65,7 @@ impl Announcer {
     pub(super) async fn announce_all(&mut self, node: &LocalNode, jobs: &mut JobTable) {
         let own = jobs.own();
         for job in &own {
-            Announcer::announce(node, jobs, *job).await;
+            self.announce(node, jobs, *job).await;
         }
         if !own.is_empty() {
             // The invitations have changed.
@@ -74,9 +76,23 @@ impl Announcer {
     }
 
     /// Announces a job of this node's user to the swarm.
-    pub(super) async fn announce(node: &LocalNode, jobs: &JobTable, job: JobId) {
-        if let Some(announcement) = Announcer::announcement(node, jobs, job) {
-            node.publish(Topic::Jobs, encode(&announcement)).await;
+    pub(super) async fn announce(&mut self, node: &LocalNode, jobs: &JobTable, job: JobId) {
+        self.unheard.remove(&job);
+        let Some(announcement) = Announcer::announcement(node, jobs, job) else { return };
+        match node.net.publish(Topic::Jobs, encode(&announcement).into()).await {
+            Ok(()) => {}
+            Err(net::PublishError::NobodyListens) => {
+                self.unheard.insert(job);
+            }
+            Err(error) => debug!(job = %job.short(), %error, "a job is not announced"),
+        }
+    }
+
+    /// Repeats the announcements that had no listener, as at the start of a node. Peers that have
+    /// connected since then were greeted, but they do not pass a greeting on.
+    pub(super) async fn repeat_unheard(&mut self, node: &LocalNode, jobs: &JobTable) {
+        for job in std::mem::take(&mut self.unheard) {
+            self.announce(node, jobs, job).await;
         }
     }
 

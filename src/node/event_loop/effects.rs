@@ -13,7 +13,6 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::EventLoop;
-use super::announcer::Announcer;
 use super::background::TaskEvent;
 use crate::blob::Blob;
 use crate::net::{SLOWEST, Topic};
@@ -41,7 +40,7 @@ impl EventLoop {
                         self.node.publish(Topic::Job(job), bytes).await;
                     }
                     Output::Invite => {
-                        Announcer::announce(&self.node, &self.jobs, job).await;
+                        self.announcer.announce(&self.node, &self.jobs, job).await;
                         self.announcer.greet(&self.node, &self.jobs).await;
                     }
                     Output::Ended { reason, word } => {

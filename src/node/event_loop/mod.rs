@@ -39,7 +39,7 @@ use essaim_worker::{EngineError, Sandbox, Workers};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
-use crate::net::{self, Events, Topic};
+use crate::net::{self, Events, MEMBERS_LOW, Topic};
 use crate::node::Status;
 use crate::node::failure::{Alarm, NodeFailure};
 use crate::node::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
@@ -150,9 +150,12 @@ impl Timers {
             timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
             timer
         };
+        let mut find_workers = timer(FIND_WORKERS_EVERY);
+        // The first tick would come at once, but a new job decides itself if it needs a search.
+        find_workers.reset();
         Timers {
             announce: timer(ANNOUNCE_EVERY),
-            find_workers: timer(FIND_WORKERS_EVERY),
+            find_workers,
             report: timer(REPORT_EVERY),
             record: timer(RECORD_EVERY),
         }
@@ -300,9 +303,7 @@ impl EventLoop {
                 }
                 _ = timers.find_workers.tick() => self.find_workers(),
                 _ = timers.report.tick(), if needs_report => {
-                    if self.search_at.take_if(|at| *at <= Instant::now()).is_some() {
-                        self.find_workers();
-                    }
+                    self.spread_jobs().await;
                     self.limit_kept();
                     self.share_threads();
                     self.report_status();
@@ -328,6 +329,18 @@ impl EventLoop {
     /// Passes an event to the state machine of one job.
     fn input(&mut self, job: JobId, input: Input) {
         self.jobs.input(self.node.now(), job, input);
+    }
+
+    /// Helps new jobs of this node's user to reach the swarm, while the node's connections come up.
+    async fn spread_jobs(&mut self) {
+        let is_due = self.search_at.take_if(|at| *at <= Instant::now()).is_some();
+        // Enough peers pass an announcement on to all others, which costs less than a search.
+        if is_due && self.connected.len() < MEMBERS_LOW {
+            self.find_workers();
+        }
+        if !self.connected.is_empty() {
+            self.announcer.repeat_unheard(&self.node, &self.jobs).await;
+        }
     }
 
     /// Searches the DHT for peers that lend cores. A query connects this node to them, and a peer

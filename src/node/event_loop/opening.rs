@@ -18,13 +18,15 @@ use super::EventLoop;
 use super::announcer::Announcer;
 use super::background::TaskEvent;
 use super::diagnosis::PREPARING_AFTER;
-use crate::net::{MEMBERS_LOW, Topic};
+use crate::machine::online_cpus;
+use crate::net::Topic;
 use crate::node::assets::{Assets, program_of, spec};
 use crate::node::diagnosis::Cause;
 use crate::node::failure::NodeFailure;
 use crate::node::governor::Lent;
 use crate::node::job::{AuthorSide, JobState, OwnJob};
 use crate::node::outcome;
+use crate::node::own_nodes;
 use crate::node::postponed::Postponed;
 use crate::node::prefetch::{Prefetch, PrefetchConfig};
 use crate::node::source::{Holders, Source};
@@ -59,6 +61,7 @@ impl EventLoop {
         if own.again {
             outcome::forget(&self.node.store, job).await;
         }
+        let is_resumed = own.again;
         let author = AuthorSide::new(own);
         // The node may be joining the job as a worker, or be a member already.
         self.jobs.end_joining(&job);
@@ -80,9 +83,11 @@ impl EventLoop {
         self.open(&manifest, location, None, assets, Some(author)).await;
         self.announcer.greet(&self.node, &self.jobs).await;
         // The job may end before it can use more peers than the connected ones. The next regular
-        // announcement reaches the whole swarm, if no invitation comes before it.
-        if self.jobs.get(&job).is_some_and(|state| state.member.invitation().needed > 0) {
-            Announcer::announce(&self.node, &self.jobs, job).await;
+        // announcement reaches the whole swarm, if no invitation comes before it. A resumed job may
+        // have members anywhere.
+        let needed = self.jobs.get(&job).map_or(0, |state| state.member.invitation().needed);
+        if is_resumed || needed > 0 {
+            self.announcer.announce(&self.node, &self.jobs, job).await;
         }
         self.announcer.provide(&self.node, &self.jobs).await;
         self.send_standby_notices();
@@ -90,10 +95,7 @@ impl EventLoop {
         // until its event is handled, but the network layer knows it.
         let peers = self.node.net.peers().await.into_iter().map(|peer| peer.node).collect();
         Announcer::announce_directly(&self.node, &self.jobs, &peers, job);
-        // Otherwise, the connected peers pass the announcement on to all others, which costs less.
-        if self.connected.len() < MEMBERS_LOW {
-            self.search_at = Some(Instant::now() + SEARCH_AFTER);
-        }
+        self.search_at = Some(Instant::now() + SEARCH_AFTER);
     }
 
     /// Starts the thread that writes a job's outputs to disk. The thread runs until the job ends.
@@ -248,17 +250,22 @@ impl EventLoop {
         };
         let lot = lot(&manifest.program.id, &manifest.author, &self.node.me);
         let is_neighbour = self.connected.contains(&location.node);
-        let connected = Candidate { swarm: self.connected.len() + 1, joining, lot, is_neighbour };
         // The user's machines work for one another before strangers do.
-        if let Some(swarm) = self.own_nodes.count_with(&location.node) {
-            return invitation.is_for(&Candidate { swarm, ..connected });
-        }
-        if !invitation.is_for(&connected) {
-            // A larger swarm only has more peers that come first.
+        let own = self.own_nodes.count_with(&location.node);
+        let swarm = own.unwrap_or(self.connected.len() + 1);
+        let mut peer = Candidate { swarm, joining, lot, is_neighbour, nodes_per_core: 0.0 };
+        if !invitation.is_for(&peer) {
+            // A larger swarm or a fuller machine only has more peers that come first.
             return false;
         }
-        let swarm = connected.swarm.max(self.node.net.swarm_size().await);
-        invitation.is_for(&Candidate { swarm, ..connected })
+        if own.is_none() {
+            peer.swarm = swarm.max(self.node.net.swarm_size().await);
+        }
+        if own_nodes::runs_here(&location.node) {
+            let nodes = self.node.net.nodes_on_machine().await;
+            peer.nodes_per_core = nodes as f64 / online_cpus() as f64;
+        }
+        invitation.is_for(&peer)
     }
 
     /// Fetches the program and data of an announced job in the background.
