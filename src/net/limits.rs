@@ -277,13 +277,14 @@ pub(super) const BLOB_PROVIDERS: usize = 8;
 /// doubles after each failure.
 pub(super) const ANNOUNCE_AGAIN: (Duration, Duration) =
     (Duration::from_secs(5), Duration::from_secs(240));
-/// Shortest and longest interval between a node's repeated announcements on the DHT. Each costs tens
-/// of connections. A node draws its interval, so that nodes that start together do not stay in step.
+/// Shortest and longest interval between a node's repeated announcements on the DHT. Each costs
+/// tens of connections. A node draws its interval, so that nodes that start together fall out of
+/// step.
 pub(super) const PROVIDE: (Duration, Duration) = (Duration::from_mins(10), Duration::from_mins(20));
 /// Lifetime of an announcement on the DHT. A vanished worker is forgotten after this time.
 pub(super) const PROVIDED_FOR: Duration = Duration::from_mins(45);
-/// Age at which a node with enough peers joins the DHT, unless it needs the DHT sooner. It must be
-/// far less than [`QUERY`], because the node's first queries wait for it.
+/// Age at which a node with enough peers joins the DHT, unless it lends cores or searches for
+/// something sooner. It must be far less than [`QUERY`], because early queries wait for it.
 pub(super) const DHT_DELAY: Duration = Duration::from_secs(2);
 /// Interval between a node's searches for new peers in the DHT. Each costs tens of connections.
 pub(super) const DHT_REFRESH: Duration = Duration::from_hours(1);

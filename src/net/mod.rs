@@ -456,6 +456,15 @@ impl Handle {
         cpu_adverts::find(&self.client, self.node, self.members.clone(), self.joined.clone()).await
     }
 
+    /// Waits until this node has joined the DHT, for a few seconds at most. Returns true if it then
+    /// has fewer members than a node of a large swarm.
+    pub async fn has_few_peers(&self) -> bool {
+        let mut joined = self.joined.clone();
+        let most = limits::DHT_DELAY + limits::JOIN;
+        let _ = tokio::time::timeout(most, joined.wait_for(|joined| *joined)).await;
+        *self.members.borrow() < limits::MEMBERS_LOW
+    }
+
     /// Estimates the number of cores that all peers lend together. Takes no longer than
     /// [`Handle::find_spare`], and makes few connections.
     pub async fn estimate_cores(&self) -> u32 {

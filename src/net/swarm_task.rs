@@ -272,6 +272,10 @@ impl SwarmTask {
             }
             Command::Greetings(greetings) => self.greetings = greetings,
             Command::Advertise(advert) => {
+                if advert.lends {
+                    // A worker must know the size of the swarm before it judges invitations.
+                    behaviour.dht.allow_dials();
+                }
                 self.lends = advert.lends;
                 self.advert = cpu_adverts::encoded(&advert);
                 self.provide();

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// Minimum time between two searches.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Time after which a new node knows the size of its swarm. Earlier searches may find too few cores.
+/// Time after which a new node knows the size of its swarm. Earlier searches may miss cores.
 const SETTLED: Duration = Duration::from_secs(3);
 
 /// Number of cores that peers lend, as of the latest search.

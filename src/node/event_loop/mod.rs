@@ -39,7 +39,7 @@ use essaim_worker::{EngineError, Sandbox, Workers};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
-use crate::net::{self, Events, MEMBERS_LOW, Topic};
+use crate::net::{self, Events, Topic};
 use crate::node::Status;
 use crate::node::failure::{Alarm, NodeFailure};
 use crate::node::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
@@ -334,9 +334,14 @@ impl EventLoop {
     /// Helps new jobs of this node's user to reach the swarm, while the node's connections come up.
     async fn spread_jobs(&mut self) {
         let is_due = self.search_at.take_if(|at| *at <= Instant::now()).is_some();
-        // Enough peers pass an announcement on to all others, which costs less than a search.
-        if is_due && self.connected.len() < MEMBERS_LOW {
-            self.find_workers();
+        if is_due && !self.jobs.own().is_empty() {
+            let net = self.node.net.clone();
+            self.tasks.spawn(async move {
+                // Enough peers pass an announcement on to all others, which costs less.
+                if net.has_few_peers().await {
+                    net.find_spare().await;
+                }
+            });
         }
         if !self.connected.is_empty() {
             self.announcer.repeat_unheard(&self.node, &self.jobs).await;

@@ -83,10 +83,8 @@ impl EventLoop {
         self.open(&manifest, location, None, assets, Some(author)).await;
         self.announcer.greet(&self.node, &self.jobs).await;
         // The job may end before it can use more peers than the connected ones. The next regular
-        // announcement reaches the whole swarm, if no invitation comes before it. A resumed job may
-        // have members anywhere.
-        let needed = self.jobs.get(&job).map_or(0, |state| state.member.invitation().needed);
-        if is_resumed || needed > 0 {
+        // announcement reaches the whole swarm, if no invitation comes before it.
+        if self.jobs.get(&job).is_some_and(|state| state.member.invitation().needed > 0) {
             self.announcer.announce(&self.node, &self.jobs, job).await;
         }
         self.announcer.provide(&self.node, &self.jobs).await;
@@ -95,7 +93,12 @@ impl EventLoop {
         // until its event is handled, but the network layer knows it.
         let peers = self.node.net.peers().await.into_iter().map(|peer| peer.node).collect();
         Announcer::announce_directly(&self.node, &self.jobs, &peers, job);
-        self.search_at = Some(Instant::now() + SEARCH_AFTER);
+        if is_resumed {
+            // Its members may be anywhere, and know only earlier addresses of this node.
+            self.find_workers();
+        } else {
+            self.search_at = Some(Instant::now() + SEARCH_AFTER);
+        }
     }
 
     /// Starts the thread that writes a job's outputs to disk. The thread runs until the job ends.
