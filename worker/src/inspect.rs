@@ -12,6 +12,7 @@ use crate::error::{ProgramError, bounded};
 use crate::feature::Feature;
 use crate::image;
 use crate::program::{compile_error, declared, is_entry, link_error, to_binary};
+use crate::sandbox::WASI;
 
 /// Properties of a checked WebAssembly program that can run on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +52,26 @@ impl ProgramInfo {
             Err(ProgramError::no_function(name, self.functions.iter().map(String::as_str)))
         }
     }
+}
+
+/// True if a program in binary or text form imports a function that creates symbolic or hard links.
+/// Reads a binary module only up to its imports. False if the program is malformed.
+#[must_use]
+pub fn makes_links(wasm: &[u8]) -> bool {
+    let Ok(binary) = to_binary(wasm) else { return false };
+    for payload in Parser::new(0).parse_all(&binary).map_while(Result::ok) {
+        match payload {
+            Payload::Version { .. } | Payload::CustomSection(_) | Payload::TypeSection(_) => {}
+            Payload::ImportSection(all) => {
+                return all.into_imports().map_while(Result::ok).any(|import| {
+                    import.module == WASI && matches!(import.name, "path_link" | "path_symlink")
+                });
+            }
+            // The imports precede all other sections.
+            _ => break,
+        }
+    }
+    false
 }
 
 /// Checks that a WebAssembly module is valid, and needs only features that are offered.
@@ -134,5 +155,29 @@ impl<'a> Sections<'a> {
             let results = signature.results().iter().map(|result| *result == ValType::I32);
             is_entry(name, signature.params().len(), results)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_makes_links_if_it_imports_a_function_for_them() {
+        for (module, name, expected) in [
+            (WASI, "path_link", true),
+            (WASI, "path_symlink", true),
+            (WASI, "path_readlink", false),
+            ("env", "path_link", false),
+        ] {
+            let text = format!(
+                r#"(module (import "{WASI}" "fd_close" (func)) (import "{module}" "{name}" (func)))"#
+            );
+            assert_eq!(makes_links(text.as_bytes()), expected, "{text}");
+            assert_eq!(makes_links(&wat::parse_str(&text).unwrap()), expected, "{text}");
+        }
+        for other in [&b"(module (func (export \"path_link\")))"[..], b"\0asm", b"path_link"] {
+            assert!(!makes_links(other));
+        }
     }
 }

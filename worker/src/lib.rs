@@ -35,7 +35,7 @@ pub use error::{EngineError, Failure, ProgramError, STDERR_BYTES, TEXT_BYTES};
 pub use essaim_jobs::Role;
 pub use feature::Feature;
 pub use input::{Input, Stretch};
-pub use inspect::ProgramInfo;
+pub use inspect::{ProgramInfo, makes_links};
 pub use limits::StopFlag;
 pub use message::{Chunk, Compilation, ProgramId, Report, Request};
 pub use pool::Pool;

@@ -41,7 +41,7 @@ pub(crate) use stdio::{Sink, Source, Stdio};
 use surroundings::Strings;
 
 /// Name of the WebAssembly module with the functions available to programs.
-const WASI: &str = "wasi_snapshot_preview1";
+pub(crate) const WASI: &str = "wasi_snapshot_preview1";
 
 /// Author of a job. This node's user comes first; other authors share the cores by their weights.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
