@@ -164,8 +164,17 @@ pub fn replaced(home: &Home) -> Option<Diagnostic> {
 
 /// Reports in the background which of the peers named by the user cannot be reached. Each is
 /// reported once, and again if it was reached in between. Also reports if the internet cannot be
-/// searched for peers.
+/// searched for peers, and peers with whose version this node cannot work.
 pub fn report_unreached(console: Console, node: &Node) {
+    let mut others = node.net().other_versions();
+    tokio::spawn(async move {
+        for next in 0.. {
+            let Ok(all) = others.wait_for(|all| all.len() > next).await else { return };
+            let (peer, Diagnostic { message, hint }) = &all[next];
+            let message = format!("peer {}: {message}", peer_label::peer_label(peer));
+            console.warn(&Diagnostic::new(message, hint), "other-version");
+        }
+    });
     let mut searchable = node.net().searchable();
     tokio::spawn(async move {
         // The channel is closed if the node does not search.

@@ -10,6 +10,7 @@
 
 #![warn(missing_docs)]
 
+pub mod ability;
 pub mod archive;
 pub mod bounds;
 pub mod chunk;
@@ -19,6 +20,7 @@ pub mod failure;
 pub mod halt;
 pub mod id;
 pub mod interval;
+pub mod legacy;
 pub mod manifest;
 pub mod options;
 pub mod output;

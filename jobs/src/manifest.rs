@@ -3,17 +3,24 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::bounds::{self, Text};
+use crate::ability;
+use crate::bounds::{self, Text, TooLong};
 use crate::chunk::Page;
 use crate::id::{AuthorId, BlobRef, JobId};
+use crate::legacy::manifest_2;
 use crate::options::JobOptions;
 use crate::output::OutFile;
 use crate::role::Role;
 use crate::sign::{Signable, Signed, Verified};
 use crate::wire::encode;
 
-/// Supported version of the encoding of job manifests.
+/// Version of the manifest of a job that needs no optional ability.
 pub const VERSION: u16 = 7;
+/// Version of the manifest of a job that needs optional abilities. The fields are the same, but the
+/// first entry of [`Manifest::env`] lists the abilities. Nodes that do not know this refuse the job.
+pub const VERSION_WITH_NEEDS: u16 = 8;
+/// Name of the entry of [`Manifest::env`] that lists the needed abilities, separated by commas.
+const NEEDS: &str = "ESSAIM_NEEDS";
 
 /// Argument of a program, or the name or value of an environment variable.
 pub type Arg = Text<{ bounds::ARG_BYTES }>;
@@ -34,7 +41,7 @@ pub struct Mount {
 /// Immutable description of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Version of the manifest's encoding ([`VERSION`]).
+    /// Version of the manifest: [`VERSION`], [`VERSION_WITH_NEEDS`], or that of a converted one.
     pub version: u16,
     /// Name of the program, for display and as the program's `argv[0]`.
     pub name: Name,
@@ -53,7 +60,7 @@ pub struct Manifest {
     /// Exported function of the program that runs a chunk. `None` means the function `_start` of a
     /// WASI command.
     pub invoke: Option<Name>,
-    /// Environment variables of the program.
+    /// Environment variables of the program. See [`Manifest::variables`].
     #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::ENV }>")]
     pub env: Vec<(Arg, Arg)>,
     /// Read-only data files that the program can open.
@@ -103,7 +110,84 @@ impl Manifest {
     /// Returns the job's identifier: the hash of the canonical manifest.
     #[must_use]
     pub fn id(&self) -> JobId {
-        JobId(*blake3::hash(&encode(self)).as_bytes())
+        let encoded = if self.is_converted() { manifest_2::encoded(self) } else { encode(self) };
+        JobId(*blake3::hash(&encoded).as_bytes())
+    }
+
+    /// True if the manifest was converted from an old form ([`crate::legacy`]).
+    #[must_use]
+    pub fn is_converted(&self) -> bool {
+        self.version == manifest_2::VERSION
+    }
+
+    /// True if this version of essaim can read the manifest.
+    #[must_use]
+    pub fn has_known_version(&self) -> bool {
+        self.version == VERSION || !self.needs().is_empty()
+    }
+
+    /// Returns a converted manifest for the swarm `swarm`. Its old form named none.
+    ///
+    /// # Errors
+    /// Returns an error if today's placeholders cannot express the program's arguments.
+    pub fn in_swarm(&self, swarm: [u8; 32]) -> Result<Manifest, ManifestError> {
+        match self.converted_arguments() {
+            Some(None) => Err(ManifestError::OutOfBounds("use of placeholders")),
+            _ => Ok(Manifest { swarm, ..self.clone() }),
+        }
+    }
+
+    /// Adds the optional abilities that the job needs to a manifest of [`VERSION`]. Without any,
+    /// the version stays, so that older nodes can work on the job.
+    ///
+    /// # Errors
+    /// Returns an error if the names are too long.
+    pub fn needing(mut self, abilities: &[&str]) -> Result<Manifest, TooLong> {
+        if !abilities.is_empty() {
+            self.version = VERSION_WITH_NEEDS;
+            self.env.insert(0, (NEEDS.to_owned().try_into()?, abilities.join(",").try_into()?));
+        }
+        Ok(self)
+    }
+
+    /// Returns the names of the optional abilities that a node needs to work on the job.
+    #[must_use]
+    pub fn needs(&self) -> Vec<&str> {
+        match self.listed_needs() {
+            Some(names) => names.split(',').collect(),
+            None if self.is_converted() => vec![ability::MANIFEST_2],
+            None => Vec::new(),
+        }
+    }
+
+    fn listed_needs(&self) -> Option<&str> {
+        let (name, value) = self.env.first()?;
+        (self.version == VERSION_WITH_NEEDS && name.as_str() == NEEDS).then(|| value.as_str())
+    }
+
+    /// Returns the environment variables that the program sees.
+    #[must_use]
+    pub fn variables(&self) -> &[(Arg, Arg)] {
+        &self.env[usize::from(self.listed_needs().is_some())..]
+    }
+
+    /// Returns the name that the program sees (`argv[0]`).
+    #[must_use]
+    pub fn program_name(&self) -> &str {
+        if self.is_converted() { manifest_2::PROGRAM_NAME } else { self.name.as_str() }
+    }
+
+    /// Returns the arguments of the program, with their placeholders.
+    #[must_use]
+    pub fn arguments(&self) -> Vec<String> {
+        let plain = || self.argv.iter().map(|argument| argument.as_str().to_owned()).collect();
+        self.converted_arguments().flatten().unwrap_or_else(plain)
+    }
+
+    /// Returns the result of converting the arguments, if their placeholders have an old form.
+    fn converted_arguments(&self) -> Option<Option<Vec<String>>> {
+        let is_old = self.is_converted() && self.values > 0;
+        is_old.then(|| manifest_2::arguments(&self.argv, self.values))
     }
 
     /// Checks that all fields of the manifest are within their bounds and agree with one another.
@@ -112,7 +196,7 @@ impl Manifest {
     /// # Errors
     /// Returns [`ManifestError`] for the first field that is out of bounds.
     pub fn check(&self) -> Result<(), ManifestError> {
-        if self.version != VERSION {
+        if !self.has_known_version() {
             return Err(ManifestError::Version(self.version));
         }
         let pages = (self.chunks as usize).div_ceil(bounds::PAGE_CHUNKS);

@@ -114,6 +114,18 @@ pub fn has_placeholder(argument: &str) -> bool {
     }
 }
 
+/// Returns an argument that stands for the plain text `text`.
+pub(crate) fn escape(text: &str) -> String {
+    let (mut escaped, mut rest) = (String::new(), text);
+    while let Some(brace) = rest.find('{') {
+        let len = placeholder_len(&rest[brace..]);
+        let end = brace + len.unwrap_or(1);
+        escaped.extend([&rest[..brace], len.map_or("", |_| "\\"), &rest[brace..end]]);
+        rest = &rest[end..];
+    }
+    escaped + rest
+}
+
 /// Returns an argument for chunks that have no values. Removes the backslashes before placeholders.
 /// A number in braces is plain text here, as in the regular expression `a{2}`.
 ///

@@ -53,6 +53,7 @@ mod tests;
 mod trimming;
 mod upkeep;
 mod upload_limit;
+pub(crate) mod versions;
 
 use std::collections::HashSet;
 use std::fmt;
@@ -85,16 +86,10 @@ pub use reach::{is_public, shared_address};
 pub use rendezvous::Unreached;
 pub use shared_files::{Locate, SharedFiles};
 pub use start::{NetError, start};
+pub use versions::{OtherVersions, agent};
 
 use crate::blob::{Blob, Pieces};
 use commands::{Client, Command};
-
-/// Returns the software version that this node reports to its peers. The text contains the version
-/// of essaim and of the manifests that the node reads.
-#[must_use]
-pub fn agent() -> String {
-    format!("essaim/{} manifest/{}", env!("CARGO_PKG_VERSION"), essaim_jobs::manifest::VERSION)
-}
 
 /// Function that finds a blob requested by a peer. Called where blocking is allowed, from several
 /// threads at once.
@@ -199,6 +194,7 @@ pub struct TooManyGreetings;
 pub struct Handle {
     node: NodeId,
     names: PeerNames,
+    other_versions: watch::Receiver<OtherVersions>,
     client: Client,
     outboxes: direct_messages::Outboxes,
     fetcher: blob_fetch::Fetcher,
@@ -226,6 +222,13 @@ impl Handle {
     #[must_use]
     pub fn names(&self) -> &PeerNames {
         &self.names
+    }
+
+    /// Returns the peers of this swarm with whose version of essaim this node cannot work. The list
+    /// only grows.
+    #[must_use]
+    pub fn other_versions(&self) -> watch::Receiver<OtherVersions> {
+        self.other_versions.clone()
     }
 
     /// Returns the addresses on which this node listens, each with the node's identity.

@@ -95,6 +95,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
     let (same_key, same_key_now) = watch::channel(None);
     let (unreached, unreached_now) = watch::channel(Vec::new());
     let names = PeerNames::new(node, config.name);
+    let (other_versions, other_versions_now) = watch::channel(Vec::new());
     let outboxes = Outboxes::new(client.clone(), event_queue.clone());
     let upload = UploadLimit::new(config.upload);
     let exchanges = Exchanges::new(node, client.clone(), upload.clone(), config.serve_pieces);
@@ -104,6 +105,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         heard,
         node,
         names: names.clone(),
+        other_versions,
         name: config.swarm.clone(),
         serve: Serve::clone(&config.serve),
         shared_files: shared_files.clone(),
@@ -147,6 +149,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         Handle {
             node,
             names,
+            other_versions: other_versions_now,
             client,
             outboxes,
             fetcher,

@@ -247,6 +247,9 @@ impl SwarmTask {
         self.parts.names.learn(peer.node, &info.agent_version);
         peer.agent =
             printable_line(&info.agent_version).chars().take(limits::AGENT_CHARS).collect();
+        if info.protocol_version.strip_prefix("/essaim/") == Some(&self.parts.name.scope()) {
+            super::versions::note(&self.parts.other_versions, peer.node, &peer.agent);
+        }
         if peer.member {
             self.add_addresses(id, worth);
         }

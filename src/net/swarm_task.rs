@@ -40,6 +40,7 @@ pub(super) struct Parts {
     pub(super) heard: Heard,
     pub(super) node: NodeId,
     pub(super) names: PeerNames,
+    pub(super) other_versions: watch::Sender<super::OtherVersions>,
     pub(super) name: SwarmName,
     pub(super) serve: Serve,
     pub(super) shared_files: Option<SharedFiles>,

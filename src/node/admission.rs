@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use essaim_jobs::{AuthorId, Diagnostic, JobOptions};
+use essaim_jobs::{AuthorId, Diagnostic, JobOptions, Manifest, ability};
 
 use super::diagnosis::Cause;
 use super::standby::StandbyNotice;
@@ -76,6 +76,13 @@ impl Admission {
         let wanted = keep_time(options);
         self.max_keep.map_or(wanted, |most| most.min(wanted)).max(LEAST_KEPT)
     }
+}
+
+/// Returns the reason why a node refuses a job that needs an ability of a later version.
+pub(super) fn lacking_ability(manifest: &Manifest) -> Option<StandbyNotice> {
+    let lacking = manifest.needs().into_iter().find(|need| !ability::ALL.contains(need))?;
+    let reason = format!("the job needs the ability `{lacking}`, which this version lacks");
+    Some(StandbyNotice::other_version(reason))
 }
 
 /// Returns the time for which nodes without a limit of their own keep a job while its author is

@@ -98,13 +98,13 @@ pub fn program_of(manifest: &Manifest) -> ProgramId {
 /// Returns the part of a job's manifest needed by the worker pool. The author counts as a stranger.
 pub fn spec(manifest: &Manifest, data: Arc<[DataFile]>) -> JobSpec {
     JobSpec {
-        name: manifest.name.as_str().to_owned(),
-        argv: manifest.argv.iter().map(|arg| arg.as_str().to_owned()).collect(),
+        name: manifest.program_name().to_owned(),
+        argv: manifest.arguments(),
         values: manifest.values,
         invoke: manifest.invoke.as_ref().map(|name| name.as_str().to_owned()),
         ok: manifest.options.ok,
         env: manifest
-            .env
+            .variables()
             .iter()
             .map(|(name, value)| (name.as_str().to_owned(), value.as_str().to_owned()))
             .collect(),

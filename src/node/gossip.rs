@@ -59,12 +59,12 @@ impl GossipFilter {
     }
 
     fn judge_announcement(&self, now: Duration, bytes: &[u8]) -> Verdict {
-        if wire::other_version(bytes).is_some() {
-            // A message of another version is valid, and nodes of that version pass it on.
-            return Verdict::Ignore;
-        }
-        let Ok(announcement) = decode::<Announcement>(bytes, ANNOUNCEMENT_BYTES) else {
-            return Verdict::Reject;
+        // A message of another version is valid, and nodes of that version pass it on.
+        let unread = wire::other_version(bytes).map_or(Verdict::Reject, |_| Verdict::Ignore);
+        let decoded = decode::<Announcement>(bytes, ANNOUNCEMENT_BYTES).ok();
+        let Some(announcement) = decoded.filter(|read| read.manifest.body.has_known_version())
+        else {
+            return unread;
         };
         // This check comes first, because it is much cheaper than those of the signatures.
         if self.is_repeated(now, &announcement.location.body) {

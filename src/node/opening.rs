@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::manifest::VERSION;
-use essaim_jobs::{AuthorId, Keypair, Manifest, Role, Signed, encode};
+use essaim_jobs::{AuthorId, Keypair, Manifest, Role, Signed, ability, encode};
 use essaim_worker::{Input, Stretch};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
@@ -17,7 +17,7 @@ use super::reputation::{credible, distrusted};
 use super::source::{Holders, Source};
 use super::{Job, Node, Progress, Submission, SubmitError, since_1970};
 use crate::net;
-use crate::store::{CacheKey, Draft, JobRow, SavedJob, StoreError};
+use crate::store::{CacheKey, Code, Draft, JobRow, SavedJob, StoreError};
 
 /// Maximum number of queued notices to the user about one job.
 const NOTICES: usize = 1_024;
@@ -67,6 +67,7 @@ impl Node {
             created_ms: since_1970().as_millis() as u64,
             nonce: rand::random(),
         };
+        let manifest = manifest.needing(needs(&program))?;
         manifest.check()?;
         let bytes = encode(&manifest).len();
         if bytes > bounds::MANIFEST_BYTES {
@@ -127,13 +128,18 @@ impl Node {
     /// # Errors
     /// Returns an error if the home has not the author's key, if the job belongs to another swarm,
     /// or if its files cannot be read or fetched.
-    pub async fn attach(&self, saved: SavedJob) -> Result<Job, SubmitError> {
-        if saved.row().manifest.body.swarm != self.swarm {
+    pub async fn attach(&self, mut saved: SavedJob) -> Result<Job, SubmitError> {
+        let manifest = &saved.row().manifest.body;
+        if manifest.swarm != self.swarm && !manifest.is_converted() {
             return Err(SubmitError::OtherSwarm);
         }
         let author = self.author(saved.author_key()?)?;
-        if saved.row().manifest.body.author.0 != author.public() {
+        if manifest.author.0 != author.public() {
             return Err(SubmitError::NotTheAuthor);
+        }
+        if manifest.is_converted() {
+            let signed = Signed::sign(manifest.in_swarm(self.swarm)?, &author);
+            saved.set_manifest(signed);
         }
         self.open(saved, author, true).await
     }
@@ -211,6 +217,16 @@ impl Node {
         });
         let (blobs, net) = (Arc::clone(&self.blobs), self.net.clone());
         Source { blobs, net, holders, shared: true, payer: None }
+    }
+}
+
+/// Returns the optional abilities that a job with the program `program` needs.
+fn needs(program: &Code) -> &'static [&'static str] {
+    match program {
+        Code::Bytes(code) if essaim_worker::makes_links(code) => &[ability::LINKS],
+        // Programs in files are the interpreters of `essaim serve`. They import every function,
+        // used or not, and pass its errors on to the user's code.
+        Code::Bytes(_) | Code::File(..) => &[],
     }
 }
 

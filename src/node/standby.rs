@@ -4,6 +4,7 @@
 //! [`SentNotices`] remembers the notices already sent, so that each one is sent once.
 
 use std::collections::VecDeque;
+use std::fmt::Display;
 use std::time::Duration;
 
 use bytesize::ByteSize;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 
 use super::diagnosis::{Cause, bounded};
 use super::wire::Direct;
+use crate::net::versions;
 
 /// Maximum number of remembered reasons for not working on a job.
 const REMEMBERED: usize = 256;
@@ -61,6 +63,12 @@ impl StandbyNotice {
         }
         let hint = "wait: the next job with this program starts at once";
         StandbyNotice::new(Cause::Preparing, Diagnostic::new(message, hint))
+    }
+
+    /// Creates a notice that this version of essaim cannot work on a job, for the given reason.
+    pub(super) fn other_version(reason: impl Display) -> StandbyNotice {
+        let message = format!("it runs essaim {}: {reason}", env!("CARGO_PKG_VERSION"));
+        StandbyNotice::new(Cause::OtherVersion, Diagnostic::new(message, versions::UPGRADE))
     }
 
     /// Creates a notice that a node works on a job slowly, because other programs use its machine.

@@ -263,8 +263,8 @@ pub enum Direct {
     Owner(Signed<Ownership>),
 }
 
-/// Returns the version of an announcement's manifest, if this node does not support it. The bytes
-/// are an encoded [`Announcement`]. The version comes first in every form of the manifest.
+/// Returns the version of an announcement's manifest, if it is not the usual one. The bytes are an
+/// encoded [`Announcement`]. The version comes first in every form of the manifest.
 #[must_use]
 pub fn other_version(announcement: &[u8]) -> Option<u16> {
     let (version, _) = postcard::take_from_bytes::<u16>(announcement).ok()?;
@@ -283,8 +283,8 @@ impl Direct {
         decode(message, max)
     }
 
-    /// Returns the version of the manifest in an announcement message, if this node does not
-    /// support it. The bytes are an encoded [`Direct::Announce`].
+    /// Returns the version of the manifest in an announcement message, if it is not the usual
+    /// one. The bytes are an encoded [`Direct::Announce`].
     #[must_use]
     pub fn other_version(message: &[u8]) -> Option<u16> {
         // The first byte is the variant's index.

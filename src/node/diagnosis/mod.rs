@@ -8,15 +8,15 @@ mod finding;
 pub use evidence::Evidence;
 pub use finding::{Cause, Finding, bounded};
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator_free::io::{ChunkView, Holder, MemberView};
-use essaim_jobs::manifest::VERSION;
-use essaim_jobs::{Diagnostic, ManifestError, NodeId};
+use essaim_jobs::{Diagnostic, NodeId};
 use tokio::time::Instant;
 
 use super::standby::StandbyNotice;
-use crate::net::PeerInfo;
+use crate::net::{PeerInfo, versions};
 
 /// Time after which a running chunk is reported as long-running.
 const LONG: Duration = Duration::from_secs(5);
@@ -46,6 +46,8 @@ pub struct Diagnosis<'a> {
     /// Function that returns true if a chunk has failed and will not run again. Such a chunk is
     /// sealed, too.
     pub given_up: &'a dyn Fn(u32) -> bool,
+    /// Optional abilities that a peer needs to work on the job.
+    pub needs: &'a [&'a str],
     /// Peers connected to this node.
     pub connected: &'a [PeerInfo],
     /// Recorded events that may explain why the job is not finished, such as failed chunks.
@@ -256,21 +258,22 @@ impl Diagnosis<'_> {
     /// Reports the peers that do not take part in the job. Some have sent a notice, and others run
     /// another version of essaim.
     fn on_standby(&self) -> impl Iterator<Item = Finding> {
-        let notices = self.evidence.standby.iter();
-        let notices = notices.map(|(peer, (notice, at))| self.of_notice(*peer, notice, *at));
-        let silent =
-            self.connected.iter().filter(|peer| !self.evidence.standby.contains_key(&peer.node));
-        let other = silent.filter_map(|peer| {
-            let version = manifest_version(&peer.agent).filter(|version| *version != VERSION)?;
-            let text = format!("it is {}: {}", peer.agent, ManifestError::Version(version));
-            let number = Some(version.into());
-            Some(Finding {
-                words: Some(text),
-                number,
+        let other_version = |peer: &PeerInfo| {
+            let Diagnostic { message, hint } = versions::obstacle(&peer.agent, self.needs)?;
+            let found = Finding {
+                words: Some(message),
+                hint: Some(hint),
+                number: versions::manifest_version(&peer.agent).map(u64::from),
                 ..Finding::of(Cause::OtherVersion).at(peer.node, self.me)
-            })
-        });
-        notices.chain(other)
+            };
+            Some((peer.node, found))
+        };
+        let notices = self.evidence.standby.iter();
+        let notices =
+            notices.map(|(peer, (notice, at))| (*peer, self.of_notice(*peer, notice, *at)));
+        // This node knows more about an older peer's version than that peer's own notice says.
+        let all = notices.chain(self.connected.iter().filter_map(other_version));
+        all.collect::<BTreeMap<_, _>>().into_values()
     }
 
     fn of_notice(&self, peer: NodeId, notice: &StandbyNotice, at: Instant) -> Finding {
@@ -283,12 +286,6 @@ impl Diagnosis<'_> {
             ..Finding::of(notice.cause).at(peer, self.me)
         }
     }
-}
-
-/// Returns the version of the job manifest that a peer supports. The version is a part of the
-/// peer's agent string.
-fn manifest_version(agent: &str) -> Option<u16> {
-    agent.split(' ').find_map(|word| word.strip_prefix("manifest/"))?.parse().ok()
 }
 
 #[cfg(test)]

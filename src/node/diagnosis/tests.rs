@@ -67,6 +67,7 @@ impl Job {
             open: &|_| vec![7],
             sealed: &|chunk| chunk <= 1,
             given_up: &|chunk| chunk == 1,
+            needs: &[],
             connected: &self.connected,
             evidence: &self.evidence,
             now: Instant::now(),

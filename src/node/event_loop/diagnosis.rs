@@ -4,7 +4,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{ChunkIndex, Diagnostic, JobId, JobOptions, ManifestError, NodeId, Trust};
 use tokio::time::Instant;
 use tracing::info;
@@ -136,12 +135,7 @@ impl EventLoop {
     /// Tells an author that this node does not support the author's version of essaim.
     pub(super) fn refuse_version(&mut self, author: NodeId, job: Option<JobId>, version: u16) {
         if self.node.cpus > 0 {
-            let hint = format!(
-                "run the same version of essaim (this is {}, which reads version {VERSION})",
-                env!("CARGO_PKG_VERSION")
-            );
-            let text = Diagnostic::new(ManifestError::Version(version), hint);
-            let notice = StandbyNotice::new(Cause::OtherVersion, text);
+            let notice = StandbyNotice::other_version(ManifestError::Version(version));
             self.send_standby_notice(author, job, Some(&notice));
         }
     }
@@ -205,6 +199,7 @@ impl EventLoop {
             open: &open,
             sealed: &|chunk| sealed.contains(chunk),
             given_up: &|chunk| given_up.contains(chunk),
+            needs: &state.manifest.needs(),
             connected,
             evidence: &author.evidence,
             now: Instant::now(),

@@ -20,6 +20,7 @@ use super::background::TaskEvent;
 use super::diagnosis::PREPARING_AFTER;
 use crate::machine::online_cpus;
 use crate::net::Topic;
+use crate::node::admission::lacking_ability;
 use crate::node::assets::{Assets, program_of, spec};
 use crate::node::diagnosis::Cause;
 use crate::node::failure::NodeFailure;
@@ -159,7 +160,8 @@ impl EventLoop {
         }
         let manifest = announcement.manifest();
         let jobs = self.jobs.count_of(&manifest.author);
-        let refusal = self.node.admission.refusal(&manifest.author, &manifest.options, jobs);
+        let refusal = lacking_ability(manifest)
+            .or_else(|| self.node.admission.refusal(&manifest.author, &manifest.options, jobs));
         if let Some(notice) = refusal {
             let author = announcement.location().node;
             return self.send_standby_notice(author, Some(job), Some(&notice));

@@ -1,0 +1,10 @@
+//! Optional abilities of nodes. A node advertises those that it has by name, and a manifest lists
+//! those that its job needs ([`crate::Manifest::needs`]). A name never changes its meaning.
+
+/// Ability to run programs that make symbolic or hard links.
+pub const LINKS: &str = "links";
+/// Ability to work on a job that began with a manifest of version 2 ([`crate::legacy`]).
+pub const MANIFEST_2: &str = "manifest-2";
+
+/// All abilities of this version of essaim.
+pub const ALL: [&str; 2] = [LINKS, MANIFEST_2];
