@@ -43,3 +43,9 @@ mod private_files;
 pub mod sandbox;
 pub mod store;
 pub mod swarm;
+
+#[doc(hidden)]
+#[deprecated = "use `essaim::node`"]
+pub mod peer {
+    pub use crate::node::{Node as Peer, *};
+}

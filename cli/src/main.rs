@@ -158,7 +158,7 @@ async fn run(
         Command::Pair(pair) => pair::pair(console, options, pair.code.as_ref()).await,
         Command::Swarm(keys) => swarm::manage(console, &options.swarm, &keys.action),
         Command::Explain(explain) => explain::explain(console, options, &explain).await,
-        Command::Doctor => doctor::doctor(console, options).await,
+        Command::Doctor { repair } => doctor::doctor(console, options, repair).await,
         Command::Top => top::top(console, options).await,
         Command::Shell(setup) => shell::set_up(console, &args::command(), setup.print),
         Command::Bench(bench) => bench::bench(console, options, *bench).await,

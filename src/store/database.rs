@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-use essaim_jobs::{JobId, NodeId, decode, encode, manifest};
+use essaim_jobs::{JobId, NodeId, decode, encode};
 use redb::{
     Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
     Table, TableDefinition, TableHandle, WriteTransaction,
@@ -18,10 +18,11 @@ use redb::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::StoreError;
 use super::database_file::{self, DatabaseFile};
+use super::repair::Backup;
 use super::result_cache::{BatchDigest, CacheKey, CachedJob};
 use super::saved_job::JobRow;
+use super::{StoreError, migration};
 use crate::private_files;
 
 /// Version of the data format of a home folder.
@@ -46,7 +47,7 @@ const DIGESTS: TableDefinition<([u8; 32], u32), &[u8]> = TableDefinition::new("s
 /// Database table of result cache keys, which identify jobs with reusable outputs. Maps a job to
 /// its encoded [`CacheKey`]. Contains the jobs whose outputs later jobs may reuse, including cached
 /// jobs.
-const CACHE_KEYS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("keys");
+pub(super) const CACHE_KEYS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("keys");
 /// Database table of the finished jobs whose outputs are cached. Maps a job to its encoded
 /// [`CachedJob`].
 const CACHED_JOBS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("past");
@@ -72,6 +73,13 @@ pub struct Batch {
     /// in a table of their own.
     #[serde(skip)]
     pub failed: Vec<u32>,
+}
+
+impl Batch {
+    /// Returns the offset after the batch in the job's output file, in bytes.
+    pub fn end(&self) -> u64 {
+        self.offset + self.outputs.iter().map(|(_, len, _)| u64::from(*len)).sum::<u64>()
+    }
 }
 
 /// Reputation of a node: how often its results agreed with those of other nodes. Only chunks that
@@ -102,15 +110,15 @@ impl Store {
     /// # Errors
     /// Returns [`StoreError`] if the database cannot be opened.
     pub fn open(path: &Path) -> Result<Store, StoreError> {
-        let open = |at: &Path| {
-            let mut store = Store::of(database_file::open(at)?)?;
+        let open = |database| {
+            let mut store = Store::of(database)?;
             store.file.path = Some(path.to_owned());
             Ok(store)
         };
         if path.exists() {
             // Copies of the file, such as backups, keep its permissions.
             private_files::restrict(path);
-            return open(path);
+            return open(database_file::open_existing(path)?);
         }
         // A partly created database cannot be opened, so it is created under another name and
         // renamed.
@@ -119,19 +127,15 @@ impl Store {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
             _ => {}
         }
-        let store = open(&new)?;
+        let store = open(database_file::open(&new)?)?;
         fs::rename(&new, path)?;
         Ok(store)
     }
 
     pub(super) fn of(db: Database) -> Result<Store, StoreError> {
         let store = Store { file: DatabaseFile::new(db) };
-        let found = match store.read()?.open_table(META) {
-            Ok(meta) => meta.get("version")?.map(|version| version.value()),
-            Err(redb::TableError::TableDoesNotExist(_)) => None,
-            Err(error) => return Err(error.into()),
-        };
-        let has_all = store.read()?.list_tables()?.any(|table| table.name() == FAILURES.name());
+        let found = version_of(&store.read()?)?;
+        let has_all = store.read()?.list_tables()?.any(|table| table.name() == CACHE_KEYS.name());
         match found {
             // Tables that an older home lacks are created on its first use.
             Some(VERSION) if has_all => {}
@@ -196,7 +200,7 @@ impl Store {
         })
     }
 
-    /// Returns the jobs of this node's author from the database. Jobs saved by another version of
+    /// Returns the jobs of this node's author from the database. Jobs saved by a later version of
     /// essaim are left out, because this version cannot read them.
     pub(super) fn jobs(&self) -> Result<Vec<(JobId, JobRow)>, StoreError> {
         let table = self.read()?.open_table(JOBS)?;
@@ -250,7 +254,16 @@ impl Store {
                 change.open_table(CACHE_KEYS)?.insert(job.0, encode(&key).as_slice())?;
             }
             Ok(())
-        })
+        })?;
+        self.back_up(job, &Backup::Job(Box::new(row.clone()), key));
+        Ok(())
+    }
+
+    /// Copies rows of a job to the job's folder, if this is the database of a home.
+    fn back_up(&self, job: JobId, rows: &Backup) {
+        if let Some(home) = self.file.path.as_deref().and_then(Path::parent) {
+            rows.append(home, job);
+        }
     }
 
     /// Returns the cache key of a job, if later jobs may reuse the job's outputs.
@@ -428,7 +441,14 @@ impl Store {
                 change.open_table(DIGESTS)?.insert((job.0, number), encode(sum).as_slice())?;
             }
             Ok(())
-        })
+        })?;
+        self.back_up(job, &Backup::of_outputs(number, batch.clone(), sum.cloned()));
+        Ok(())
+    }
+
+    /// Deletes the batches of outputs of `job` from the number `first` on.
+    pub(super) fn remove_batches_from(&self, job: JobId, first: u32) -> Result<(), StoreError> {
+        self.change(|change| remove_batches(change, job, first))
     }
 
     /// Calls `each` for every stored batch of outputs of `job`, the earliest batch first. Returns
@@ -494,12 +514,20 @@ pub(super) fn keep_latest(
     Ok(())
 }
 
-/// Decodes the database row of a job. Returns `None` if another version of essaim has saved it.
+/// Returns the version of a database's format. A new database has none.
+pub(super) fn version_of(read: &ReadTransaction) -> Result<Option<u64>, StoreError> {
+    match read.open_table(META) {
+        Ok(meta) => Ok(meta.get("version")?.map(|version| version.value())),
+        Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Decodes the database row of a job. Returns `None` if a later version of essaim has saved it.
 fn job_row(job: JobId, bytes: &[u8]) -> Option<JobRow> {
-    let is_current = |row: &JobRow| row.manifest.body.version == manifest::VERSION;
-    let row = decode(bytes, ROW_BYTES).ok().filter(is_current);
+    let row = migration::job_row(job, bytes);
     if row.is_none() {
-        tracing::warn!(job = %job.short(), "another version of essaim saved this job");
+        tracing::warn!(job = %job.short(), "a later version of essaim saved this job");
     }
     row
 }
@@ -515,7 +543,12 @@ fn remove_cached(change: &WriteTransaction, jobs: &[JobId]) -> Result<(), StoreE
 /// Removes all rows about the outputs of a job.
 fn remove_outputs(change: &WriteTransaction, job: JobId) -> Result<(), StoreError> {
     change.open_table(CACHE_KEYS)?.remove(job.0)?;
-    let all = (job.0, 0)..=(job.0, u32::MAX);
+    remove_batches(change, job, 0)
+}
+
+/// Removes the rows about the batches of a job's outputs, from the number `first` on.
+fn remove_batches(change: &WriteTransaction, job: JobId, first: u32) -> Result<(), StoreError> {
+    let all = (job.0, first)..=(job.0, u32::MAX);
     change.open_table(OUTPUTS)?.retain_in(all.clone(), |_, _| false)?;
     change.open_table(FAILURES)?.retain_in(all.clone(), |_, _| false)?;
     change.open_table(DIGESTS)?.retain_in(all, |_, _| false)?;

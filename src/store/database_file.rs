@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use redb::backends::FileBackend;
-use redb::{Builder, Database, DatabaseError};
+use redb::{Builder, Database, DatabaseError, StorageError};
 
 use super::{StoreError, free_bytes};
 use crate::private_files;
@@ -38,6 +38,14 @@ pub(super) fn open(path: &Path) -> Result<Database, DatabaseError> {
     Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(FileBackend::new(file)?)
 }
 
+/// Opens the database in the file `path`. An empty file is an error, not a new database.
+pub(super) fn open_existing(path: &Path) -> Result<Database, DatabaseError> {
+    if path.metadata()?.len() == 0 {
+        return Err(StorageError::Corrupted("the file is empty".to_owned()).into());
+    }
+    open(path)
+}
+
 /// True if the disk of `path` has enough free space to open a database again.
 fn has_room(path: &Path) -> bool {
     free_bytes(path).is_ok_and(|free| free >= ROOM_BYTES)
@@ -56,7 +64,7 @@ impl DatabaseFile {
         if let Some(path) = reopened {
             // The old database has locked the file.
             state.database = None;
-            *state = State { database: Some(Arc::new(open(path)?)), has_failed: false };
+            *state = State { database: Some(Arc::new(open_existing(path)?)), has_failed: false };
         }
         let full = || std::io::Error::from(std::io::ErrorKind::StorageFull).into();
         state.database.clone().ok_or_else(full)

@@ -365,7 +365,7 @@ impl Draft {
         fs::rename(self.dir.keep(), &dir)?;
         File::open(home.jobs_dir())?.sync_all()?;
         home.store().put_job(job, &row, key)?;
-        Ok(SavedJob::of(home, row, dir, self.files))
+        Ok(SavedJob::of(home, job, row, dir, self.files))
     }
 }
 

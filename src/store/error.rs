@@ -11,11 +11,14 @@ use super::disk_budget::is_full;
 /// Reason why a database cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The home folder was created by another version of essaim.
-    #[error("this home has format version {0}, but this essaim reads version {VERSION}")]
+    /// The home folder was created by a later version of essaim.
+    #[error(
+        "this home has format version {0}, but essaim {essaim} reads version {VERSION}",
+        essaim = env!("CARGO_PKG_VERSION")
+    )]
     Version(u64),
     /// The database cannot be read or written, or is corrupt.
-    #[error("the home's database cannot be used: {0}")]
+    #[error("{}", describe(.0))]
     Database(Box<redb::Error>),
     /// A file in the home folder cannot be read or written.
     #[error("a file of the home cannot be used: {0}")]
@@ -46,24 +49,45 @@ from_redb!(
     TransactionError
 );
 
+/// Returns the message for an error of the database.
+fn describe(error: &redb::Error) -> String {
+    match damage(error) {
+        Some(reason) => format!("the home's database is damaged: {reason}"),
+        None => format!("the home's database cannot be used: {error}"),
+    }
+}
+
+/// Returns the reason for an error of the database, if the content of its file is wrong.
+fn damage(error: &redb::Error) -> Option<&str> {
+    match error {
+        redb::Error::Corrupted(reason) => Some(reason),
+        redb::Error::Io(error) if error.kind() == ErrorKind::UnexpectedEof => {
+            Some("the file is too short")
+        }
+        redb::Error::Io(error) if error.kind() == ErrorKind::InvalidData => {
+            Some("the file does not begin like a database")
+        }
+        _ => None,
+    }
+}
+
 impl StoreError {
     /// Returns advice on how to resolve the error.
     #[must_use]
     pub fn hint(&self) -> &'static str {
         match self {
             StoreError::Version(_) => {
-                "use the version of essaim that made the home, or another home with --home DIR"
+                "a later version of essaim made the home: upgrade, or use another home with --home DIR"
+            }
+            _ if self.is_damage() => {
+                "run `essaim doctor --repair`, with the same --home: it keeps the keys, the \
+                 installed programs, and the unfinished jobs with their outputs"
             }
             _ if self.is_full() => "make room, or choose a home on another disk with --home DIR",
             _ if self.io().is_some_and(|error| error.kind() == ErrorKind::FileTooLarge) => {
                 "raise `ulimit -f`, which limits the length of files"
             }
-            StoreError::Database(_) | StoreError::Io(_) | StoreError::Full(_) => {
-                "check that the home's folder is writable, or choose another home with --home DIR"
-            }
-            StoreError::Spoilt(_) => {
-                "move store.redb out of that folder; the jobs in the file are then lost"
-            }
+            _ => "check that the home's folder is writable, or choose another home with --home DIR",
         }
     }
 
@@ -76,6 +100,12 @@ impl StoreError {
     #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self, StoreError::Full(_)) || self.io().is_some_and(is_full)
+    }
+
+    /// True if the content of the home's files is wrong, so that only a repair helps.
+    pub(super) fn is_damage(&self) -> bool {
+        matches!(self, StoreError::Spoilt(_))
+            || matches!(self, StoreError::Database(error) if damage(error).is_some())
     }
 
     /// True if the database refuses to work because an earlier read or write has failed.

@@ -9,16 +9,17 @@ use std::sync::Arc;
 use essaim_jobs::{JobId, Keypair};
 use rustix::io::Errno;
 
-use super::{Account, Store, StoreError, account, is_full, programs, result_cache, saved_job};
+use super::{Account, Repair, Store, StoreError, account, is_full};
+use super::{migration, programs, repair, result_cache, saved_job};
 use crate::private_files;
 
 /// Maximum number of default home folders per user. A node that starts without a named folder uses
 /// one of them.
 const SLOTS: usize = 64;
 /// File name of the database in a home folder.
-const STORE: &str = "store.redb";
+pub(super) const STORE: &str = "store.redb";
 const LOCK: &str = "lock";
-const JOBS: &str = "jobs";
+pub(super) const JOBS: &str = "jobs";
 const BLOBS: &str = "blobs";
 pub(super) const PAST: &str = "past";
 const CONTROL: &str = "control";
@@ -28,7 +29,7 @@ pub(super) const HTTP: &str = "http";
 /// folder that the user's nodes share.
 pub(crate) const COMPILED: &str = "compiled";
 /// Names of all files and folders that essaim creates in a home folder.
-const NAMES: [&str; 13] = [
+const NAMES: [&str; 15] = [
     STORE,
     LOCK,
     JOBS,
@@ -40,6 +41,8 @@ const NAMES: [&str; 13] = [
     account::FILE,
     programs::FOLDER,
     COMPILED,
+    migration::FORMAT,
+    repair::LOST,
     "node.key",
     "author.key",
 ];
@@ -146,9 +149,30 @@ impl Home {
     ///
     /// # Errors
     /// Returns [`HomeError::InUse`] if another process has locked the home, [`HomeError::Foreign`]
-    /// if other files are in the way, and [`HomeError::Io`] if the folder cannot be written.
+    /// if other files are in the way, [`HomeError::Io`] if the folder cannot be written, and
+    /// [`HomeError::Store`] if the home is damaged or belongs to a later version of essaim.
     pub fn open(dir: &Path) -> Result<Home, HomeError> {
+        Home::open_locked(dir, Home::lock(dir)?)
+    }
+
+    /// Repairs the home folder `dir`, and opens it. Keys, installed programs and accounts are never
+    /// affected. If the database is damaged, the unfinished jobs and their outputs are restored;
+    /// ended jobs and what the home knew about peers are lost.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Home::open`].
+    pub fn repair(dir: &Path) -> Result<(Home, Repair), HomeError> {
+        let lock = Home::lock(dir)?;
+        let lost = repair::set_aside_if_damaged(dir).map_err(|e| spoilt(dir, e))?;
+        let home = Home::open_locked(dir, lock)?;
+        let shortened = repair::forget_missing_outputs(dir, &home.store);
+        Ok((home, Repair { lost, shortened: shortened.map_err(|e| spoilt(dir, e))? }))
+    }
+
+    /// Creates the home folder `dir` if it does not exist, and returns its locked lock file.
+    fn lock(dir: &Path) -> Result<File, HomeError> {
         let io = |path: &Path, source| HomeError::Io { path: path.to_owned(), source };
+        migration::refuse_later(dir).map_err(|e| spoilt(dir, e))?;
         private_files::new_folder(dir).map_err(|e| io(dir, e))?;
         if let Some(foreign) = foreign(dir) {
             return Err(HomeError::Foreign(foreign));
@@ -163,13 +187,20 @@ impl Home {
             Err(TryLockError::WouldBlock) => return Err(HomeError::InUse(dir.to_owned())),
             Err(TryLockError::Error(e)) => return Err(io(dir, e)),
         }
-        let spoilt =
-            |source: StoreError| HomeError::Store { path: dir.to_owned(), source: source.at(dir) };
+        migration::refuse_later_database(dir).map_err(|e| spoilt(dir, e))?;
+        Ok(lock)
+    }
+
+    fn open_locked(dir: &Path, lock: File) -> Result<Home, HomeError> {
+        let spoilt = |source| spoilt(dir, source);
         let jobs = dir.join(JOBS);
-        private_files::folder(&jobs).map_err(|e| io(&jobs, e))?;
+        private_files::folder(&jobs).map_err(|source| HomeError::Io { path: jobs, source })?;
+        repair::restore(dir).map_err(spoilt)?;
         let store = Arc::new(Store::open(&dir.join(STORE)).map_err(spoilt)?);
         let home = Home { dir: dir.to_owned(), store, refused: None, _lock: lock };
-        saved_job::sweep(&home)
+        migration::run(dir, &home.store, &mut || Ok(()))
+            .and_then(|()| repair::complete_backups(dir, &home.store))
+            .and_then(|()| saved_job::sweep(&home))
             .and_then(|()| result_cache::sweep(&home.store, dir))
             .map_err(spoilt)?;
         // A server that was killed has left its address.
@@ -338,6 +369,11 @@ impl Home {
     pub fn keypair(&self, name: &str) -> Result<Keypair, HomeError> {
         self.seed(name).map(|seed| Keypair::from_seed(&seed))
     }
+}
+
+/// Returns the error for a home whose database cannot be used.
+fn spoilt(dir: &Path, source: StoreError) -> HomeError {
+    HomeError::Store { path: dir.to_owned(), source: source.at(dir) }
 }
 
 /// True if the folder `dir` is empty or contains only a home, so nobody else can need it.

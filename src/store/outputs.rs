@@ -177,6 +177,10 @@ impl Outputs {
             }
             end = end.max(offset);
         })?;
+        if file.metadata()?.len() < end {
+            let reason = format!("the file with the outputs of job {} is too short", job.short());
+            return Err(redb::StorageError::Corrupted(reason).into());
+        }
         let mut index = OutputIndex { entries, workers, end, next, ..OutputIndex::default() };
         index.order = index.all_sealed().map(|(chunk, _)| chunk).collect();
         let dir = PathBuf::new();

@@ -13,7 +13,6 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{BlobRef, JobId, JobOptions, Limits, Manifest, decode, encode};
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +33,7 @@ const MAX_JOBS: usize = 256;
 /// Approximate size of an output's entry in the database, in bytes.
 const ROW_BYTES: u64 = 16;
 /// Name of the file with the encoded [`JobRow`] of a cached job.
-const ROW: &str = "row";
+pub(super) const ROW: &str = "row";
 
 /// Key for finding jobs with reusable outputs in the result cache. It is a hash of everything that
 /// determines a chunk's output, except the chunk's number and input. Chunks with equal number and
@@ -131,7 +130,7 @@ pub(super) fn find(home: &Path, job: JobId) -> Option<(PathBuf, JobRow)> {
     let dir = folder(&cache_dir(home), job);
     let bytes = fs::read(dir.join(ROW)).ok()?;
     let row: JobRow = decode(&bytes, bytes.len()).ok()?;
-    let is_readable = row.manifest.body.version == VERSION && dir.join(OUTPUTS).exists();
+    let is_readable = row.manifest.body.has_known_version() && dir.join(OUTPUTS).exists();
     is_readable.then_some((dir, row))
 }
 

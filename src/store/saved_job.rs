@@ -113,9 +113,8 @@ pub struct SavedJob {
 }
 
 impl SavedJob {
-    pub(super) fn of(home: &Home, row: JobRow, dir: PathBuf, files: Files) -> SavedJob {
-        let (id, files, store) =
-            (row.manifest.body.id(), files.moved(dir.clone()), Arc::clone(home.store()));
+    pub(super) fn of(home: &Home, id: JobId, row: JobRow, dir: PathBuf, files: Files) -> SavedJob {
+        let (files, store) = (files.moved(dir.clone()), Arc::clone(home.store()));
         SavedJob { row, id, dir, home: home.dir().to_owned(), store, files }
     }
 
@@ -123,7 +122,7 @@ impl SavedJob {
     pub(super) fn of_row(home: &Home, job: JobId, row: JobRow) -> SavedJob {
         let dir = home.job_dir(job);
         let files = Files::of(dir.clone(), row.files.clone());
-        SavedJob::of(home, row, dir, files)
+        SavedJob::of(home, job, row, dir, files)
     }
 
     /// Returns all jobs stored in `home`.
@@ -149,7 +148,7 @@ impl SavedJob {
     pub fn ended(home: &Home, job: JobId) -> Option<SavedJob> {
         let (dir, row) = result_cache::find(home.dir(), job)?;
         let files = Files::of(dir.clone(), row.files.clone());
-        Some(SavedJob::of(home, row, dir, files))
+        Some(SavedJob::of(home, job, row, dir, files))
     }
 
     /// Returns the identifier of the job.
@@ -162,6 +161,12 @@ impl SavedJob {
     #[must_use]
     pub fn row(&self) -> &JobRow {
         &self.row
+    }
+
+    /// Replaces the job's manifest, in memory only, by one with the same identifier.
+    pub(crate) fn set_manifest(&mut self, manifest: Signed<Manifest>) {
+        assert_eq!(manifest.body.id(), self.id, "the manifest belongs to another job");
+        self.row.manifest = manifest;
     }
 
     /// Returns the seed of the author's key, if the job was submitted with another key than the

@@ -8,7 +8,7 @@ use std::time::Duration;
 use essaim_jobs::archive::{Entry, Index, malformed};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{STDERR, STDERR_BYTES, archive_range};
-use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode};
+use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode, legacy};
 
 use crate::blob::Blob;
 
@@ -42,8 +42,8 @@ impl SealedOutput {
     #[must_use]
     pub fn failure(&self) -> Option<FailureNote> {
         let decoded = || {
-            let bytes = self.bytes.read(0, bounds::FAILURE_BYTES).ok()?;
-            decode(&bytes, bounds::FAILURE_BYTES).ok()
+            let bytes = self.bytes.read(0, legacy::FAILURE_BYTES).ok()?;
+            decode(&bytes, bounds::FAILURE_BYTES).ok().or_else(|| legacy::failure(&bytes))
         };
         let unreadable = || {
             let message = "the stored failure cannot be read";

@@ -170,6 +170,13 @@ impl Swarm {
         &self.shared.node
     }
 
+    #[doc(hidden)]
+    #[deprecated = "use `Swarm::node`"]
+    #[must_use]
+    pub fn peer(&self) -> &Node {
+        self.node()
+    }
+
     /// Leaves the swarm. Unfinished jobs are cancelled, and the peers that work on them are
     /// informed. If a process ends without calling this function, the peers detect its absence by a
     /// timeout.

@@ -15,6 +15,7 @@ mod new;
 mod own_past;
 mod owner;
 
+mod damaged;
 mod doctor;
 mod engines;
 mod explain;
@@ -37,6 +38,7 @@ mod machines;
 mod many_jobs;
 #[cfg(target_os = "linux")]
 mod memory;
+mod mixed;
 mod moving;
 mod names;
 mod out_files;

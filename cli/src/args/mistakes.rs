@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use essaim_jobs::Diagnostic;
 
-use super::{Command, ThisMachine};
+use super::{Command, SandboxArg, ThisMachine};
 
 /// Options of GNU parallel that `essaim run` does not have, each with a hint on its replacement.
 const OF_PARALLEL: &[(&[&str], &str)] = &[
@@ -105,6 +105,11 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
         Command::Run(run) => &run.machine,
         Command::Attach(attach) => &attach.machine,
         Command::Serve(serve) => &serve.machine,
+        Command::Join(join) if join.sandbox == Some(SandboxArg::None) => {
+            let message = "`join --sandbox none` is not allowed: a program of another person that \
+                           breaks out of WebAssembly could read your files and keys";
+            return Some(Diagnostic::new(message, "leave out `--sandbox none`"));
+        }
         _ => return None,
     };
     (*lend && *cpus == Some(0)).then(|| {

@@ -97,7 +97,14 @@ pub enum Command {
     /// Check this machine for problems, and suggest solutions
     ///
     /// The command checks the keys, disk, network, sandbox, limits and clock of this machine.
-    Doctor,
+    Doctor {
+        /// First repair a damaged home folder, such as one with a truncated database
+        ///
+        /// Keys, installed programs, and unfinished jobs with their outputs are kept. Nothing is
+        /// deleted: files that cannot be used any more move to the folder `lost` in the home.
+        #[arg(long)]
+        repair: bool,
+    },
     /// Watch the progress of jobs
     ///
     /// The command shows your own jobs, and other people's jobs that this machine works on. If
@@ -196,6 +203,9 @@ pub struct Join {
     /// `essaim join -v` prints the key of each job's author.
     #[arg(long, value_name = "KEY", value_parser = author, help_heading = GUESTS)]
     pub never_authors: Vec<AuthorId>,
+    /// Isolation of programs; only `process` is allowed for the programs of other people
+    #[arg(long, value_name = "KIND", hide = true)]
+    pub sandbox: Option<SandboxArg>,
     #[command(flatten)]
     pub http: HttpArgs,
 }

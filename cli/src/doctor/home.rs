@@ -8,9 +8,10 @@ use essaim_jobs::Diagnostic;
 
 use super::Check;
 use crate::fail::Fail;
-use crate::format::size;
+use crate::format::{count, size};
+use crate::homes::homes;
 use crate::node::{self, NodeOptions};
-use essaim::store::{Home, HomeError, free_bytes};
+use essaim::store::{Home, HomeError, Repair, SavedJob, free_bytes};
 
 /// Minimum free disk space recommended for storing jobs, in bytes.
 const LITTLE_SPACE: u64 = 1 << 30;
@@ -40,6 +41,48 @@ pub fn dir(options: &NodeOptions) -> Result<(PathBuf, Option<Check>), Fail> {
         return Ok((home.dir().to_owned(), Some(Check::warning("home", message, hint))));
     }
     Ok((first.map_err(|e| Fail::of(&e, e.hint()))?, None))
+}
+
+/// Repairs the home that is given with `--home`, or else all default homes.
+///
+/// # Errors
+/// Returns an error if no default folder is known.
+pub fn repair(options: &NodeOptions) -> Result<Vec<Check>, Fail> {
+    let repair = |dir: PathBuf| {
+        let shown = dir.display();
+        let repaired = Home::repair(&dir).and_then(|(home, repair)| {
+            let jobs = SavedJob::all(&home);
+            Ok((jobs.map_err(|source| HomeError::Store { path: dir.clone(), source })?, repair))
+        });
+        let (jobs, Repair { lost, shortened, .. }) = match repaired {
+            Ok(repaired) => repaired,
+            Err(error @ HomeError::InUse(_)) => {
+                let hint = "if that home is damaged, end the node first";
+                return Check::warning("repair", error.to_string(), hint);
+            }
+            Err(error) => {
+                return Check::bad("repair", Fail::of(&error, "").to_string(), error.hint());
+            }
+        };
+        let restored = lost.map(|lost| {
+            format!(
+                "a new database has {}; ended jobs and the reputations of peers are lost, and \
+                 their files are in {}",
+                count(jobs.len() as u64, "unfinished job"),
+                lost.display()
+            )
+        });
+        let shortened = (shortened > 0)
+            .then(|| format!("{} lost some outputs", count(shortened as u64, "job")));
+        match restored.into_iter().chain(shortened).collect::<Vec<_>>().join("; ") {
+            done if done.is_empty() => Check::ok("repair", format!("{shown} is not damaged")),
+            done => {
+                let hint = "`essaim jobs` lists the jobs, and `essaim attach` continues one";
+                Check::warning("repair", format!("{shown} was damaged: {done}"), hint)
+            }
+        }
+    };
+    Ok(homes(options)?.into_iter().map(repair).collect())
 }
 
 /// Checks the home folder `dir`, the keys in it, and the free space on its disk. `limit` is the

@@ -52,11 +52,11 @@ impl Check {
     }
 }
 
-/// Checks this machine, and prints one line per check.
+/// Checks this machine, and prints one line per check. With `repair`, repairs the homes first.
 ///
 /// # Errors
 /// Returns an error if a check found a serious problem.
-pub async fn doctor(console: Console, options: &NodeOptions) -> Result<(), Fail> {
+pub async fn doctor(console: Console, options: &NodeOptions, repair: bool) -> Result<(), Fail> {
     let clock = machine::Clock::now();
     let (mut bad, mut printed) = (0, Ok(()));
     let mut print = |checks: Vec<Check>| {
@@ -68,6 +68,9 @@ pub async fn doctor(console: Console, options: &NodeOptions) -> Result<(), Fail>
             }
         }
     };
+    if repair {
+        print(tokio::task::block_in_place(|| home::repair(options))?);
+    }
     let (dir, replaced) = home::dir(options)?;
     print(replaced.into_iter().collect());
     print(tokio::task::block_in_place(|| home::checks(&dir, options.disk_bytes)));

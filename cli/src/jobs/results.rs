@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use essaim_jobs::NodeId;
+use essaim_jobs::{Diagnostic, NodeId};
 use essaim_worker::StopFlag;
 
 use super::ended::{EndedJob, counts, remedy};
@@ -44,6 +44,12 @@ pub async fn results(
 /// Returns an error if an output is missing, or if the home of the job cannot be used.
 pub fn print_ended(console: Console, ended: &EndedJob, output: &OutputOptions) -> Result<(), Fail> {
     let (home, saved) = ended.open()?;
+    if saved.row().manifest.body.program.len == 0 {
+        let message = "an older essaim has kept this job without its program: these are the \
+                       outputs of its chunks, not reduced to one result";
+        let hint = "if the program has a function `reduce`, run the job again";
+        console.warn(&Diagnostic::new(message, hint), "unreduced");
+    }
     let rest = remedy(ended.outcome.cause(), ended.outcome.command.as_deref());
     print(console, &home, saved, output, &rest)
 }

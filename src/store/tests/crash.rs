@@ -325,3 +325,26 @@ fn power_may_be_lost_while_cached_outputs_are_reused() {
         }
     }
 }
+
+#[test]
+fn power_may_be_lost_while_the_database_is_migrated() {
+    let (_dir, home) = super::migration::old_home();
+    let old = std::fs::read(home.join("store.redb")).unwrap();
+    let migrate = |bytes: Vec<u8>, left| {
+        let db = Image::new(&Arc::new(Mutex::new(Power { left, used: 0 })), bytes);
+        let opened = Database::builder().create_with_backend(db.clone());
+        let keys = opened.map_err(Into::into).and_then(Store::of).and_then(|store| {
+            crate::store::migration::move_cache_keys(&store)?;
+            store.jobs()?.iter().map(|(job, _)| store.cache_key(*job)).collect()
+        });
+        (db, keys)
+    };
+    let (db, keys): (_, Result<Vec<_>, _>) = migrate(old.clone(), None);
+    let (keys, writes) = (keys.unwrap(), db.1.lock().unwrap().used);
+    assert!(keys.len() == 2 && keys.iter().all(Option::is_some) && writes > 10, "{writes} writes");
+    for at in 0..=writes {
+        let (db, _) = migrate(old.clone(), Some(at));
+        let left = db.crashed(&mut SmallRng::seed_from_u64(at.into()));
+        assert_eq!(migrate(left, None).1.unwrap(), keys, "after {at} writes");
+    }
+}

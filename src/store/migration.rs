@@ -1,0 +1,161 @@
+//! Migration of a home that an earlier release has written, and refusal of one that a later release
+//! has written. The readers of old forms are in [`essaim_jobs::legacy`].
+//!
+//! A migration runs whenever a home is opened, and does nothing if it finds nothing old. It deletes
+//! an old form only once the new one would survive a loss of power.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use essaim_jobs::legacy::manifest_2;
+use essaim_jobs::{AuthorId, BlobRef, JobId, JobOptions, Keypair, Manifest, Role, Signed};
+use essaim_jobs::{bounds, decode, encode};
+use redb::{ReadOnlyDatabase, ReadableDatabase, ReadableTable, TableDefinition};
+use serde::Deserialize;
+
+use super::database::{CACHE_KEYS, VERSION, version_of};
+use super::draft::link;
+use super::home::STORE;
+use super::inputs::{LOCATIONS, PAGES, PROGRAM};
+use super::outputs::FILE as OUTPUTS;
+use super::result_cache::{ROW, cache_dir};
+use super::{JobRow, Store, StoreError};
+use crate::private_files;
+
+/// Name of the file with the format version of a home, as a decimal number. Homes of version 1 have
+/// none.
+pub(super) const FORMAT: &str = "format";
+/// Database table in which homes with manifests of version 2 have their cache keys.
+const OLD_KEYS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("kins");
+
+/// Returns an error if the file `format` says that a later release has written the home `dir`.
+pub(super) fn refuse_later(dir: &Path) -> Result<(), StoreError> {
+    let stated = fs::read_to_string(dir.join(FORMAT)).ok();
+    refuse(stated.and_then(|version| version.trim().parse().ok()))
+}
+
+/// Returns an error if a later release has written the database of the locked home `dir`. Opening
+/// a database for writing would change its file. After a crash, only the file `format` tells.
+pub(super) fn refuse_later_database(dir: &Path) -> Result<(), StoreError> {
+    let database = ReadOnlyDatabase::open(dir.join(STORE)).ok();
+    refuse(database.and_then(|database| version_of(&database.begin_read().ok()?).ok()?))
+}
+
+fn refuse(version: Option<u64>) -> Result<(), StoreError> {
+    let later = version.filter(|version| *version > VERSION);
+    later.map_or(Ok(()), |version| Err(StoreError::Version(version)))
+}
+
+/// Decodes the database row of the job `job`, with a manifest of any version that a release has
+/// written.
+pub(super) fn job_row(job: JobId, bytes: &[u8]) -> Option<JobRow> {
+    let read = |bytes: &[u8]| decode::<JobRow>(bytes, bytes.len()).ok();
+    let converted = || {
+        let (manifest, rest) = manifest_2::read(bytes)?;
+        let row = read(&[&encode(&manifest), rest].concat())?;
+        (row.manifest.body.id() == job).then_some(row)
+    };
+    converted().or_else(|| read(bytes)).filter(|row| row.manifest.body.has_known_version())
+}
+
+/// Migrates the home in the folder `dir`. Calls `power` before each write to a file or folder;
+/// tests return an error there.
+pub(super) fn run(
+    dir: &Path,
+    store: &Store,
+    power: &mut dyn FnMut() -> io::Result<()>,
+) -> Result<(), StoreError> {
+    move_cache_keys(store)?;
+    let past = cache_dir(dir);
+    for (job, cached) in store.cached_jobs()? {
+        let is_old = |name| past.join(format!("{job}.{name}")).is_file();
+        if !past.join(job.to_string()).is_dir() && is_old(OUTPUTS) && is_old(PAGES) {
+            // Without an outcome, no command finds the job. Its old engine serves no later job.
+            let outcome = store.outcomes()?.into_iter().find(|outcome| outcome.job == job);
+            let row = outcome.and_then(|outcome| ended_row(&outcome.payload, cached.pages));
+            row.map(|row| make_folder(&past, job, &row, power)).transpose()?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves the cache keys to today's table, in one transaction. A job without a key would lose its
+/// outputs when it ends.
+pub(super) fn move_cache_keys(store: &Store) -> Result<(), StoreError> {
+    if matches!(store.read()?.open_table(OLD_KEYS), Err(redb::TableError::TableDoesNotExist(_))) {
+        return Ok(());
+    }
+    store.change(|change| {
+        let (old, mut new) = (change.open_table(OLD_KEYS)?, change.open_table(CACHE_KEYS)?);
+        for entry in old.iter()? {
+            let (job, key) = entry?;
+            new.insert(job.value(), key.value())?;
+        }
+        change.delete_table(old)?;
+        Ok(())
+    })
+}
+
+/// Makes up the row of an ended job of which only the outcome, the chunk table and the outputs were
+/// kept. The row has an empty program, and serves only to print the outputs.
+fn ended_row(outcome: &[u8], pages: Vec<BlobRef>) -> Option<JobRow> {
+    #[derive(Deserialize)]
+    struct Outcome {
+        name: String,
+        chunks: u32,
+        ended_ms: u64,
+    }
+    let Outcome { name, chunks, ended_ms } = serde_json::from_slice(outcome).ok()?;
+    let nobody = Keypair::from_seed(&[0; 32]);
+    let manifest = Manifest {
+        version: manifest_2::VERSION,
+        name: bounds::cut(name, bounds::NAME_BYTES).try_into().ok()?,
+        program: BlobRef::of(b""),
+        role: Role::Map,
+        argv: Vec::new(),
+        values: 0,
+        invoke: None,
+        env: Vec::new(),
+        data: Vec::new(),
+        out_files: Vec::new(),
+        chunks,
+        first_chunk: 0,
+        pages,
+        options: JobOptions::default(),
+        author: AuthorId(nobody.public()),
+        swarm: [0; 32],
+        created_ms: ended_ms,
+        nonce: 0,
+    };
+    Some(JobRow::new(Signed::sign(manifest, &nobody)))
+}
+
+/// Creates the folder of an ended job from its files `JOB.outputs` and `JOB.pages` in `past`. The
+/// sweep of the result cache deletes these files, and a folder that was not completed.
+fn make_folder(
+    past: &Path,
+    job: JobId,
+    row: &JobRow,
+    power: &mut dyn FnMut() -> io::Result<()>,
+) -> io::Result<()> {
+    power()?;
+    let draft = private_files::temporary_folder(past, ".draft-")?.keep();
+    for name in [OUTPUTS, PAGES] {
+        power()?;
+        link(&past.join(format!("{job}.{name}")), &draft.join(name))?;
+        private_files::restrict(&draft.join(name));
+    }
+    for (name, bytes) in [(ROW, encode(row)), (PROGRAM, Vec::new()), (LOCATIONS, Vec::new())] {
+        power()?;
+        private_files::write(&draft.join(name), &bytes)?;
+    }
+    for path in [OUTPUTS, PAGES, ROW, PROGRAM, LOCATIONS, "."].map(|name| draft.join(name)) {
+        power()?;
+        File::open(path)?.sync_all()?;
+    }
+    power()?;
+    fs::rename(draft, past.join(job.to_string()))?;
+    power()?;
+    File::open(past)?.sync_all()
+}

@@ -1,0 +1,217 @@
+//! Repair of a home whose database or outputs are damaged, for example by an incomplete copy.
+//!
+//! Each unfinished job has a file in its folder with a copy of its database rows, one per line. A
+//! line is added after its transaction, and is not synced: a lost line only means that some chunks
+//! run again. What cannot be restored moves to the folder `lost`. Nothing is deleted.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use data_encoding::BASE64;
+use essaim_jobs::{JobId, decode, encode};
+use serde::{Deserialize, Serialize};
+
+use super::database::Batch;
+use super::home::{JOBS, PAST, STORE};
+use super::outputs::FILE as OUTPUTS;
+use super::result_cache::BatchDigest;
+use super::{CacheKey, JobRow, Store, StoreError, database_file};
+use crate::private_files;
+
+/// Name of the file with the copy of a job's database rows.
+const BACKUP: &str = "backup";
+/// Name of the folder in a home for the files that a repair cannot use.
+pub(super) const LOST: &str = "lost";
+/// Length of the hash at the beginning of each line, in bytes.
+const HASH_BYTES: usize = 8;
+
+/// Copy of the rows that one transaction has written about a job.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Backup {
+    Job(Box<JobRow>, Option<CacheKey>),
+    Outputs { number: u32, batch: Batch, failed: Vec<u32>, digest: Option<BatchDigest> },
+}
+
+impl Backup {
+    pub(super) fn of_outputs(number: u32, batch: Batch, digest: Option<BatchDigest>) -> Backup {
+        Backup::Outputs { number, failed: batch.failed.clone(), batch, digest }
+    }
+
+    /// Appends the rows to the backup of the job `job` in the home folder `home`.
+    pub(super) fn append(&self, home: &Path, job: JobId) {
+        let bytes = encode(self);
+        let line = BASE64.encode(&[&hash(&bytes)[..], &bytes].concat());
+        let file = private_files::options().create(true).append(true).open(path(home, job));
+        // The line end comes first, because the last line may be incomplete.
+        if let Err(error) = file.and_then(|mut file| file.write_all(format!("\n{line}").as_bytes()))
+        {
+            tracing::debug!(%error, "the backup of a job is incomplete");
+        }
+    }
+
+    /// Returns the intact rows in the backup of a job.
+    fn read(home: &Path, job: JobId) -> io::Result<Vec<Backup>> {
+        let text = unless_missing(fs::read(path(home, job)))?;
+        let intact = |line: &[u8]| {
+            let line = BASE64.decode(line).ok()?;
+            let (_, bytes) =
+                line.split_first_chunk().filter(|(sum, bytes)| **sum == hash(bytes))?;
+            decode(bytes, bytes.len()).ok()
+        };
+        Ok(text.split(|byte| *byte == b'\n').filter_map(intact).collect())
+    }
+}
+
+fn path(home: &Path, job: JobId) -> PathBuf {
+    home.join(JOBS).join(job.to_string()).join(BACKUP)
+}
+
+fn hash(bytes: &[u8]) -> [u8; HASH_BYTES] {
+    let hash = blake3::hash(bytes);
+    std::array::from_fn(|at| hash.as_bytes()[at])
+}
+
+fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
+        other => other,
+    }
+}
+
+/// Writes the backups that are missing, such as those of jobs that an earlier release has stored.
+pub(super) fn complete_backups(home: &Path, store: &Store) -> Result<(), StoreError> {
+    for job in store.job_ids()?.into_iter().filter(|job| !path(home, *job).exists()) {
+        let Some(row) = store.job(job)? else { continue };
+        Backup::Job(Box::new(row), store.cache_key(job)?).append(home, job);
+        let mut number = 0..;
+        store.outputs(job, |batch, digest| {
+            Backup::of_outputs(number.next().unwrap_or_default(), batch, digest).append(home, job);
+        })?;
+    }
+    Ok(())
+}
+
+/// Result of the repair of a home.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Repair {
+    /// Folder to which the damaged database and the files of ended jobs have moved. `None` if the
+    /// database was intact.
+    pub lost: Option<PathBuf>,
+    /// Number of jobs whose file of outputs was too short. The missing chunks run again.
+    pub shortened: usize,
+}
+
+/// Moves the database of a home to the folder `lost`, if it is damaged. Returns that folder.
+pub(super) fn set_aside_if_damaged(home: &Path) -> Result<Option<PathBuf>, StoreError> {
+    let path = home.join(STORE);
+    if !path.exists() {
+        return Ok(None);
+    }
+    let check = || -> Result<(), StoreError> {
+        let mut database = database_file::open_existing(&path)?;
+        database.check_integrity()?;
+        let store = Store::of(database)?;
+        store.peers()?;
+        store.cached_jobs().map(drop)
+    };
+    // redb panics on some damaged pages.
+    match std::panic::catch_unwind(check) {
+        Ok(Err(error)) if !error.is_damage() => Err(error),
+        Ok(Ok(())) => Ok(None),
+        _ => Ok(set_aside(home, &path).map(|()| Some(home.join(LOST)))?),
+    }
+}
+
+/// Moves a file or folder to the folder `lost` of a home, under an unused name.
+fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
+    if let Some(name) = path.file_name().filter(|_| path.exists()) {
+        let lost = home.join(LOST);
+        private_files::folder(&lost)?;
+        let (mut to, mut numbers) = (lost.join(name), 2..);
+        while let Some(number) = numbers.next().filter(|_| to.exists()) {
+            to = lost.join(format!("{}.{number}", name.display()));
+        }
+        fs::rename(path, to)?;
+        File::open(lost)?.sync_all()?;
+    }
+    Ok(())
+}
+
+/// Creates the missing database of a home from the backups of its jobs. Does nothing if the home
+/// has a database, or no job.
+pub(super) fn restore(home: &Path) -> Result<(), StoreError> {
+    if home.join(STORE).exists() {
+        return Ok(());
+    }
+    set_aside(home, &home.join(PAST))?;
+    let folders = fs::read_dir(home.join(JOBS))?.map(|entry| Ok(entry?.path()));
+    let folders: Vec<PathBuf> = folders.collect::<io::Result<_>>()?;
+    if folders.is_empty() {
+        return Ok(());
+    }
+    // The database gets its name when it is complete, so an interrupted repair begins again.
+    let new = home.join(STORE).with_extension("new");
+    unless_missing(fs::remove_file(&new))?;
+    let store = Store::of(database_file::open(&new)?)?;
+    for folder in folders {
+        let job = folder.file_name().and_then(|name| JobId::parse(name.to_str()?));
+        if !job.map_or(Ok(false), |job| restore_job(home, &store, job))? {
+            set_aside(home, &folder)?;
+        }
+    }
+    drop(store);
+    Ok(fs::rename(new, home.join(STORE))?)
+}
+
+/// Adds the rows in the backup of a job to a new database. Returns false if the job's own row is
+/// not among them.
+fn restore_job(home: &Path, store: &Store, job: JobId) -> Result<bool, StoreError> {
+    let backups = Backup::read(home, job)?;
+    if !backups.iter().any(|backup| matches!(backup, Backup::Job(..))) {
+        return Ok(false);
+    }
+    for backup in backups {
+        match backup {
+            Backup::Job(row, key) => store.put_job(job, &row, key)?,
+            Backup::Outputs { number, batch, failed, digest } => {
+                store.put_outputs(job, number, &Batch { failed, ..batch }, digest.as_ref())?;
+            }
+        }
+    }
+    begin_term(home, store, job)?;
+    Ok(true)
+}
+
+/// Begins a new term of a job that may have lost sealed outputs, so that its peers forget the seals.
+fn begin_term(home: &Path, store: &Store, job: JobId) -> Result<(), StoreError> {
+    if let Some(row) = store.job(job)? {
+        let row = JobRow { term: row.term + 1, ..row };
+        store.put_job(job, &row, None)?;
+        // A database that is being restored writes no backups.
+        Backup::Job(Box::new(row), None).append(home, job);
+    }
+    Ok(())
+}
+
+/// Forgets the outputs that lie beyond the end of their file. Returns the number of affected jobs.
+pub(super) fn forget_missing_outputs(home: &Path, store: &Store) -> Result<usize, StoreError> {
+    let unfinished = store.job_ids()?.into_iter().map(|job| (JOBS, job));
+    let ended = store.cached_jobs()?.into_iter().map(|(job, _)| (PAST, job));
+    let mut shortened = 0;
+    for (folder, job) in unfinished.chain(ended) {
+        let file = home.join(folder).join(job.to_string()).join(OUTPUTS);
+        let len = unless_missing(fs::metadata(file).map(|about| about.len()))?;
+        let mut intact = Vec::new();
+        store.outputs(job, |batch, _| intact.push(batch.end() <= len))?;
+        if let Some(first) = intact.iter().position(|is_intact| !is_intact) {
+            begin_term(home, store, job)?;
+            unless_missing(fs::remove_file(path(home, job)))?;
+            store.remove_batches_from(job, first as u32)?;
+            shortened += 1;
+        }
+    }
+    complete_backups(home, store)?;
+    Ok(shortened)
+}
