@@ -1,8 +1,10 @@
 """Maps on several machines, and what happens when one of the processes dies."""
 
+import json
 import os
 import random
 import signal
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -163,3 +165,14 @@ def test_a_worker_that_lies_is_outvoted(worker):
         assert swarm.submit(read, 0).result() == "wrong", "the worker does not lie"
     with Swarm(cpus=0, trust="quorum", data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
         assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
+
+
+def test_the_journal_of_a_release_is_read():
+    with tarfile.open(Path(__file__).parents[2] / "tests/compatibility/81c17053/home.tar.gz") as archive:
+        id = json.load(archive.extractfile("expected.json"))["map"]
+        (_files.folder("maps") / id).write_bytes(archive.extractfile("journal").read())
+    assert (id, "abs", 12) in [(one["id"], one["function"], one["calls"]) for one in _journal.abandoned()]
+    journal = _journal.Journal.open(id)
+    about, jobs = journal.read()
+    journal.delete()
+    assert about["swarm"] == "sample" and jobs[0][1][0] == range(1)
