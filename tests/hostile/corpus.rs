@@ -76,6 +76,8 @@ pub fn files_without_end(operation: &str) -> String {
         (import "wasi_snapshot_preview1" "fd_close" (func $close (param i32) (result i32)))
         (import "wasi_snapshot_preview1" "path_unlink_file" (func $unlink (param i32 i32 i32) (result i32)))
         (import "wasi_snapshot_preview1" "path_rename" (func $rename (param i32 i32 i32 i32 i32 i32) (result i32)))
+        (import "wasi_snapshot_preview1" "path_link" (func $link (param i32 i32 i32 i32 i32 i32 i32) (result i32)))
+        (import "wasi_snapshot_preview1" "path_symlink" (func $symlink (param i32 i32 i32 i32 i32) (result i32)))
         (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
         (memory (export "memory") 2) (data (i32.const 1040) "f")
         (func $open (param $folder i32) (param $path i32) (param $len i32) (param $flags i32) (result i32)
@@ -109,8 +111,9 @@ pub const DEEP_FOLDERS: &str = "(call $create (local.get $folder) (i32.const 102
     (local.set $folder (i32.load (i32.const 8)))";
 
 /// Operations for [`files_without_end`], which create many files, a deep folder, a file of many
-/// tebibytes with single bytes in it, and open files that are removed from their folder.
-pub const FILE_OPERATIONS: [&str; 4] = [
+/// tebibytes with single bytes in it, open files that are removed from their folder, hard links, and
+/// symbolic links with long targets.
+pub const FILE_OPERATIONS: [&str; 6] = [
     "(call $open (i32.const 3) (i32.const 1024) (i32.const 8) (i32.const 5))
     (drop (call $close (i32.load (i32.const 8))))",
     DEEP_FOLDERS,
@@ -122,6 +125,12 @@ pub const FILE_OPERATIONS: [&str; 4] = [
     (call $open (i32.const 3) (i32.const 1024) (i32.const 8) (i32.const 1))
     (i32.or (call $unlink (i32.const 3) (i32.const 1024) (i32.const 8)))
     (i32.or (call $write (i32.load (i32.const 8)) (i32.const 0) (i32.const 1) (i64.const 0) (i32.const 16)))",
+    "(drop (call $open (i32.const 3) (i32.const 1040) (i32.const 1) (i32.const 1)))
+    (drop (call $close (i32.load (i32.const 8))))
+    (call $link (i32.const 3) (i32.const 0) (i32.const 1040) (i32.const 1)
+      (i32.const 3) (i32.const 1024) (i32.const 8))",
+    "(memory.fill (i32.const 4096) (i32.const 97) (i32.const 4096))
+    (call $symlink (i32.const 4096) (i32.const 4096) (i32.const 3) (i32.const 1024) (i32.const 8))",
 ];
 
 /// Operation for [`files_without_end`], which opens a file, and does not close it.

@@ -1,6 +1,6 @@
-//! Functions of WASI preview 1 that take a file descriptor, and the list of nearly all functions. A
-//! descriptor stands for a stream, or for a file or folder in memory ([`super::tree`]), so no call
-//! waits or opens anything. `wasi_snapshot_preview1.witx` defines the layouts.
+//! Functions of WASI preview 1 that read and write through a file descriptor, and the list of nearly
+//! all functions. A descriptor stands for a stream, or for a file or folder in memory
+//! ([`super::tree`]), so no call waits or opens anything.
 
 use std::io;
 
@@ -8,17 +8,21 @@ use rand_chacha::rand_core::Rng;
 use wasmtime::{Caller, Linker};
 
 use super::content::FILE_BYTES;
-use super::files::{Open, ROOT_DESCRIPTOR};
+use super::files::Open;
 use super::memory::{self, Memory};
+use super::metadata::{
+    fd_fdstat_get, fd_fdstat_set_flags, fd_filestat_get, fd_filestat_set_times,
+    fd_prestat_dir_name, fd_prestat_get, fd_readdir,
+};
 use super::paths::{
-    path_create_directory, path_filestat_get, path_filestat_set_times, path_open, path_readlink,
-    path_remove_directory, path_rename, path_unlink_file,
+    path_create_directory, path_filestat_get, path_filestat_set_times, path_link, path_open,
+    path_readlink, path_remove_directory, path_rename, path_symlink, path_unlink_file,
 };
 use super::surroundings::{
     args_get, args_sizes_get, clock_res_get, clock_time_get, environ_get, environ_sizes_get,
     random_get, sched_yield,
 };
-use super::tree::{Device, Inode, Kind, ROOT, Status};
+use super::tree::{Device, Kind};
 use super::{Guest, WASI, errno};
 use crate::limits::Breach;
 
@@ -27,23 +31,6 @@ use crate::limits::Breach;
 const PIECE_BYTES: u32 = 1 << 20;
 /// Maximum number of buffers in one WASI call.
 const PIECES: u32 = 1_024;
-
-const UNKNOWN: u8 = 0;
-const DIRECTORY: u8 = 3;
-const REGULAR_FILE: u8 = 4;
-
-pub(super) const RIGHT_READ: u64 = 1 << 1;
-pub(super) const RIGHT_WRITE: u64 = 1 << 6;
-const RIGHT_POLL: u64 = 1 << 27;
-/// All rights of WASI preview 1.
-const ALL_RIGHTS: u64 = (1 << 30) - 1;
-
-/// Flag of a file descriptor whose writes begin at the end of the file.
-pub(super) const FLAG_APPEND: u32 = 1;
-
-/// Flags for setting the time of the last change: to a given time, and to the current time.
-const SET_MODIFIED: u32 = 4;
-const SET_MODIFIED_NOW: u32 = 8;
 
 /// Result of a WASI function: success, an error number, or an error that ends the program.
 pub(super) type Answer = wasmtime::Result<Result<(), i32>>;
@@ -61,11 +48,13 @@ pub(super) fn add_to(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
             })?;
         )*};
     }
-    /// Adds substitutes for WASI functions that are not supported. They ignore their arguments and
-    /// return an error number.
+    /// Adds substitutes for WASI functions that take a file descriptor, and are not supported. They
+    /// ignore their other arguments. `$errno` gives the error number for an open descriptor.
     macro_rules! refuse {
-        ($($name:literal($($type:ty),*) = $errno:expr;)*) => {$(
-            linker.func_wrap(WASI, $name, |$(_: $type),*| $errno)?;
+        ($($name:literal(fd, $($type:ty),*) = $errno:expr;)*) => {$(
+            linker.func_wrap(WASI, $name, |caller: Caller<'_, Guest>, fd: u32, $(_: $type),*| {
+                caller.data().files.get(fd).map_or(errno::BADF, $errno)
+            })?;
         )*};
     }
     offer! {
@@ -100,23 +89,30 @@ pub(super) fn add_to(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         path_create_directory(fd: u32, path: u32, len: u32);
         path_filestat_get(fd: u32, flags: u32, path: u32, len: u32, result: u32);
         path_filestat_set_times(fd: u32, flags: u32, path: u32, len: u32, accessed: u64, modified: u64, times: u32);
+        path_link(fd: u32, flags: u32, path: u32, len: u32, to: u32, new_path: u32, new_len: u32);
         path_open(fd: u32, flags: u32, path: u32, len: u32, how: u32, rights: u64, inheriting: u64, fd_flags: u32, result: u32);
         path_readlink(fd: u32, path: u32, len: u32, buffer: u32, buffer_len: u32, result: u32);
         path_remove_directory(fd: u32, path: u32, len: u32);
         path_rename(fd: u32, path: u32, len: u32, to: u32, new_path: u32, new_len: u32);
+        path_symlink(target: u32, target_len: u32, fd: u32, path: u32, len: u32);
         path_unlink_file(fd: u32, path: u32, len: u32);
     }
     refuse! {
-        "fd_fdstat_set_rights"(u32, u64, u64) = errno::NOTSUP;
-        "path_link"(u32, u32, u32, u32, u32, u32, u32) = errno::PERM;
-        "path_symlink"(u32, u32, u32, u32, u32) = errno::PERM;
-        "proc_raise"(u32) = errno::NOTSUP;
-        "sock_accept"(u32, u32, u32) = errno::NOTSOCK;
-        "sock_recv"(u32, u32, u32, u32, u32, u32) = errno::NOTSOCK;
-        "sock_send"(u32, u32, u32, u32, u32) = errno::NOTSOCK;
-        "sock_shutdown"(u32, u32) = errno::NOTSOCK;
+        "fd_fdstat_set_rights"(fd, u64, u64) = |_| errno::NOTSUP;
+        "sock_accept"(fd, u32, u32) = no_socket;
+        "sock_recv"(fd, u32, u32, u32, u32, u32) = no_socket;
+        "sock_send"(fd, u32, u32, u32, u32) = no_socket;
+        "sock_shutdown"(fd, u32) = no_socket;
     }
+    linker.func_wrap(WASI, "proc_raise", |_signal: u32| errno::NOTSUP)?;
     Ok(())
+}
+
+/// Returns the error number of the functions for sockets. They take descriptors that carry bytes, so
+/// that of a folder is bad, as it is for writing. A program that expects a socket behind the standard
+/// streams finds the root folder there.
+fn no_socket(open: &Open) -> i32 {
+    if open.kind == Kind::Folder { errno::BADF } else { errno::NOTSOCK }
 }
 
 /// Works like `?`, but returns the error number to the sandboxed program.
@@ -198,7 +194,7 @@ fn read(
         Kind::Device(Device::Zero) => into.fill(0),
         // The next bytes that `random_get` would return.
         Kind::Device(Device::Random) => guest.random.fill_bytes(into),
-        Kind::File | Kind::Folder => {
+        Kind::File | Kind::Folder | Kind::Link => {
             return unless_unreadable(guest.files.tree().read(open.inode, into, at));
         }
     }
@@ -225,7 +221,7 @@ fn fd_write(
 ) -> Answer {
     let (at, len) = attempt!(first_piece(memory, iovs, count)?);
     let open = *attempt!(guest.files.get(fd));
-    let position = if open.append {
+    let position = if open.appends() {
         attempt!(guest.files.tree().status(open.inode)).len
     } else {
         open.position
@@ -270,7 +266,7 @@ fn write(
         Kind::Device(Device::Stderr) => guest.stdio.complain(bytes),
         Kind::Device(Device::Stdin) => return Ok(Err(errno::BADF)),
         Kind::Device(Device::Null | Device::Zero | Device::Random) => {}
-        Kind::File | Kind::Folder => {
+        Kind::File | Kind::Folder | Kind::Link => {
             let written = guest.change(|files| files.tree().write(open.inode, bytes, to))?;
             return unless_unreadable(written);
         }
@@ -279,7 +275,7 @@ fn write(
 }
 
 /// Returns an open file, folder or device, unless it is a stream. Streams have no positions.
-fn seekable(guest: &Guest, fd: u32) -> Result<Open, i32> {
+pub(super) fn seekable(guest: &Guest, fd: u32) -> Result<Open, i32> {
     match *guest.files.get(fd)? {
         Open { kind: Kind::Device(Device::Stdin | Device::Stdout | Device::Stderr), .. } => {
             Err(errno::SPIPE)
@@ -373,170 +369,12 @@ fn fd_sync(_: &mut Memory<'_>, guest: &mut Guest, fd: u32) -> Answer {
     Ok(guest.files.get(fd).map(drop))
 }
 
-fn fd_fdstat_get(memory: &mut Memory<'_>, guest: &mut Guest, fd: u32, result: u32) -> Answer {
-    let open = attempt!(guest.files.get(fd));
-    let (rights, inheriting) = match open.kind {
-        Kind::Device(_) => (RIGHT_POLL, 0),
-        Kind::Folder => (ALL_RIGHTS, ALL_RIGHTS),
-        Kind::File => (ALL_RIGHTS, 0),
-    };
-    let mut rights = rights & !(RIGHT_READ | RIGHT_WRITE);
-    if open.read {
-        rights |= RIGHT_READ;
-    }
-    if open.write {
-        rights |= RIGHT_WRITE;
-    }
-    let mut fdstat = [0; 24];
-    fdstat[0] = file_type(open.kind);
-    fdstat[2] = if open.append { FLAG_APPEND as u8 } else { 0 };
-    fdstat[8..16].copy_from_slice(&rights.to_le_bytes());
-    fdstat[16..24].copy_from_slice(&inheriting.to_le_bytes());
-    memory.write(result, &fdstat).map(Ok)
-}
-
-fn fd_fdstat_set_flags(_: &mut Memory<'_>, guest: &mut Guest, fd: u32, flags: u32) -> Answer {
-    let open = attempt!(guest.files.get_mut(fd));
-    // The other flags have no effect: no call waits, and there is no disk.
-    open.append = open.kind == Kind::File && flags & FLAG_APPEND != 0;
-    Ok(Ok(()))
-}
-
-fn fd_filestat_get(memory: &mut Memory<'_>, guest: &mut Guest, fd: u32, result: u32) -> Answer {
-    let open = *attempt!(guest.files.get(fd));
-    memory.write(result, &attempt!(filestat(guest, open.inode, open.kind))).map(Ok)
-}
-
-/// Returns the WASI metadata (`filestat`) of a file, folder or device. It is the same everywhere.
-pub(super) fn filestat(guest: &mut Guest, inode: Inode, kind: Kind) -> Result<[u8; 64], i32> {
-    let mut filestat = [0; 64];
-    filestat[16] = file_type(kind);
-    match kind {
-        // The remaining length of stdin lets a program allocate its buffer once, as with a shell's
-        // `< file`.
-        Kind::Device(Device::Stdin) => {
-            filestat[32..40].copy_from_slice(&guest.stdio.left().to_le_bytes());
-        }
-        Kind::Device(_) => {}
-        Kind::File | Kind::Folder => {
-            let Status { len, modified, .. } = guest.files.tree().status(inode)?;
-            filestat[8..16].copy_from_slice(&inode.to_le_bytes());
-            filestat[24..32].copy_from_slice(&1_u64.to_le_bytes());
-            filestat[32..40].copy_from_slice(&len.to_le_bytes());
-            // Times of the last access, the last change, and the last change of the metadata.
-            for time in [40, 48, 56] {
-                filestat[time..time + 8].copy_from_slice(&modified.to_le_bytes());
-            }
-        }
-    }
-    Ok(filestat)
-}
-
-/// Returns the WASI number of a kind of file. Devices have none, so that no program takes a stream
-/// for a terminal.
-fn file_type(kind: Kind) -> u8 {
-    match kind {
-        Kind::Device(_) => UNKNOWN,
-        Kind::Folder => DIRECTORY,
-        Kind::File => REGULAR_FILE,
-    }
-}
-
 fn fd_filestat_set_size(_: &mut Memory<'_>, guest: &mut Guest, fd: u32, len: u64) -> Answer {
     let open = *attempt!(guest.files.get(fd));
     if !open.write || open.kind != Kind::File {
         return Ok(Err(errno::INVAL));
     }
     guest.change(|files| files.tree().set_len(open.inode, len))
-}
-
-fn fd_filestat_set_times(
-    _: &mut Memory<'_>,
-    guest: &mut Guest,
-    fd: u32,
-    _accessed: u64,
-    modified: u64,
-    flags: u32,
-) -> Answer {
-    let open = attempt!(seekable(guest, fd));
-    set_modified(guest, open.inode, modified, flags)
-}
-
-/// Sets the time of a file's last change. The time of the last access is always the same.
-pub(super) fn set_modified(guest: &mut Guest, inode: Inode, modified: u64, flags: u32) -> Answer {
-    let time = match flags & (SET_MODIFIED | SET_MODIFIED_NOW) {
-        0 => return Ok(Ok(())),
-        SET_MODIFIED => modified,
-        SET_MODIFIED_NOW => guest.clock.wall(),
-        _ => return Ok(Err(errno::INVAL)),
-    };
-    guest.change(|files| files.tree().set_modified(inode, time))
-}
-
-/// Name of the root folder, which is open before the program starts.
-const ROOT_NAME: &[u8] = b"/";
-
-/// True if a file descriptor is that of the root folder from the start of the program.
-fn is_root(guest: &Guest, fd: u32) -> bool {
-    fd == ROOT_DESCRIPTOR && guest.files.folder(fd) == Ok(ROOT)
-}
-
-fn fd_prestat_get(memory: &mut Memory<'_>, guest: &mut Guest, fd: u32, result: u32) -> Answer {
-    if !is_root(guest, fd) {
-        return Ok(Err(errno::BADF));
-    }
-    let mut prestat = [0; 8];
-    prestat[4..].copy_from_slice(&(ROOT_NAME.len() as u32).to_le_bytes());
-    memory.write(result, &prestat).map(Ok)
-}
-
-fn fd_prestat_dir_name(
-    memory: &mut Memory<'_>,
-    guest: &mut Guest,
-    fd: u32,
-    path: u32,
-    len: u32,
-) -> Answer {
-    if !is_root(guest, fd) {
-        return Ok(Err(errno::BADF));
-    }
-    if (len as usize) < ROOT_NAME.len() {
-        return Ok(Err(errno::NAMETOOLONG));
-    }
-    memory.write(path, ROOT_NAME).map(Ok)
-}
-
-fn fd_readdir(
-    memory: &mut Memory<'_>,
-    guest: &mut Guest,
-    fd: u32,
-    buffer: u32,
-    len: u32,
-    cookie: u64,
-    result: u32,
-) -> Answer {
-    let folder = attempt!(guest.files.folder(fd));
-    let tree = guest.files.tree();
-    let mut left = memory.slice(buffer, len)?;
-    // The number of an entry is also the cookie with which the list continues.
-    for (inode, name) in attempt!(tree.list(folder, cookie)) {
-        let mut entry = [0; 24];
-        entry[..8].copy_from_slice(&inode.to_le_bytes());
-        entry[8..16].copy_from_slice(&inode.to_le_bytes());
-        entry[16..20].copy_from_slice(&(name.len() as u32).to_le_bytes());
-        entry[20] = file_type(attempt!(tree.status(inode)).kind);
-        // The last entry may be truncated: the program then calls again with a larger buffer.
-        for part in [&entry[..], name.as_bytes()] {
-            let (into, rest) = left.split_at_mut(part.len().min(left.len()));
-            into.copy_from_slice(&part[..into.len()]);
-            left = rest;
-        }
-        if left.is_empty() {
-            break;
-        }
-    }
-    let used = len - left.len() as u32;
-    memory.write(result, &used.to_le_bytes()).map(Ok)
 }
 
 #[cfg(test)]

@@ -32,13 +32,39 @@ pub(super) struct Open {
     pub(super) position: u64,
     pub(super) read: bool,
     pub(super) write: bool,
-    /// True if each write begins at the end of the file.
-    pub(super) append: bool,
+    pub(super) flags: Flags,
+}
+
+/// Flags of a file descriptor (`fdflags`). Only that for appending has an effect, because no call
+/// waits, and there is no disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Flags(u8);
+
+impl Flags {
+    /// Flag of a file descriptor whose writes begin at the end of the file.
+    const APPEND: u8 = 1;
+    /// All flags of WASI preview 1.
+    const ALL: u8 = (1 << 5) - 1;
+
+    pub(super) fn bits(self) -> u8 {
+        self.0
+    }
+}
+
+impl From<u32> for Flags {
+    fn from(bits: u32) -> Flags {
+        Flags(bits as u8 & Flags::ALL)
+    }
 }
 
 impl Open {
     const fn new(inode: Inode, kind: Kind) -> Open {
-        Open { inode, kind, position: 0, read: false, write: false, append: false }
+        Open { inode, kind, position: 0, read: false, write: false, flags: Flags(0) }
+    }
+
+    /// True if each write begins at the end of the file.
+    pub(super) fn appends(&self) -> bool {
+        self.kind == Kind::File && self.flags.0 & Flags::APPEND != 0
     }
 }
 
@@ -107,7 +133,7 @@ impl Files {
         path: &str,
         mode: Mode,
         read: bool,
-        append: bool,
+        flags: Flags,
     ) -> Result<u32, i32> {
         let free = self.open.iter().position(Option::is_none).unwrap_or(self.open.len());
         if free >= DESCRIPTORS {
@@ -115,7 +141,7 @@ impl Files {
         }
         let inode = self.tree().open(from, path, mode)?;
         let kind = self.tree().status(inode)?.kind;
-        let opened = Some(Open { read, write: mode.write, append, ..Open::new(inode, kind) });
+        let opened = Some(Open { read, write: mode.write, flags, ..Open::new(inode, kind) });
         let open = self.open.to_mut();
         match open.get_mut(free) {
             Some(place) => *place = opened,
@@ -157,11 +183,17 @@ mod tests {
     use super::super::data::DataFile;
     use super::*;
 
-    const READ: Mode =
-        Mode { create: false, exclusive: false, truncate: false, folder: false, write: false };
+    const READ: Mode = Mode {
+        create: false,
+        exclusive: false,
+        truncate: false,
+        folder: false,
+        write: false,
+        follow: true,
+    };
 
     fn open(files: &mut Files, path: &str, mode: Mode) -> Result<u32, i32> {
-        files.open(ROOT, path, mode, true, false)
+        files.open(ROOT, path, mode, true, 0.into())
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod descriptors;
 mod errno;
 mod files;
 mod memory;
+mod metadata;
 mod out_files;
 mod paths;
 mod poll;

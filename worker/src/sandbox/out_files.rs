@@ -64,34 +64,84 @@ impl Output {
 /// Finds the output files of a program, and returns them by their paths in the archive. Returns a
 /// message for people if a file is missing or cannot be kept.
 fn find(tree: &Tree, paths: &[String]) -> Result<BTreeMap<String, Inode>, String> {
-    let (mut files, mut folders) = (BTreeMap::new(), Vec::new());
+    let mut found = Found { tree, files: BTreeMap::new(), seen: 0, path_bytes: 0 };
+    let mut folders = Vec::new();
     for path in paths {
         let plain = archive_path(path);
-        if path.ends_with('/') {
-            folders.push(if plain.is_empty() { plain } else { plain + "/" });
-            continue;
+        match (found.at(&plain), path.ends_with('/')) {
+            (Some((file, Kind::File)), false) => drop(found.files.insert(plain, file)),
+            (_, false) => return Err(missing(tree, path)),
+            // The path of the folder leads through a symbolic link.
+            (Some((folder, Kind::Folder)), true) if tree.path(folder).as_ref() != Ok(&plain) => {
+                found.add_entries(&plain, folder)?;
+            }
+            (_, true) => folders.push(if plain.is_empty() { plain } else { plain + "/" }),
         }
-        let is_file = |inode: &Inode| tree.status(*inode).is_ok_and(|it| it.kind == Kind::File);
-        let file = tree.find(ROOT, &plain).ok().filter(is_file);
-        files.insert(plain, file.ok_or_else(|| missing(tree, path))?);
     }
-    let mut path_bytes = 0;
-    for inode in tree.written().filter(|_| !folders.is_empty()) {
-        let path = tree.path(inode).map_err(|_| {
-            format!("the program has written a file in more than {} folders", bounds::DATA_DEPTH)
-        })?;
+    for entry in tree.written().filter(|_| !folders.is_empty()) {
+        let path = tree.path(entry).map_err(|_| too_deep())?;
         if folders.iter().any(|folder| path.starts_with(folder)) {
-            path_bytes += path.len();
-            files.insert(path, inode);
+            found.add(path)?;
         }
+    }
+    check_names(found.files.keys().map(String::as_str))
+        .map_err(|path| format!("the file `/{path}` cannot be kept because of its name"))?;
+    Ok(found.files)
+}
+
+/// Output files that were found so far. An output has no links, so each link stands for a copy of
+/// its target.
+struct Found<'a> {
+    tree: &'a Tree,
+    files: BTreeMap<String, Inode>,
+    /// Number of the paths that were examined. A few links can make any number of paths.
+    seen: usize,
+    /// Total length of these paths, in bytes.
+    path_bytes: usize,
+}
+
+impl Found<'_> {
+    /// Returns the node to which a path leads, and its kind.
+    fn at(&self, path: &str) -> Option<(Inode, Kind)> {
+        let inode = self.tree.find(ROOT, path).ok()?;
+        Some((inode, self.tree.status(inode).ok()?.kind))
+    }
+
+    /// Adds the file at a path, or all files in the folder there. Leaves out devices, links that
+    /// lead nowhere, and links to a folder that the path has passed already.
+    fn add(&mut self, path: String) -> Result<(), String> {
+        self.seen += 1;
+        self.path_bytes += path.len();
         // The end of standard error needs an entry in the index, too.
-        if files.len() >= bounds::DATA_FILES || path_bytes > INDEX_BYTES / 2 {
+        let count = self.seen.max(self.files.len() + 1);
+        if count >= bounds::DATA_FILES || self.path_bytes > INDEX_BYTES / 2 {
             return Err("the program has written too many files".to_owned());
         }
+        match self.at(&path) {
+            Some((file, Kind::File)) => drop(self.files.insert(path, file)),
+            Some((folder, Kind::Folder)) if folder != ROOT => {
+                let mut above = path.match_indices('/').map(|(at, _)| &path[..at]);
+                if !above.any(|above| self.tree.find(ROOT, above) == Ok(folder)) {
+                    self.add_entries(&path, folder)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
     }
-    check_names(files.keys().map(String::as_str))
-        .map_err(|path| format!("the file `/{path}` cannot be kept because of its name"))?;
-    Ok(files)
+
+    /// Adds all files in the folder at a path.
+    fn add_entries(&mut self, path: &str, folder: Inode) -> Result<(), String> {
+        if path.split('/').count() >= bounds::DATA_DEPTH {
+            return Err(too_deep());
+        }
+        let mut entries = self.tree.list(folder, 0).into_iter().flatten();
+        entries.try_for_each(|(_, name)| self.add(format!("{path}/{name}")))
+    }
+}
+
+fn too_deep() -> String {
+    format!("the program has written a file in more than {} folders", bounds::DATA_DEPTH)
 }
 
 /// Returns the message for a file that the program should have written.
@@ -283,6 +333,53 @@ mod tests {
         guest.files.tree().rename((ROOT, "home/bee.jpg"), (ROOT, "tmp/ant.jpg")).unwrap();
         let renamed = [("tmp/ant.jpg".to_owned(), "a photo")];
         assert_eq!(parts(&of(&mut guest, &all, "").unwrap()).1, renamed);
+    }
+
+    /// Returns the output files of a program that has written `tmp/file` and made symbolic links,
+    /// each from its path and its target.
+    fn with_links(wanted: &str, links: &[(&str, &str)]) -> Result<Vec<String>, Failure> {
+        let job = job(&[wanted]);
+        let mut guest = ended(&job, &[("tmp/file", "content")], "");
+        let tree = guest.files.tree();
+        for (path, target) in links {
+            let folder = path.rsplit_once('/').map_or(".", |(folder, _)| folder);
+            let _ = tree.create_folder(ROOT, folder);
+            tree.create_link(target, (ROOT, path)).unwrap();
+        }
+        let output = of(&mut guest, &job, "")?;
+        let files = parts(&output).1;
+        assert!(files.iter().all(|(_, content)| *content == "content"), "{files:?}");
+        Ok(files.into_iter().map(|(path, _)| path).collect())
+    }
+
+    #[test]
+    fn a_link_is_kept_as_a_copy_of_its_target() {
+        assert_eq!(with_links("/out", &[("out", "tmp/file")]).unwrap(), ["out"]);
+        assert_eq!(with_links("/out/", &[("out", "tmp")]).unwrap(), ["out/file"]);
+        let links = [
+            ("out/file", "../tmp/file"),
+            ("out/folder", "../tmp"),
+            ("out/device", "../dev/zero"),
+            ("out/nowhere", "missing"),
+            ("out/outside", "../../etc/passwd"),
+            ("out/loop", "loop"),
+            ("out/root", ".."),
+            ("tmp/back", "../out"),
+        ];
+        assert_eq!(with_links("/out/", &links).unwrap(), ["out/file", "out/folder/file"]);
+        for missing in ["/out/device", "/out/nowhere", "/out/outside", "/out/loop"] {
+            assert!(matches!(with_links(missing, &links), Err(Failure::OutFile { .. })));
+        }
+    }
+
+    #[test]
+    fn a_few_links_that_make_a_billion_paths_are_too_many_files() {
+        let link = |n: u32| (format!("{}/{n}", n / 10), format!("../{}", n / 10 + 1));
+        let links: Vec<_> = (0..90).map(link).collect();
+        let links: Vec<_> = links.iter().map(|(path, target)| (&**path, &**target)).collect();
+        let failure = with_links("/0/", &links);
+        let is_many = |message: &str| message.contains("too many files");
+        assert!(matches!(failure, Err(Failure::OutFile { message, .. }) if is_many(&message)));
     }
 
     #[test]

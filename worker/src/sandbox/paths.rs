@@ -1,15 +1,17 @@
 //! Functions of WASI preview 1 that take a path. Paths lead through the program's own tree of files
-//! ([`super::tree`]), and never out of it.
+//! ([`super::tree`]), and never out of the open folder at which they begin.
 
-use super::descriptors::{
-    Answer, FLAG_APPEND, RIGHT_READ, RIGHT_WRITE, attempt, filestat, set_modified,
-};
+use super::descriptors::{Answer, attempt};
 use super::memory::Memory;
-use super::tree::{Inode, Mode};
+use super::metadata::{RIGHT_READ, RIGHT_WRITE, filestat, set_times};
+use super::tree::{Inode, Mode, Times};
 use super::{Guest, errno};
 
 /// Maximum length of a path, in bytes.
 const PATH_BYTES: u32 = 4_096;
+
+/// Flag of a path whose last name is followed if it is a symbolic link.
+const FOLLOW: u32 = 1;
 
 const OPEN_CREATE: u32 = 1;
 const OPEN_DIRECTORY: u32 = 2;
@@ -25,11 +27,15 @@ fn path_at<'a>(
     len: u32,
 ) -> wasmtime::Result<Result<(Inode, &'a str), i32>> {
     let from = attempt!(guest.files.folder(fd));
+    Ok(text(memory, path, len)?.map(|path| (from, path)))
+}
+
+/// Returns a path from the program's memory.
+fn text<'a>(memory: &'a Memory<'_>, path: u32, len: u32) -> wasmtime::Result<Result<&'a str, i32>> {
     if len > PATH_BYTES {
         return Ok(Err(errno::NAMETOOLONG));
     }
-    let path = str::from_utf8(memory.bytes(path, len)?);
-    Ok(path.map(|path| (from, path)).map_err(|_| errno::ILSEQ))
+    Ok(str::from_utf8(memory.bytes(path, len)?).map_err(|_| errno::ILSEQ))
 }
 
 pub(super) fn path_create_directory(
@@ -47,14 +53,21 @@ pub(super) fn path_filestat_get(
     memory: &mut Memory<'_>,
     guest: &mut Guest,
     fd: u32,
-    _flags: u32,
+    flags: u32,
     path: u32,
     len: u32,
     result: u32,
 ) -> Answer {
     let (from, path) = attempt!(path_at(memory, guest, fd, path, len)?);
-    let inode = attempt!(guest.files.tree().find(from, path));
-    let kind = attempt!(guest.files.tree().status(inode)).kind;
+    let tree = guest.files.tree();
+    let inode = attempt!(match path.rsplit_once('/').unwrap_or((".", path)) {
+        // Programs such as `ls` describe each entry of a folder, also the one that leads out of it.
+        (folder, "..") if !folder.is_empty() => {
+            tree.find(from, &format!("{folder}/")).and_then(|folder| tree.parent(folder))
+        }
+        _ => tree.look_up(from, path, flags & FOLLOW != 0),
+    });
+    let kind = attempt!(tree.status(inode)).kind;
     memory.write(result, &attempt!(filestat(guest, inode, kind))).map(Ok)
 }
 
@@ -63,16 +76,34 @@ pub(super) fn path_filestat_set_times(
     memory: &mut Memory<'_>,
     guest: &mut Guest,
     fd: u32,
-    _flags: u32,
+    flags: u32,
     path: u32,
     len: u32,
-    _accessed: u64,
+    accessed: u64,
     modified: u64,
-    flags: u32,
+    times: u32,
 ) -> Answer {
     let (from, path) = attempt!(path_at(memory, guest, fd, path, len)?);
-    let inode = attempt!(guest.files.tree().find(from, path));
-    set_modified(guest, inode, modified, flags)
+    let inode = attempt!(guest.files.tree().look_up(from, path, flags & FOLLOW != 0));
+    set_times(guest, inode, Times { accessed, modified }, times)
+}
+
+#[allow(clippy::too_many_arguments, reason = "as WASI has it")]
+pub(super) fn path_link(
+    memory: &mut Memory<'_>,
+    guest: &mut Guest,
+    fd: u32,
+    flags: u32,
+    path: u32,
+    len: u32,
+    to: u32,
+    new_path: u32,
+    new_len: u32,
+) -> Answer {
+    let (from, path) = attempt!(path_at(memory, guest, fd, path, len)?);
+    let new = attempt!(path_at(memory, guest, to, new_path, new_len)?);
+    let inode = attempt!(guest.files.tree().look_up(from, path, flags & FOLLOW != 0));
+    guest.change(|files| files.tree().create_alias(inode, new))
 }
 
 #[allow(clippy::too_many_arguments, reason = "as WASI has it")]
@@ -80,7 +111,7 @@ pub(super) fn path_open(
     memory: &mut Memory<'_>,
     guest: &mut Guest,
     fd: u32,
-    _flags: u32,
+    flags: u32,
     path: u32,
     len: u32,
     how: u32,
@@ -98,9 +129,10 @@ pub(super) fn path_open(
         folder,
         // Some libraries request all rights for a folder.
         write: rights & RIGHT_WRITE != 0 && !folder,
+        follow: flags & FOLLOW != 0,
     };
-    let (read, append) = (rights & RIGHT_READ != 0, fd_flags & FLAG_APPEND != 0);
-    let opened = guest.change(|files| files.open(from, path, mode, read, append))?;
+    let read = rights & RIGHT_READ != 0;
+    let opened = guest.change(|files| files.open(from, path, mode, read, fd_flags.into()))?;
     memory.write(result, &attempt!(opened).to_le_bytes()).map(Ok)
 }
 
@@ -111,13 +143,16 @@ pub(super) fn path_readlink(
     fd: u32,
     path: u32,
     len: u32,
-    _buffer: u32,
-    _buffer_len: u32,
-    _result: u32,
+    buffer: u32,
+    buffer_len: u32,
+    result: u32,
 ) -> Answer {
     let (from, path) = attempt!(path_at(memory, guest, fd, path, len)?);
-    // Links do not exist.
-    Ok(guest.files.tree().find(from, path).and(Err(errno::INVAL)))
+    let tree = guest.files.tree();
+    let target = attempt!(tree.look_up(from, path, false).and_then(|link| tree.target(link)));
+    let len = target.len().min(buffer_len as usize);
+    memory.write(buffer, &target.as_bytes()[..len])?;
+    memory.write(result, &(len as u32).to_le_bytes()).map(Ok)
 }
 
 pub(super) fn path_remove_directory(
@@ -152,6 +187,20 @@ pub(super) fn path_rename(
         }
         Ok(())
     })
+}
+
+pub(super) fn path_symlink(
+    memory: &mut Memory<'_>,
+    guest: &mut Guest,
+    target: u32,
+    target_len: u32,
+    fd: u32,
+    path: u32,
+    len: u32,
+) -> Answer {
+    let link = attempt!(path_at(memory, guest, fd, path, len)?);
+    let target = attempt!(text(memory, target, target_len)?);
+    guest.change(|files| files.tree().create_link(target, link))
 }
 
 pub(super) fn path_unlink_file(

@@ -154,8 +154,8 @@ fn devices_reserved_space_and_links_behave_as_on_linux() {
         is_at(100),
         check("$allocate (local.get $file) (i64.const 0) (i64.const 0)", 28),
         check("$allocate (local.get $file) (i64.const 0) (i64.const 0x10000000000)", 51),
-        check(&format!("$link (i32.const 3) (i32.const 0) {path} (i32.const 3) {path}"), 63),
-        check(&format!("$symlink {path} (i32.const 3) {path}"), 63),
+        check(&format!("$link (i32.const 3) (i32.const 0) {path} (i32.const 3) {path}"), 20),
+        check(&format!("$symlink {path} (i32.const 3) {path}"), 20),
     ];
     let program = with_files(r#"(data (i32.const 1024) "dev/nullfile")"#, &body.concat());
     assert_eq!(run(&program, &job(), ""), Ok(vec![]));

@@ -1,11 +1,11 @@
 //! Random calls of the WASI functions for files, and of the same functions of Linux in a folder of
 //! this machine. Both must give the same results, errors and bytes.
 
+mod whole;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -16,7 +16,8 @@ use rustix::fs::{AtFlags, Dir, FileType, OFlags, SeekFrom, Stat};
 use rustix::io::Errno;
 use tempfile::TempDir;
 
-use super::super::tree::{NODE_BYTES, Tree};
+use super::super::files::ROOT_DESCRIPTOR;
+use super::super::metadata::{DIRECTORY, RIGHT_READ, RIGHT_WRITE, SYMBOLIC_LINK};
 use super::super::{ChunkSpec, Data, DataFile, JobSpec, Sink, Source, Stdio};
 use super::*;
 use crate::limits::{StopFlag, Watch};
@@ -94,10 +95,12 @@ fn errno_of(error: Errno) -> i32 {
         Errno::EXIST => errno::EXIST,
         Errno::INVAL => errno::INVAL,
         Errno::ISDIR => errno::ISDIR,
+        Errno::LOOP => errno::LOOP,
         Errno::NAMETOOLONG => errno::NAMETOOLONG,
         Errno::NOENT => errno::NOENT,
         Errno::NOTDIR => errno::NOTDIR,
         Errno::NOTEMPTY => errno::NOTEMPTY,
+        Errno::PERM => errno::PERM,
         other => -other.raw_os_error(),
     }
 }
@@ -108,11 +111,21 @@ fn content(random: &mut ChaCha12Rng, len: usize) -> Vec<u8> {
     bytes
 }
 
-/// Returns true for a folder, and the length of a file.
-fn description(stat: &Stat) -> (bool, u64) {
-    match FileType::from_raw_mode(stat.st_mode) {
-        FileType::Directory => (true, 0),
-        _ => (false, stat.st_size as u64),
+/// Returns the WASI number of a kind of file.
+fn wasi_type(of_linux: FileType) -> u8 {
+    match of_linux {
+        FileType::Directory => DIRECTORY,
+        FileType::Symlink => SYMBOLIC_LINK,
+        _ => 4,
+    }
+}
+
+/// Returns the kind of a file, its length and the number of its names. Both are 0 for a folder.
+fn description(stat: &Stat) -> (u8, u64, u64) {
+    match wasi_type(FileType::from_raw_mode(stat.st_mode)) {
+        DIRECTORY => (DIRECTORY, 0, 0),
+        #[allow(clippy::useless_conversion, reason = "the type depends on the architecture")]
+        kind => (kind, stat.st_size as u64, stat.st_nlink.into()),
     }
 }
 
@@ -250,7 +263,7 @@ impl World {
 
     /// Does the same random operation on both sides, and compares the results.
     fn operate(&mut self) {
-        match self.below(20) {
+        match self.below(23) {
             0 => self.create_folder(),
             1 | 2 => self.remove(),
             3..=5 => self.rename(),
@@ -262,6 +275,9 @@ impl World {
             14 => self.append(),
             15 => self.seek(),
             16 | 17 => self.read(),
+            18 => self.symbolic_link(),
+            19 => self.hard_link(),
+            20 => self.read_link(),
             _ => self.write(),
         }
     }
@@ -273,6 +289,41 @@ impl World {
         let len = self.put(PATH, &path);
         let ours = self.call(|memory, guest| path_create_directory(memory, guest, fd, PATH, len));
         self.same(ours, real);
+    }
+
+    fn symbolic_link(&mut self) {
+        // Each target is below the link's folder, so that no path leaves the folder of the test.
+        let targets = ["a", "b", "c", "a/", "./b", "a/b", "b/c", "c/a/.", "a/../c"];
+        let ((fd, path), target) = (self.place(), targets[self.below(targets.len())]);
+        self.note(format!("symbolic link {fd} {path} to {target}"));
+        let real = rustix::fs::symlinkat(target, &self.open[&fd], &path);
+        let (len, target_len) = (self.put(PATH, &path), self.put(NEW_PATH, target));
+        let ours = self
+            .call(|memory, guest| path_symlink(memory, guest, NEW_PATH, target_len, fd, PATH, len));
+        self.same(ours, real);
+    }
+
+    fn hard_link(&mut self) {
+        let ((fd, path), (to, new_path), follow) = (self.place(), self.place(), self.once_in(2));
+        self.note(format!("hard link {to} {new_path} to {fd} {path}, follow: {follow}"));
+        let flags = if follow { AtFlags::SYMLINK_FOLLOW } else { AtFlags::empty() };
+        let real = rustix::fs::linkat(&self.open[&fd], &path, &self.open[&to], &new_path, flags);
+        let (len, new_len) = (self.put(PATH, &path), self.put(NEW_PATH, &new_path));
+        let ours = self.call(|memory, guest| {
+            path_link(memory, guest, fd, follow.into(), PATH, len, to, NEW_PATH, new_len)
+        });
+        self.same(ours, real);
+    }
+
+    fn read_link(&mut self) {
+        let (fd, path) = self.place();
+        self.note(format!("read link {fd} {path}"));
+        let real = rustix::fs::readlinkat(&self.open[&fd], &path, Vec::new());
+        let len = self.put(PATH, &path);
+        let ours = self
+            .call(|memory, guest| path_readlink(memory, guest, fd, PATH, len, BUFFER, 99, RESULT));
+        let ours = ours.map(|()| self.memory[BUFFER as usize..][..self.number()].to_vec());
+        self.same(ours, real.map(std::ffi::CString::into_bytes));
     }
 
     fn remove(&mut self) {
@@ -309,8 +360,8 @@ impl World {
 
     fn open(&mut self) {
         let (fd, path) = self.place();
-        let [create, folder, exclusive, truncate, append] =
-            [2, 6, 4, 4, 4].map(|times| self.once_in(times));
+        let [create, folder, exclusive, truncate, append, no_follow] =
+            [2, 6, 4, 4, 4, 4].map(|times| self.once_in(times));
         // Programs may request all rights for a folder, unlike on Linux.
         let access = if folder { 0 } else { self.below(4) };
         let (access, rights) = match access {
@@ -324,6 +375,7 @@ impl World {
         flags.set(OFlags::EXCL, exclusive && create);
         flags.set(OFlags::TRUNC, truncate);
         flags.set(OFlags::APPEND, append);
+        flags.set(OFlags::NOFOLLOW, no_follow);
         self.note(format!("open {fd} {path} {flags:?}"));
         let real = rustix::fs::openat(&self.open[&fd], &path, flags, 0o644.into());
         // The flags of WASI in their order.
@@ -331,7 +383,19 @@ impl World {
         let how = how.fold(0_u32, |how, flag| how << 1 | u32::from(flag));
         let (len, append) = (self.put(PATH, &path), u32::from(append));
         let ours = self.call(|memory, guest| {
-            path_open(memory, guest, fd, 0, PATH, len, how, rights, 0, append, RESULT)
+            path_open(
+                memory,
+                guest,
+                fd,
+                (!no_follow).into(),
+                PATH,
+                len,
+                how,
+                rights,
+                0,
+                append,
+                RESULT,
+            )
         });
         let free = (ROOT_DESCRIPTOR..).find(|fd| !self.open.contains_key(fd)).unwrap();
         let expected = real.as_ref().map(|_| free as usize).map_err(|error| *error);
@@ -370,9 +434,9 @@ impl World {
             let entries = entries.map(|entry| {
                 let entry = entry.unwrap();
                 let name = entry.file_name().to_str().unwrap().to_owned();
-                (name, entry.file_type() == FileType::Directory)
+                (name, wasi_type(entry.file_type()))
             });
-            let mut entries: Vec<_> = entries.filter(|(name, _)| !name.starts_with('.')).collect();
+            let mut entries: Vec<_> = entries.collect();
             entries.sort_unstable();
             entries
         });
@@ -391,7 +455,7 @@ impl World {
                     break;
                 }
                 let text = str::from_utf8(&self.memory[name as usize..next as usize]).unwrap();
-                entries.push((text.to_owned(), self.memory[at as usize + 20] == DIRECTORY));
+                entries.push((text.to_owned(), self.memory[at as usize + 20]));
                 cookie = u64::from_le_bytes(self.bytes(at));
                 at = next;
             }
@@ -407,19 +471,23 @@ impl World {
     fn describe(&mut self) {
         let (fd, path) = self.place();
         let (len, is_open) = (self.put(PATH, &path), self.once_in(2));
-        self.note(format!("describe {fd} {path}, open: {is_open}"));
+        let follow = self.once_in(2);
+        self.note(format!("describe {fd} {path}, open: {is_open}, follow: {follow}"));
         let (ours, real) = if is_open {
             let real = rustix::fs::fstat(&self.open[&fd]);
             (self.call(|memory, guest| fd_filestat_get(memory, guest, fd, RESULT)), real)
         } else {
-            let real = rustix::fs::statat(&self.open[&fd], &path, AtFlags::empty());
-            let ours = self
-                .call(|memory, guest| path_filestat_get(memory, guest, fd, 0, PATH, len, RESULT));
+            let flags = if follow { AtFlags::empty() } else { AtFlags::SYMLINK_NOFOLLOW };
+            let real = rustix::fs::statat(&self.open[&fd], &path, flags);
+            let ours = self.call(|memory, guest| {
+                path_filestat_get(memory, guest, fd, follow.into(), PATH, len, RESULT)
+            });
             (ours, real)
         };
-        let is_folder = self.memory[RESULT as usize + 16] == DIRECTORY;
-        let len = u64::from_le_bytes(self.bytes(RESULT + 32));
-        self.same(ours.map(|()| (is_folder, len)), real.map(|stat| description(&stat)));
+        let kind = self.memory[RESULT as usize + 16];
+        let [len, names] = [32, 24].map(|at| u64::from_le_bytes(self.bytes(RESULT + at)));
+        let names = if kind == DIRECTORY { 0 } else { names };
+        self.same(ours.map(|()| (kind, len, names)), real.map(|stat| description(&stat)));
     }
 
     fn resize(&mut self) {
@@ -440,9 +508,7 @@ impl World {
         self.note(format!("append {fd} {append}"));
         let flags = if append { OFlags::APPEND } else { OFlags::empty() };
         let real = rustix::fs::fcntl_setfl(&self.open[&fd], flags);
-        let ours = self.call(|memory, guest| {
-            fd_fdstat_set_flags(memory, guest, fd, if append { FLAG_APPEND } else { 0 })
-        });
+        let ours = self.call(|memory, guest| fd_fdstat_set_flags(memory, guest, fd, append.into()));
         self.same(ours, real);
     }
 
@@ -510,71 +576,9 @@ impl World {
         });
         self.same(ours.map(|()| self.number()), real);
     }
-
-    /// Compares all names, lengths and contents.
-    fn compare(&mut self) {
-        let tree = self.guest.files.tree().clone();
-        let mut folders = vec![(self.dir.path().to_owned(), ROOT)];
-        while let Some((real, ours)) = folders.pop() {
-            let entries = tree.list(ours, 0).unwrap().filter(|(_, name)| !is_standard(name));
-            let mut entries: Vec<(Inode, &str)> = entries.collect();
-            entries.sort_unstable_by_key(|(_, name)| *name);
-            let names: Vec<&str> = entries.iter().map(|(_, name)| *name).collect();
-            assert_eq!(names, names_in(&real), "with {}", self.story());
-            for (inode, name) in entries {
-                let (path, status) = (real.join(name), tree.status(inode).unwrap());
-                let about = fs::metadata(&path).unwrap();
-                assert_eq!(about.is_dir(), status.kind == Kind::Folder);
-                if about.is_dir() {
-                    folders.push((path, inode));
-                    continue;
-                }
-                assert_eq!(status.len, about.len(), "{path:?} with {}", self.story());
-                let file = File::open(&path).unwrap();
-                for at in [0, status.len.saturating_sub(40_000)] {
-                    let (mut one, mut other) = (vec![0; 40_000], vec![0; 40_000]);
-                    let read = file.read_at(&mut one, at).unwrap();
-                    assert_eq!(tree.read(inode, &mut other, at), Ok(read));
-                    assert!(one == other, "other content of {path:?} with {}", self.story());
-                }
-            }
-        }
-    }
-
-    /// Closes and removes everything, and checks that all memory is free.
-    fn clean_up(mut self) {
-        for fd in self.open.keys().copied().skip(1).collect::<Vec<_>>() {
-            assert_eq!(self.call(|memory, guest| fd_close(memory, guest, fd)), Ok(()));
-        }
-        empty(self.guest.files.tree(), ROOT);
-        assert_eq!(self.guest.files.used_bytes(), NODE_BYTES, "the root with {}", self.story());
-    }
 }
 
 /// True for the folders that each program finds, but not this machine.
 fn is_standard(name: &str) -> bool {
     matches!(name, "dev" | "tmp")
-}
-
-/// Removes everything in a folder.
-fn empty(tree: &mut Tree, folder: Inode) {
-    let entries = tree.list(folder, 0).unwrap().map(|(inode, name)| (inode, name.to_owned()));
-    for (inode, name) in entries.collect::<Vec<_>>() {
-        let removed = if tree.list(inode, 0).is_ok() {
-            empty(tree, inode);
-            tree.remove_folder(folder, &name)
-        } else {
-            tree.remove_file(folder, &name)
-        };
-        assert_eq!(removed, Ok(inode));
-        tree.forget(inode);
-    }
-}
-
-fn names_in(folder: &Path) -> Vec<String> {
-    let entries = fs::read_dir(folder).unwrap();
-    let mut names: Vec<String> =
-        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort_unstable();
-    names
 }
