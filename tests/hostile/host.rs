@@ -1,6 +1,7 @@
 //! Programs that try to access files, sockets, other functions of the host, or its clocks.
 
 use std::fs::{self, File};
+use std::io::Write;
 use std::sync::Arc;
 
 use essaim_worker::{DataFile, ProgramError};
@@ -73,6 +74,18 @@ fn no_path_leads_out_of_the_mounted_files() {
     assert_eq!(node.run(other, "folder/data").unwrap(), errno(44));
     assert_eq!(node.run(job, "folder/data").unwrap(), "data of the job");
     node.is_well();
+}
+
+#[test]
+fn a_job_sees_no_files_of_an_earlier_job_with_its_number() {
+    let mut node = Node::start();
+    let program = node.load(CAT, limits(|_| {})).unwrap();
+    for content in ["first", "second"] {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(content.as_bytes()).unwrap();
+        let job = node.job_of(program, vec![DataFile::of("data".into(), file.into()).unwrap()]);
+        assert_eq!(node.run(job, "data").unwrap(), content);
+    }
 }
 
 fn errno(number: u8) -> String {

@@ -527,7 +527,8 @@ impl Queue {
         let single = |item: &Item| item.alone || item.chunk.input.stretch().is_some();
         while (taken.len() as u64) < most && !single(&taken[0]) {
             let fits = |item: &Item| {
-                let alike = item.job == taken[0].job && item.role == taken[0].role && !single(item);
+                let is_same_job = Arc::ptr_eq(&item.spec, &taken[0].spec);
+                let alike = is_same_job && item.role == taken[0].role && !single(item);
                 alike && bytes + item.chunk.input.len() <= BATCH_BYTES
             };
             let Some(item) = self.ready.pop_if(service, memory, now, fits) else { break };

@@ -1,13 +1,13 @@
 //! Thread that manages one sandbox process. It starts the process, sends it chunks, receives its
 //! reports, ends it when a chunk exceeds its time, and starts it again when it has died.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Resource, getrlimit};
@@ -19,6 +19,7 @@ use super::socket;
 use super::supervisor::{Shared, failed};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
+use crate::sandbox::JobSpec;
 
 /// Timeout for the start of a sandbox process.
 const START_WITHIN: Duration = Duration::from_secs(30);
@@ -49,7 +50,8 @@ struct Process {
     pid: u32,
     service: Service,
     node: Reader<UnixStream>,
-    jobs: HashSet<u64>,
+    /// Jobs that the process has, by number. A later job may take the number of an earlier one.
+    jobs: HashMap<u64, Weak<JobSpec>>,
     /// Job with data files, which is then the only one of `jobs`. The process has the files open,
     /// and their names in memory.
     data_job: Option<u64>,
@@ -165,7 +167,7 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
         pid,
         service,
         node,
-        jobs: HashSet::new(),
+        jobs: HashMap::new(),
         data_job: None,
         is_worn: false,
         since: Instant::now(),
@@ -196,10 +198,10 @@ fn begin_batch(
 fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let Batch { job, spec, role, chunks, .. } = batch;
     let say = |request: &Request| frame::write(process.node.get_ref(), request);
-    if !process.jobs.contains(&job) {
+    if !process.jobs.get(&job).is_some_and(|sent| sent.as_ptr() == Arc::as_ptr(&spec)) {
         let has_data = !spec.data.files().is_empty();
         if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
-            process.jobs.drain().try_for_each(|job| say(&Request::ForgetJob { job }))?;
+            process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;
             process.data_job = has_data.then_some(job);
         }
         let request = frame::frame(&Request::Job {
@@ -210,7 +212,7 @@ fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
         let files = spec.data.files().iter().filter_map(|data| data.file.0.as_ref());
         let files: Vec<_> = files.map(|file| file.as_fd()).collect();
         socket::send(process.node.get_ref(), &request, &files)?;
-        process.jobs.insert(job);
+        process.jobs.insert(job, Arc::downgrade(&spec));
     }
     let files: Vec<_> =
         chunks.iter().filter_map(|chunk| chunk.input.stretch()?.file.0.clone()).collect();
