@@ -57,9 +57,12 @@ def _bytes(part: object) -> bytes:
 
 
 class Images:
-    """Program and images of one `Swarm`. `memory` is the limit of a chunk in bytes, and `store` takes further files."""
+    """Program and images of one `Swarm`. `memory` is the limit of a chunk in bytes, and `store` takes further files.
 
-    def __init__(self, modules: Modules, store: _files.Store, memory: int) -> None:
+    `engine` is the name of the node's engine. Cached images that another engine has made are not used.
+    """
+
+    def __init__(self, modules: Modules, store: _files.Store, memory: int, engine: str) -> None:
         self._modules, self._store, self._interpreter = modules, store, modules.interpreter
         self._memory = max(memory, self._interpreter.memory)
         self._folder = _files.folder("images")
@@ -68,9 +71,8 @@ class Images:
         self.program = self._folder / f"{self._interpreter.name}-{recipe}.wasm"
         blank = self.program.with_suffix(".image")
         files = {_IMAGE: blank, **self._interpreter.locate()[1]}
-        self._latest = Image(
-            blank.name, frozenset(), frozenset(), frozenset(DataFile(name, str(files[name])) for name in files)
-        )
+        data = frozenset(DataFile(name, str(files[name])) for name in files)
+        self._latest = Image(_key(blank.name, engine), frozenset(), frozenset(), data)
         if not (self.program.exists() and blank.exists()):
             tell(f"compiling the {self._interpreter.name} Python, once; this takes {self._interpreter.compile_time}")
             code, memory = self._interpreter.convert()

@@ -140,7 +140,7 @@ class Swarm(Executor):
         try:
             super().__init__(session, checked)
             call = initializer and session.packer.pack((b"%d" % (checked.seed or 0), functools.partial(initializer, *initargs)))
-            images = Images(known, session.store, self._settings.options.memory)
+            images = Images(known, session.store, self._settings.options.memory, session.dispatcher.node["engine"])
             images.having({*sent, *preload, *(call.modules if call else ())}, call, self._settings.files)
         except BaseException:
             session.leave()

@@ -56,6 +56,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let (mut requests, mut interrupts) = (read_requests()?, Interrupts::listen());
     let ready = json!({
         "version": env!("CARGO_PKG_VERSION"),
+        "engine": essaim_worker::tag(),
         "peer": peer_label(&node.net().node()),
         "home": std::path::absolute(node.home().dir()).unwrap_or_default().to_string_lossy(),
         "swarm": options.swarm.to_string(),
