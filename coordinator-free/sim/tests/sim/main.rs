@@ -18,15 +18,16 @@ mod draw;
 mod menu;
 mod runner;
 
+use std::hash::{BuildHasher, RandomState};
 use std::process::ExitCode;
 
 use menu::Menu;
-use runner::{Runner, SEEDS};
+use runner::{Runner, SEEDS, cores};
 
 /// Description of the command line.
 const USAGE: &str = "\
-cargo sim [--seeds N] [--from N] [--with|--without|--only FAULT,..] [--first]
-    simulates many random worlds
+cargo sim [--seeds N] [--from N|random] [--with|--without|--only FAULT,..] [--first] [--threads N]
+    simulates many random worlds; `--from random` draws the first seed, and prints it
 cargo sim --seed N [--trace]
     simulates one world
 cargo sim --seeds N --hashes
@@ -85,6 +86,11 @@ fn simulate(args: &[String]) -> ExitCode {
     }
 }
 
+/// Returns a seed that differs from run to run. It has at most twelve digits.
+fn random_seed() -> u64 {
+    RandomState::new().hash_one(()) % 1_000_000_000_000
+}
+
 /// Parses the command line of the simulator.
 fn runner(args: &[String]) -> Result<Runner, String> {
     let text = |name: &str| {
@@ -108,7 +114,8 @@ fn runner(args: &[String]) -> Result<Runner, String> {
     let seeds = match number("--seed")? {
         Some(seed) => seed..seed + 1,
         None => {
-            let from = number("--from")?.unwrap_or(0);
+            let is_random = text("--from")?.is_some_and(|from| from == "random");
+            let from = if is_random { random_seed() } else { number("--from")?.unwrap_or(0) };
             from..from + number("--seeds")?.unwrap_or(SEEDS)
         }
     };
@@ -116,6 +123,7 @@ fn runner(args: &[String]) -> Result<Runner, String> {
     Ok(Runner {
         seeds,
         menu,
+        threads: number("--threads")?.map_or_else(cores, |threads| threads.max(1) as usize),
         trace: flag("--trace"),
         first: flag("--first"),
         hashes: flag("--hashes"),

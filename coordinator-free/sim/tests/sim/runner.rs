@@ -26,6 +26,8 @@ const TWICE: u64 = 20;
 /// Number of seeds that also run in another process, to detect a dependence on the process. They
 /// are the first ones.
 const ELSEWHERE: u64 = 3;
+/// Number of seeds between two reports of progress.
+const PROGRESS: u64 = 1_000;
 /// Number of wrong results that the author may accept in all simulations together. One in a
 /// thousand chunks is allowed in addition.
 const FEW_WRONG: u64 = 20;
@@ -41,6 +43,8 @@ thread_local! {
 pub struct Runner {
     pub seeds: Range<u64>,
     pub menu: Menu,
+    /// Number of worlds that are simulated at the same time.
+    pub threads: usize,
     pub trace: bool,
     /// True if the run stops at the first failure. All seeds before it have then run.
     pub first: bool,
@@ -144,6 +148,9 @@ impl Runner {
         let one = self.seeds.end - self.seeds.start == 1;
         if one {
             println!("{:#?}", draw(self.seeds.start, &self.menu));
+        } else {
+            let (from, seeds) = (self.seeds.start, self.seeds.end - self.seeds.start);
+            println!("cargo sim --from {from} --seeds {seeds}{}", self.menu.options());
         }
         let (next, totals) = (AtomicU64::new(self.seeds.start), Mutex::new(Totals::default()));
         let work = || {
@@ -166,11 +173,18 @@ impl Runner {
                         }
                         totals.add(seed, &outcome);
                     }
-                    Err(error) => drop(totals.failures.insert(seed, error)),
+                    Err(error) => {
+                        eprintln!("seed {seed}: {}", error.lines().next().unwrap_or_default());
+                        totals.failures.insert(seed, error);
+                    }
+                }
+                let done = totals.passed + totals.failures.len() as u64;
+                if done.is_multiple_of(PROGRESS) {
+                    eprintln!("{done} seeds, {} failed", totals.failures.len());
                 }
             }
         };
-        thread::scope(|scope| (0..cores()).for_each(|_| drop(scope.spawn(work))));
+        thread::scope(|scope| (0..self.threads).for_each(|_| drop(scope.spawn(work))));
         let mut totals = totals.into_inner().unwrap();
         if self.seeds.end - self.seeds.start >= NAMED {
             self.compare_elsewhere(&mut totals);
@@ -294,8 +308,8 @@ pub fn on_all_cores<T: Send>(
     results.into_inner().unwrap()
 }
 
-/// Returns the number of threads that run simulations at the same time.
-fn cores() -> usize {
+/// Returns the default number of threads that run simulations at the same time.
+pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
