@@ -8,7 +8,6 @@ use crate::config::Config;
 use crate::endgame::Endgame;
 use crate::failures::Failures;
 use crate::invitation::Invitations;
-use crate::run_reports::RunReports;
 use crate::seals::Seals;
 use crate::verification::Verification;
 
@@ -18,7 +17,6 @@ pub(crate) struct Author {
     pub(crate) verification: Verification,
     pub(crate) failures: Failures,
     pub(crate) seals: Seals,
-    pub(crate) run_reports: RunReports,
     pub(crate) invitations: Invitations,
     pub(crate) endgame: Endgame,
 }
@@ -30,7 +28,6 @@ impl Author {
             verification: Verification::new(config),
             failures: Failures::new(config.resume.given_up),
             seals: Seals::default(),
-            run_reports: RunReports::default(),
             invitations: Invitations::new(now, config.resume.sealed.len()),
             endgame: Endgame::Far { at: now, open },
         }

@@ -20,6 +20,7 @@ use crate::io::{Notice, Output};
 use crate::ledger::{Ledger, Rejection};
 use crate::message::{MEMBERS, Message, Record};
 use crate::peer::Peer;
+use crate::run_reports::RunReports;
 
 /// Identifier of the author's group, in which every member starts.
 pub(crate) const FIRST_GROUP: u64 = 0;
@@ -49,6 +50,7 @@ pub(crate) struct Context {
     /// Directory of the members of other groups; empty except at the author's node.
     pub(crate) directory: Directory,
     pub(crate) exclusions: Exclusions,
+    pub(crate) run_reports: RunReports,
     /// Connected peers that are not yet known to be members of the job; at most `MEMBERS`.
     strangers: BTreeSet<NodeId>,
     /// Other nodes of the job's author, identified by their connections. Empty except at the
@@ -71,6 +73,7 @@ impl Context {
             group: FIRST_GROUP,
             directory: Directory::default(),
             exclusions: Exclusions::default(),
+            run_reports: RunReports::default(),
             strangers: BTreeSet::new(),
             own: BTreeSet::new(),
             places: BTreeMap::new(),

@@ -104,7 +104,7 @@ impl Failures {
 
     /// True if the chunk can be retried by a member at which it has not failed.
     pub(crate) fn may_be_retried(&self, ctx: &Context, chunks: &Chunks, chunk: ChunkIndex) -> bool {
-        self.is_untried(ctx, chunks, chunk, Peer::runs_chunks)
+        self.is_untried(ctx, chunks, chunk, |_, peer| peer.runs_chunks())
     }
 
     /// True if the chunk has not yet failed at every suitable node: this node, or a member that
@@ -114,12 +114,12 @@ impl Failures {
         ctx: &Context,
         chunks: &Chunks,
         chunk: ChunkIndex,
-        condition: impl Fn(&Peer) -> bool,
+        condition: impl Fn(&NodeId, &Peer) -> bool,
     ) -> bool {
         let Some(failure) = self.failures.get(&chunk) else { return true };
         let lends = |node: &NodeId| {
             let takes_part = ctx.record_of(node).is_some_and(|record| record.leaving.is_none());
-            takes_part && ctx.peers.get(node).is_some_and(&condition)
+            takes_part && ctx.peers.get(node).is_some_and(|peer| condition(node, peer))
         };
         let may = |node: &NodeId| !failure.is_at(node) && !ctx.exclusions.contains(node, chunk);
         let here = chunks.threads() > 0 && !failure.is_at(&ctx.config.me);
@@ -128,21 +128,29 @@ impl Failures {
 
     /// Returns the chunks that have failed at every member and have waited too long for a new one.
     /// `is_judged` is true if the author's node is to decide. `is_wanted` is false for a chunk that
-    /// nobody runs although there is nothing else to do.
+    /// nobody runs although there is nothing else to do. `is_silent` is true for a member that has
+    /// stopped answering.
     pub(crate) fn find_hopeless(
         &mut self,
         ctx: &Context,
         chunks: &Chunks,
         is_judged: bool,
         is_wanted: impl Fn(ChunkIndex) -> bool,
+        is_silent: impl Fn(&NodeId) -> bool,
     ) -> Vec<ChunkIndex> {
         let open = self.failures.iter().filter(|(_, failure)| failure.given_up.is_none());
         let open: Vec<ChunkIndex> = open.map(|(chunk, _)| *chunk).collect();
         let mut hopeless = Vec::new();
         for chunk in open {
-            let waits = self.may_be_retried(ctx, chunks, chunk) && is_wanted(chunk);
+            // Silent members could take turns with the chunk for ever. Once a second member has
+            // confirmed the failure, they are waited for only as long as a new member would be.
+            let is_confirmed = self.count(chunk, |_| true) > 1;
+            let answers = |node: &NodeId, peer: &Peer| {
+                peer.runs_chunks() && !(is_confirmed && is_silent(node))
+            };
+            let waits = self.is_untried(ctx, chunks, chunk, answers) && is_wanted(chunk);
             // A member that is asleep may wake up and prove the others wrong.
-            let may_wake = |peer: &Peer| peer.alive() && peer.load.threads > 0;
+            let may_wake = |_: &NodeId, peer: &Peer| peer.alive() && peer.load.threads > 0;
             let is_decided = !waits && !is_judged && !self.is_untried(ctx, chunks, chunk, may_wake);
             let Some(failure) = self.failures.get_mut(&chunk) else { continue };
             failure.alone = failure.alone.or(Some(ctx.now)).filter(|_| !waits);

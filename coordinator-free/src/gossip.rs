@@ -18,6 +18,12 @@ use crate::message::{Initials, MEMBERS, Message, Record, Seal, initials};
 
 /// Minimum interval between state announcements by a member that has just taken over chunks.
 const FIRST_GAP: Duration = Duration::from_millis(50);
+/// Minimum interval between announcements, per chunk range in the record. Failed chunks divide a
+/// record into many ranges. The heartbeat is never delayed.
+const SPAN_GAP: Duration = Duration::from_millis(1);
+/// Minimum interval between answers that hold the bans of a checked job, per ban. A liar that
+/// returns with ever new keys lengthens the list, and asks for it with each key.
+const BAN_GAP: Duration = Duration::from_millis(4);
 /// Maximum number of introductions to unknown members per rate-limit period.
 const STRANGERS: u32 = 8;
 /// Length of the rate-limit period for introductions to unknown members.
@@ -49,6 +55,8 @@ pub(crate) struct Gossip {
     change: Change,
     announced: Option<Duration>,
     compare_at: Duration,
+    /// Earliest time of the next answer that holds the bans.
+    bans_at: Duration,
     /// Rate limit for introductions to unknown members: start of the period, and introductions
     /// since then.
     strangers: (Duration, u32),
@@ -62,6 +70,7 @@ impl Gossip {
             change: Change::Lease,
             announced: None,
             compare_at: now,
+            bans_at: now,
             strangers: (now, 0),
         }
     }
@@ -96,6 +105,8 @@ impl Gossip {
             Change::Load => tuning.load_gap,
             Change::Lease => tuning.lease_gap,
         };
+        let spans = self.signed.as_ref().map_or(0, |signed| spans(&signed.body));
+        let gap = gap.max((SPAN_GAP * spans as u32).min(tuning.heartbeat));
         self.announced.map_or(Duration::ZERO, |announced| announced + gap)
     }
 
@@ -234,7 +245,10 @@ impl Gossip {
         seals: Vec<Signed<Seal>>,
     ) {
         let known: BTreeMap<Initials, u64> = known.iter().copied().collect();
-        let lacks_bans = usize::from(banned) < ctx.ledger.bans().len();
+        let lacks_bans = usize::from(banned) < ctx.ledger.bans().len() && ctx.now >= self.bans_at;
+        if lacks_bans && ctx.config.are_results_checked() {
+            self.bans_at = ctx.now + BAN_GAP * ctx.ledger.bans().len() as u32;
+        }
         let bans =
             if lacks_bans { ctx.ledger.bans().values().cloned().collect() } else { Vec::new() };
         let mut room = ANSWER_BYTES;
@@ -251,10 +265,10 @@ impl Gossip {
         } else {
             self.sign_record(ctx, chunks)
         };
-        let size = |record: &Record| record.held.spans().len() + record.done.spans().len();
         let records: Vec<_> = self
             .missing_records(ctx, &mine, from, &known)
-            .take_while(|signed| fits(size(&signed.body)))
+            .filter(|signed| !ctx.ledger.is_banned(&NodeId(signed.signer)))
+            .take_while(|signed| fits(spans(&signed.body)))
             .take(MEMBERS)
             .cloned()
             .collect();
@@ -317,4 +331,9 @@ impl Gossip {
         self.lease_moved();
         Ok(())
     }
+}
+
+/// Returns the number of chunk ranges in a record, which determines its size.
+fn spans(record: &Record) -> usize {
+    record.held.spans().len() + record.done.spans().len()
 }

@@ -166,6 +166,15 @@ impl World {
                 if let Message::Record(record) = &message {
                     self.said(number, record);
                 }
+                // A ban counts even if the user is not told of it.
+                if let Message::Ban(ban) = &message
+                    && let Some(banned) = self.number(&ban.body.node)
+                {
+                    let node = &mut self.nodes[banned];
+                    node.banned = true;
+                    let lies = matches!(node.nature, Nature::Liar(_)) || node.nature.is_hostile();
+                    self.checks.honest_banned += u64::from(!lies);
+                }
                 (0..self.nodes.len())
                     .filter(|to| *to != number)
                     .for_each(|to| self.transmit(number, to, &message, bytes.clone()));
@@ -242,8 +251,6 @@ impl World {
                         }
                     } else if self.scenario.counts_wrong {
                         self.nodes[number].banned |= is_ban;
-                        let is_honest = !matches!(self.nodes[number].nature, Nature::Liar(_));
-                        self.checks.honest_banned += u64::from(is_ban && is_honest);
                     } else if matches!(self.nodes[number].nature, Nature::Liar(_)) {
                         self.count(if matches!(notice, Notice::Banned { .. }) {
                             "banned"

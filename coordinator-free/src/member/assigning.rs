@@ -179,7 +179,15 @@ impl Member {
         // A member's own claims of what it has run are ignored: it could avoid chunks by them.
         let barred = self.ctx.exclusions.of(&to).cloned().unwrap_or_default();
         // Outputs are printed in order, so the first chunks are given away first.
-        self.chunks.take_next(wanted, &barred)
+        let mut share = self.chunks.take_next(wanted, &barred);
+        let (retries, failed) = author.verification.retries(&to);
+        // Where the author's node runs chunks, a failure need not be repeated by every member.
+        if retries > share.len() && !author.verification.is_judge() {
+            let others = ChunkSet::from(0..self.ctx.config.chunks).difference(failed);
+            let more = retries.min(MOST).saturating_sub(share.len());
+            share.union(&self.chunks.take_next(more, &intervals::union([&barred, &others])));
+        }
+        share
     }
 
     /// Leases chunks to a member, and reserves them until the member acknowledges them.

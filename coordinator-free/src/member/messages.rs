@@ -277,18 +277,19 @@ impl Member {
     /// Returns the seals (the author's notices of final outputs) that the member `from` lacks. They
     /// follow from the author's term and the number of sealed chunks that `from` knows. A fellow in
     /// the author's group lacks all seals; from the author, a member elsewhere lacks those of the
-    /// chunks that it holds.
+    /// chunks that it holds. A member of an earlier term always gets a seal, which tells the term.
     fn seals_for(&mut self, from: NodeId, sealed: (u64, u64)) -> Vec<Signed<Seal>> {
         let known = (self.ctx.ledger.term(), self.ctx.ledger.sealed().len());
         if self.ctx.is_fellow(&from) {
-            let lacks = self.ctx.group == FIRST_GROUP && sealed < known;
+            let lacks = sealed.0 < known.0 || (self.ctx.group == FIRST_GROUP && sealed < known);
             return if lacks { self.all_seals() } else { Vec::new() };
         }
         if !self.ctx.is_author() {
             return Vec::new();
         }
-        let Some(record) = self.ctx.record_of(&from) else { return Vec::new() };
-        let held = intervals::union([&record.held, &record.done]);
+        // A digest may overtake the record of a member that was taken for dead.
+        let record = self.ctx.record_of(&from);
+        let held = intervals::union(record.iter().flat_map(|record| [&record.held, &record.done]));
         let held = held.intersection(self.ctx.ledger.sealed());
         if held.is_empty() && sealed.0 == known.0 {
             Vec::new()

@@ -258,9 +258,7 @@ impl Member {
             if self.ctx.is_author() {
                 let me = self.ctx.config.me;
                 let receipt = &results.receipt.body;
-                if let Some(author) = &mut self.author {
-                    author.run_reports.add(me, receipt, &receipt.chunks);
-                }
+                self.ctx.run_reports.add(me, receipt, &receipt.chunks);
                 results.iter().for_each(|(chunk, leaf)| self.on_result(me, chunk, leaf, true));
             } else {
                 self.ctx.send(self.ctx.config.author_node, Message::Results(results));

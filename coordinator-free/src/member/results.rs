@@ -50,7 +50,7 @@ impl Member {
             let asked = receipt.chunks.difference(&unasked);
             author.verification.answered(self.ctx.now, from, &asked, threads);
             let open = asked.difference(self.ctx.ledger.sealed());
-            author.run_reports.add(from, receipt, &open);
+            self.ctx.run_reports.add(from, receipt, &open);
         }
         for (chunk, leaf) in results.iter().filter(|(chunk, _)| !unasked.contains(*chunk)) {
             self.on_result(from, chunk, leaf, is_own_run);
@@ -185,7 +185,8 @@ impl Member {
         let tries = author.failures.count(chunk, is_try);
         let is_final = tries > most as usize || hopeless || (is_own && note.deterministic);
         if is_final && !may_decide {
-            return self.fail(chunk);
+            self.fail(chunk);
+            return self.follow_votes();
         }
         self.ctx.notify(Notice::Failed { chunk, worker, note: note.clone(), retried: true });
         if is_own {
@@ -217,14 +218,14 @@ impl Member {
         }
         match author.verification.collected(&self.ctx, chunk, worker, safe) {
             None => {}
-            Some(Ok(Sealed { worker, holders, is_proven })) => {
+            Some(Ok(Sealed { worker, holders, provers })) => {
                 for node in holders {
                     // Members of other groups do not hear of the seal otherwise.
                     if !self.ctx.is_fellow(&node) && node != self.ctx.config.me {
                         author.seals.owe(node, &ChunkSet::of(chunk));
                     }
                 }
-                self.seal(chunk, Notice::Sealed { chunk, worker }, is_proven);
+                self.seal(chunk, Notice::Sealed { chunk, worker }, &provers);
             }
             Some(Err(gone)) => {
                 let me = self.ctx.config.me;
@@ -279,6 +280,7 @@ impl Member {
                     self.ctx.notify(Notice::Outvoted { chunk, workers });
                 }
                 Step::Ban(node) => self.ban(node),
+                Step::Accuse(peer) => self.ctx.notify(Notice::Banned { peer }),
                 Step::Disagree(chunk, workers) => self.disagree(chunk, workers),
             }
         }
@@ -286,8 +288,7 @@ impl Member {
 
     /// Requests the storage of a chunk's accepted output, or of its failure.
     fn collect(&mut self, chunk: ChunkIndex, worker: NodeId, leaf: Leaf) {
-        let author = self.author.as_ref();
-        let run = author.map(|author| author.run_reports.of(chunk, worker)).unwrap_or_default();
+        let run = self.ctx.run_reports.of(chunk, worker);
         self.ctx.emit(Output::Collect { chunk, worker, leaf, run });
     }
 
@@ -301,9 +302,8 @@ impl Member {
     }
 
     /// Marks a chunk's output as final (seals the chunk), and ends the job after the last chunk.
-    /// `is_proven` is true if one of the author's own nodes has run the chunk and returned this
-    /// output.
-    fn seal(&mut self, chunk: ChunkIndex, notice: Notice, is_proven: bool) {
+    /// `provers` are the author's own nodes that have run the chunk and returned this output.
+    fn seal(&mut self, chunk: ChunkIndex, notice: Notice, provers: &[NodeId]) {
         let chunks = ChunkSet::of(chunk);
         if self.ended {
             return;
@@ -311,12 +311,12 @@ impl Member {
         let Some(author) = &mut self.author else { return };
         let sure = author.failures.sealed(chunk);
         author.verification.sealed(chunk);
-        if is_proven {
+        if !provers.is_empty() {
             // The chunk does not fail everywhere.
-            author.verification.strike_all(&mut self.ctx, &sure);
+            author.verification.strike_all(&mut self.ctx, chunk, &sure, provers);
         }
         author.seals.add(&chunks);
-        author.run_reports.sealed(chunk);
+        self.ctx.run_reports.sealed(chunk);
         self.ctx.ledger.seal(&chunks);
         self.drop_sealed(&chunks);
         self.ctx.notify(notice);
@@ -375,7 +375,9 @@ impl Member {
         };
         // Strangers do not end a job while the author's node can still run the chunk itself.
         let is_judged = is_checked && author.verification.is_judge();
-        let hopeless = author.failures.find_hopeless(&self.ctx, &self.chunks, is_judged, is_wanted);
+        let is_silent = |node: &NodeId| author.verification.is_silent(node);
+        let hopeless =
+            author.failures.find_hopeless(&self.ctx, &self.chunks, is_judged, is_wanted, is_silent);
         for chunk in hopeless {
             if self.author.as_ref().is_some_and(|author| author.verification.has_vote(chunk)) {
                 // Its result is still being checked.
@@ -439,7 +441,7 @@ impl Member {
             return;
         };
         if safe {
-            self.seal(chunk, Notice::GivenUp { chunk, worker, note }, false);
+            self.seal(chunk, Notice::GivenUp { chunk, worker, note }, &[]);
         } else {
             self.write_off(chunk, worker, note);
         }
@@ -471,7 +473,6 @@ impl Member {
     fn ban(&mut self, node: NodeId) {
         // The author's member does not listen to it, even if the ledger has no room for the ban.
         self.announce_ban(node);
-        self.ctx.notify(Notice::Banned { peer: node });
         if let Some(author) = &mut self.author {
             author.failures.drop_reports(&node);
         }

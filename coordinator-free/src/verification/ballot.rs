@@ -26,13 +26,13 @@ pub(super) struct Check {
     pub(super) since: Duration,
     /// Time allowed for the check, expressed as a number of chunks run in sequence.
     pub(super) chunks: f64,
-    /// Number of earlier requests to check the same chunk.
+    /// Number of earlier checks of the same chunk that were overdue.
     pub(super) retries: u32,
 }
 
 impl Check {
-    /// Returns the factor by which the check's deadline is extended after earlier requests. It
-    /// doubles with each request, because the chunk may take longer than is known.
+    /// Returns the factor by which the check's deadline is extended after overdue checks. It
+    /// doubles with each of them, because the chunk may take longer than is known.
     pub(super) fn doubled(&self) -> u32 {
         1 << self.retries.min(12)
     }
@@ -53,9 +53,10 @@ pub(super) struct Ballot {
     pub(super) drawn_at: u32,
     /// Members that report that the chunk fails on every machine.
     pub(super) refuted_by: Vec<NodeId>,
-    /// Number of checks requested for the chunk so far. The timeout of the next check grows with
-    /// it.
+    /// Number of checks requested for the chunk so far.
     pub(super) asked: u32,
+    /// Number of the chunk's checks that were overdue. The timeout of the next check grows with it.
+    pub(super) overdue: u32,
     /// Number of members that were given the chunk but did not answer in time.
     pub(super) expired: u32,
     /// Member that returned the chunk's first result. Its credibility decides whether that result
@@ -100,6 +101,13 @@ impl Ballot {
     /// Returns the number of results from members that ran the chunk themselves.
     pub(super) fn own_runs(&self) -> usize {
         self.votes.iter().filter(|vote| vote.is_own_run).count()
+    }
+
+    /// Returns the members that have run the chunk themselves, with a result that meets the
+    /// condition.
+    pub(super) fn runners(&self, condition: impl Fn(&Vote) -> bool) -> Vec<NodeId> {
+        let runs = self.votes.iter().filter(|vote| vote.is_own_run && condition(vote));
+        runs.map(|vote| vote.worker).collect()
     }
 
     /// True if the member that sent the chunk's first result had not computed it itself.

@@ -56,7 +56,7 @@ impl Verification {
         let Some(ballot) = self.ballots.get_mut(&chunk) else { return };
         ballot.drawn.push(checker);
         ballot.asked += 1;
-        let retries = ballot.asked - 1;
+        let retries = ballot.overdue;
         ballot.checks.push(Check { checker, since: ctx.now, chunks, retries });
         if !ballot.given.contains(&checker) {
             ballot.given.push(checker);
@@ -265,6 +265,7 @@ impl Verification {
         node: NodeId,
         is_everywhere: bool,
     ) {
+        let is_retry = self.doubted.contains(chunk);
         self.doubted.add(chunk);
         if node == self.me {
             self.failed_here.add(chunk);
@@ -278,7 +279,8 @@ impl Verification {
         if is_everywhere && !ballot.refuted_by.contains(&node) {
             ballot.refuted_by.push(node);
         }
-        if let Some(member) = self.members.get_mut(&node) {
+        if let Some(member) = self.members.get_mut(&node).filter(|_| ballot.given.contains(&node)) {
+            member.retried += u64::from(is_retry);
             member.leased.discard(chunk);
             member.failed.add(chunk);
             member.only_here.add(chunk);
@@ -287,23 +289,29 @@ impl Verification {
                 self.replace_check(ctx, chunk, node);
             }
         }
-        self.compare_failures(chunk);
+        self.compare_failures(ctx, chunk);
         if is_undecided {
             // The author's node was to decide, and another member does so instead.
             self.check(ctx, chunk);
         }
     }
 
-    /// Confirms a member's failure to run a chunk if another credible member has failed as well. A
-    /// confirmed failure does not keep its member from getting further chunks.
-    fn compare_failures(&mut self, chunk: ChunkIndex) {
+    /// Confirms a member's failure to run a chunk if another credible member has failed as well, or
+    /// if no node is left to try it. A confirmed failure does not keep its member from getting
+    /// further chunks.
+    fn compare_failures(&mut self, ctx: &Context, chunk: ChunkIndex) {
+        let mut runners = ctx.peers.iter().filter(|(_, peer)| peer.runs_chunks());
+        let is_everywhere =
+            !self.is_judge && runners.all(|(node, _)| ctx.exclusions.contains(node, chunk));
         let Some(ballot) = self.ballots.get(&chunk) else { return };
         let given = ballot.given.iter().filter_map(|node| Some((node, self.members.get(node)?)));
         let failed = given.filter(|(_, member)| member.failed.contains(chunk));
         let failed: Vec<(NodeId, bool)> =
             failed.map(|(node, member)| (*node, member.settled > 0)).collect();
         for (node, _) in &failed {
-            if failed.iter().any(|(other, is_credible)| *is_credible && other != node) {
+            if is_everywhere
+                || failed.iter().any(|(other, is_credible)| *is_credible && other != node)
+            {
                 self.member(*node).only_here.discard(chunk);
             }
         }
@@ -332,6 +340,7 @@ impl Verification {
             member.checking.discard(chunk);
             // A member that is busy with other chunks is late, not silent.
             member.is_silent |= ctx.now >= member.answered_at + PATIENCE;
+            self.ballots.entry(chunk).and_modify(|ballot| ballot.overdue += 1);
             self.replace_check(ctx, chunk, node);
         }
         self.end_standstill(ctx);
@@ -381,7 +390,7 @@ impl Verification {
             if let Some(ballot) = self.ballots.get_mut(&chunk).filter(|_| ctx.now >= since + ALONE)
             {
                 // Members that did not answer may do so now.
-                ballot.asked = 0;
+                (ballot.asked, ballot.overdue) = (0, 0);
                 self.alone.insert(chunk, ctx.now);
             }
             self.check(ctx, chunk);

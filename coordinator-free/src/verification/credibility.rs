@@ -39,6 +39,9 @@ pub(super) struct Credibility {
     pub(super) good: u32,
     /// Number of wrong results returned by the member.
     pub(super) strikes: u32,
+    /// Number of wrong results that no difference between engines explains. Only these are held
+    /// against the member outside this job.
+    pub(super) faults: u32,
     /// Number of chunks whose first result came from this member, since its last wrong result.
     pub(super) results: u32,
     /// Total number of chunks whose first result came from this member. It is also the serial
@@ -85,6 +88,8 @@ pub(super) struct Credibility {
     pub(super) failed: ChunkSet,
     /// Failed chunks that have failed at no other credible member.
     pub(super) only_here: ChunkSet,
+    /// Number of chunks that have failed at the member after they had failed elsewhere.
+    pub(super) retried: u64,
 }
 
 impl Credibility {

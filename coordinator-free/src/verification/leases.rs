@@ -60,6 +60,15 @@ impl Verification {
         room
     }
 
+    /// Returns the number of additional chunks that a member may receive among those that have
+    /// failed elsewhere, and these chunks. A member passes no check on chunks that fail everywhere,
+    /// so this limit has a slow start of its own: it grows with each answered retry.
+    pub(crate) fn retries(&self, node: &NodeId) -> (u64, &ChunkSet) {
+        let member = self.members.get(node).filter(|member| !member.is_silent);
+        let room = member.map_or(0, |member| member.retried.saturating_sub(member.leased.len()));
+        (room, &self.doubted)
+    }
+
     /// Returns the maximum number of undecided chunks for even the most trusted member. They
     /// suffice for the member to be believed, and to be busy until then. If it turns out to lie,
     /// only these are run again.
@@ -70,9 +79,16 @@ impl Verification {
         (until_believed + while_checked) as u64
     }
 
-    /// True if a result of the member has passed a check, or needs none.
+    /// True if the member has missed a deadline and has not answered since.
+    pub(crate) fn is_silent(&self, node: &NodeId) -> bool {
+        self.rule != Rule::Own && self.members.get(node).is_some_and(|member| member.is_silent)
+    }
+
+    /// True if a result of the member has passed a check, or needs none. A repeated failure counts,
+    /// too.
     pub(crate) fn has_passed(&self, ctx: &Context, node: &NodeId) -> bool {
-        ctx.is_own(node) || self.members.get(node).is_some_and(|member| member.settled > 0)
+        ctx.is_own(node)
+            || self.members.get(node).is_some_and(|member| member.settled > 0 || member.retried > 0)
     }
 
     /// Requests a check of one of a member's results when the member has reached its chunk limit.

@@ -66,9 +66,12 @@ pub(crate) enum Step {
     Keep(NodeId, ChunkIndex, Leaf),
     /// Store the accepted output from the given worker.
     Collect(NodeId, ChunkIndex, Leaf),
-    /// The given members returned a result that differs from the accepted one.
+    /// The given members returned a result that differs from the accepted one, on the same engine.
     Outvoted(ChunkIndex, Vec<NodeId>),
+    /// Remove the given member from this job.
     Ban(NodeId),
+    /// Report the ban of the given member, because no difference between engines explains it.
+    Accuse(NodeId),
     /// The maximum number of members has run the chunk, and no two of their results agree.
     Disagree(ChunkIndex, Vec<NodeId>),
 }
@@ -79,8 +82,8 @@ pub(crate) struct Sealed {
     pub(crate) worker: NodeId,
     /// Members that were given the chunk and no longer need to keep it.
     pub(crate) holders: Vec<NodeId>,
-    /// True if one of the author's own nodes has run the chunk and returned the same output.
-    pub(crate) is_proven: bool,
+    /// The author's own nodes that have run the chunk and returned the same output.
+    pub(crate) provers: Vec<NodeId>,
 }
 
 /// Statistics about result checks in a job, for the job's summary.
@@ -94,7 +97,7 @@ pub struct Checks {
     pub unchecked: u64,
     /// Number of results that have arrived but are not believed yet.
     pub held: u64,
-    /// Number of peers that returned a wrong result.
+    /// Number of peers that returned a wrong result. Results of another engine do not count.
     pub wrong_peers: u64,
 }
 
@@ -261,9 +264,13 @@ impl Verification {
         open.map(|(chunk, _)| (*chunk, self.voters(*chunk)))
     }
 
-    /// Returns the number of passed checks and the number of wrong results for each member.
+    /// Returns the number of passed checks and the number of wrong results for each member. A
+    /// member whose engine gives other results earns neither credit nor blame for them.
     pub(crate) fn standing(&self) -> impl Iterator<Item = (NodeId, u32, u32)> {
-        self.members.iter().map(|(node, member)| (*node, member.good, member.strikes))
+        self.members.iter().map(|(node, member)| {
+            let good = if member.strikes == member.faults { member.good } else { 0 };
+            (*node, good, member.faults)
+        })
     }
 
     /// True if one output of the chunk has been accepted and is being stored.

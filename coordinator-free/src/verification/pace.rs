@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::Verification;
 use crate::context::Context;
-use crate::peer::Peer;
 
 /// Number of later chunks per thread after which a running-time measurement has half its weight.
 const HALF_LIFE: f64 = 4.0;
@@ -81,11 +80,16 @@ impl Verification {
         let longest = if own > 0.0 { longest.min(SLOWER * own) } else { longest };
         let mut paces: Vec<f64> = Vec::new();
         for (node, member) in self.members.iter().filter(|(_, member)| !member.is_banned) {
-            let is_here = ctx.peers.get(node).is_some_and(Peer::alive);
+            let Some(peer) = ctx.peers.get(node).filter(|peer| peer.alive()) else { continue };
             let waited = ctx.now.saturating_sub(member.pace.since).as_secs_f64().min(longest);
             let waited = if member.awaited() == 0 { 0.0 } else { waited };
-            let pace = member.pace.mean().max(waited);
-            if is_here && pace > 0.0 {
+            // Results of the author's absence were not timed. Without their worker's word, a silent
+            // member would set its own deadline.
+            let is_untimed = member.index > 0 && member.pace.chunks == 0.0;
+            let claimed = f64::from(peer.load.chunk_micros) / 1e6;
+            let mean = if is_untimed { claimed.min(longest) } else { member.pace.mean() };
+            let pace = mean.max(waited);
+            if pace > 0.0 {
                 paces.push(pace);
             }
         }

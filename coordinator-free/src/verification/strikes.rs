@@ -1,5 +1,9 @@
 //! Consequences of a wrong result (a strike) for the member that returned it. Everything that only
 //! this member has said is checked again.
+//!
+//! Honest results can differ between engines, and anybody can name any engine. Within the job, a
+//! strike therefore has the same consequences whatever the engine. The member is accused, to the
+//! user and in later jobs, only for results of the engine that has decided the chunk.
 
 use essaim_jobs::{ChunkIndex, NodeId};
 
@@ -19,8 +23,14 @@ impl Verification {
     /// Penalizes a member for a wrong result, and has its other results checked again. This
     /// concerns everything that only it has said; its confirmations are withdrawn. A member that
     /// errs again is banned, unless it was right very often. `is_first` is true if it was a first
-    /// vote, not a check.
-    pub(super) fn strike(&mut self, ctx: &mut Context, node: NodeId, is_first: bool) {
+    /// vote, not a check. `is_fault` is false if the member's engine may explain the result.
+    pub(super) fn strike(
+        &mut self,
+        ctx: &mut Context,
+        node: NodeId,
+        is_first: bool,
+        is_fault: bool,
+    ) {
         let good = if self.rule == Rule::Audit { GOOD_FOR_STRIKE } else { QUORUM_GOOD_FOR_STRIKE };
         let member = self.member(node);
         if member.is_banned {
@@ -28,6 +38,7 @@ impl Verification {
         }
         let was_liar = member.is_liar();
         member.strikes += 1;
+        member.faults += u32::from(is_fault);
         let was_proven = std::mem::take(&mut member.is_proven);
         member.was_reliable |= is_first && member.settled >= PROVEN;
         let is_caught = member.is_liar() && !was_liar;
@@ -37,13 +48,15 @@ impl Verification {
         (member.closed_at, member.closing_passes) = (None, 0);
         member.is_banned = member.strikes >= 2 && member.good < good * member.strikes;
         let is_banned = member.is_banned;
+        let is_accused = member.faults >= 2 && member.good < good * member.faults;
         let open: Vec<ChunkIndex> = member.open.values().copied().collect();
         let confirmed = std::mem::take(&mut member.confirmed);
-        self.checks.wrong_peers += u64::from(member.strikes == 1);
+        self.checks.wrong_peers += u64::from(is_fault && member.faults == 1);
         self.level.proven -= u32::from(was_proven);
         self.level.caught += u32::from(is_caught);
         if is_banned {
             self.level.banned += 1;
+            self.steps.extend(is_accused.then_some(Step::Accuse(node)));
             self.steps.push_back(Step::Ban(node));
             self.withdraw_checks(ctx, node);
         }
@@ -64,10 +77,11 @@ impl Verification {
         }
     }
 
-    /// Penalizes all members that returned a result for a chunk that fails at the author's node.
+    /// Penalizes all members that claim a successful run of a chunk that fails at the author's node.
+    /// A member that has only kept the result for another one could not know that it is wrong.
     pub(crate) fn refute(&mut self, ctx: &mut Context, chunk: ChunkIndex) {
-        let voters = self.voters(chunk);
-        self.strike_all(ctx, &voters);
+        let Some(ballot) = self.ballots.get(&chunk) else { return };
+        self.strike_all(ctx, chunk, &ballot.runners(|_| true), &[self.me]);
     }
 
     /// Asks the author's node to run a chunk that has succeeded at one member and failed at
@@ -78,11 +92,19 @@ impl Verification {
         }
     }
 
-    /// Penalizes several members for wrong statements about one chunk.
-    pub(crate) fn strike_all(&mut self, ctx: &mut Context, nodes: &[NodeId]) {
+    /// Penalizes several members for wrong statements about one chunk, which the runs of `judges`
+    /// contradict.
+    pub(crate) fn strike_all(
+        &mut self,
+        ctx: &mut Context,
+        chunk: ChunkIndex,
+        nodes: &[NodeId],
+        judges: &[NodeId],
+    ) {
         let me = self.me;
         for node in nodes.iter().filter(|node| **node != me) {
-            self.strike(ctx, *node, true);
+            let is_fault = ctx.run_reports.is_same_engine(chunk, *node, judges);
+            self.strike(ctx, *node, true, is_fault);
         }
     }
 

@@ -118,11 +118,16 @@ impl Verification {
             return;
         };
         let owner = ballot.owner;
-        let wrong: Vec<&Vote> = ballot.votes.iter().filter(|vote| vote.digest != digest).collect();
-        let workers = |votes: &[&Vote]| votes.iter().map(|vote| vote.worker).collect::<Vec<_>>();
-        let blamed =
-            workers(&wrong.iter().copied().filter(|vote| vote.is_own_run).collect::<Vec<_>>());
-        let wrong = workers(&wrong);
+        let wrong = ballot.votes.iter().filter(|vote| vote.digest != digest);
+        let wrong: Vec<NodeId> = wrong.map(|vote| vote.worker).collect();
+        let blamed = ballot.runners(|vote| vote.digest != digest);
+        // If one of the author's nodes decides, the engines that strangers name have no say.
+        let mut judges = ballot.runners(|vote| vote.digest == digest);
+        if judges.iter().any(|node| ctx.is_own(node)) {
+            judges.retain(|node| ctx.is_own(node));
+        }
+        let mut at_fault = blamed.clone();
+        at_fault.retain(|node| ctx.run_reports.is_same_engine(chunk, *node, &judges));
         let passes = owner.filter(|owner| !ballot.is_passed && !wrong.contains(owner));
         if let Some(owner) = passes {
             ballot.is_passed = true;
@@ -130,12 +135,12 @@ impl Verification {
         }
         self.believe(chunk, digest);
         self.checks.again += u64::from(owner.is_some_and(|owner| wrong.contains(&owner)));
-        if !blamed.is_empty() {
-            self.steps.push_back(Step::Outvoted(chunk, blamed.clone()));
+        if !at_fault.is_empty() {
+            self.steps.push_back(Step::Outvoted(chunk, at_fault.clone()));
         }
         let me = self.me;
         for node in blamed.into_iter().filter(|node| *node != me) {
-            self.strike(ctx, node, Some(node) == owner);
+            self.strike(ctx, node, Some(node) == owner, at_fault.contains(&node));
         }
         if let Some(owner) = owner {
             self.release(ctx, owner);
@@ -188,13 +193,13 @@ impl Verification {
         ballot.collecting.take_if(|asked| *asked == worker)?;
         if safe {
             let ballot = self.remove(chunk)?;
-            let agrees = |vote: &&Vote| vote.is_own_run && Some(vote.digest) == ballot.decided;
-            let is_proven = ballot.votes.iter().filter(agrees).any(|vote| ctx.is_own(&vote.worker));
+            let provers = ballot
+                .runners(|vote| Some(vote.digest) == ballot.decided && ctx.is_own(&vote.worker));
             let mut holders = ballot.given;
             if !holders.contains(&worker) {
                 holders.push(worker);
             }
-            return Some(Ok(Sealed { worker, holders, is_proven }));
+            return Some(Ok(Sealed { worker, holders, provers }));
         }
         let votes = ballot.votes.iter_mut().filter(|vote| vote.worker == worker);
         votes.for_each(|vote| vote.leaf = None);

@@ -5,9 +5,10 @@ use std::time::Duration;
 use coordinator_free::{Config, Input, Load, Member, Message, Notice, Output, Reason, Resume};
 use essaim_jobs::{ChunkIndex, FailureKind, FailureNote, Leaf, Trust};
 
+use super::rounds::{Worker, run, worker};
 use super::support::{
     CHUNKS, MS, author_of, config, drain, granted, idle, member, node, record, results, right, say,
-    set, split,
+    set, split, trap,
 };
 
 #[test]
@@ -125,4 +126,36 @@ fn a_chunk_that_failed_at_a_stranger_waits_for_members_that_are_asleep() {
     });
     let ended = ended.filter(|output| matches!(output, Output::Ended { .. })).count();
     assert_eq!(ended, 0, "node 2 has not tried the chunk");
+}
+
+#[test]
+fn a_newcomer_repeats_many_failures_in_few_round_trips() {
+    // Node 3 comes when only failing chunks are left, so it never passes a check.
+    let result = |chunk: ChunkIndex| if chunk.0 >= 400 { trap(chunk) } else { right(chunk) };
+    let worker = |from| Worker { from, ..worker("test", result) };
+    let rounds = |workers: &[Worker]| {
+        let job = run(Config { trust: Trust::Audit, bears: 600, ..config(0, 0, 1_000) }, workers);
+        assert!(job.accepted.iter().all(|(chunk, leaf)| *leaf == result(*chunk)));
+        job.rounds
+    };
+    let without = rounds(&[worker(0); 3]);
+    // A chunk is given up 30 rounds after it has failed at every member.
+    let with = rounds(&[worker(0), worker(0), worker(0), worker(without - 25)]);
+    assert!(with < without + 100, "{with} rounds with the newcomer, {without} without");
+}
+
+#[test]
+fn silent_members_do_not_keep_a_failing_chunk_open() {
+    let result = |chunk: ChunkIndex| if chunk.0 == 50 { trap(chunk) } else { right(chunk) };
+    let mut workers = vec![worker("test", result); 4];
+    workers.extend([Worker { is_silent: true, ..workers[0] }; 2]);
+    let job = run(Config { trust: Trust::Audit, bears: 1, ..config(0, 0, CHUNKS) }, &workers);
+    assert!(job.accepted.contains(&(ChunkIndex(50), trap(ChunkIndex(50)))));
+}
+
+#[test]
+fn newcomers_alone_get_through_many_failing_chunks() {
+    let config = Config { trust: Trust::Audit, bears: 900, ..config(0, 0, 900) };
+    let rounds = run(config, &[worker("test", trap); 3]).rounds;
+    assert!(rounds < 900, "{rounds} rounds");
 }

@@ -3,10 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "tests stop where something is off")]
 
 mod absent;
+mod blame;
 mod failures;
+mod gossip;
 mod grants;
 mod groups;
 mod inviting;
+mod rounds;
 mod statements;
 mod support;
 mod verification;

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use coordinator_free::message::Record;
 use coordinator_free::{Config, Input, Load, Member, Message, Output, Resume, Tuning};
 use essaim_jobs::{
-    AuthorId, ChunkIndex, ChunkSet, JobId, Keypair, Leaf, NodeId, Receipt, Results, Signed, Trust,
+    AuthorId, ChunkIndex, ChunkSet, FailureKind, FailureNote, JobId, Keypair, Leaf, NodeId,
+    Receipt, Results, Signed, Trust,
 };
 
 pub const JOB: JobId = JobId([7; 32]);
@@ -71,10 +72,20 @@ pub fn record(number: u8, seq: u64, held: ChunkSet, done: ChunkSet, load: Load) 
 }
 
 pub fn results(number: u8, chunks: &ChunkSet, leaf: impl Fn(ChunkIndex) -> Leaf) -> Message {
+    results_of("test", number, chunks, leaf)
+}
+
+/// Returns results that name the given engine. Results kept for another member name none.
+pub fn results_of(
+    engine: &str,
+    number: u8,
+    chunks: &ChunkSet,
+    leaf: impl Fn(ChunkIndex) -> Leaf,
+) -> Message {
     let leaves: Vec<Leaf> = chunks.iter().map(leaf).collect();
     let root = Receipt::root(&leaves);
     let receipt =
-        Receipt { job: JOB, chunks: chunks.clone(), root, engine: "test".into(), cpu_micros: 1 };
+        Receipt { job: JOB, chunks: chunks.clone(), root, engine: engine.into(), cpu_micros: 1 };
     Message::Results(Results { receipt: Signed::sign(receipt, &key(number)), leaves })
 }
 
@@ -84,6 +95,14 @@ pub fn right(_chunk: ChunkIndex) -> Leaf {
 
 pub fn wrong(_chunk: ChunkIndex) -> Leaf {
     Leaf::Inline(Bytes::from_static(b"wrong"))
+}
+
+/// Returns a failure that is the same on every machine.
+pub fn trap(_chunk: ChunkIndex) -> Leaf {
+    Leaf::Failed(FailureNote {
+        deterministic: true,
+        ..FailureNote::new(FailureKind::Trap, "no", "")
+    })
 }
 
 /// Returns the identifier of the request for work that a member sends to the author's node.

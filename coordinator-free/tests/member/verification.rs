@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use coordinator_free::message::{Ban, DISTRUSTED};
-use coordinator_free::{Config, Input, Load, Member, Message, Notice, Output, Reason, Tuning};
+use coordinator_free::{
+    Config, Input, Load, Member, Message, Notice, Output, Reason, Resume, Tuning,
+};
 use essaim_jobs::{
     ChunkIndex, ChunkSet, FailureKind, FailureNote, Keypair, Leaf, NodeId, Receipt, Results,
     Signed, Trust,
@@ -11,7 +13,7 @@ use essaim_jobs::{
 
 use super::support::{
     CHUNKS, JOB, MS, config, drain, granted, idle, key, member, node, record, results, right, say,
-    set, split, wrong,
+    set, split, trap, wrong,
 };
 
 /// Returns the member on the author's node, for a job whose results are checked.
@@ -548,4 +550,47 @@ fn a_result_that_the_authors_node_cannot_check_is_checked_by_another_member() {
     let excuse = Leaf::Failed(FailureNote::new(FailureKind::Worker, "no", ""));
     let outputs = finish(&mut author, 3 * MS, chunk, excuse);
     assert_eq!(checks(&outputs), [(chunk, node(2))], "{outputs:?}");
+}
+
+#[test]
+fn checks_that_were_answered_do_not_extend_the_deadline_of_the_next_one() {
+    let tuning = Tuning { longest_chunk: Duration::from_secs(1), ..Tuning::default() };
+    let mut author = Member::new(Config { trust: Trust::Quorum, tuning, ..config(0, 0, 1) }, MS);
+    let chunk = take(&mut author, 1, 5);
+    (2..10).for_each(|number| _ = say(&mut author, MS, number, split(5)));
+    let mut outputs = say(&mut author, MS, 1, results(1, &chunk, right));
+    for _ in 0..6 {
+        let checker = number_of(checks(&outputs)[0].1);
+        outputs = say(&mut author, MS, checker, results(checker, &chunk, trap));
+    }
+    // The seventh member stays in the job, and does not answer.
+    let silent = checks(&outputs)[0].1;
+    let mut asked = Vec::new();
+    for second in 1..20 {
+        let at = Duration::from_secs(second);
+        (1..10).for_each(|number| _ = say(&mut author, at, number, Message::Taken { ask: 0 }));
+        author.tick(at);
+        asked.extend(checks(&drain(&mut author)));
+    }
+    assert!(asked.iter().any(|(_, checker)| *checker != silent), "{asked:?}");
+}
+
+#[test]
+fn a_silent_member_does_not_set_its_own_deadline_after_the_authors_return() {
+    let resume = Resume { again: true, ..Resume::default() };
+    let mut author = Member::new(Config { trust: Trust::Quorum, resume, ..config(0, 0, 1) }, MS);
+    let hello = |number, seq, load| Message::Record(record(number, seq, set(&[]), set(&[]), load));
+    say(&mut author, MS, 1, hello(1, 1, Load { chunk_micros: 1_000, ..idle(1) }));
+    say(&mut author, MS, 2, hello(2, 1, idle(1)));
+    let outputs = say(&mut author, MS, 1, results(1, &set(&[(0, 1)]), right));
+    assert_eq!(checks(&outputs), [(ChunkIndex(0), node(2))]);
+    say(&mut author, MS, 3, hello(3, 1, idle(1)));
+    let mut asked = Vec::new();
+    for second in 1..20 {
+        let at = Duration::from_secs(second);
+        (1..4).for_each(|number| _ = say(&mut author, at, number, Message::Taken { ask: 0 }));
+        author.tick(at);
+        asked.extend(checks(&drain(&mut author)));
+    }
+    assert!(asked.contains(&(ChunkIndex(0), node(3))), "{asked:?}");
 }

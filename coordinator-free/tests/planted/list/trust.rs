@@ -318,7 +318,7 @@ pub fn plants() -> Vec<Plant> {
             what: "members that reported a failure are blamed although the chunk's output is unchecked",
             edits: &[Edit {
                 file: "coordinator-free/src/member/results.rs",
-                old: "if is_proven {",
+                old: "if !provers.is_empty() {",
                 new: "if !matches!(notice, Notice::GivenUp { .. }) {",
             }],
             sim: "--seeds 400 --with doomed,attack",
@@ -338,8 +338,8 @@ pub fn plants() -> Vec<Plant> {
             what: "members that reported many failures get no further chunks, though others confirm them",
             edits: &[Edit {
                 file: "coordinator-free/src/verification/checks.rs",
-                old: "if failed.iter().any(|(other, is_credible)| *is_credible && other != node) {",
-                new: "if failed.is_empty() {",
+                old: "is_everywhere || failed.iter().any(|(other, is_credible)| *is_credible && other != node)",
+                new: "is_everywhere && failed.is_empty()",
             }],
             sim: "--from 290 --seeds 10 --with doomed",
         },
