@@ -10,6 +10,9 @@ use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Keypair, Leaf, Receipt, Results, 
 use crate::config::Tuning;
 use crate::intervals;
 
+/// Maximum number of remembered CPU times of results that this node is still copying.
+const EXPECTED: usize = 16_384;
+
 /// A result kept by this member until the author has stored it.
 #[derive(Clone, Debug)]
 struct Kept {
@@ -34,6 +37,11 @@ pub(crate) struct Outbox {
     engine: String,
     tuning: Tuning,
     leaves: BTreeMap<ChunkIndex, Kept>,
+    /// Chunks that have met a limit of the job when this node ran them.
+    pub(crate) limited: ChunkSet,
+    /// CPU times of other members' results that this node is about to keep, in microseconds. There
+    /// are at most [`EXPECTED`].
+    expected: BTreeMap<ChunkIndex, u32>,
     /// Total size of the kept results, in bytes.
     kept_bytes: usize,
     /// Chunks whose results have not been sent to the author yet.
@@ -54,6 +62,8 @@ impl Outbox {
             engine,
             tuning: tuning.clone(),
             leaves: BTreeMap::new(),
+            limited: ChunkSet::new(),
+            expected: BTreeMap::new(),
             kept_bytes: 0,
             pending: ChunkSet::new(),
             pending_bytes: 0,
@@ -96,9 +106,22 @@ impl Outbox {
         self.keep(chunk, Kept { leaf, cpu_micros, foreign: false });
     }
 
+    /// Remembers the CPU time in the receipt of another member, for the results that
+    /// [`Outbox::add_foreign`] adds later.
+    pub(crate) fn expect(&mut self, receipt: &Receipt) {
+        let each = receipt.cpu_micros / receipt.chunks.len().max(1);
+        for chunk in receipt.chunks.iter() {
+            if self.expected.len() == EXPECTED {
+                self.expected.pop_first();
+            }
+            self.expected.insert(chunk, u32::try_from(each).unwrap_or(u32::MAX));
+        }
+    }
+
     /// Adds a result of another member, or of an earlier run of this node, to the outbox.
     pub(crate) fn add_foreign(&mut self, chunk: ChunkIndex, leaf: Leaf) {
-        self.keep(chunk, Kept { leaf, cpu_micros: 0, foreign: true });
+        let cpu_micros = self.expected.remove(&chunk).unwrap_or(0);
+        self.keep(chunk, Kept { leaf, cpu_micros, foreign: true });
     }
 
     fn keep(&mut self, chunk: ChunkIndex, kept: Kept) {
@@ -215,12 +238,18 @@ impl Outbox {
 
     /// Packs the results of `chunks` into batches of limited size. Results that this node has
     /// computed and those that it keeps for others are in separate batches, because a receipt names
-    /// one engine.
+    /// one engine. So are results that have met a limit, and those whose CPU time is unknown.
     fn pack(&self, chunks: &ChunkSet, key: &Keypair) -> Vec<Results> {
         let (foreign, own): (Vec<_>, Vec<_>) =
             self.leaves_of(chunks).partition(|(_, kept)| kept.foreign);
+        let (limited, own): (Vec<_>, Vec<_>) =
+            own.into_iter().partition(|(chunk, _)| self.limited.contains(**chunk));
+        let (foreign, untimed): (Vec<_>, Vec<_>) =
+            foreign.into_iter().partition(|(_, kept)| kept.cpu_micros > 0);
+        let (engine, at_limit) = (self.engine.as_str(), self.engine.clone() + Receipt::MET_LIMIT);
         let mut out = Vec::new();
-        for (results, engine) in [(own, self.engine.as_str()), (foreign, "")] {
+        for (results, engine) in [(own, engine), (limited, &at_limit), (foreign, ""), (untimed, "")]
+        {
             let mut left = results.into_iter().peekable();
             while left.peek().is_some() {
                 out.push(self.next_batch(&mut left, engine, key));
@@ -267,5 +296,29 @@ fn bytes(leaf: &Leaf) -> usize {
         Leaf::Inline(bytes) => bytes.len(),
         Leaf::Blob(_) => 0,
         Leaf::Failed(note) => note.message.len() + note.hint.len(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn receipts_tell_which_results_met_a_limit_and_keep_the_times_of_copies() {
+        let (job, key) = (JobId([7; 32]), Keypair::from_seed(&[1; 32]));
+        let mut outbox = Outbox::new(job, "engine".into(), &Tuning::default());
+        let leaf = || Leaf::Inline("output".into());
+        outbox.limited.add(ChunkIndex(1));
+        outbox.add(ChunkIndex(0), leaf(), 10);
+        outbox.add(ChunkIndex(1), leaf(), 20);
+        let (chunks, engine) = (ChunkSet::from(2..4), "other".to_owned());
+        outbox.expect(&Receipt { job, chunks, root: [0; 32], engine, cpu_micros: 60 });
+        outbox.add_foreign(ChunkIndex(2), leaf());
+        outbox.add_foreign(ChunkIndex(4), leaf());
+        let due = outbox.due(Duration::ZERO, true, &key);
+        let receipts = due.iter().map(|results| &results.receipt.body);
+        let told: Vec<_> =
+            receipts.map(|it| (it.chunks.end() - 1, it.engine.as_str(), it.cpu_micros)).collect();
+        assert_eq!(told, [(0, "engine", 10), (1, "engine+limit", 20), (2, "", 30), (4, "", 0)]);
     }
 }

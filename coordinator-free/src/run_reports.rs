@@ -16,10 +16,11 @@ impl RunReports {
     /// CPU time is divided evenly among all of its chunks.
     pub(crate) fn add(&mut self, worker: NodeId, receipt: &Receipt, given: &ChunkSet) {
         let each = receipt.cpu_micros / receipt.chunks.len().max(1);
+        let is_own_run = !receipt.engine.is_empty();
         let report = RunReport {
             engine: receipt.engine.as_str().into(),
-            // Zero stands for an unknown time.
-            cpu_micros: u32::try_from(each).unwrap_or(u32::MAX).max(1),
+            // Zero stands for an unknown time, which only a forwarded result can have.
+            cpu_micros: u32::try_from(each).unwrap_or(u32::MAX).max(u32::from(is_own_run)),
         };
         self.0.extend(given.iter().map(|chunk| ((chunk, worker), report.clone())));
     }

@@ -17,7 +17,7 @@ pub struct FailureNote {
     /// Machine-readable kind of the failure.
     pub kind: FailureKind,
     /// Limit exceeded by the chunk. Present for [`FailureKind::Limit`] and
-    /// [`FailureKind::PeerMemory`].
+    /// [`FailureKind::PeerMemory`]. For [`FailureKind::Exit`], see [`FailureNote::exit_status`].
     pub limit: Option<Limit>,
     /// Human-readable error message. It includes the end of the program's stderr.
     #[serde(deserialize_with = "bounds::text::<_, { bounds::FAILURE_MESSAGE_BYTES }>")]
@@ -119,6 +119,18 @@ pub enum Resource {
 const RESOURCES: [Resource; 4] =
     [Resource::Memory, Resource::Time, Resource::Fuel, Resource::Output];
 
+/// Place of an exit status in a [`FailureNote`]. Nodes ignore a limit on an unknown resource, so
+/// all versions of essaim read such a note.
+const EXIT_STATUS: Resource = Resource::Unknown(u8::MAX);
+
+impl Limit {
+    /// Returns the value of [`FailureNote::limit`] for a program that has ended with `status`.
+    #[must_use]
+    pub fn of_exit(status: i32) -> Limit {
+        Limit { resource: EXIT_STATUS, value: status.cast_unsigned().into() }
+    }
+}
+
 impl Resource {
     /// Returns the name of the resource, such as `memory`. `None` for a resource that only a later
     /// version knows.
@@ -164,6 +176,13 @@ impl FailureNote {
             message: bounds::cut(message.to_string(), bounds::FAILURE_MESSAGE_BYTES),
             hint: bounds::cut(hint.to_string(), bounds::HINT_BYTES),
         }
+    }
+
+    /// Returns the exit status of the program, if it has ended with one and its worker has sent it.
+    #[must_use]
+    pub fn exit_status(&self) -> Option<i32> {
+        let limit = self.limit.filter(|limit| limit.resource == EXIT_STATUS)?;
+        u32::try_from(limit.value).ok().map(u32::cast_signed)
     }
 
     /// Returns the message and the hint without characters that could harm a terminal.

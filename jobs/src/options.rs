@@ -28,6 +28,18 @@ impl Default for Limits {
     }
 }
 
+impl Limits {
+    /// True if no limit is higher than the same limit in `other`.
+    #[must_use]
+    pub fn are_within(&self, other: &Limits) -> bool {
+        let Limits { memory_bytes, output_bytes, millis, fuel } = *self;
+        memory_bytes <= other.memory_bytes
+            && output_bytes <= other.output_bytes
+            && millis <= other.millis
+            && other.fuel.is_none_or(|most| fuel.is_some_and(|fuel| fuel <= most))
+    }
+}
+
 /// Exit statuses of a program that count as success. The status 0 always does.
 ///
 /// Some programs report a result by their status. For example, `grep` ends with status 1 if it

@@ -61,7 +61,8 @@ pub struct Receipt {
     /// in chunk order ([`Receipt::root`]).
     pub root: [u8; 32],
     /// Version, architecture and configuration of the worker's WebAssembly engine. Empty if the
-    /// signer forwards outputs that another worker computed.
+    /// signer forwards outputs that another worker computed. Followed by [`Receipt::MET_LIMIT`] if
+    /// the chunks have met a limit.
     #[serde(deserialize_with = "bounds::text::<_, { bounds::ENGINE_BYTES }>")]
     pub engine: String,
     /// Total CPU time of all chunks in the receipt, in microseconds.
@@ -69,6 +70,10 @@ pub struct Receipt {
 }
 
 impl Receipt {
+    /// End of the engine's name in a receipt for chunks that met a limit of their job and went on,
+    /// for example without the memory that they had asked for. Another limit may give other outputs.
+    pub const MET_LIMIT: &str = "+limit";
+
     /// Computes one hash over the results of several chunks, for use in a receipt. The results must
     /// be in chunk order.
     #[must_use]

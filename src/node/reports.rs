@@ -39,6 +39,8 @@ pub enum PoolEvent {
     Finished { number: u32, results: Vec<(ChunkIndex, Leaf)>, cpu_micros: u64, wall_micros: u64 },
     /// A program has printed nothing on a chunk, but wrote files, which are lost.
     LostFiles { number: u32 },
+    /// A chunk has met a limit of its job, and went on. Its result follows.
+    MetLimit { number: u32, chunk: ChunkIndex },
     /// The worker pool has run a chunk, but its author's share of the disk has no space for the
     /// output.
     NoRoom { number: u32, chunk: ChunkIndex, error: NoRoom },
@@ -159,11 +161,21 @@ impl Reporter {
                 }
                 Report::Part { ticket, at, len, bytes } => self.take_part(ticket, at, len, &bytes),
                 Report::Finished {
-                    ticket, output, cpu_micros, wall_micros, lost_files, ..
+                    ticket,
+                    output,
+                    cpu_micros,
+                    wall_micros,
+                    lost_files,
+                    met_limit,
+                    ..
                 } => {
                     self.gauges.lock().remove(&ticket);
                     if lost_files {
                         done.push(PoolEvent::LostFiles { number: of_ticket(ticket).0 });
+                    }
+                    if met_limit {
+                        let (number, chunk) = of_ticket(ticket);
+                        done.push(PoolEvent::MetLimit { number, chunk });
                     }
                     let coming = self.coming().remove(&ticket);
                     let stored = match coming {
@@ -313,6 +325,7 @@ mod tests {
             wall_micros: 1,
             fuel: None,
             lost_files: false,
+            met_limit: false,
         };
         let (ticket, len) = (ticket(1, ChunkIndex(1)), 2 << 20);
         let part = Report::Part { ticket, at: 0, len, bytes: vec![1_u8; 1 << 20].into() };

@@ -415,7 +415,7 @@ impl Failure {
         let limit = |resource, value| (FailureKind::Limit, Some(Limit { resource, value }));
         match *self {
             Failure::Trap { .. } | Failure::NoFunction { .. } => (FailureKind::Trap, None),
-            Failure::Exit { .. } => (FailureKind::Exit, None),
+            Failure::Exit { code, .. } => (FailureKind::Exit, Some(Limit::of_exit(code))),
             Failure::StackOverflow { .. } => (FailureKind::StackOverflow, None),
             Failure::Arguments { .. } => (FailureKind::Arguments, None),
             Failure::OutFile { .. } => (FailureKind::OutFile, None),

@@ -166,6 +166,9 @@ pub enum Report {
         fuel: Option<u64>,
         /// True if the program printed nothing, but wrote files, none of which its job wants.
         lost_files: bool,
+        /// True if the chunk has met its limit on memory or output, and went on. Another limit may
+        /// give another output.
+        met_limit: bool,
     },
     /// A chunk has failed.
     Failed {

@@ -453,9 +453,19 @@ impl Shared {
             let Spent { cpu_micros, wall_micros } = meter.lap();
             let due = meter.read_at() - sent >= REPORT_EVERY;
             let report = match result {
-                Ok(Gave { output: Output { bytes: output, lost_files, .. }, fuel, .. }) => {
-                    Report::Finished { ticket, output, cpu_micros, wall_micros, fuel, lost_files }
-                }
+                Ok(Gave {
+                    output: Output { bytes: output, lost_files, met_limit, .. },
+                    fuel,
+                    ..
+                }) => Report::Finished {
+                    ticket,
+                    output,
+                    cpu_micros,
+                    wall_micros,
+                    fuel,
+                    lost_files,
+                    met_limit,
+                },
                 Err(failure) => Report::Failed { ticket, failure, cpu_micros, wall_micros },
             };
             if outbox.end(report) >= REPORTS || due {

@@ -187,6 +187,12 @@ impl Member {
         self.settle();
     }
 
+    /// Records that this node's run of a chunk has met a limit of the job, and went on. The call
+    /// precedes the chunk's [`Input::Finished`], whose receipt then says so.
+    pub fn met_limit(&mut self, chunk: ChunkIndex) {
+        self.outbox.limited.add(chunk);
+    }
+
     /// Returns the next action for the node to carry out. Outputs are to be carried out in order.
     pub fn poll(&mut self) -> Option<Output> {
         self.ctx.next_output()

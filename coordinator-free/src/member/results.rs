@@ -488,6 +488,7 @@ impl Member {
             return Err(Rejection::Unasked);
         }
         self.ctx.check_results(results)?;
+        self.outbox.expect(&results.receipt.body);
         replication::keep(&mut self.ctx, &self.chunks, results);
         Ok(())
     }

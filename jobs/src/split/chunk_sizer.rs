@@ -118,6 +118,12 @@ impl InputSize {
         }
     }
 
+    /// Returns the maximum length of a chunk, in units of the input.
+    #[must_use]
+    pub fn max_chunk(&self) -> u64 {
+        self.max_chunk
+    }
+
     /// Describes an input range of `total` integers.
     #[must_use]
     pub fn range(total: u64) -> InputSize {

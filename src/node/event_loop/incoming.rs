@@ -143,6 +143,13 @@ impl EventLoop {
                     author.lost_files = true;
                 }
             }
+            PoolEvent::MetLimit { number, chunk } => {
+                if let Some(job) = self.jobs.by_number(number)
+                    && let Some(state) = self.jobs.get_mut(&job)
+                {
+                    state.member.met_limit(chunk);
+                }
+            }
             PoolEvent::NoRoom { number, chunk, error } => {
                 if let Some(job) = self.jobs.by_number(number)
                     && let Some(state) = self.jobs.get_mut(&job)

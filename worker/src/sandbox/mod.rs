@@ -177,7 +177,8 @@ impl Guest {
         let tree = self.files.tree();
         (tree.now, tree.max_bytes) = (self.clock.wall(), self.memory.left_for_files());
         let result = change(&mut self.files);
-        self.count_files(matches!(result, Err(errno::NOSPC)))?;
+        let refused = matches!(result, Err(errno::NOSPC)) || self.files.tree().has_cut_write;
+        self.count_files(refused)?;
         Ok(result)
     }
 

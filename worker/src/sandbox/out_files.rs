@@ -24,6 +24,8 @@ pub(crate) struct Output {
     pub(crate) printed: usize,
     /// True if the program has printed nothing, and has written files that are lost.
     pub(crate) lost_files: bool,
+    /// True if the program was refused memory, or if standard error has not fitted into the output.
+    pub(crate) met_limit: bool,
 }
 
 impl Output {
@@ -52,12 +54,13 @@ impl Output {
         let (start, most) = (printed.len(), job.limits.output_bytes);
         let lost_files = start == 0 && files.is_empty() && guest.files.has_written();
         let has_more = !files.is_empty() || !guest.stdio.stderr_bytes().is_empty();
+        let mut met_limit = guest.memory.refused();
         let bytes = if has_more || is_ambiguous(&printed) {
-            with_archive(printed, guest, files, most)?
+            with_archive(printed, guest, files, most, &mut met_limit)?
         } else {
             printed
         };
-        Ok(Output { bytes: bytes.into(), printed: start, lost_files })
+        Ok(Output { bytes: bytes.into(), printed: start, lost_files, met_limit })
     }
 }
 
@@ -103,12 +106,13 @@ fn missing(tree: &Tree, path: &str) -> String {
 }
 
 /// Appends an archive with files and the end of standard error to an output of at most `most`
-/// bytes. Standard error is left out if it does not fit.
+/// bytes. Standard error is left out if it does not fit, which sets `met_limit`.
 fn with_archive(
     mut output: Vec<u8>,
     guest: &mut Guest,
     files: BTreeMap<String, Inode>,
     most: u64,
+    met_limit: &mut bool,
 ) -> Result<Vec<u8>, Failure> {
     let stderr = guest.stdio.stderr();
     let entry = |path: &str, len| match ArchivePath::try_from(path.to_owned()) {
@@ -134,6 +138,7 @@ fn with_archive(
         if total(&index) > most {
             index.0.pop();
             errors = &[];
+            *met_limit = true;
         }
     }
     if index.0.is_empty() && !is_ambiguous(&output) {
@@ -255,6 +260,7 @@ mod tests {
         job.limits.output_bytes = whole.bytes.len() as u64;
         let noisy = of(&mut ended(&job, &[("out", "content")], "oops"), &job, "text").unwrap();
         assert_eq!(noisy.bytes, whole.bytes);
+        assert!(noisy.met_limit && !whole.met_limit);
         let mut guest = ended(&job, &[("out", "content")], "");
         let file = guest.files.tree().find(ROOT, "out").unwrap();
         // The zeros take no memory.

@@ -85,6 +85,8 @@ pub(super) struct Tree {
     used_bytes: u64,
     /// Maximum of `used_bytes` for operations that need memory.
     pub(super) max_bytes: u64,
+    /// True if a write has stopped half-way, because the memory for files was used up.
+    pub(super) has_cut_write: bool,
     /// Current time, in nanoseconds since 1970.
     pub(super) now: u64,
 }
@@ -153,6 +155,7 @@ impl Tree {
             next: ROOT + 1,
             used_bytes: 0,
             max_bytes: u64::MAX,
+            has_cut_write: false,
             now,
         }
     }
@@ -250,7 +253,9 @@ impl Tree {
     /// Writes bytes to a file from offset `at` on, and returns their number. It is less than the
     /// length of `bytes` if the memory is full.
     pub(super) fn write(&mut self, file: Inode, bytes: &[u8], at: u64) -> Result<usize, i32> {
-        self.change(file, |content, room| content.write(bytes, at, room))
+        let written = self.change(file, |content, room| content.write(bytes, at, room))?;
+        self.has_cut_write |= written < bytes.len();
+        Ok(written)
     }
 
     /// Cuts a file off, or extends it by zeros that take no memory.
