@@ -162,7 +162,8 @@ impl ChunkLabels {
         self.names.get_or_insert_with(|| inputs.names()).get(chunk as usize).cloned()
     }
 
-    fn input(&mut self, chunk: u32) -> Option<ChunkInput> {
+    /// Returns the input of a chunk, as the chunk table lists it. Reads the disk.
+    pub fn input(&mut self, chunk: u32) -> Option<ChunkInput> {
         let page = self.page(chunk as usize / bounds::PAGE_CHUNKS)?;
         page.0.get(chunk as usize % bounds::PAGE_CHUNKS).cloned()
     }

@@ -53,7 +53,7 @@ pub use handover::Handed;
 pub use hours::{HourRange, Hours, HoursError};
 pub use job_handle::{End, Job, OpenJob, Progress, Traffic};
 pub use opening::saved_progress;
-pub use outcome::{JobOutcome, outcomes};
+pub use outcome::{JobOutcome, outcomes, record_fold};
 pub use own_nodes::runs_here;
 pub use power::on_battery;
 pub use reputation::{PeerReputation, forgive, own_peers, reputations, set_own};

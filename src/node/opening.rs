@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::manifest::VERSION;
-use essaim_jobs::{AuthorId, Keypair, Manifest, Role, Signed, encode};
+use essaim_jobs::{AuthorId, Keypair, Limits, Manifest, Role, Signed, encode};
 use essaim_worker::{Input, Stretch};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
@@ -39,6 +39,20 @@ impl Node {
     /// Returns an error if the job breaks a bound or cannot be stored, or if the node is shutting
     /// down.
     pub async fn submit(&self, work: Submission) -> Result<Job, SubmitError> {
+        let resume = work.resume;
+        self.submit_or_continue(work, |_| resume).await
+    }
+
+    /// Submits a job, or continues the latest saved job that does the same work and for which
+    /// `is_wanted` returns true. [`Submission::resume`] is ignored.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Node::submit`].
+    pub async fn submit_or_continue(
+        &self,
+        work: Submission,
+        is_wanted: impl Fn(&SavedJob) -> bool,
+    ) -> Result<Job, SubmitError> {
         let Submission { mut draft, program, .. } = work;
         let author = self.home.keypair("author")?;
         let chunks = draft.chunks() as u32;
@@ -72,7 +86,7 @@ impl Node {
         if bytes > bounds::MANIFEST_BYTES {
             return Err(SubmitError::TooLarge(bytes));
         }
-        if let Some(saved) = self.same_job(&manifest)?.filter(|_| work.resume) {
+        if let Some(saved) = self.same_job(&manifest, is_wanted)? {
             return self.attach(saved).await;
         }
         let key = work.reuse.then(|| cache_key(&manifest));
@@ -105,20 +119,26 @@ impl Node {
 
     /// Returns the latest saved job that does the same work as a new job. `manifest` describes the
     /// new job. The chunks, the inputs, the output files and the number of copies are the same.
-    fn same_job(&self, manifest: &Manifest) -> Result<Option<SavedJob>, StoreError> {
+    fn same_job(
+        &self,
+        manifest: &Manifest,
+        is_wanted: impl Fn(&SavedJob) -> bool,
+    ) -> Result<Option<SavedJob>, StoreError> {
+        let limits = manifest.options.limits;
         let is_same = |saved: &SavedJob| {
             let (row, other) = (saved.row(), &saved.row().manifest.body);
             let same_work =
                 cache_key(other) == cache_key(manifest) && other.pages == manifest.pages;
             !row.remote
                 && same_work
+                && Limits { millis: limits.millis, ..other.options.limits } == limits
                 && other.options.trust == manifest.options.trust
                 && other.options.copies == manifest.options.copies
                 && other.out_files == manifest.out_files
                 && other.author == manifest.author
                 && other.swarm == manifest.swarm
         };
-        let same = SavedJob::all(&self.home)?.into_iter().filter(is_same);
+        let same = SavedJob::all(&self.home)?.into_iter().filter(is_same).filter(is_wanted);
         Ok(same.max_by_key(|saved| saved.row().manifest.body.created_ms))
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coordinator_free::message::Reason;
-use essaim_jobs::{IntervalSet, JobId, NodeId};
+use essaim_jobs::{FailureNote, IntervalSet, JobId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -89,6 +89,19 @@ impl JobOutcome {
         }
     }
 
+    /// Returns the outcome after a fold of the job's outputs; `None` if it stays the same.
+    fn after_fold(mut self, failure: Option<&FailureNote>) -> Option<JobOutcome> {
+        let first = self.findings.first_mut()?;
+        let found = match (failure, self.failed) {
+            (Some(note), _) => Finding::of_failure(note),
+            (None, _) if !first.is_of_fold() => return None,
+            (None, 0) => Finding::of(Cause::Done),
+            (None, some) => Finding { number: Some(some.into()), ..Finding::of(Cause::SomeFailed) },
+        };
+        let is_new = std::mem::replace(first, found.clone()) != found;
+        is_new.then(|| JobOutcome { ended_ms: since_1970().as_millis() as u64, ..self })
+    }
+
     /// Adds the names of the peers that the findings mention.
     fn with_names(self, names: &PeerNames) -> JobOutcome {
         let findings = self.findings.into_iter().map(|finding| finding.with_names(names)).collect();
@@ -167,6 +180,20 @@ pub(super) async fn record(
         store.put_outcome(&StoredOutcome { job, payload: outcome.encode() })
     };
     write_to_disk("the outcome of a job was not recorded", write).await;
+}
+
+/// Records in the outcome of an ended job how its outputs were folded: with `failure`, or with
+/// success. A job whose fold has failed has failed. An error is only logged. Blocks.
+pub fn record_fold(home: &Home, job: JobId, failure: Option<&FailureNote>) {
+    let amend = || {
+        let is_it = |outcome: &JobOutcome| outcome.job == job.to_string() && outcome.is_over();
+        let Some(outcome) = outcomes(home)?.into_iter().find(is_it) else { return Ok(()) };
+        let Some(outcome) = outcome.after_fold(failure) else { return Ok(()) };
+        home.store().put_outcome(&StoredOutcome { job, payload: outcome.encode() })
+    };
+    if let Err(error) = amend() {
+        tracing::warn!(%error, "the end of a fold was not recorded");
+    }
 }
 
 /// Deletes the saved outcome of a job when the job is continued.
@@ -248,6 +275,18 @@ mod tests {
         assert!(!is_short(&scattered));
         let job = JobOutcome { failed_chunks: None, ..job };
         assert_eq!(causes(&job.of_chunk(107)), [(Cause::Cancelled, None)]);
+    }
+
+    #[test]
+    fn a_job_has_failed_until_a_fold_of_its_outputs_succeeds() {
+        let note = FailureNote::new(essaim_jobs::FailureKind::Trap, "it trapped", "");
+        let done = outcome(vec![Finding::of(Cause::Done)], &[], &[]);
+        assert_eq!(done.clone().after_fold(None), None);
+        let failed = done.after_fold(Some(&note)).unwrap();
+        assert!(failed.is_over() && failed.findings[0].is_of_fold());
+        assert_eq!(causes(&failed.of_chunk(104)), [(Cause::Done, Some(104))]);
+        assert_eq!(failed.clone().after_fold(Some(&note)), None);
+        assert_eq!(failed.after_fold(None).unwrap().cause(), Cause::Done);
     }
 
     #[test]

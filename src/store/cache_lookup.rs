@@ -1,5 +1,9 @@
 //! Searches the result cache for outputs that a new job can reuse. A new job reuses the outputs of
 //! chunks that have the same number and input in a cached job.
+//!
+//! A chunk that has stayed within its limits does the same with higher ones. A chunk that was
+//! refused memory and went on may not, nor one whose standard error was too long to be kept. So the
+//! outputs of such chunks are reused only with the same limits on memory and output.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
@@ -8,13 +12,13 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use essaim_jobs::{BlobRef, JobId, NodeId, Page, bounds, decode};
+use essaim_jobs::{BlobRef, IntervalSet, JobId, NodeId, Page, bounds, decode};
 
 use super::database::Batch;
 use super::inputs::PAGES;
 use super::outputs::{Disk, FILE as OUTPUTS, PIECE};
-use super::result_cache::{BatchDigest, CachedOutput, cache_dir, cached_outputs, files};
-use super::{SavedJob, Store, StoreError};
+use super::result_cache::{BatchDigest, CachedOutput, cache_dir, cached_outputs, files, limits};
+use super::{SavedJob, Store, StoreError, runs};
 use crate::private_files;
 
 /// Maximum number of cached jobs compared with a new job. The latest are compared first.
@@ -247,7 +251,14 @@ pub(super) fn look_up(home: &Path, saved: &SavedJob, store: &Store) -> Result<u3
     let newest = alike.iter().map(|(_, past)| past.used).max().unwrap_or(0);
     alike.retain(|(_, past)| past.key == key && past.copies >= manifest.options.assurance());
     alike.sort_by_key(|(_, past)| std::cmp::Reverse(past.used));
-    alike.truncate(COMPARED);
+    let ours = manifest.options.limits;
+    let within = |(job, about)| {
+        let (dir, theirs) = limits(home, job).filter(|(_, theirs)| theirs.are_within(&ours))?;
+        let is_raised =
+            (theirs.memory_bytes, theirs.output_bytes) != (ours.memory_bytes, ours.output_bytes);
+        Some((job, about, runs::limited(&dir), is_raised))
+    };
+    let alike: Vec<_> = alike.into_iter().filter_map(within).take(COMPARED).collect();
     if alike.is_empty() {
         return Ok(0);
     }
@@ -256,7 +267,7 @@ pub(super) fn look_up(home: &Path, saved: &SavedJob, store: &Store) -> Result<u3
     let table = Table::open(&saved.dir().join(PAGES), &manifest.pages)?;
     let mut taking = CacheLookup::new(store, id, &file, manifest.chunks)?;
     let mut of_use = Vec::new();
-    for (job, about) in &alike {
+    for (job, about, limited, is_raised) in &alike {
         let before = taking.missing.iter().filter(|missing| **missing).count();
         if before == 0 {
             break;
@@ -267,6 +278,14 @@ pub(super) fn look_up(home: &Path, saved: &SavedJob, store: &Store) -> Result<u3
             table.same(&theirs, wanted.len(), |chunk| wanted[chunk] = true)?;
             File::open(&outputs)
         });
+        let is_wanted = |chunk: &u32| wanted[*chunk as usize] && taking.missing[*chunk as usize];
+        let limited: IntervalSet =
+            limited.iter().take_while(|chunk| *chunk < manifest.chunks).filter(is_wanted).collect();
+        if *is_raised {
+            limited.iter().for_each(|chunk| wanted[chunk as usize] = false);
+        } else {
+            runs::add_limited(saved.dir(), &limited)?;
+        }
         match opened {
             Ok(outputs) => taking.take_all(*job, &outputs, &wanted)?,
             Err(error) => tracing::warn!(job = %job.short(), %error, "a cached job cannot be read"),

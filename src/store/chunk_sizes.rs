@@ -16,7 +16,7 @@ pub(super) const SIZES_KEPT: usize = 1_024;
 const ROW_BYTES: usize = 64;
 
 /// Database key of a chunk size. It is a hash of the work and of the size of its input.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChunkSizeKey([u8; 32]);
 
 impl ChunkSizeKey {

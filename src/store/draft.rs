@@ -60,6 +60,12 @@ impl Code {
     }
 }
 
+/// Returns a command line in the form in which a job stores it.
+pub(super) fn shortened(command: &str) -> String {
+    let short = bounds::cut(command.to_owned(), COMMAND_BYTES);
+    if command.len() > COMMAND_BYTES { short + "…" } else { short }
+}
+
 /// Gives a file a second name. Copies the file if the disk cannot do so.
 pub(super) fn link(from: &Path, to: &Path) -> io::Result<()> {
     fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
@@ -94,6 +100,7 @@ pub struct Draft {
     names: Vec<u8>,
     /// Command line that submits the job, if there is one.
     command: Option<String>,
+    notes: Option<Vec<u8>>,
     chunks: u64,
     bytes: u64,
 }
@@ -119,6 +126,7 @@ impl Draft {
             copies: None,
             names: Vec::new(),
             command: None,
+            notes: None,
             chunks: 0,
             bytes: 0,
         })
@@ -179,9 +187,19 @@ impl Draft {
     /// Stores the command line that submits the job, so that the user can repeat it later. No other
     /// machine receives it. The end of a long command line is replaced by `…`.
     pub fn set_command(&mut self, command: &str) {
-        let is_long = command.len() > COMMAND_BYTES;
-        let command = bounds::cut(command.to_owned(), COMMAND_BYTES);
-        self.command = Some(if is_long { command + "…" } else { command });
+        self.command = Some(shortened(command));
+    }
+
+    /// Stores notes with the job, such as the destination of its output. They mean nothing to the
+    /// store, and no other machine receives them.
+    pub fn set_notes(&mut self, notes: Vec<u8>) {
+        self.notes = Some(notes);
+    }
+
+    /// Returns the files of the draft, in the form of [`JobRow::files`].
+    #[must_use]
+    pub fn files(&self) -> Vec<PathBuf> {
+        self.files.paths()
     }
 
     /// Adds one of the author's files to the draft of a job. The file is read in place, and must
@@ -348,6 +366,9 @@ impl Draft {
         inputs::write_locations(&self.dir.path().join(inputs::LOCATIONS), &self.locations)?;
         if !self.names.is_empty() {
             private_files::write(&self.dir.path().join(inputs::NAMES), &self.names)?;
+        }
+        if let Some(notes) = &self.notes {
+            private_files::write(&self.dir.path().join(inputs::NOTES), notes)?;
         }
         self.pages.flush()?;
         for entry in fs::read_dir(self.dir.path())? {

@@ -18,7 +18,7 @@ const SLOTS: usize = 64;
 /// File name of the database in a home folder.
 const STORE: &str = "store.redb";
 const LOCK: &str = "lock";
-const JOBS: &str = "jobs";
+pub(super) const JOBS: &str = "jobs";
 const BLOBS: &str = "blobs";
 pub(super) const PAST: &str = "past";
 const CONTROL: &str = "control";

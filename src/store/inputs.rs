@@ -25,6 +25,8 @@ pub(super) const POSITIONS: &str = "positions";
 pub(super) const NAMES: &str = "names";
 /// Name of the file with the command line that submitted the job, if there was one.
 pub(super) const COMMAND: &str = "command";
+/// Name of the file with the notes of the program that submitted the job, if it has made any.
+pub(super) const NOTES: &str = "notes";
 
 /// Maximum number of input files open at the same time.
 const OPEN: usize = 128;

@@ -23,6 +23,7 @@ mod outputs;
 mod partial_blob;
 mod programs;
 mod result_cache;
+mod runs;
 mod saved_job;
 mod sealed_output;
 #[cfg(test)]
@@ -47,5 +48,6 @@ pub use outputs::{Output, Outputs, SealedChunk, WriteResult};
 pub use partial_blob::PartialBlob;
 pub use programs::{ProgramName, Programs, ProgramsError, verified_program};
 pub use result_cache::CacheKey;
+pub use runs::{FatalFailure, RunTimes, Runs};
 pub use saved_job::{JobRow, SavedJob};
 pub use sealed_output::{SealedOutput, Written};

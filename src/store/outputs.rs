@@ -15,7 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::database::Batch;
 use super::output_index::{OutputEntry, OutputIndex, OutputState, Workers};
 use super::result_cache::{self, BatchDigest};
-use super::{SealedOutput, Store, StoreError};
+use super::{Runs, SealedOutput, Store, StoreError};
 use crate::blob::Blob;
 use crate::private_files;
 
@@ -89,6 +89,7 @@ pub struct Outputs {
     job: JobId,
     /// True if later jobs may reuse the outputs.
     cacheable: bool,
+    runs: Runs,
     index: Mutex<OutputIndex>,
     changed: Condvar,
 }
@@ -108,7 +109,11 @@ impl Outputs {
         let file = private_files::options().create(true).truncate(false).open(dir.join(FILE))?;
         let file = Arc::new(file);
         let outputs = Outputs::on(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
-        Ok(Outputs { dir: dir.parent().unwrap_or(dir).to_owned(), ..outputs })
+        Ok(Outputs {
+            dir: dir.parent().unwrap_or(dir).to_owned(),
+            runs: Runs::open(dir),
+            ..outputs
+        })
     }
 
     /// Opens the stored outputs of a job, and writes new outputs to `disk`. Otherwise works as
@@ -188,9 +193,16 @@ impl Outputs {
             store,
             job,
             cacheable,
+            runs: Runs::default(),
             index: Mutex::new(index),
             changed: Condvar::new(),
         })
+    }
+
+    /// Returns the facts about the runs that gave the outputs.
+    #[must_use]
+    pub fn runs(&self) -> &Runs {
+        &self.runs
     }
 
     /// Returns the chunks whose outputs are final (sealed).
@@ -364,6 +376,7 @@ impl Outputs {
         }
         self.append(&piece, &mut at, &mut hasher)?;
         self.disk.sync()?;
+        self.runs.save(outputs)?;
         let is_of_use = self.cacheable && excluded.len() < outputs.len();
         let sum = is_of_use.then(|| BatchDigest {
             hash: *hasher.finalize().as_bytes(),

@@ -4,7 +4,8 @@
 //! While a job runs, the only cost is a hash per batch of outputs. When a job is forgotten, its
 //! files get hard links in the folder `past`, and its database row moves to the table of cached
 //! jobs. A new job with the same [`CacheKey`] compares its chunk table with those of cached jobs,
-//! page by page, and reuses the outputs of chunks with the same number and input.
+//! page by page, and reuses the outputs of chunks with the same number and input. None of its
+//! limits may be lower than those of the cached job.
 //!
 //! The author can also print the outputs of a cached job again: its folder in `past` has all files
 //! that this needs.
@@ -19,10 +20,10 @@ use serde::{Deserialize, Serialize};
 
 use super::database::Batch;
 use super::home::PAST;
-use super::inputs::{LOCATIONS, NAMES, PAGES, PROGRAM};
+use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
 use super::outputs::FILE as OUTPUTS;
 use super::saved_job::JobRow;
-use super::{Home, SavedJob, Store, StoreError, free_bytes};
+use super::{Home, SavedJob, Store, StoreError, free_bytes, runs};
 use crate::private_files;
 
 /// Maximum total size of all cached jobs, in bytes. They may use at most the free disk space
@@ -37,8 +38,8 @@ const ROW_BYTES: u64 = 16;
 const ROW: &str = "row";
 
 /// Key for finding jobs with reusable outputs in the result cache. It is a hash of everything that
-/// determines a chunk's output, except the chunk's number and input. Chunks with equal number and
-/// input have equal outputs in jobs with the same key.
+/// determines a chunk's output, except the chunk's number and input and the job's limits. Chunks with
+/// equal number and input have equal outputs in jobs with the same key, unless they meet a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheKey([u8; 32]);
 
@@ -63,7 +64,7 @@ impl CacheKey {
             pages: _,
             options:
                 JobOptions {
-                    limits,
+                    limits: _,
                     strict,
                     ok,
                     trust: _,
@@ -78,16 +79,12 @@ impl CacheKey {
             created_ms: _,
             nonce: _,
         } = manifest;
-        // A program can observe its memory limit. It cannot observe the time limit, and a chunk
-        // that exceeds it has no output.
-        let Limits { memory_bytes, output_bytes, millis: _, fuel } = limits;
         let out_files: Vec<_> = out_files.iter().map(|file| &file.path).collect();
         let all = encode(&(
             (env!("CARGO_PKG_VERSION"), engine, version, strict, ok),
             (name, program, role, first_chunk, argv, values, invoke, env, data, out_files),
-            (memory_bytes, output_bytes, fuel),
         ));
-        CacheKey(blake3::derive_key("essaim 2026 key of results v3", &all))
+        CacheKey(blake3::derive_key("essaim 2026 key of results v4", &all))
     }
 }
 
@@ -135,6 +132,11 @@ pub(super) fn find(home: &Path, job: JobId) -> Option<(PathBuf, JobRow)> {
     is_readable.then_some((dir, row))
 }
 
+/// Returns the folder and the limits of a cached job.
+pub(super) fn limits(home: &Path, job: JobId) -> Option<(PathBuf, Limits)> {
+    find(home, job).map(|(dir, row)| (dir, row.manifest.body.options.limits))
+}
+
 /// Moves the outputs of the finished `job` to the result cache, if there are any. Later jobs can
 /// reuse them, and the author can print them again. Returns true if the job's row was moved.
 ///
@@ -177,7 +179,8 @@ pub(super) fn keep(home: &Home, job: JobId) -> Result<bool, StoreError> {
     let mut superseded = Vec::new();
     for (other, past) in &all {
         let is_alike = past.key == key && past.pages == manifest.pages && past.copies <= copies;
-        if is_alike {
+        let is_same = |(_, limits): (PathBuf, Limits)| limits == manifest.options.limits;
+        if is_alike && limits(home.dir(), *other).is_some_and(is_same) {
             let theirs = reusable(store, *other, manifest.chunks)?;
             if theirs.iter().zip(&ours).all(|(theirs, ours)| *ours || !*theirs) {
                 superseded.push(*other);
@@ -208,7 +211,8 @@ fn reusable(store: &Store, job: JobId, chunks: u32) -> Result<Vec<bool>, StoreEr
 /// the folder of the job.
 fn needed(dir: &Path, manifest: &Manifest) -> Vec<&'static str> {
     let mut names = vec![OUTPUTS, PAGES, LOCATIONS];
-    names.extend(dir.join(NAMES).exists().then_some(NAMES));
+    let optional = [NAMES, NOTES].into_iter().chain(runs::FILES);
+    names.extend(optional.filter(|name| dir.join(name).exists()));
     // Outputs that are printed as they are need no program, and a program can be large.
     names.extend(manifest.options.reduces.then_some(PROGRAM));
     names

@@ -9,8 +9,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use essaim_jobs::{JobId, Manifest, Role, Signed};
 use serde::{Deserialize, Serialize};
 
-use super::home::read_key;
-use super::inputs::{Files, Inputs, PROGRAM};
+use super::home::{JOBS, read_key};
+use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM};
 use super::{CacheKey, Home, HomeError, Outputs, Store, StoreError, cache_lookup, result_cache};
 use crate::blob::Blob;
 use crate::private_files;
@@ -181,6 +181,38 @@ impl SavedJob {
         File::open(self.dir.join(PROGRAM))
     }
 
+    /// Returns the command line that submitted the job, if it is known.
+    #[must_use]
+    pub fn command(&self) -> Option<String> {
+        fs::read_to_string(self.dir.join(COMMAND)).ok()
+    }
+
+    /// Returns the unfinished jobs that `command` has submitted from the home folder `home`. The
+    /// home may be in use by another process.
+    #[must_use]
+    pub fn submitted_by(home: &Path, command: &str) -> Vec<JobId> {
+        let command = super::draft::shortened(command);
+        let job = |entry: fs::DirEntry| {
+            let job = JobId::parse(entry.file_name().to_str()?)?;
+            (fs::read_to_string(entry.path().join(COMMAND)).ok()? == command).then_some(job)
+        };
+        fs::read_dir(home.join(JOBS)).into_iter().flatten().flatten().filter_map(job).collect()
+    }
+
+    /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
+    #[must_use]
+    pub fn notes(&self) -> Option<Vec<u8>> {
+        fs::read(self.dir.join(NOTES)).ok()
+    }
+
+    /// Replaces the notes of an unfinished job.
+    ///
+    /// # Errors
+    /// Returns the system's error if the file cannot be written.
+    pub fn replace_notes(home: &Home, job: JobId, notes: &[u8]) -> io::Result<()> {
+        private_files::replace(&home.job_dir(job).join(NOTES), notes)
+    }
+
     /// Returns the folder of the job.
     pub(super) fn dir(&self) -> &Path {
         &self.dir
@@ -207,7 +239,8 @@ impl SavedJob {
     /// read in place.
     pub(super) fn data_is_unchanged(self) -> bool {
         let manifest = &self.row.manifest.body;
-        let submitted = UNIX_EPOCH + Duration::from_millis(manifest.created_ms);
+        // The time is rounded down, and an archive is often packed within the same millisecond.
+        let submitted = UNIX_EPOCH + Duration::from_millis(manifest.created_ms.saturating_add(1));
         let Ok(inputs) = Inputs::open(&self.dir, manifest, self.files) else { return false };
         manifest.data.iter().all(|data| {
             let Some(blob) = inputs.find(&data.blob.id) else { return false };

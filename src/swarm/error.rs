@@ -243,7 +243,10 @@ impl Error {
     /// Converts a failure of the program's reduce function into an error.
     pub(super) fn of_reduce(failure: &Failure) -> Error {
         let Diagnostic { message, hint } = failure.note().diagnostic();
-        Error::Reduce { message, hint }
+        // Smaller chunks would not help: the function reads all outputs.
+        let is_memory = matches!(failure, Failure::OutOfMemory { .. });
+        let more = "allow more memory with `Map::memory`; finished chunks are not run again";
+        Error::Reduce { message, hint: if is_memory { more.to_owned() } else { hint } }
     }
 
     /// Returns the error message, with advice on how to resolve the error.

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use coordinator_free::message::Reason;
+use essaim_jobs::{FailureKind, FailureNote};
 use essaim_worker::{EngineError, StopFlag};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::read::{Read, Reading};
 use super::{Error, Program, SwarmRef};
-use crate::node::{End, Job, Progress, Segment, StartError, Submission};
+use crate::node::{End, Job, Progress, Segment, StartError, Submission, record_fold};
 use crate::store::Outputs;
 
 /// Submits `work` as a job, and waits until the job has ended. `read` converts the outputs and
@@ -39,6 +40,10 @@ pub async fn run<T: Send + 'static>(
         (None, Some(message)) => return Err(Error::Full { job: id, message }),
         (None, None) => return Err(Error::Elsewhere(id)),
         (Some(_), _) => swarm.shared.node.forget(id)?,
+    }
+    if let Some(Err(Error::Reduce { message, hint })) = &read {
+        let note = FailureNote::new(FailureKind::Worker, message, hint);
+        record_fold(swarm.shared.node.home(), id, Some(&note));
     }
     match (read, end.reason) {
         (None, _) => Err(Error::Gone),

@@ -40,9 +40,10 @@ pub enum Cause {
     OtherVersion,
     /// A peer does not work on the job, for a reason unknown to this version of essaim.
     Refuses,
-    /// A chunk failed, for example because of an error in the program.
+    /// A chunk failed, for example because of an error in the program. If the finding names no
+    /// chunk, the fold of the outputs has failed.
     ChunkFails,
-    /// A chunk exceeded one of the job's limits, such as the maximum run time.
+    /// A chunk or the fold exceeded one of the job's limits, such as the maximum run time.
     LimitReached,
     /// A chunk needs more memory than a peer lends.
     PeerMemory,
@@ -173,6 +174,14 @@ impl Finding {
         let Diagnostic { message, hint } = bounded(note.diagnostic());
         let hint = Some(hint).filter(|hint| !hint.is_empty());
         Finding { limit, number, words: Some(message), hint, ..Finding::of(cause) }
+    }
+
+    /// True if the finding says that the outputs of a job could not be folded into one result. It
+    /// is then a failure of the program that concerns no chunk.
+    #[must_use]
+    pub fn is_of_fold(&self) -> bool {
+        let causes = [Cause::ChunkFails, Cause::LimitReached, Cause::PeerMemory];
+        causes.contains(&self.cause) && self.chunk.is_none() && self.words.is_some()
     }
 
     /// Creates a finding about a chunk that has failed and will not run again, without details.

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use coordinator_free::io::{Input, Notice, Output, RunReport};
 use coordinator_free::message::Message;
-use essaim_jobs::{BlobRef, ChunkIndex, ChunkSet, JobId, Leaf, Limits, NodeId, bounds, encode};
+use essaim_jobs::{
+    BlobRef, ChunkIndex, ChunkSet, FailureKind, FailureNote, JobId, Leaf, Limits, NodeId, Receipt,
+    bounds, encode,
+};
 use essaim_worker::Request;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
@@ -123,7 +126,10 @@ impl EventLoop {
                 return;
             }
             Notice::Banned { peer } => author.observations.banned(*peer),
-            Notice::Failed { chunk, worker, note, .. } => {
+            Notice::Failed { chunk, worker, note, retried } => {
+                if !retried {
+                    author.outputs.runs().set_fatal(chunk.0, *worker, note);
+                }
                 author.evidence.on_failed(chunk.0, *worker, note.clone(), now);
             }
             Notice::GivenUp { chunk, worker, note } => {
@@ -132,6 +138,12 @@ impl EventLoop {
                 author.seal(*chunk);
             }
             Notice::Disagreement { chunk, workers } => {
+                // If the job goes on without the chunk, the chunk gets a failure as its output.
+                if let Some(worker) = workers.last() {
+                    let note =
+                        FailureNote::new(FailureKind::Disagreement, "no two peers agree", "");
+                    author.outputs.runs().set_fatal(chunk.0, *worker, &note);
+                }
                 author.evidence.on_disagreement(chunk.0, workers.clone());
             }
             _ => {}
@@ -183,7 +195,12 @@ impl EventLoop {
             return;
         }
         let outputs = Arc::clone(&author.outputs);
-        let again = author.reusable.as_ref().is_some_and(|kind| kind.includes(&run.engine));
+        let limited = run.engine.strip_suffix(Receipt::MET_LIMIT);
+        if limited.is_some() {
+            outputs.runs().add_limited(chunk.0);
+        }
+        let engine = limited.unwrap_or(&run.engine);
+        let again = author.reusable.as_ref().is_some_and(|kind| kind.includes(engine));
         let cpu_micros = run.cpu_micros;
         let output = move |bytes, failed, turn| Collected {
             chunk: chunk.0,

@@ -244,6 +244,7 @@ fn a_job_that_differs_visibly_to_its_chunks_reuses_nothing() {
     assert_eq!(takes(&|manifest| manifest.options.limits.memory_bytes -= 1), 0);
     assert_eq!(takes(&|manifest| manifest.options.limits.output_bytes -= 1), 0);
     assert_eq!(takes(&|manifest| manifest.options.limits.fuel = Some(1)), 0);
+    assert_eq!(takes(&|manifest| manifest.options.limits.millis -= 1), 0);
     assert_eq!(
         takes(&|manifest| manifest.options.copies = 2),
         0,
@@ -251,6 +252,8 @@ fn a_job_that_differs_visibly_to_its_chunks_reuses_nothing() {
     );
     // Fields that a chunk cannot observe.
     assert_eq!(takes(&|manifest| manifest.options.limits.millis += 1), 10);
+    assert_eq!(takes(&|manifest| manifest.options.limits.memory_bytes += 1), 10);
+    assert_eq!(takes(&|manifest| manifest.options.limits.output_bytes += 1), 10);
     assert_eq!(takes(&|manifest| manifest.options.retries += 1), 10);
     assert_eq!(takes(&|manifest| manifest.options.halt = Halt::Never), 10);
     assert_eq!(takes(&|manifest| manifest.options.reduces = true), 10);

@@ -1,0 +1,161 @@
+//! Facts about the runs of a job's chunks, beside their outputs: when each chunk ended and how long
+//! it took, which chunks met a limit, and which failure ended the job. Each is a file in the job's
+//! folder, which the jobs of older versions lack.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use essaim_jobs::{FailureNote, IntervalSet, NodeId, decode, encode};
+
+use super::Output;
+use crate::private_files;
+
+/// Name of the file with one record of [`TIME_BYTES`] per chunk. A record of zeros means nothing.
+const TIMES: &str = "times";
+/// Name of the file with the encoded set of the chunks that have met a limit.
+const LIMITED: &str = "limited";
+/// Name of the file with the encoded [`FatalFailure`].
+const FATAL: &str = "fatal";
+/// Names of all files of this module.
+pub(super) const FILES: [&str; 3] = [TIMES, LIMITED, FATAL];
+/// Length of the record of a chunk: the arrival in milliseconds since 1970 (64 bits), and the CPU
+/// time in microseconds (32 bits), both big-endian.
+const TIME_BYTES: usize = 12;
+
+/// Times of the run of a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RunTimes {
+    /// Time at which the author received the result, since 1970.
+    pub arrived: Duration,
+    /// Approximate processor time of the chunk, if it is known.
+    pub cpu: Option<Duration>,
+}
+
+/// Failure of a chunk that has ended its job. Such a chunk has no output.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct FatalFailure {
+    /// Index of the chunk.
+    pub chunk: u32,
+    /// Worker that ran the chunk last.
+    pub worker: NodeId,
+    /// Reason for the failure.
+    pub note: FailureNote,
+    /// Time at which the author received the failure, since 1970.
+    pub arrived: Duration,
+}
+
+/// Facts about the runs of one job's chunks. The default has no folder, and stores nothing.
+#[derive(Debug, Default)]
+pub struct Runs {
+    dir: Option<PathBuf>,
+    times: Option<File>,
+    /// Chunks that have met a limit, and are not in the file yet.
+    unsaved: Mutex<IntervalSet>,
+}
+
+impl Runs {
+    /// Opens the facts in the folder of a job. Without a file for them, times are not stored.
+    pub(super) fn open(dir: &Path) -> Runs {
+        let times = private_files::options().create(true).truncate(false).open(dir.join(TIMES));
+        Runs { dir: Some(dir.to_owned()), times: times.ok(), unsaved: Mutex::default() }
+    }
+
+    /// Records that the output of a chunk depends on the job's limits. The call precedes that of
+    /// [`Outputs::put`](super::Outputs::put).
+    pub fn add_limited(&self, chunk: u32) {
+        self.unsaved().add(chunk);
+    }
+
+    /// Stores the facts about outputs that are about to be listed in the database. Only the chunks
+    /// that met a limit must survive a crash, so the times are neither synced nor checked.
+    pub(super) fn save(&self, outputs: &[Output]) -> io::Result<()> {
+        let Some(dir) = &self.dir else { return Ok(()) };
+        // The event loop must not wait for the disk.
+        let unsaved = self.unsaved().clone();
+        add_limited(dir, &unsaved)?;
+        let mut left = self.unsaved();
+        *left = left.difference(&unsaved);
+        drop(left);
+        let Some(times) = &self.times else { return Ok(()) };
+        let arrived = (since_1970().as_millis() as u64).to_be_bytes();
+        for row in outputs.chunk_by(|one, next| one.chunk + 1 == next.chunk) {
+            let record =
+                |output: &Output| arrived.into_iter().chain(output.cpu_micros.to_be_bytes());
+            let records: Vec<u8> = row.iter().flat_map(record).collect();
+            let _ = times.write_all_at(&records, u64::from(row[0].chunk) * TIME_BYTES as u64);
+        }
+        Ok(())
+    }
+
+    /// Returns the times of a chunk that has a result. They are unknown for an output of an earlier
+    /// job. Reads the disk.
+    #[must_use]
+    pub fn times(&self, chunk: u32) -> Option<RunTimes> {
+        let mut record = [0; TIME_BYTES];
+        self.times
+            .as_ref()?
+            .read_exact_at(&mut record, u64::from(chunk) * TIME_BYTES as u64)
+            .ok()?;
+        let (arrived, cpu) = record.split_first_chunk()?;
+        let (arrived, cpu) =
+            (u64::from_be_bytes(*arrived), u32::from_be_bytes(cpu.try_into().ok()?));
+        let cpu = (cpu > 0).then(|| Duration::from_micros(cpu.into()));
+        (arrived > 0).then(|| RunTimes { arrived: Duration::from_millis(arrived), cpu })
+    }
+
+    /// Stores the failure that ends the job now. An error is only logged.
+    pub fn set_fatal(&self, chunk: u32, worker: NodeId, note: &FailureNote) {
+        let Some(dir) = &self.dir else { return };
+        let fatal = FatalFailure { chunk, worker, note: note.clone(), arrived: since_1970() };
+        if let Err(error) = private_files::write(&dir.join(FATAL), &encode(&fatal)) {
+            tracing::warn!(%error, "the failure of a chunk was not recorded");
+        }
+    }
+
+    /// Returns the latest failure that has ended the job. The chunk may have got a result since.
+    /// Reads the disk.
+    #[must_use]
+    pub fn fatal(&self) -> Option<FatalFailure> {
+        let bytes = fs::read(self.dir.as_ref()?.join(FATAL)).ok()?;
+        decode(&bytes, bytes.len()).ok()
+    }
+
+    fn unsaved(&self) -> MutexGuard<'_, IntervalSet> {
+        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the chunks that have met a limit, of the job with the folder `dir`. If the file is
+/// damaged, all chunks may have.
+pub(super) fn limited(dir: &Path) -> IntervalSet {
+    let spans = match fs::read(dir.join(LIMITED)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return IntervalSet::new(),
+        read => read.ok().and_then(|bytes| decode::<Vec<(u32, u32)>>(&bytes, bytes.len()).ok()),
+    };
+    let mut chunks = IntervalSet::new();
+    for (start, end) in spans.unwrap_or_else(|| vec![(0, u32::MAX)]) {
+        chunks.insert(start..end);
+    }
+    chunks
+}
+
+/// Adds to the chunks that have met a limit. The change survives a crash.
+pub(super) fn add_limited(dir: &Path, chunks: &IntervalSet) -> io::Result<()> {
+    if chunks.is_empty() {
+        return Ok(());
+    }
+    let mut all = limited(dir);
+    all.union(chunks);
+    // The encoding of a set has the bounds of a message.
+    let spans: Vec<(u32, u32)> = all.spans().iter().map(|span| (span.start, span.end)).collect();
+    private_files::replace(&dir.join(LIMITED), &encode(&spans))?;
+    File::open(dir)?.sync_all()
+}
+
+fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
