@@ -13,6 +13,11 @@ pub fn command_line(reads_stdin: bool) -> String {
     format!("{}{}{input}", change_folder(), quoted(words))
 }
 
+/// True if the command of a job was made by [`command_line`], and does not describe a request.
+pub fn is_command_line(command: &str) -> bool {
+    command.starts_with("cd ") || command.starts_with("essaim ")
+}
+
 /// Shortens a command made by [`command_line`] if it was given in the current folder.
 pub fn in_this_folder(command: &str) -> &str {
     command.strip_prefix(&change_folder()).unwrap_or(command)

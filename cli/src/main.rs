@@ -34,6 +34,7 @@ mod swarm;
 mod terminal;
 mod top;
 mod ulimits;
+mod used_files;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;

@@ -148,21 +148,36 @@ pub struct InputOptions {
 }
 
 /// Destination of a job's outputs.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OutputOptions {
     /// True if outputs are printed as soon as they arrive, instead of in the order of the input.
     pub unordered: bool,
+    /// True if the user has asked for the order of the input, although it is the default.
+    pub keep_order: bool,
     /// True if each line of the output begins with the value or the name of the chunk's input.
     pub tag: bool,
-    /// File for the outputs of all chunks; `None` means standard output.
+    /// File for the outputs of all chunks; `None` and `-` mean standard output.
     pub file: Option<PathBuf>,
     /// Folder for writing each chunk's output to a separate file.
     pub folder: Option<PathBuf>,
-    /// Log file with one line per finished chunk, in the format of GNU parallel's job log.
+    /// Log file with one line per finished chunk, in the format of GNU parallel's job log. The name
+    /// `-` stands for standard output.
     pub job_log: Option<PathBuf>,
+    /// True if the lines are added to those that the log has already.
+    pub appends_log: bool,
+}
+
+/// True if a path is `-`, which stands for standard input or standard output.
+pub fn is_dash(path: &Path) -> bool {
+    path.as_os_str() == "-"
 }
 
 impl OutputOptions {
+    /// True if the outputs go to standard output.
+    pub fn is_printed(&self) -> bool {
+        self.folder.is_none() && self.file.as_deref().is_none_or(is_dash)
+    }
+
     /// True if the outputs of the chunks can be combined into one result. Otherwise each output is
     /// wanted by itself.
     pub fn can_fold(&self) -> bool {

@@ -208,7 +208,7 @@ fn a_job_ends_at_its_time_limit_and_the_same_command_continues_it() {
     assert!(error["message"].as_str().unwrap().contains("after 3s, its time limit"), "{error}");
     // A chunk whose output was printed is not run again.
     let printed = String::from_utf8(stopped.stdout).unwrap().lines().count() as u64;
-    let ran = author.on("1", &[&stuck, ":::", "a", "b"]);
+    let ran = author.on("1", &["--timeout", "1h", &stuck, ":::", "a", "b"]);
     assert!(counts(&ran).0 >= printed && ran.stdout == b"a\nb\n", "{}", ran.stderr);
 }
 

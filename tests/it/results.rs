@@ -288,7 +288,7 @@ fn a_final_failure_is_remembered_after_a_crash() {
     );
     let chunks: Vec<String> =
         self::log(author.path("log").as_path()).into_iter().map(|line| line[0].clone()).collect();
-    assert_eq!(chunks, ["0", "1", "2"], "one line per chunk");
+    assert_eq!(chunks, ["1", "2", "3"], "one line per chunk");
 }
 
 #[test]
@@ -305,8 +305,8 @@ fn a_log_has_one_line_per_chunk_in_the_columns_of_gnu_parallel() {
         let [start, took] = [2, 3].map(|column: usize| line[column].parse::<f64>().unwrap());
         assert!(start > 1e9 && (0.0..60.0).contains(&took) && took > 0.0, "{line:?}");
     };
-    is(&lines[0], ["0", "3", "4", "0", "0", "picky abc"]);
-    is(&lines[1], ["1", "1", "0", "1", "0", "picky x"]);
+    is(&lines[0], ["1", "3", "4", "0", "0", "picky abc"]);
+    is(&lines[1], ["2", "1", "0", "3", "0", "picky x"]);
     assert_eq!(lines.len(), 2);
     // Another run starts a new log, in which cached results have no time.
     author.runs(&["--joblog", &author.text("log"), "--no-reduce"], "picky", &["abc"]).well();
@@ -363,7 +363,7 @@ fn a_run_resumes_a_saved_job_that_is_the_same() {
     assert_eq!(inode(), before, "an unchanged output was written again");
     let chunks: Vec<String> =
         log(&author.path("log")).into_iter().map(|line| line[0].clone()).collect();
-    assert_eq!(chunks, ["0", "1", "2", "3", "4"], "one line per chunk");
+    assert_eq!(chunks, ["1", "2", "3", "4", "5"], "one line per chunk");
     assert!(author.jobs().is_empty());
 }
 
@@ -387,7 +387,7 @@ fn invalid_options_are_refused_before_anything_is_run() {
         (&["--unordered"], "picky", 2, "folds its outputs"),
         (&["--unordered", "--reduce"], "picky", 2, "cannot be used with"),
         (&["--reduce"], "echo", 2, "cannot fold"),
-        (&["--detach", "--unordered"], "echo", 2, "cannot be used with"),
+        (&["--joblog", "-"], "echo", 2, "would both be printed"),
     ];
     for (options, program, status, words) in refused {
         let ran = author.runs(options, program, &["a"]);

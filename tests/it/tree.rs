@@ -166,6 +166,7 @@ fn a_program_that_cannot_combine_is_reported_and_reduces_locally() {
         assert!(message.contains(words), "{words}: {message}");
     }
     assert!(hint.contains("--reduce=here"), "{hint}");
+    assert_eq!(run(&mut author.0.author("jobs"), b"").well().values()[0]["result"], "failed");
     author.is_clean();
     let here = author.runs(&["--reduce=here"], &values).well();
     assert_eq!(text(&here), chained(&values));

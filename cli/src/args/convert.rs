@@ -1,6 +1,8 @@
 //! Conversion of parsed command-line arguments into options that do not depend on clap.
 
+use std::ffi::OsStr;
 use std::num::NonZeroU64;
+use std::os::unix::ffi::OsStrExt;
 
 use super::{Global, Join, Out, Reduce, Run, SandboxArg, TrustArg, WhenArg};
 use crate::console::Console;
@@ -120,12 +122,18 @@ impl Run {
 impl Out {
     /// Returns the options for writing a job's outputs.
     pub fn options(&self) -> OutputOptions {
+        let appended =
+            self.joblog.as_ref().and_then(|log| log.as_os_str().as_bytes().strip_prefix(b"+"));
         OutputOptions {
             unordered: self.unordered && !self.keep_order,
+            keep_order: self.keep_order,
             tag: self.tag,
             file: self.out.clone(),
             folder: self.results.clone(),
-            job_log: self.joblog.clone(),
+            job_log: appended
+                .map(|log| OsStr::from_bytes(log).into())
+                .or_else(|| self.joblog.clone()),
+            appends_log: appended.is_some(),
         }
     }
 }

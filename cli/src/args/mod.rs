@@ -258,7 +258,9 @@ pub struct Out {
     ///
     /// FILE appears only when the output is complete. Until then, an existing file remains
     /// unchanged. After `essaim run --halt never`, the output is complete without the failed chunks
-    /// of the input. If all chunks have failed, FILE remains unchanged.
+    /// of the input. If all chunks have failed, FILE remains unchanged. `-` is standard output.
+    ///
+    /// No option may replace an input, a data file, the program or another output.
     #[arg(long = "out", short, value_name = "FILE")]
     pub out: Option<PathBuf>,
     /// Write the output for each chunk of the input to a separate file in the folder DIR
@@ -281,13 +283,16 @@ pub struct Out {
     /// The log has the format of GNU parallel's job log. Its columns are Seq, Host, Starttime,
     /// JobRuntime, Send, Receive, Exitval, Signal and Command.
     ///
-    /// Seq is the number of the chunk, counted from 0. Host is the identifier of the machine that
+    /// Seq counts the chunks from 1, like {#}. Host is the identifier of the machine that
     /// ran the program, with the name of the machine if it has one. JobRuntime is the CPU time in
     /// seconds; if several outputs arrive together, it is the mean of their CPU times. Starttime is
     /// the time at which the output arrived, minus JobRuntime. Both columns contain `-` if the time
-    /// is not known. Exitval is 1 for every failed chunk.
+    /// is not known. Exitval is the exit status of a failed chunk, and 0 for each status of --ok.
+    /// If the program was stopped, Exitval is -1, and Signal is 6 after a trap, 9 for lack of
+    /// memory, 11 after a stack overflow, and 15 at another limit.
     ///
-    /// `essaim attach` and `essaim run --resume` continue an existing log.
+    /// +FILE appends to an existing log, and `-` is standard output. After `essaim attach`, the log
+    /// has one line for each chunk, too.
     #[arg(long, value_name = "FILE")]
     pub joblog: Option<PathBuf>,
 }
@@ -315,6 +320,10 @@ pub enum SandboxArg {
 /// A job can be continued after Ctrl-C, after a crash, and after the disk was full. Work whose
 /// output has already arrived on this machine is not done again. If the job has ended, its output
 /// is printed again, as long as this machine still has it.
+///
+/// The output goes where `essaim run` was told to write it, with -o, --results, --joblog, --tag,
+/// --unordered, --out-file and --collect, in whatever folder you are now. Options that you give
+/// here replace those: `-o -` prints the output.
 ///
 /// With --key, you can also continue a job that was submitted on another machine. essaim then gets
 /// the job from the machines that have worked on it.

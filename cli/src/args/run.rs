@@ -81,9 +81,9 @@ only when the program reads it or sleeps, and sleeping takes no real time. If
 the program needs today's date, pass it as an argument: `-- $(date +%F)`.
 
 Interruption: After Ctrl-C, or if the terminal is closed, the other machines
-continue the job without you. `essaim attach` gets the remaining output later.
-It also continues a job after a crash. A second Ctrl-C within a few seconds
-cancels the job.
+continue the job without you. `essaim attach`, or the same `essaim run` command,
+gets the remaining output later. Both also continue a job after a crash. A
+second Ctrl-C within a few seconds cancels the job.
 
 Endless input: If standard input does not end soon, essaim processes it while it
 arrives. This also applies to a pipe or a device, if it is the only input. With
@@ -416,7 +416,10 @@ pub struct CombineArgs {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Job")]
 pub struct JobArgs {
-    /// Continue an unfinished job with the same program and input, instead of starting a new one
+    /// Continue an unfinished job with the same program and input, even if some options differ
+    ///
+    /// The same command continues its unfinished job without this option, too. With it, the job
+    /// keeps its own --timeout, --retries, --halt and --keep.
     ///
     /// The program's name, arguments, environment variables and data files, the chunk size,
     /// --out-file, --collect, --invoke, --strict, --ok, --trust, --copies, and all limits except
@@ -425,9 +428,9 @@ pub struct JobArgs {
     pub resume: bool,
     /// Let other machines run the job in the background, and print the job's identifier
     ///
-    /// `essaim attach` gets the output later. The command exits as soon as another machine has
-    /// taken over the job.
-    #[arg(long, conflicts_with_all = ["unordered", "tag", "out", "results", "joblog"])]
+    /// `essaim attach` gets the output later, and writes it as -o, --results, --joblog and --tag
+    /// say here. The command exits as soon as another machine has taken over the job.
+    #[arg(long)]
     pub detach: bool,
     /// Delete the job on other machines if this machine stays disconnected for TIME
     ///
@@ -438,11 +441,13 @@ pub struct JobArgs {
     ///
     /// By default, essaim reuses the result for a chunk of the input if an earlier job had the same
     /// chunk with the same number. The program, its name, arguments, environment variables and data
-    /// files, each PATH of --out-file and --collect, --invoke, --strict, --ok, --memory, --output
-    /// and --fuel must also be the same. The result must have been checked at least as strictly as
-    /// --trust and --copies require now.
+    /// files, each PATH of --out-file and --collect, --invoke, --strict and --ok must also be the
+    /// same. --memory, --output, --timeout and --fuel may be higher, but not lower. A chunk that was
+    /// refused memory and went on is run again with a higher --memory. The result must have been
+    /// checked at least as strictly as --trust and --copies require now.
     ///
-    /// With this option, the results of the new job are not stored for later jobs, either.
+    /// With this option, the results of the new job are not stored for later jobs, either. An
+    /// unfinished job is continued only if it had this option, too, and not with --detach.
     #[arg(long)]
     pub no_cache: bool,
     /// Show how the input would be split, without running the job

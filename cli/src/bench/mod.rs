@@ -4,9 +4,7 @@
 mod observe;
 mod swarm;
 
-use std::fs::File;
-use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use essaim_bench::report::{Machine, Report, Workload};
 use essaim_bench::{Options, Progress, html, workloads};
@@ -22,8 +20,9 @@ use crate::interrupts::Interrupts;
 use crate::node::NodeOptions;
 use crate::options::RunOptions;
 use crate::programs;
-use crate::run::find_program;
+use crate::run::{Invocation, find_program, read_files};
 use crate::terminal::start_bar;
+use crate::used_files::{Purpose, check_writable};
 use essaim::machine::all_cpus;
 
 impl From<essaim_bench::Error> for Fail {
@@ -62,9 +61,9 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
         Some(Own::Run(run)) => Some(prepared(console, node, run).await?),
         None => None,
     };
-    // The files are created before the measurement. If that failed afterwards, the results would be
-    // lost.
-    let (csv, html) = (create(bench.csv.as_deref())?, create(bench.html.as_deref())?);
+    // If a file were refused after the measurement, the results would be lost.
+    let (csv, html) = (bench.csv.as_deref(), bench.html.as_deref());
+    check_reports(csv.into_iter().chain(html), own.as_ref())?;
     let options = options(&bench);
     let machine = Machine::current(all_cpus());
     let bar = bar(console);
@@ -171,22 +170,24 @@ fn show(console: Console, bar: &ProgressBar, progress: Progress<'_>) {
     }
 }
 
-/// Creates the file for a report, or returns `None` if no path is given.
-fn create(path: Option<&Path>) -> Result<Option<(PathBuf, File)>, Fail> {
-    let create = |path: &Path| {
-        File::create(path)
-            .map(|file| (path.to_owned(), file))
-            .map_err(|error| unwritable(path, error))
-    };
-    path.map(create).transpose()
+/// Checks that the reports can be written, and replace no file that the measured run uses.
+fn check_reports<'a>(
+    reports: impl Iterator<Item = &'a Path>,
+    own: Option<&RunOptions>,
+) -> Result<(), Fail> {
+    let sources = own.map(Invocation::new).transpose()?.map(|run| run.sources);
+    let mut used = read_files(&sources.unwrap_or_default());
+    used.add_stream(rustix::stdio::stdout(), Purpose::Stdout);
+    for path in reports {
+        used.add_written(path, Purpose::Report)?;
+        check_writable(path).map_err(|error| unwritable(path, error))?;
+    }
+    Ok(())
 }
 
-fn write(
-    file: Option<(PathBuf, File)>,
-    content: impl FnOnce() -> Result<Vec<u8>, Fail>,
-) -> Result<(), Fail> {
-    let Some((path, mut file)) = file else { return Ok(()) };
-    file.write_all(&content()?).map_err(|error| unwritable(&path, error))
+fn write(path: Option<&Path>, content: impl FnOnce() -> Result<Vec<u8>, Fail>) -> Result<(), Fail> {
+    let Some(path) = path else { return Ok(()) };
+    std::fs::write(path, content()?).map_err(|error| unwritable(path, error))
 }
 
 fn unwritable(path: &Path, error: std::io::Error) -> Fail {

@@ -17,6 +17,10 @@ pub fn sentence(found: &Finding) -> String {
     let since = found.seconds.map_or_else(String::new, |seconds| format!(" for {}", time(seconds)));
     let errors = if found.words.is_some() { "; its standard error ends with" } else { "" };
     let mut text = match found.cause {
+        Cause::LimitReached if found.is_of_fold() => {
+            format!("folding the outputs failed: `reduce` reached its limit of {}", limit(found))
+        }
+        _ if found.is_of_fold() => "folding the outputs failed".to_owned(),
         Cause::NoPeers if number == 0 => {
             "no peer is connected, and this machine lends no cores".to_owned()
         }

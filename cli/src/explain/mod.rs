@@ -16,7 +16,7 @@ use super::console::{Console, print};
 use super::fail::Fail;
 use super::format::short;
 use super::homes::{homes, no_answer};
-use super::jobs::{JobSource, KnownJob, counts, ending, job_prefix, over, remedy};
+use super::jobs::{JobSource, KnownJob, counts, ending, job_prefix, over, remedy, result};
 use super::node::NodeOptions;
 use essaim::control;
 use essaim::node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
@@ -54,6 +54,8 @@ struct Report {
     name: String,
     /// State of the job: `ended`, or that of an unfinished job.
     state: &'static str,
+    /// Result of an ended job: `done`, `cancelled` or `failed`.
+    result: Option<&'static str>,
     /// Description of the job's progress or end for people.
     progress: String,
     /// Time at which the job ended, in milliseconds since the Unix epoch. For an unfinished job,
@@ -156,6 +158,7 @@ impl Report {
             fields["job"] = self.job.as_str().into();
             fields["name"] = self.name.as_str().into();
             fields["state"] = self.state.into();
+            fields["result"] = self.result.into();
             fields.to_string()
         });
         lines.collect()
@@ -188,6 +191,7 @@ fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Rep
         job: outcome.job.clone(),
         name: outcome.name.clone(),
         state: "ended",
+        result: Some(result(outcome)),
         progress: ending(outcome),
         at_ms: outcome.ended_ms,
         findings: findings.into_iter().map(complete).collect(),
@@ -228,6 +232,7 @@ async fn of_unfinished(
         job: job.id.to_string(),
         name: job.name.clone(),
         state,
+        result: None,
         progress: format!("{progress}, {state}"),
         at_ms: job.created_ms,
         findings,

@@ -8,14 +8,15 @@ use serde_json::json;
 use super::ended::counts;
 use super::find::{self, Unavailable, author_key};
 use super::reducer::compile_reducer;
-use super::results::print_ended;
+use super::results::{checked_destination, print_ended};
 use crate::args::Attach;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::{self, NodeOptions};
+use crate::options::OutputOptions;
 use crate::run::follow::{CompileFold, Followed, follow_to_end};
 use crate::run::output::Destination;
-use crate::run::report_distrusted;
+use crate::run::{Remembered, report_distrusted};
 use essaim::control::{JobSummary, Requests};
 use essaim::machine::all_cpus;
 use essaim::node::Node;
@@ -30,14 +31,17 @@ use essaim::store::{Home, SavedJob};
 pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) -> Result<(), Fail> {
     let began = Instant::now();
     let cpus = node::cores(console, attach.machine.cpus.unwrap_or_else(all_cpus));
-    let output = attach.out.options();
     let found = match find::open(options, &attach.job).await {
         Err(Unavailable::Ended(ended)) if ended.has_output() => {
-            return print_ended(console, &ended, &output);
+            let (home, saved) = ended.open()?;
+            let (output, to) = destination(console, attach, Some((&home, &saved)))?;
+            return print_ended(&ended, (home, saved), &output, to);
         }
+        Err(Unavailable::Ended(ended)) => return Err(Unavailable::Ended(ended).into()),
         found => found,
     };
-    let to = Destination::open(console, &output, true)?;
+    let stored = found.as_ref().ok().map(|(home, saved)| (home, saved));
+    let (output, to) = destination(console, attach, stored)?;
     let (node, requests, saved) = match found {
         Ok((home, saved)) => {
             let (node, requests) = start(options, attach, home, cpus).await?;
@@ -63,7 +67,11 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     // The program is compiled before the job is touched: if that fails, the stored job is
     // unchanged.
     let reducer = tokio::task::block_in_place(|| compile_reducer(&saved, &output))?;
+    let notes = Remembered::of(&saved);
     let job = node.attach(saved).await.map_err(|e| Fail::of(&e, e.hint()))?;
+    if attach.out.options() != OutputOptions::default() {
+        notes.with_output(&output).store(console, node.home(), job.id);
+    }
     let manifest = &job.manifest;
     let progress = job.progress.borrow().clone();
     let (sealed, failed) = (progress.sealed.into(), progress.given_up.into());
@@ -84,6 +92,28 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         combine: None,
     };
     follow_to_end(console, node, requests, followed).await
+}
+
+/// Returns where the output goes: to the places that the job remembers, unless the options name
+/// others. `stored` is the job, if it is on this machine. Blocks.
+fn destination(
+    console: Console,
+    attach: &Attach,
+    stored: Option<(&Home, &SavedJob)>,
+) -> Result<(OutputOptions, Destination), Fail> {
+    let notes = stored.map(|(_, saved)| Remembered::of(saved)).unwrap_or_default();
+    let (given, key) = (attach.out.options(), attach.key.as_deref());
+    let output = notes.output(given.clone());
+    let to = checked_destination(console, stored, &output, notes.base(), key)?;
+    let place = output.folder.as_ref().or(output.file.as_ref());
+    if let Some(place) = place.filter(|_| given.folder.is_none() && given.file.is_none()) {
+        let message = format!(
+            "essaim: the output goes to {}, which the job remembers; `-o -` prints it",
+            place.display()
+        );
+        console.report(message, "destination", json!({ "path": place.to_string_lossy() }));
+    }
+    Ok((output, to))
 }
 
 /// Starts a node with the home folder `home`, and opens the node's control socket.

@@ -9,7 +9,7 @@ use crate::command_line::in_this_folder;
 use crate::fail::Fail;
 use crate::format::{age, count, short};
 use crate::homes::in_use;
-use essaim::node::{Cause, JobOutcome};
+use essaim::node::{Cause, Finding, JobOutcome};
 use essaim::store::{Home, HomeError, SavedJob};
 
 /// Job that has ended.
@@ -44,14 +44,29 @@ impl EndedJob {
 
 /// Describes how and when a job ended, such as `ended 5s ago, 4 of 7 chunks done, 3 failed`.
 pub fn ending(outcome: &JobOutcome) -> String {
-    let how = match outcome.cause() {
-        Cause::Done | Cause::SomeFailed => "ended",
-        Cause::Cancelled => "cancelled",
-        _ => "failed",
+    let how = match result(outcome) {
+        "done" => "ended",
+        other => other,
     };
     let JobOutcome { chunks, sealed, failed, .. } = *outcome;
     let chunks = counts(chunks.into(), sealed.into(), failed.into(), "done");
-    format!("{how} {}, {chunks}", age(outcome.ended_ms))
+    let fold = if failed_fold(outcome).is_some() { ", but not folded" } else { "" };
+    format!("{how} {}, {chunks}{fold}", age(outcome.ended_ms))
+}
+
+/// Returns the result of a job in one word, for programs: `done`, `cancelled` or `failed`. A job
+/// that was allowed to finish without some chunks is done.
+pub fn result(outcome: &JobOutcome) -> &'static str {
+    match outcome.cause() {
+        Cause::Done | Cause::SomeFailed => "done",
+        Cause::Cancelled => "cancelled",
+        _ => "failed",
+    }
+}
+
+/// Returns the reason why the outputs of a job could not be folded, if that has ended the job.
+pub fn failed_fold(outcome: &JobOutcome) -> Option<&Finding> {
+    outcome.findings.first().filter(|found| found.is_of_fold())
 }
 
 /// Describes how many chunks of a job have a result, such as `4 of 7 chunks here, 3 failed`.
@@ -87,6 +102,7 @@ pub fn is_over(outcome: &JobOutcome) -> Fail {
         Cause::Done | Cause::Cancelled => String::new(),
         _ => format!("`essaim explain {job}` tells why\n"),
     };
-    let remedy = remedy(cause, outcome.command.as_deref());
+    let of_fold = failed_fold(outcome).and_then(|found| found.hint.clone());
+    let remedy = of_fold.unwrap_or_else(|| remedy(cause, outcome.command.as_deref()));
     Fail::new(format!("job {job} {name}: {}", ending(outcome)), more + &remedy)
 }

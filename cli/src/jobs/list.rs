@@ -71,6 +71,7 @@ fn ended_as_json(EndedJob { home, outcome }: &EndedJob) -> String {
         "ended_ms": outcome.ended_ms,
         "state": "ended",
         "cause": outcome.cause(),
+        "result": super::ended::result(outcome),
         "command": outcome.command,
         "home": home.to_string_lossy(),
     })

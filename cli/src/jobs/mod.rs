@@ -10,7 +10,7 @@ mod results;
 
 pub use attach::attach;
 pub use cancel::cancel;
-pub use ended::{counts, ending, remedy};
+pub use ended::{counts, ending, remedy, result};
 pub use find::{JobSource, KnownJob, job_prefix, over};
 pub use list::list;
 pub use reducer::stored_fold;

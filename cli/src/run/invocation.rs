@@ -2,23 +2,29 @@
 //! interpreter.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::bounds;
 use essaim_jobs::placeholder::{has_placeholder, without_values};
+use essaim_jobs::split::{List, Source, parameter_lists};
 
 use super::files::{check, metadata};
 use super::input::{Method, file_names};
-use super::{out_files, program};
+use super::{program, writes};
+use crate::command_line::command_line;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::options::{DataOption, OutputOptions, RunOptions};
+use crate::options::{DataOption, OutputOptions, RunOptions, is_dash};
+use crate::used_files::{Purpose, UsedFiles};
 use essaim::build;
 use essaim::store::Home;
 
 /// File name of the Python interpreter in essaim's data folder.
 const INTERPRETER: &str = "python.wasm";
+/// Files and folders with the source code of a Rust program, in its folder.
+const CRATE: [&str; 4] = ["Cargo.toml", "Cargo.lock", "build.rs", "src"];
 /// Hint for an input file that does not exist.
 const NO_INPUT: &str = "INPUT is a file, `-` for standard input, or a range such as 0..1000; the \
                         program's own arguments go after `--`";
@@ -43,6 +49,12 @@ pub struct Invocation {
     pub files: Vec<OsString>,
     /// Method for splitting the input into chunks.
     pub method: Method,
+    /// Command line that repeats the run.
+    pub command: String,
+    /// Files and folders that the run reads. The name `-` stands for standard input.
+    pub sources: Vec<(Purpose, PathBuf)>,
+    /// Files that no file of a chunk may replace.
+    pub used: UsedFiles,
 }
 
 impl Invocation {
@@ -51,7 +63,8 @@ impl Invocation {
     ///
     /// # Errors
     /// Returns an error if options contradict one another, if values cannot be read or do not fit
-    /// the arguments, if a file does not exist, or if a script has no interpreter.
+    /// the arguments, if a file does not exist, if a script has no interpreter, or if an output
+    /// would replace a file that the run uses, or cannot be written.
     pub fn new(options: &RunOptions) -> Result<Invocation, Fail> {
         check_program(&options.program)?;
         check_words(options)?;
@@ -64,7 +77,6 @@ impl Invocation {
         if method.reads_files() {
             files.iter().filter(|name| *name != "-").try_for_each(|name| check(name, hint))?;
         }
-        out_files::check(options, &method, &files)?;
         for data in &options.data {
             metadata(data.file.as_os_str(), NO_DATA)?;
         }
@@ -75,11 +87,45 @@ impl Invocation {
             data: options.data.clone(),
             files,
             method,
+            command: String::new(),
+            sources: Vec::new(),
+            used: UsedFiles::default(),
         };
         if is_script(&options.program) && !program::is_folder(&options.program)? {
             invocation.interpret(options.python.as_deref())?;
         }
-        Ok(invocation)
+        let sources = invocation.list_sources(options);
+        let command = command_line(sources.iter().any(|(_, path)| is_dash(path)));
+        // If two chunks of a text have different files, all have.
+        let used =
+            writes::check_run(options, &sources, (&invocation.method, &invocation.files), 2)?;
+        Ok(Invocation { command, sources, used, ..invocation })
+    }
+
+    /// Lists the files and folders that the run reads.
+    fn list_sources(&self, options: &RunOptions) -> Vec<(Purpose, PathBuf)> {
+        let mut sources = Vec::new();
+        if self.program.is_dir() {
+            sources.extend(CRATE.map(|name| (Purpose::Program, self.program.join(name))));
+        } else {
+            sources.push((Purpose::Program, self.program.clone()));
+        }
+        if self.script.is_some() {
+            sources.push((Purpose::Program, options.program.clone()));
+        }
+        sources.extend(options.data.iter().map(|data| (Purpose::Data, data.file.clone())));
+        sources.extend(options.input.files_from.iter().map(|list| (Purpose::List, list.into())));
+        let words = options.input.values.iter().flatten().map(|word| word.as_encoded_bytes());
+        for List { source, .. } in parameter_lists(words).unwrap_or_default() {
+            if let Source::File(list) = source {
+                sources.push((Purpose::List, OsStr::from_bytes(list).into()));
+            }
+        }
+        if self.method.reads_files() {
+            sources.extend(self.files.iter().map(|name| (Purpose::Input, name.into())));
+            sources.extend(self.files.is_empty().then(|| (Purpose::Input, "-".into())));
+        }
+        sources
     }
 
     /// Builds the program if its path is the folder of a Rust program, with vector instructions if

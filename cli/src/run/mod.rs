@@ -4,20 +4,23 @@ mod archive;
 mod combine;
 mod data;
 mod delays;
+mod earlier;
 mod failures;
 mod files;
 pub mod follow;
 mod input;
 mod invocation;
-mod out_files;
 pub mod output;
 mod plan;
 mod program;
 mod progress;
+mod remembered;
 mod segments;
 mod template;
 mod trial;
+mod writes;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -29,6 +32,7 @@ use self::combine::CombineSetup;
 use self::follow::{CompileFold, Followed, TimeLimit};
 use self::output::Destination;
 use self::segments::StreamInput;
+use self::template::JobTemplate;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::count;
@@ -41,7 +45,9 @@ pub use self::failures::Failures;
 pub use self::invocation::Invocation;
 pub use self::plan::Plan;
 pub use self::program::{find as find_program, read as read_program};
+pub use self::remembered::Remembered;
 pub use self::trial::ThreadCount;
+pub use self::writes::{check_stored, read_files};
 
 /// Runs a program on the machines of the swarm, and prints its output. Calls `on_start` when the
 /// node has started.
@@ -59,7 +65,7 @@ pub async fn run(
     let cpus = node::cores(console, options.cpus.unwrap_or_else(all_cpus));
     let invocation = Invocation::new(&options)?.build(console, options.simd).await?;
     let built = Instant::now();
-    let home = node_options.open_home()?;
+    let home = earlier::open_home(node_options, &invocation.command)?;
     if options.dry_run {
         let plan = tokio::task::block_in_place(|| {
             Plan::new(console, &options, invocation, &home, &|| cpus.into())
@@ -67,8 +73,7 @@ pub async fn run(
         plan.report(console);
         return Ok(());
     }
-    let to = Destination::open(console, &options.output, options.resume)?;
-    let mut to = to.with_out_files(&options.out_files)?;
+    let to = Destination::new(console, &options.output)?.with_out_files(&options.out_files)?;
     let requests = node::listen(home.dir())?;
     let terms = node::terms(cpus, options.lend);
     let node = node_options.start(home, options.sandbox, terms).await?;
@@ -89,7 +94,9 @@ pub async fn run(
         // A stored job is not touched if its outputs could not be folded.
         plan.compile()?;
     }
+    let (notes, used) = (plan.notes(&options.output), plan.used());
     let (template, program, draft, cut) = plan.into_template(options);
+    let template = JobTemplate { notes: Some(notes.encode()), ..template };
     let time_limit = template.options.wall.map(|limit| TimeLimit {
         began,
         limit,
@@ -97,8 +104,10 @@ pub async fn run(
     });
     let fold = folds.then(|| -> CompileFold { Box::new(move || program.compiled().cloned()) });
     let (chunks, bytes) = (draft.chunks(), draft.bytes());
-    let job =
-        node.submit(template.submission(draft, 0)).await.map_err(|e| Fail::of(&e, e.hint()))?;
+    let job = earlier::submit(&node, &template, template.submission(draft, 0)).await?;
+    if job.again {
+        notes.store(console, node.home(), job.id);
+    }
     let fields = json!({
         "job": job.id.to_string(),
         "name": template.name,
@@ -107,12 +116,9 @@ pub async fn run(
         "cut": cut.size.fields(),
     });
     console.report(format!("essaim: {text}"), "submitted", fields);
-    if resume {
-        report_resumed(console, &job);
-    }
-    if !job.again {
-        to.start_anew()?;
-    }
+    earlier::report(console, node_options, &node, &template, &job);
+    let to = to.beside(used, PathBuf::new());
+    let to = if job.again { to.continuing(0) } else { to };
     report_reused(console, &job, chunks);
     report_distrusted(console, &job);
     let source = cut.rest.map(input::Reader::start).transpose().map_err(|error| {
@@ -128,19 +134,6 @@ pub async fn run(
     } else {
         follow::follow_to_end(console, node, requests, followed).await
     }
-}
-
-/// Reports that an unfinished job was resumed, or that a new job was started.
-fn report_resumed(console: Console, job: &Job) {
-    let (id, here) = (job.id.short(), job.progress.borrow().sealed);
-    let chunks = count(job.manifest.chunks.into(), "chunk");
-    let message = if job.again {
-        format!("essaim: resumes job {id}: {here} of {chunks} here")
-    } else {
-        format!("essaim: no unfinished job of this kind is in this home: job {id} is a new one")
-    };
-    let fields = json!({ "job": job.id.to_string(), "again": job.again, "sealed": here });
-    console.report(message, "resumed", fields);
 }
 
 /// Reports the number of results reused from earlier jobs, if any.

@@ -1,6 +1,8 @@
 //! Plan of a run: the checked program, its options, and the input split into chunks.
 
-use std::ffi::OsString;
+use std::collections::HashSet;
+use std::path::{PathBuf, absolute};
+use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_jobs::{BlobId, Halt, Limits, encode};
@@ -14,13 +16,15 @@ use super::input::{self, Cut};
 use super::invocation::Invocation;
 use super::output::folded_in_order;
 use super::program::CheckedProgram;
+use super::remembered::Remembered;
 use super::template::JobTemplate;
 use super::trial::Trial;
-use crate::command_line::command_line;
+use super::writes;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::{count, size};
-use crate::options::{ReducePlace, RunOptions};
+use crate::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
+use crate::used_files::{Purpose, UsedFiles, full_path};
 use essaim::store::{Draft, Home};
 
 /// Plan of a run: the program, its options, and the chunks.
@@ -40,6 +44,9 @@ pub struct Plan {
     /// Number of values per chunk for filling placeholders such as `{1}` in the arguments.
     values: u8,
     limits: Limits,
+    /// Files and folders that the run reads.
+    sources: Vec<(Purpose, PathBuf)>,
+    used: Arc<UsedFiles>,
 }
 
 impl Plan {
@@ -56,7 +63,8 @@ impl Plan {
         home: &Home,
         threads: &(dyn Fn() -> u32 + Sync),
     ) -> Result<Plan, Fail> {
-        let Invocation { program, script, args, data, files, method } = invocation;
+        let Invocation { program, script, args, data, files, method, command, sources, mut used } =
+            invocation;
         let mode = Mode { metered: false, strict: options.strict };
         let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
         let engine = Engine::new(config).map_err(|e| Fail::of(&e, e.hint()))?;
@@ -65,9 +73,6 @@ impl Plan {
         program.name = options.arg0.clone().or(script).unwrap_or(program.name);
         let limits = options.limits;
         let mut draft = Draft::new(home).map_err(|error| not_stored(home.dir(), &error))?;
-        let is_stdin = |name: &OsString| name == "-";
-        let reads_stdin = method.reads_files() && (files.is_empty() || files.iter().any(is_stdin));
-        let command = command_line(reads_stdin || options.input.files_from.iter().any(is_stdin));
         draft.set_command(&command);
         let data = Data::open(&data, console, home, &mut draft)?;
         let seed = BlobId::of(&program.bytes).0;
@@ -90,16 +95,69 @@ impl Plan {
             &spec.invoke,
             &spec.env,
             &data.mounts,
-            limits.memory_bytes,
+            // With a higher limit, the chunks must stay the same, or none of them is reused.
+            Limits::default().memory_bytes,
             options.strict,
         ));
         let sizes = options.cache.then(|| &**home.store());
-        let ends_at_failure = !options.dry_run && options.halt == Halt::Now(1);
-        let trial = Trial { program: &program, spec, threads, sizes, work, ends_at_failure };
+        // Only a job that runs has a line in the log for its failure.
+        let ends_at_failure =
+            !options.dry_run && options.halt == Halt::Now(1) && options.output.job_log.is_none();
+        let trial = Trial {
+            program: &program,
+            spec,
+            threads,
+            sizes,
+            home: Some(home),
+            work,
+            ends_at_failure,
+        };
         let cut = input::cut(console, options, &files, &method, &trial, home, &mut draft)?;
         let folds = folds(options, &program)?;
         let combine = combine(options, &program, folds)?;
-        Ok(Plan { program, command, args, folds, combine, draft, cut, data, values, limits })
+        let has_chunk_files = options.output.folder.is_some() || !options.out_files.is_empty();
+        if !method.has_values() && has_chunk_files {
+            // The number of chunks is known now.
+            used = writes::check_run(options, &sources, (&method, &files), draft.chunks() as u32)?;
+        }
+        let used = Arc::new(used);
+        Ok(Plan {
+            program,
+            command,
+            args,
+            folds,
+            combine,
+            draft,
+            cut,
+            data,
+            values,
+            limits,
+            sources,
+            used,
+        })
+    }
+
+    /// Returns the files that no file of a chunk may replace.
+    pub fn used(&self) -> Arc<UsedFiles> {
+        Arc::clone(&self.used)
+    }
+
+    /// Returns the notes for the jobs of a run whose output goes to `output`.
+    pub fn notes(&self, output: &OutputOptions) -> Remembered {
+        let listed: HashSet<PathBuf> = self.draft.files().into_iter().collect();
+        let source = |(purpose, path): &(Purpose, PathBuf)| match absolute(path) {
+            // Standard input may be a file, whose path only the system knows.
+            _ if is_dash(path) => Some((*purpose, full_path("/dev/stdin".as_ref())))
+                .filter(|(_, path)| path.is_file()),
+            Ok(path) if *purpose != Purpose::Input || !listed.contains(&path) => {
+                Some((*purpose, path))
+            }
+            _ => None,
+        };
+        // Each job of a stream has only a part of the output, which must not take the file's name.
+        let file = output.file.clone().filter(|_| self.cut.rest.is_none());
+        let notes = Remembered::new(self.sources.iter().filter_map(source), self.cut.size.chosen);
+        notes.with_output(&OutputOptions { file, ..output.clone() })
     }
 
     /// True if the program folds its outputs into one result.
@@ -129,6 +187,8 @@ impl Plan {
             program: program.bytes.clone(),
             // The cut of a stream depends on the time: its results are of no use to later jobs.
             reuse: options.cache && cut.rest.is_none(),
+            is_streamed: cut.rest.is_some(),
+            notes: None,
             options,
             command,
             args,

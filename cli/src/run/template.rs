@@ -33,12 +33,19 @@ pub struct JobTemplate {
     pub folds: bool,
     /// True if results of earlier jobs may be reused (result cache).
     pub reuse: bool,
+    /// True if the input is divided into several jobs while it is read.
+    pub is_streamed: bool,
+    /// Encoded notes for each job, if the jobs belong to a command.
+    pub notes: Option<Vec<u8>>,
 }
 
 impl JobTemplate {
     /// Creates a job that is ready to be submitted. `draft` contains the chunks. `first_chunk` is
     /// the number of the first chunk for the program.
-    pub fn submission(&self, draft: Draft, first_chunk: u32) -> Submission {
+    pub fn submission(&self, mut draft: Draft, first_chunk: u32) -> Submission {
+        if let Some(notes) = &self.notes {
+            draft.set_notes(notes.clone());
+        }
         let options = &self.options;
         Submission {
             name: self.name.clone(),

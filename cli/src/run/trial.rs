@@ -16,11 +16,12 @@ use serde_json::{Value, json};
 use tokio::task::AbortHandle;
 
 use super::program::CheckedProgram;
+use super::remembered::Remembered;
 use crate::fail::Fail;
 use crate::format::{self, chunk, count, exact_duration, running_time, size};
 use essaim::net;
 use essaim::node::{ChunkLabel, TextPosition};
-use essaim::store::{ChunkSizeKey, Store, StoredChunkSize};
+use essaim::store::{ChunkSizeKey, Home, SavedJob, Store, StoreError, StoredChunkSize};
 
 /// Time limit for trying the first chunk after a sample has failed, in milliseconds.
 const FIRST_CHUNK_MILLIS: u64 = 300;
@@ -46,6 +47,8 @@ pub struct SizeChoice {
     origin: Origin,
     /// First line of the error with which the program failed in a trial run, if it did.
     trouble: Option<String>,
+    /// Chunk size with the key of the work, if neither the user nor the input has determined it.
+    pub chosen: Option<(ChunkSizeKey, StoredChunkSize)>,
 }
 
 /// Source of a chunk size, such as a trial run.
@@ -65,7 +68,7 @@ impl SizeChoice {
     /// Returns the `SizeChoice` for an input that needs no chunk size, such as a list of values.
     pub fn determined(method: &'static str) -> SizeChoice {
         let (unit, origin) = ("", Origin::Requested);
-        SizeChoice { method, unit, block: None, nanos: None, origin, trouble: None }
+        SizeChoice { method, unit, block: None, nanos: None, origin, trouble: None, chosen: None }
     }
 
     /// Returns the `SizeChoice` for a chunk size that was requested on the command line.
@@ -178,6 +181,8 @@ pub struct Trial<'a> {
     pub threads: &'a (dyn Fn() -> u32 + Sync),
     /// Store for remembering chunk sizes; `None` if they are not remembered.
     pub sizes: Option<&'a Store>,
+    /// Home with the unfinished jobs that the run might continue.
+    pub home: Option<&'a Home>,
     /// Part of the key for remembered chunk sizes: the encoded program hash and settings.
     pub work: Vec<u8>,
     /// True if the job would end at its first failed chunk. Then the first chunk is tried, too, if
@@ -217,13 +222,14 @@ impl Trial<'_> {
     ) -> Result<SizeChoice, Fail> {
         let SizeQuery { method, key, unit, total, file } = query;
         let key = ChunkSizeKey::of(&self.work, &key, total);
-        let broken = |error: essaim::store::StoreError| Fail::of(&error, error.hint());
-        if let Some(StoredChunkSize { block, nanos }) =
-            self.sizes.map(|sizes| sizes.chunk_size(key)).transpose().map_err(broken)?.flatten()
-        {
-            let block = NonZeroU64::new(block);
+        let broken = |error: StoreError| Fail::of(&error, error.hint());
+        // The size may have been chosen for a higher limit on memory.
+        let known = self.known_size(key).map_err(broken)?;
+        if let Some(size) = known.filter(|size| size.block <= input.max_chunk()) {
+            let (block, nanos, chosen) =
+                (NonZeroU64::new(size.block), size.nanos, Some((key, size)));
             let (origin, trouble) = (Origin::Remembered, None);
-            return Ok(SizeChoice { method, unit, block, nanos, origin, trouble });
+            return Ok(SizeChoice { method, unit, block, nanos, origin, trouble, chosen });
         }
         let mut sizer = ChunkSizer::new(input);
         let tried = on_large_stack(|| self.run_pieces(&mut sizer, &mut sample));
@@ -240,12 +246,23 @@ impl Trial<'_> {
         }
         let trouble = failure.map(|failure| printable_line(&first_line(&failure)));
         let origin = if is_measured || total == 1 { Origin::Measured } else { Origin::Estimated };
+        let size = StoredChunkSize { block: block.get(), nanos };
         if let (Some(sizes), Origin::Measured) = (self.sizes, origin) {
-            sizes
-                .put_chunk_size(key, StoredChunkSize { block: block.get(), nanos })
-                .map_err(broken)?;
+            sizes.put_chunk_size(key, size).map_err(broken)?;
         }
-        Ok(SizeChoice { method, unit, block: Some(block), nanos, origin, trouble })
+        let (block, chosen) = (Some(block), Some((key, size)));
+        Ok(SizeChoice { method, unit, block, nanos, origin, trouble, chosen })
+    }
+
+    /// Returns the chunk size of earlier jobs with the same work. An unfinished job comes first,
+    /// even without the cache: only equal chunks let the run continue it.
+    fn known_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, StoreError> {
+        let unfinished = self.home.map(SavedJob::all).transpose()?.unwrap_or_default();
+        let mut sizes = unfinished.iter().filter_map(|saved| Remembered::of(saved).size);
+        match (sizes.find(|(other, _)| *other == key), self.sizes) {
+            (None, Some(sizes)) => sizes.chunk_size(key),
+            (found, _) => Ok(found.map(|(_, size)| size)),
+        }
     }
 
     /// Runs the first chunk of the job, which is `len` units long. A sample may fail although whole

@@ -308,7 +308,9 @@ fn with_long_fold(server: &Server, last: &str) -> String {
 fn a_fold_that_fails_late_tells_why_and_unread_folds_block_nothing() {
     let world = World::new("folds");
     let server = Server::new(&world);
-    let problem = server.call("GET", &with_long_fold(&server, "unreachable"), b"").json(409);
+    let failing = with_long_fold(&server, "unreachable");
+    let problem = server.call("GET", &failing, b"").json(409);
+    assert_eq!(server.get(failing.trim_end_matches("/output"))["state"], "failed");
     assert!(
         problem["message"].as_str().unwrap().starts_with("folding the outputs failed"),
         "{problem}"

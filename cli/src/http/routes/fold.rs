@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use essaim::blob::Blob;
-use essaim::node::{Ordered, Segment};
+use essaim::node::{Ordered, Segment, record_fold};
 use essaim::store::free_bytes;
 use essaim_worker::{Failure, StopFlag};
 
@@ -17,6 +17,7 @@ use crate::http::api::Api;
 use crate::http::monitor::gone;
 use crate::http::problem::Problem;
 use crate::jobs::stored_fold;
+use crate::run::output::{fold_failure, not_folded};
 
 /// Returns the result of the program's function `reduce`, for a job that does not run any more. The
 /// fold stops if the future is dropped.
@@ -36,7 +37,7 @@ pub async fn fold(api: Arc<Api>, segment: Segment) -> Result<Blob, Problem> {
     }
     let is_stored = api.monitor.find(&job.to_string()).await?.stored;
     let (permit, stopper) = (Arc::clone(&api.folds).acquire_owned().await, Stopper::default());
-    let stop = stopper.0.clone();
+    let (stop, shared) = (stopper.0.clone(), Arc::clone(&api));
     let run = move || {
         let _permit = permit;
         let failed = |fail: Fail| {
@@ -49,15 +50,26 @@ pub async fn fold(api: Arc<Api>, segment: Segment) -> Result<Blob, Problem> {
         let file = Arc::new(api.files.scratch().map_err(of_disk)?);
         let left = free_bytes(api.monitor.node.home().dir()).map_err(of_disk)? / 2;
         let to = Limited { file: Arc::clone(&file), left };
+        let home = api.monitor.node.home();
         match fold.run(Ordered::new(std::iter::once(segment)), to, &stop) {
             Ok(()) => {
+                record_fold(home, job, None);
                 Ok(Blob::File { offset: 0, len: file.metadata().map_err(of_disk)?.len(), file })
             }
             Err(Failure::Sink { .. }) => Err(of_disk(io::ErrorKind::StorageFull.into())),
-            Err(failure) => Err(failed(failure.note().diagnostic().into())),
+            Err(failure) => {
+                let note = fold_failure(&failure);
+                if !stop.is_stopped() {
+                    record_fold(home, job, Some(&note));
+                }
+                Err(Problem::of(StatusCode::CONFLICT, &not_folded(&note)))
+            }
         }
     };
-    tokio::task::spawn_blocking(run).await?
+    let folded = tokio::task::spawn_blocking(run).await?;
+    // The state of the job depends on the fold.
+    shared.monitor.refresh().await;
+    folded
 }
 
 /// Stops a fold when its client has gone.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
-use essaim_jobs::Diagnostic;
+use essaim_jobs::{Diagnostic, FailureNote};
 use essaim_worker::{Program, StopFlag};
 use serde_json::json;
 use tokio::sync::oneshot;
@@ -20,14 +20,14 @@ use tokio::sync::oneshot;
 use self::notices::NoticeLog;
 use self::summary::Summary;
 use super::combine::{CombineEvent, CombineJobs, CombineSetup};
-use super::output::{Destination, Folding, OutputError, write_outputs};
+use super::output::{Destination, Folding, OutputError, note_of, write_outputs};
 use super::progress::ProgressView;
 use super::segments::{Event, Segments, StreamInput};
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts};
 use essaim::control::{Call, Request, Requests};
-use essaim::node::{Fold, Job, Node};
+use essaim::node::{Fold, Job, Node, record_fold};
 
 pub use self::control::respond;
 pub use self::detach::detach;
@@ -67,6 +67,8 @@ pub struct Followed {
 enum Stop {
     /// The job has ended, or the reader of the job's output has closed the pipe.
     Over(Fail),
+    /// The outputs could not be folded into one result, so the job has failed.
+    NotFolded(Fail, FailureNote),
     /// The job continues without this node.
     Left(Fail),
     /// The user does not want to wait until the job is handed over to its peers.
@@ -75,7 +77,8 @@ enum Stop {
 
 impl Stop {
     fn into_fail(self) -> Fail {
-        let (Stop::Over(fail) | Stop::Left(fail) | Stop::Now(fail)) = self;
+        let (Stop::Over(fail) | Stop::NotFolded(fail, _) | Stop::Left(fail) | Stop::Now(fail)) =
+            self;
         fail
     }
 }
@@ -105,9 +108,10 @@ pub async fn follow_to_end(
     let me = node.net().node();
     let (mut segments, queue) = Segments::new(job, stream, combine, me);
     let view = ProgressView::new(console, lends, copies);
-    let writer_stop = stop.clone();
+    let (writer_stop, folds) = (stop.clone(), fold.is_some());
     std::thread::spawn(move || {
-        let program = fold.map(|compile| compile()).transpose().map_err(OutputError::Failed);
+        let program = fold.map(|compile| compile()).transpose();
+        let program = program.map_err(|fail| OutputError::NotFolded(note_of(&fail)));
         let done = program.and_then(|program| {
             let fold = program.map(|program| Folding { fold: Fold { program, spec }, combiner });
             write_outputs(queue, to, fold, &writer_stop)
@@ -124,11 +128,17 @@ pub async fn follow_to_end(
         is_handed_over: false,
         time_limit,
         is_out_of_time: false,
+        folds,
+        has_combining_failed: false,
     };
     let outcome = follower.run(&mut requests, &mut interrupts, writing).await;
     let job_took = opened.elapsed();
     stop.stop();
     requests.close().await;
+    if let Err(Stop::NotFolded(_, note)) = &outcome {
+        let record = |job| record_fold(node.home(), job, Some(note));
+        tokio::task::block_in_place(|| segments.latest_jobs().into_iter().for_each(record));
+    }
     let (total, combined) = (segments.total(), segments.combined());
     let forgotten = segments.forget(&node, matches!(outcome, Err(Stop::Left(_) | Stop::Now(_))));
     match outcome {
@@ -137,7 +147,7 @@ pub async fn follow_to_end(
         _ => interrupts.shut_down(node).await,
     }
     let failures = segments.failures().error(outcome.is_ok());
-    if let (Err(Stop::Over(_)), Some(failures)) = (&outcome, &failures) {
+    if let (Err(Stop::Over(_) | Stop::NotFolded(..)), Some(failures)) = (&outcome, &failures) {
         let fields = json!({ "message": failures.to_string() });
         console.report(format!("essaim: {failures}"), "failures", fields);
     }
@@ -169,6 +179,10 @@ struct Follower<'a> {
     time_limit: Option<TimeLimit>,
     /// True if the run was stopped because its time is over.
     is_out_of_time: bool,
+    /// True if the outputs are folded into one result.
+    folds: bool,
+    /// True if the failure that ends the run is one of the jobs that combine outputs.
+    has_combining_failed: bool,
 }
 
 impl Follower<'_> {
@@ -189,13 +203,19 @@ impl Follower<'_> {
                 let NoticeLog { summary, failure, .. } = self.notices;
                 let home = self.node.home();
                 let done = outcome::check(self.segments, written, failure, home).map(|()| summary);
-                return match self.time_limit.filter(|_| self.is_out_of_time) {
-                    Some(limit) => {
-                        let progress = self.segments.total().progress;
-                        done.map_err(|_| Stop::Over(limit.error(&progress)))
+                let limit = self.time_limit.filter(|_| self.is_out_of_time);
+                let progress = self.segments.total().progress;
+                let is_fold_cut =
+                    limit.is_some() && self.folds && progress.sealed == progress.chunks;
+                return done.map_err(|stop| {
+                    match limit.map_or(stop, |limit| Stop::Over(limit.error(&progress))) {
+                        Stop::Over(fail) if is_fold_cut || self.has_combining_failed => {
+                            let note = note_of(&fail);
+                            Stop::NotFolded(fail, note)
+                        }
+                        stop => stop,
                     }
-                    None => done,
-                };
+                });
             }
             tokio::select! {
                 _ = tick.tick() => {
@@ -210,7 +230,7 @@ impl Follower<'_> {
                     let done = done.map_err(|_| node_stopped())?;
                     match done {
                         Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed) => {}
-                        Err(OutputError::Failed(_)) => self.segments.cancel(self.node).await,
+                        Err(OutputError::Failed(_) | OutputError::NotFolded(_)) => self.segments.cancel(self.node).await,
                         // The outputs can be written later.
                         Err(_) => self.segments.leave(self.node, Duration::ZERO).await,
                     }
@@ -247,6 +267,7 @@ impl Follower<'_> {
             }
             Event::Combine(event) => {
                 if let Some(fail) = self.handle_combine(event).await {
+                    self.has_combining_failed |= self.notices.failure.is_none();
                     self.notices.failure.get_or_insert(fail);
                     self.segments.cancel(self.node).await;
                 }

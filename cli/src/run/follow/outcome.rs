@@ -10,7 +10,7 @@ use super::Stop;
 use crate::fail::Fail;
 use crate::format::{count, size};
 use crate::interrupts::INTERRUPTED;
-use crate::run::output::OutputError;
+use crate::run::output::{OutputError, not_folded};
 use crate::run::segments::{Outcome, Segments};
 use essaim::node::{End, Job};
 use essaim::store::Home;
@@ -32,6 +32,7 @@ pub fn check(
             segments.take_trouble().map_or(Ok(()), |trouble| Err(Stop::Over(trouble)))
         }
         (_, Err(OutputError::Failed(fail))) => Err(Stop::Over(fail)),
+        (_, Err(OutputError::NotFolded(note))) => Err(Stop::NotFolded(not_folded(&note), note)),
         (_, Err(OutputError::Lost(_))) => Err(Stop::Left(left(segments, home))),
         (_, Err(OutputError::Refused(fail))) => Err(Stop::Left(to_be_written(fail, segments))),
         (_, Err(OutputError::Full(message))) => Err(Stop::Left(needs_space(message, segments))),

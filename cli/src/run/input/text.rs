@@ -77,6 +77,7 @@ impl InputCutter<'_> {
                 // The cut depends on the time, too: the chosen size is not remembered.
                 let trial = Trial {
                     sizes: None,
+                    home: None,
                     spec: self.trial.spec.clone(),
                     work: Vec::new(),
                     // More of the first chunk may come.

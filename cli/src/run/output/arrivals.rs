@@ -8,7 +8,7 @@ use std::{io, iter};
 
 use serde_json::json;
 
-use super::files::write_out_files;
+use super::files::ChunkFiles;
 use super::job_log::JobLog;
 use super::{OutputError, unreadable};
 use crate::console::Console;
@@ -24,8 +24,8 @@ pub type Thread = (JoinHandle<Result<(), OutputError>>, SyncSender<Option<Segmen
 pub struct Arrivals {
     /// Log with one line per chunk, if there is one.
     pub log: Option<JobLog>,
-    /// True if output files are written to the paths that the user has chosen for them.
-    pub has_out_files: bool,
+    /// Writer of output files, if they go to the paths that the user has chosen for them.
+    pub out_files: Option<ChunkFiles>,
     /// Settings for messages. With `--verbose`, standard error is shown.
     pub console: Console,
     /// First error that can concern a single chunk, such as a wrong output. The files of the others
@@ -39,7 +39,7 @@ impl Arrivals {
     /// # Errors
     /// Returns an error if the thread cannot be started.
     pub fn start(mut self) -> Result<Option<Thread>, OutputError> {
-        if self.log.is_none() && !self.has_out_files && !self.console.is_verbose() {
+        if self.log.is_none() && self.out_files.is_none() && !self.console.is_verbose() {
             return Ok(None);
         }
         let (sender, segments) = sync_channel::<Option<Segment>>(0);
@@ -64,6 +64,8 @@ impl Arrivals {
             let handled = self.handle(segment, &mut labels, chunk, &sealed);
             self.postpone(handled)?;
         }
+        let logged = self.log.as_mut().map_or(Ok(()), |log| log.add_fatal(segment, &mut labels));
+        self.postpone(logged)?;
         self.flush()
     }
 
@@ -98,9 +100,9 @@ impl Arrivals {
         if self.console.is_verbose() {
             self.show(labels, chunk, &sealed.stderr());
         }
-        if self.has_out_files && !sealed.failed {
+        if let Some(to) = self.out_files.as_ref().filter(|_| !sealed.failed) {
             let files = sealed.written().map_err(|e| unreadable(&e))?.files;
-            write_out_files(segment, labels, chunk, &files)?;
+            to.write_out_files(segment, labels, chunk, &files)?;
         }
         Ok(())
     }

@@ -2,8 +2,9 @@
 //! that has the same content already stays as it is.
 
 use std::fs::{self, File};
-use std::io::{ErrorKind, Read};
+use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
@@ -13,6 +14,7 @@ use essaim_jobs::{OutFile, bounds};
 use super::sink::new_beside;
 use super::{OutputError, copy, not_written, unreadable};
 use crate::fail::Fail;
+use crate::used_files::UsedFiles;
 use essaim::blob::{Blob, PIECE};
 use essaim::node::{ChunkLabels, Segment};
 
@@ -45,59 +47,95 @@ pub fn check_place(path: &Path) -> Result<(), Fail> {
     Ok(())
 }
 
-/// Writes the files of a chunk to the paths that the user has chosen with `--out-file` and
-/// `--collect`. `files` are all files in the output of the chunk, with their paths.
-pub fn write_out_files(
-    segment: &Segment,
-    labels: &mut ChunkLabels,
-    chunk: u32,
-    files: &[(String, Blob)],
-) -> Result<(), OutputError> {
-    for OutFile { path, destination } in &segment.manifest.out_files {
-        let Some(destination) = destination else { continue };
-        let mut replace = |path: &Arg| {
-            let replaced = labels.replace_in_path(chunk, path.as_str());
-            replaced.map_err(|error| OutputError::Failed(Fail::new(&error, error.hint())))
-        };
-        let (path, destination) = (replace(path)?, replace(destination)?);
-        // A value can end with a slash, but the name of a file cannot.
-        let destination: PathBuf = Path::new(&destination).components().collect();
-        let inside = archive_path(&path);
-        if !path.ends_with('/') {
-            let found = files.iter().find(|(path, _)| *path == inside);
-            let (_, file) = found.ok_or_else(|| unreadable(&malformed()))?;
-            write_file(&destination, file)?;
-            continue;
-        }
-        let folder = if inside.is_empty() { inside } else { inside + "/" };
-        for (path, file) in files {
-            if let Some(rest) = path.strip_prefix(&folder) {
-                write_inside(&destination, rest, file)?;
+/// Writer of the files of single chunks. A worker or a stream may name files that were not known
+/// before the job, so each file is checked again before it is replaced.
+#[derive(Clone, Debug, Default)]
+pub struct ChunkFiles {
+    /// Files that the command uses in other ways.
+    pub used: Arc<UsedFiles>,
+    /// Folder at which the paths of `--out-file` and `--collect` begin.
+    pub base: PathBuf,
+}
+
+impl ChunkFiles {
+    /// Writes the files of a chunk to the paths that the user has chosen with `--out-file` and
+    /// `--collect`. `files` are all files in the output of the chunk, with their paths.
+    pub fn write_out_files(
+        &self,
+        segment: &Segment,
+        labels: &mut ChunkLabels,
+        chunk: u32,
+        files: &[(String, Blob)],
+    ) -> Result<(), OutputError> {
+        for OutFile { path, destination } in &segment.manifest.out_files {
+            let Some(destination) = destination else { continue };
+            let mut replace = |path: &Arg| {
+                let replaced = labels.replace_in_path(chunk, path.as_str());
+                replaced.map_err(|error| OutputError::Failed(Fail::new(&error, error.hint())))
+            };
+            let (path, destination) = (replace(path)?, replace(destination)?);
+            // A value can end with a slash, but the name of a file cannot.
+            let destination: PathBuf = self.base.join(destination).components().collect();
+            let inside = archive_path(&path);
+            if !path.ends_with('/') {
+                let found = files.iter().find(|(path, _)| *path == inside);
+                let (_, file) = found.ok_or_else(|| unreadable(&malformed()))?;
+                self.write(&destination, file)?;
+                continue;
+            }
+            let folder = if inside.is_empty() { inside } else { inside + "/" };
+            for (path, file) in files {
+                if let Some(rest) = path.strip_prefix(&folder) {
+                    self.write_inside(&destination, rest, file)?;
+                }
             }
         }
+        Ok(())
     }
-    Ok(())
-}
 
-/// Writes a file into a folder. The machine that has run the chunk has chosen `path`, which begins
-/// at this folder. Therefore the path may not lead through a link, and so out of the folder.
-pub fn write_inside(folder: &Path, path: &str, content: &Blob) -> Result<(), OutputError> {
-    let path = folder.join(path);
-    let mut above = path.ancestors().skip(1).take_while(|above| *above != folder);
-    if let Some(link) = above.find(|above| above.is_symlink()) {
-        let message = format!("{} is a link, and would lead to another folder", link.display());
-        return Err(OutputError::Refused(Fail::new(message, "move it to another place")));
+    /// Writes a file into a folder. The machine that has run the chunk has chosen `path`, which begins
+    /// at this folder. Therefore the path may not lead through a link, and so out of the folder.
+    pub fn write_inside(
+        &self,
+        folder: &Path,
+        path: &str,
+        content: &Blob,
+    ) -> Result<(), OutputError> {
+        let path = folder.join(path);
+        let mut above = path.ancestors().skip(1).take_while(|above| *above != folder);
+        if let Some(link) = above.find(|above| above.is_symlink()) {
+            let message = format!("{} is a link, and would lead to another folder", link.display());
+            return Err(OutputError::Refused(Fail::new(message, "move it to another place")));
+        }
+        self.write(&path, content)
     }
-    write_file(&path, content)
-}
 
-/// Writes a file, unless it has the same content already. Creates the folders that contain it.
-pub fn write_file(path: &Path, content: &Blob) -> Result<(), OutputError> {
-    check_place(path).map_err(OutputError::Refused)?;
-    replace(path, content).map_err(|error| match error {
-        OutputError::Failed(fail) => OutputError::Refused(fail.in_context(path.display())),
-        other => other,
-    })
+    /// Writes a file, unless it has the same content already. Creates the folders that contain it.
+    pub fn write(&self, path: &Path, content: &Blob) -> Result<(), OutputError> {
+        self.check_unused(path)?;
+        check_place(path).map_err(OutputError::Refused)?;
+        replace(path, content).map_err(|error| match error {
+            OutputError::Failed(fail) => OutputError::Refused(fail.in_context(path.display())),
+            other => other,
+        })
+    }
+
+    /// Removes a file, if there is one. A folder stays.
+    pub fn remove(&self, path: &Path) -> Result<(), OutputError> {
+        if !fs::symlink_metadata(path).is_ok_and(|_| !path.is_dir()) {
+            return Ok(());
+        }
+        self.check_unused(path)?;
+        fs::remove_file(path).map_err(|error| {
+            let message = format!("cannot remove {}: {error}", path.display());
+            OutputError::Refused(Fail::new(message, "move it to another place"))
+        })
+    }
+
+    fn check_unused(&self, path: &Path) -> Result<(), OutputError> {
+        let hint = "choose a new folder for the files of all chunks with the option --results DIR";
+        self.used.check(path).map_err(|fail| OutputError::Refused(Fail::new(fail.parts().0, hint)))
+    }
 }
 
 fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
@@ -110,17 +148,6 @@ fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
     let mut file = new_beside(path).map_err(not_written)?;
     copy(content, &mut file)?;
     file.persist(path).map(drop).map_err(|error| not_written(error.error))
-}
-
-/// Removes a file, if there is one. A folder stays.
-pub fn remove_file(path: &Path) -> Result<(), OutputError> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound && !path.is_dir() => {
-            let message = format!("cannot remove {}: {error}", path.display());
-            Err(OutputError::Refused(Fail::new(message, "move it to another place")))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// True if the file exists and has exactly the given content.
@@ -164,14 +191,18 @@ mod tests {
         let [file, socket] = ["file", "socket"].map(|name| dir.path().join(name));
         fs::write(&file, "old").unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-        assert!(write_file(&file, &content("new")).is_ok());
+        assert!(ChunkFiles::default().write(&file, &content("new")).is_ok());
         assert_eq!(fs::read(&file).unwrap(), b"new");
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
 
         let _listener = UnixListener::bind(&socket).unwrap();
         for other in [dir.path(), &socket, &file.join("inside"), &dir.path().join("x".repeat(256))]
         {
-            assert!(is_refused(write_file(other, &content("new"))), "{}", other.display());
+            assert!(
+                is_refused(ChunkFiles::default().write(other, &content("new"))),
+                "{}",
+                other.display()
+            );
         }
         assert!(fs::metadata(&socket).is_ok_and(|about| !about.is_file()));
     }
@@ -186,9 +217,13 @@ mod tests {
         fs::write(other.join("file"), "other").unwrap();
         symlink(&other, out.join("folder")).unwrap();
         symlink(other.join("file"), out.join("file")).unwrap();
-        assert!(is_refused(write_inside(&out, "folder/new/file", &content("new"))));
-        assert!(write_inside(&out, "file", &content("new")).is_ok());
-        assert!(write_inside(&out, "a/b/file", &content("new")).is_ok());
+        assert!(is_refused(ChunkFiles::default().write_inside(
+            &out,
+            "folder/new/file",
+            &content("new")
+        )));
+        assert!(ChunkFiles::default().write_inside(&out, "file", &content("new")).is_ok());
+        assert!(ChunkFiles::default().write_inside(&out, "a/b/file", &content("new")).is_ok());
         assert_eq!(fs::read(out.join("file")).unwrap(), b"new");
         assert_eq!(fs::read(other.join("file")).unwrap(), b"other");
         assert_eq!(fs::read_dir(&other).unwrap().count(), 1);

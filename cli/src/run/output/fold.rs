@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use essaim_jobs::{FailureKind, FailureNote, bounds};
 use essaim_worker::{Failure, StopFlag};
 
 use super::sink::Sink;
@@ -38,11 +39,40 @@ pub fn fold(
         Err(Failure::Sink { .. }) => {
             Err(not_written(error.unwrap_or_else(|| io::ErrorKind::BrokenPipe.into())))
         }
-        Err(failure) => {
-            let fail = Fail::from(failure.note().diagnostic());
-            Err(OutputError::Failed(fail.in_context("folding the outputs failed")))
-        }
+        Err(failure) => Err(OutputError::NotFolded(fold_failure(&failure))),
     }
+}
+
+/// Describes the failure of a fold. The hints for chunks do not help: the fold reads all outputs,
+/// however small the chunks are, and no other machine runs it.
+pub fn fold_failure(failure: &Failure) -> FailureNote {
+    let raw = "--no-reduce prints the outputs as they are";
+    let hint = match failure {
+        Failure::OutOfMemory { bytes, .. } if *bytes < bounds::CHUNK_MEMORY_BYTES => {
+            let more = bytes.saturating_mul(4).min(bounds::CHUNK_MEMORY_BYTES).div_ceil(1 << 20);
+            format!(
+                "`reduce` needs more memory: run the command again with, say, --memory {more}MiB"
+            )
+        }
+        Failure::OutOfMemory { .. } => format!("no program can have more memory; {raw}"),
+        Failure::HostMemory { .. } => format!("free some memory on this machine; {raw}"),
+        _ => format!("the failure is in the program's function `reduce`; {raw}"),
+    };
+    let hint =
+        hint + "\nfinished chunks are not run again, except with --no-cache or an endless input";
+    FailureNote { hint, ..failure.note() }
+}
+
+/// Describes any other error that has kept the outputs from being folded.
+pub fn note_of(fail: &Fail) -> FailureNote {
+    let (message, hint) = fail.parts();
+    FailureNote::new(FailureKind::Worker, message, hint)
+}
+
+/// Returns the error for outputs that could not be folded.
+pub fn not_folded(note: &FailureNote) -> Fail {
+    let fail = Fail::new(note.diagnostic().message, &note.hint);
+    fail.in_context("folding the outputs failed")
 }
 
 /// Destination of the folded result, and the latest write error. The error distinguishes a full

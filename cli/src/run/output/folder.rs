@@ -10,13 +10,15 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::files::{remove_file, write_file, write_inside};
+use essaim_jobs::bounds;
+
+use super::files::ChunkFiles;
 use super::labels::Labels;
 use super::sink::new_beside;
 use super::{OutputError, unreadable};
 use crate::fail::Fail;
 use essaim::blob::Blob;
-use essaim::node::{ChunkLabel, Segment};
+use essaim::node::Segment;
 use essaim::store::SealedOutput;
 
 /// Maximum length of the chunk label in a file name, in bytes. File systems allow 255 bytes for the
@@ -26,24 +28,27 @@ const MAX_LABEL_BYTES: usize = 200;
 /// Folder with a separate file for each chunk's output.
 pub struct Folder {
     dir: PathBuf,
+    files: ChunkFiles,
     labels: Labels,
 }
 
 impl Folder {
+    /// Checks that the folder for the outputs can be written or created, and creates nothing.
+    ///
+    /// # Errors
+    /// Returns an error if the folder, or the nearest existing one above it, refuses a file.
+    pub fn check(dir: &Path) -> Result<(), Fail> {
+        let existing = dir.ancestors().find(|above| above.exists()).unwrap_or(Path::new("."));
+        new_beside(&existing.join("any")).map(drop).map_err(|error| refused(dir, &error))
+    }
+
     /// Opens the folder for the outputs, or creates it.
     ///
     /// # Errors
-    /// Returns an error if the folder cannot be created or written.
-    pub fn open(dir: &Path) -> Result<Folder, Fail> {
-        let refused = |error: io::Error| {
-            let hint = "--results takes a folder that you can write to; it is created if it does \
-                        not exist";
-            Fail::new(format!("cannot write into {}: {error}", dir.display()), hint)
-        };
-        fs::create_dir_all(dir).map_err(refused)?;
-        // A folder that refuses a file is found before any chunk is run.
-        new_beside(&dir.join("any")).map_err(refused)?;
-        Ok(Folder { dir: dir.to_owned(), labels: Labels::default() })
+    /// Returns an error if the folder cannot be created.
+    pub fn open(dir: &Path, files: ChunkFiles) -> Result<Folder, Fail> {
+        fs::create_dir_all(dir).map_err(|error| refused(dir, &error))?;
+        Ok(Folder { dir: dir.to_owned(), files, labels: Labels::default() })
     }
 
     /// Writes the output of a chunk to the folder. Files with the same content stay as they are.
@@ -53,56 +58,55 @@ impl Folder {
         chunk: u32,
         sealed: &SealedOutput,
     ) -> Result<(), OutputError> {
-        let name = self.name(segment, chunk);
-        let path = |extension: &str| self.dir.join(format!("{name}{extension}"));
+        let (label, files) = (self.labels.of(segment).of(chunk).name, &self.files);
+        let names = result_names(segment.number(chunk), label.as_deref());
+        let [plain, stdout, stderr, message] = names.map(|name| self.dir.join(name));
         let has_files = !segment.manifest.out_files.is_empty();
-        let [output, stderr, message] =
-            [path(if has_files { ".stdout" } else { "" }), path(".stderr"), path(".err")];
+        let output = if has_files { &stdout } else { &plain };
         if let Some(failure) = sealed.failure() {
             let text = failure.diagnostic().indented(0);
-            write_file(&message, &Blob::Memory(text.into()))?;
-            return remove_file(&output).and_then(|()| remove_file(&stderr));
+            files.write(&message, &Blob::Memory(text.into()))?;
+            return files.remove(output).and_then(|()| files.remove(&stderr));
         }
         let (printed, written) = (sealed.printed().map_err(|e| unreadable(&e))?, sealed.written());
         if has_files {
             // An earlier job without output files may have left a file with the name of the folder.
-            remove_file(&path(""))?;
+            files.remove(&plain)?;
             for (inside, file) in &written.as_ref().map_err(unreadable)?.files {
-                write_inside(&path(""), inside, file)?;
+                files.write_inside(&plain, inside, file)?;
             }
         }
-        remove_file(&message)?;
+        files.remove(&message)?;
         // An empty file would say nothing beside the others.
         if has_files && printed.is_empty() {
-            remove_file(&output)?;
+            files.remove(output)?;
         } else {
-            write_file(&output, &printed)?;
+            files.write(output, &printed)?;
         }
         let errors = written.unwrap_or_default().stderr;
         if errors.is_empty() {
-            remove_file(&stderr)
+            files.remove(&stderr)
         } else {
-            write_file(&stderr, &Blob::Memory(errors.into()))
+            files.write(&stderr, &Blob::Memory(errors.into()))
         }
-    }
-
-    fn name(&mut self, segment: &Segment, chunk: u32) -> String {
-        let mut name = format!("{:06}", segment.number(chunk));
-        if let Some(label) = file_name(&self.labels.of(segment).of(chunk)) {
-            let end =
-                (0..=MAX_LABEL_BYTES.min(label.len())).rev().find(|at| label.is_char_boundary(*at));
-            name.push('-');
-            name.push_str(&label[..end.unwrap_or(0)]);
-        }
-        name
     }
 }
 
-/// Formats the label of a chunk as part of a file name. Each special character becomes `_`.
-fn file_name(label: &ChunkLabel) -> Option<String> {
-    let is_plain = |c: char| c.is_alphanumeric() || ".,-+=@%~".contains(c);
-    let name = label.name.as_ref().filter(|name| !name.is_empty())?;
-    Some(name.chars().map(|c| if is_plain(c) { c } else { '_' }).collect())
+fn refused(dir: &Path, error: &io::Error) -> Fail {
+    let hint = "--results takes a folder that you can write to; it is created if it does not exist";
+    Fail::new(format!("cannot write into {}: {error}", dir.display()), hint)
+}
+
+/// Returns all names that the files of a chunk can have: without an extension, and with `.stdout`,
+/// `.stderr` and `.err`. Each special character of the chunk's label becomes `_`.
+pub fn result_names(number: u32, label: Option<&str>) -> [String; 4] {
+    let mut name = format!("{number:06}");
+    if let Some(label) = label.filter(|label| !label.is_empty()) {
+        let is_plain = |c: char| c.is_alphanumeric() || ".,-+=@%~".contains(c);
+        let label = label.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
+        name = format!("{name}-{}", bounds::cut(label, MAX_LABEL_BYTES));
+    }
+    ["", ".stdout", ".stderr", ".err"].map(|extension| format!("{name}{extension}"))
 }
 
 #[cfg(test)]
@@ -111,10 +115,9 @@ mod tests {
 
     #[test]
     fn a_label_in_a_file_name_has_no_special_characters() {
-        let file_name =
-            |name: &str| file_name(&ChunkLabel { name: Some(name.into()), bytes: None });
-        assert_eq!(file_name("0..10").as_deref(), Some("0..10"));
-        assert_eq!(file_name("a\tb c/../d*é").as_deref(), Some("a_b_c_.._d_é"));
-        assert_eq!(file_name(""), None);
+        let name = |label| result_names(7, Some(label))[0].clone();
+        assert_eq!(name("0..10"), "000007-0..10");
+        assert_eq!(name("a\tb c/../d*é"), "000007-a_b_c_.._d_é");
+        assert_eq!(name(""), "000007");
     }
 }

@@ -1,67 +1,98 @@
 //! Log with one line per finished chunk (`--joblog FILE`), in the format of GNU parallel's job log.
 //!
-//! Some columns are approximate. `JobRuntime` is processor time, the mean of a batch of chunks as
-//! its peer reports it, and `Starttime` is that time before the output was stored. Both are `-` for
-//! outputs of an earlier process or an earlier job. `Exitval` is 1 for every failed chunk, and
-//! `Signal` is always 0.
+//! `JobRuntime` is processor time, the mean of a batch of chunks as its peer reports it, and
+//! `Starttime` is that time before the output arrived. An unknown time is `-`, which GNU parallel
+//! accepts. A job stores all that its lines contain, so a later command can write them again.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, BufRead, BufReader, BufWriter, Seek, SeekFrom, Write};
-use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::collections::HashSet;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Duration;
 
-use essaim_jobs::{IntervalSet, printable_line};
+use essaim_jobs::{FailureKind, FailureNote, NodeId, Resource, printable_line};
 
 use super::{OutputError, not_written};
 use crate::fail::Fail;
 use crate::format::size;
+use crate::options::is_dash;
 use crate::peer_label::peer_label;
+use crate::stdio;
+use crate::used_files::check_writable;
 use essaim::node::{ChunkLabel, ChunkLabels, Segment};
-use essaim::store::SealedOutput;
+use essaim::store::{RunTimes, SealedOutput};
 
 const HEADER: &str = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n";
+/// Maximum length of a line in an existing log, in bytes. GNU parallel logs whole command lines.
+const MAX_LINE_BYTES: u64 = 4 << 20;
 
 /// Job log, open for appending.
 pub struct JobLog {
-    file: BufWriter<File>,
-    path: PathBuf,
-    /// Numbers of the chunks that already have a line in the log.
-    known: IntervalSet,
+    file: BufWriter<Box<dyn Write + Send>>,
+    /// [`identity`] of each line that an earlier command may have written for the same job.
+    known: HashSet<blake3::Hash>,
+}
+
+/// Run of a chunk, as far as a line of the log describes it.
+struct Run {
+    chunk: u32,
+    worker: NodeId,
+    times: Option<RunTimes>,
+    /// Length of the output in bytes, or the failure.
+    result: Result<u64, FailureNote>,
 }
 
 impl JobLog {
-    /// Opens a job log for writing. With `resume`, continues an existing log.
+    /// Checks that a log can be written, and changes no file. If `is_continued`, an existing file
+    /// must be a log.
     ///
     /// # Errors
     /// Returns an error if the file cannot be written, or is no log.
-    pub fn open(path: &Path, resume: bool) -> Result<JobLog, Fail> {
-        JobLog::begin(path, resume).map_err(|error| {
-            let hint = "--joblog takes a file that you can write to; a file to be continued must \
-                        be such a log";
-            Fail::new(format!("cannot write the log {}: {error}", path.display()), hint)
+    pub fn check(path: &Path, is_continued: bool) -> Result<(), Fail> {
+        let is_read = is_continued && path.is_file();
+        let checked = check_writable(path)
+            .and_then(|()| if is_read { read(path, |_, _| {}).map(drop) } else { Ok(()) });
+        checked.map_err(|error| refused(path, &error))
+    }
+
+    /// Opens a job log for writing. `continued` is the number of the job's first chunk, if an
+    /// earlier command may have logged a part of the job.
+    ///
+    /// With `appends`, all lines of the file stay. Otherwise only those stay that earlier jobs of
+    /// the same stream have written.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written, or is no log.
+    pub fn open(path: &Path, appends: bool, continued: Option<u32>) -> Result<JobLog, OutputError> {
+        JobLog::begin(path, appends, continued).map_err(|error| match error.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => failed(error),
+            _ => OutputError::Refused(refused(path, &error)),
         })
     }
 
-    /// Empties the log, because its lines belong to an earlier job.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be written.
-    pub fn start_anew(&mut self) -> Result<(), Fail> {
-        *self = JobLog::open(&self.path, false)?;
-        Ok(())
-    }
-
-    fn begin(path: &Path, resume: bool) -> io::Result<JobLog> {
-        let mut file =
-            OpenOptions::new().read(true).write(true).create(true).truncate(!resume).open(path)?;
-        let (known, end) = if resume { read(&file)? } else { (IntervalSet::new(), 0) };
-        // An incomplete last line is removed.
-        file.set_len(end)?;
-        file.seek(SeekFrom::Start(end))?;
-        if end == 0 {
-            file.write_all(HEADER.as_bytes())?;
+    fn begin(path: &Path, appends: bool, continued: Option<u32>) -> io::Result<JobLog> {
+        let (mut known, mut kept, mut end) = (HashSet::new(), Vec::new(), 0);
+        let is_file = !is_dash(path) && path.is_file();
+        if is_file && appends {
+            end = read(path, |_, line| known.extend(continued.map(|_| identity(line))))?;
+        } else if let Some(before @ 1..) = continued.filter(|_| is_file) {
+            read(path, |seq, line| kept.extend(line.iter().filter(|_| seq <= before.into())))?;
         }
-        Ok(JobLog { file: BufWriter::new(file), path: path.to_owned(), known })
+        let mut file: Box<dyn Write + Send> = if is_dash(path) {
+            Box::new(stdio::stdout()?)
+        } else {
+            let file = File::options().append(true).create(true).open(path)?;
+            // An incomplete last line is removed. Other commands may be appending whole lines.
+            if is_file && (!appends || ends_within_line(path)?) {
+                file.set_len(end)?;
+            }
+            Box::new(file)
+        };
+        if end == 0 {
+            file.write_all(&[HEADER.as_bytes(), &kept].concat())?;
+        }
+        Ok(JobLog { file: BufWriter::new(file), known })
     }
 
     /// Adds the line of a finished chunk, unless the log has it already.
@@ -75,12 +106,39 @@ impl JobLog {
         sealed: &SealedOutput,
         labels: &mut ChunkLabels,
     ) -> Result<(), OutputError> {
-        let number = segment.number(chunk);
-        if self.known.contains(number) {
+        let (times, result) = (segment.outputs.runs().times(chunk), sealed.failure());
+        let result = result.map_or(Ok(sealed.bytes.len()), Err);
+        self.write(segment, &Run { chunk, worker: sealed.worker, times, result }, labels)
+    }
+
+    /// Adds the line of the chunk whose failure has ended a job, if there is one.
+    ///
+    /// # Errors
+    /// Returns an error if the log cannot be written.
+    pub fn add_fatal(
+        &mut self,
+        segment: &Segment,
+        labels: &mut ChunkLabels,
+    ) -> Result<(), OutputError> {
+        let fatal = segment.outputs.runs().fatal();
+        let Some(fatal) = fatal.filter(|fatal| segment.outputs.get(fatal.chunk).is_none()) else {
+            return Ok(());
+        };
+        let times = Some(RunTimes { arrived: fatal.arrived, cpu: None });
+        let run = Run { chunk: fatal.chunk, worker: fatal.worker, times, result: Err(fatal.note) };
+        self.write(segment, &run, labels)
+    }
+
+    fn write(
+        &mut self,
+        segment: &Segment,
+        run: &Run,
+        labels: &mut ChunkLabels,
+    ) -> Result<(), OutputError> {
+        let line = line(segment, run, &labels.of(run.chunk));
+        if !self.known.is_empty() && self.known.contains(&identity(line.as_bytes())) {
             return Ok(());
         }
-        self.known.insert(number..number + 1);
-        let line = line(segment, number, sealed, &labels.of(chunk));
         self.file.write_all(line.as_bytes()).map_err(failed)
     }
 
@@ -93,6 +151,12 @@ impl JobLog {
     }
 }
 
+fn refused(path: &Path, error: &io::Error) -> Fail {
+    let hint =
+        "--joblog takes a file that you can write to; a file to be continued must be such a log";
+    Fail::new(format!("cannot write the log {}: {error}", path.display()), hint)
+}
+
 fn failed(error: io::Error) -> OutputError {
     match not_written(error) {
         OutputError::Full(_) => OutputError::Full("cannot write the log: the disk is full".into()),
@@ -100,23 +164,27 @@ fn failed(error: io::Error) -> OutputError {
     }
 }
 
-/// Returns the numbers of the chunks that have a line in the log. Also returns the position at
-/// which the last complete line ends.
+/// True if the last line of a file has no end.
+fn ends_within_line(path: &Path) -> io::Result<bool> {
+    let (file, mut last) = (File::open(path)?, [b'\n']);
+    file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
+    Ok(last != [b'\n'])
+}
+
+/// Calls `each` for the lines of a log with their `Seq`, and returns the position at which the last
+/// complete line ends. `parallel --joblog +FILE` writes logs without a heading.
 ///
 /// # Errors
 /// Returns an error if the file is no log.
-fn read(file: &File) -> io::Result<(IntervalSet, u64)> {
-    let (mut known, mut end) = (IntervalSet::new(), 0);
-    let mut reader = BufReader::new(file);
-    let mut line = Vec::new();
-    let other = || io::Error::new(io::ErrorKind::InvalidData, "the file is no log of a job");
-    while reader.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
-        let number = line
-            .split(|byte| *byte == b'\t')
-            .next()
-            .and_then(|seq| std::str::from_utf8(seq).ok()?.parse().ok());
-        match number {
-            Some(number) if end > 0 => known.insert(number..u32::saturating_add(number, 1)),
+fn read(path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::Result<u64> {
+    let (mut reader, mut line, mut end) = (BufReader::new(File::open(path)?), Vec::new(), 0);
+    let other = || io::Error::new(ErrorKind::InvalidData, "the file is no log of a job");
+    while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? > 0
+        && line.ends_with(b"\n")
+    {
+        let columns: Vec<&[u8]> = line.splitn(9, |byte| *byte == b'\t').collect();
+        match str::from_utf8(columns[0]).ok().and_then(|seq| seq.parse().ok()) {
+            Some(seq) if columns.len() == 9 => each(seq, &line),
             None if end == 0 && line == HEADER.as_bytes() => {}
             _ => return Err(other()),
         }
@@ -124,7 +192,35 @@ fn read(file: &File) -> io::Result<(IntervalSet, u64)> {
         line.clear();
     }
     // A short file of another kind must not be overwritten either.
-    if end == 0 && !HEADER.as_bytes().starts_with(&line) { Err(other()) } else { Ok((known, end)) }
+    let is_other = end == 0 && !HEADER.as_bytes().starts_with(&line);
+    if is_other || line.len() as u64 == MAX_LINE_BYTES { Err(other()) } else { Ok(end) }
+}
+
+/// Returns a hash of a line without its `Host`, which has the name of a machine only while the
+/// command knows it.
+fn identity(line: &[u8]) -> blake3::Hash {
+    let mut columns: Vec<&[u8]> = line.splitn(3, |byte| *byte == b'\t').collect();
+    columns.drain(1..columns.len().min(2));
+    blake3::hash(&columns.join(&b'\t'))
+}
+
+/// Returns `Exitval` and `Signal` for a failure. GNU parallel logs a job that it kills with -1 and
+/// the signal. So does this log for a program that has not ended by itself, with the signal that
+/// would have ended a native program in Linux.
+fn status(note: &FailureNote) -> (i32, u8) {
+    const ABRT: u8 = 6;
+    const KILL: u8 = 9;
+    const SEGV: u8 = 11;
+    const TERM: u8 = 15;
+    match (note.kind, note.limit.map(|limit| limit.resource)) {
+        // Older workers do not send the status, and no failure may look like a success.
+        (FailureKind::Exit, _) => (note.exit_status().filter(|it| *it != 0).unwrap_or(1), 0),
+        (FailureKind::Trap, _) => (-1, ABRT),
+        (FailureKind::StackOverflow, _) => (-1, SEGV),
+        (_, Some(Resource::Memory)) => (-1, KILL),
+        (FailureKind::Limit, _) => (-1, TERM),
+        _ => (-1, 0),
+    }
 }
 
 /// Describes the input of a chunk in one column: its value, its file name, or its length.
@@ -136,39 +232,59 @@ fn input_column(label: &ChunkLabel) -> String {
     }
 }
 
-fn line(segment: &Segment, number: u32, sealed: &SealedOutput, label: &ChunkLabel) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seconds = |time: Duration| format!("{:.3}", time.as_secs_f64());
-    let unknown = || "-".to_owned();
-    let begun = sealed.cpu.map_or_else(unknown, |took| seconds(now.saturating_sub(took)));
-    let took = sealed.cpu.map_or_else(unknown, |took| format!("{:.6}", took.as_secs_f64()));
-    let sent = label.bytes.map_or_else(unknown, |bytes| bytes.to_string());
-    let received = if sealed.failed { 0 } else { sealed.bytes.len() };
-    let (host, exit) = (peer_label(&sealed.worker), u8::from(sealed.failed));
+fn line(segment: &Segment, run: &Run, label: &ChunkLabel) -> String {
+    let seconds = |time: Option<Duration>, digits: usize| {
+        time.map_or_else(|| "-".to_owned(), |time| format!("{:.digits$}", time.as_secs_f64()))
+    };
+    let cpu = run.times.and_then(|times| times.cpu);
+    let begun = run.times.map(|times| times.arrived.saturating_sub(cpu.unwrap_or_default()));
+    let (begun, took) = (seconds(begun, 3), seconds(cpu, 6));
+    let sent = label.bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
+    let (received, (exit, signal)) = match &run.result {
+        Ok(bytes) => (*bytes, (0, 0)),
+        Err(note) => (0, status(note)),
+    };
+    let (seq, host) = (u64::from(segment.number(run.chunk)) + 1, peer_label(&run.worker));
     let (name, input) = (printable_line(segment.manifest.name.as_str()), input_column(label));
-    format!("{number}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t0\t{name} {input}\n")
+    format!(
+        "{seq}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t{signal}\t{name} {input}\n"
+    )
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
+    fn row(seq: u32) -> String {
+        format!("{seq}\t:\t-\t-\t0\t0\t0\t0\tx\n")
+    }
+
     #[test]
-    fn a_log_is_continued_after_its_last_complete_line() {
+    fn a_log_keeps_the_complete_lines_that_the_job_does_not_write_again() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
-        let open =
-            |resume| JobLog::open(&path, resume).map(|log| log.known.iter().collect::<Vec<_>>());
-        assert!(open(true).unwrap().is_empty(), "a new log");
-        std::fs::write(&path, format!("{HEADER}3\tx\n0\ty\n17")).unwrap();
-        assert_eq!(open(true).unwrap(), [0, 3]);
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), format!("{HEADER}3\tx\n0\ty\n"));
-        assert!(open(false).unwrap().is_empty());
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), HEADER);
+        let (one, four) = (row(1), row(4));
+        let opened = |before: &str, appends, continued| {
+            fs::write(&path, before).unwrap();
+            assert!(JobLog::open(&path, appends, continued).is_ok());
+            fs::read_to_string(&path).unwrap()
+        };
+        let cut = format!("{HEADER}{four}{one}17");
+        assert_eq!(opened(&cut, true, None), format!("{HEADER}{four}{one}"));
+        assert_eq!(opened(&cut, false, Some(3)), format!("{HEADER}{one}"));
+        assert_eq!(opened(&cut, false, Some(0)), HEADER);
+        assert_eq!(opened(&cut, false, None), HEADER);
+        assert_eq!(opened(&one, true, None), one, "a log without a heading");
+        assert_eq!(opened("Seq\tHo", true, None), HEADER);
         for other in ["something else\n", "short", "3\tx\n", &format!("{HEADER}{HEADER}")] {
-            std::fs::write(&path, other).unwrap();
-            assert!(open(true).is_err(), "{other:?}");
-            assert_eq!(std::fs::read_to_string(&path).unwrap(), other, "the file is unchanged");
+            fs::write(&path, other).unwrap();
+            assert!(JobLog::check(&path, true).is_err(), "{other:?}");
+            assert!(
+                JobLog::check(&path, false).is_ok() && JobLog::open(&path, true, None).is_err()
+            );
+            assert_eq!(fs::read_to_string(&path).unwrap(), other, "the file is unchanged");
         }
     }
 }

@@ -10,16 +10,19 @@ mod labels;
 mod sink;
 
 use std::io::{self, BufWriter, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
-use essaim_jobs::{OutFile, printable_line};
+use essaim_jobs::{FailureNote, OutFile, printable_line};
 use essaim_worker::StopFlag;
 use rustix::io::Errno;
 use serde_json::json;
 
 use self::arrivals::{Arrivals, in_step, no_thread};
+use self::files::ChunkFiles;
 use self::folder::Folder;
 use self::job_log::JobLog;
 use self::labels::{Labels, Tagger};
@@ -27,13 +30,16 @@ use self::sink::Sink;
 use super::combine::Combiner;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::options::OutputOptions;
+use crate::options::{OutputOptions, is_dash};
 use crate::stdio::unwritten;
+use crate::used_files::{UsedFiles, full_path};
 use essaim::blob::{Blob, PIECE};
 use essaim::node::{Fold, Lost, Ordered, Segment};
 use essaim::store::{JobRow, SealedOutput};
 
 pub use self::files::{check_folder, check_place};
+pub use self::fold::{fold_failure, not_folded, note_of};
+pub use self::folder::result_names;
 
 /// Reason why the output of a job is incomplete.
 pub enum OutputError {
@@ -50,6 +56,8 @@ pub enum OutputError {
     /// A file cannot be written to its place. The outputs are still stored on this machine, so the
     /// file can be written later.
     Refused(Fail),
+    /// The program has failed to fold the outputs into one result.
+    NotFolded(FailureNote),
     /// Any other error on this machine, such as a failure to read an output, or a closed pipe.
     Failed(Fail),
 }
@@ -62,12 +70,15 @@ pub struct Folding {
     pub combiner: Option<Combiner>,
 }
 
-/// Destination of the outputs, open for writing.
+/// Destination of a job's outputs. No file is touched before [`write_outputs`] opens it.
 pub struct Destination {
-    order: Order,
-    /// True if each line begins with the input of its chunk.
-    is_tagged: bool,
-    arrivals: Arrivals,
+    console: Console,
+    options: OutputOptions,
+    /// True if output files are written to the paths that the user has chosen for them.
+    has_out_files: bool,
+    files: ChunkFiles,
+    /// Number of the job's first chunk, if an earlier command may have logged a part of the job.
+    continued: Option<u32>,
 }
 
 /// Order and destination for writing the outputs.
@@ -78,25 +89,27 @@ enum Order {
 }
 
 impl Destination {
-    /// Opens the destination of a job's outputs. `resume` is true if an earlier run of the job may
-    /// have written a part.
+    /// Creates the destination of a job's outputs.
     ///
     /// # Errors
-    /// Returns an error if a file or a folder cannot be written.
-    pub fn open(
-        console: Console,
-        options: &OutputOptions,
-        resume: bool,
-    ) -> Result<Destination, Fail> {
-        let sink = || options.file.as_deref().map_or_else(Sink::stdout, Sink::file);
-        let order = match &options.folder {
-            Some(dir) => Order::Files(Folder::open(dir)?),
-            None if options.unordered => Order::ByArrival(sink()?),
-            None => Order::ByNumber(sink()?),
-        };
-        let log = options.job_log.as_deref().map(|path| JobLog::open(path, resume)).transpose()?;
-        let arrivals = Arrivals { log, has_out_files: false, console, failure: None };
-        Ok(Destination { order, is_tagged: options.tag, arrivals })
+    /// Returns an error if the outputs are to be printed, and standard output is closed.
+    pub fn new(console: Console, options: &OutputOptions) -> Result<Destination, Fail> {
+        if options.is_printed() {
+            Sink::stdout()?;
+        }
+        let (options, files) = (options.clone(), ChunkFiles::default());
+        Ok(Destination { console, options, has_out_files: false, files, continued: None })
+    }
+
+    /// Names the files that no file of a chunk may replace, and the folder at which the paths of
+    /// output files begin.
+    pub fn beside(self, used: Arc<UsedFiles>, base: PathBuf) -> Destination {
+        Destination { files: ChunkFiles { used, base }, ..self }
+    }
+
+    /// Continues the log of a job whose first chunk has the number `first_chunk`.
+    pub fn continuing(self, first_chunk: u32) -> Destination {
+        Destination { continued: Some(first_chunk), ..self }
     }
 
     /// Prepares the destination for the output files of the job.
@@ -104,36 +117,70 @@ impl Destination {
     /// # Errors
     /// Returns an error if there is no place for one of them.
     pub fn with_out_files(mut self, out_files: &[OutFile]) -> Result<Destination, Fail> {
-        if let Order::Files(_) = self.order {
+        if self.options.folder.is_some() {
             return Ok(self);
         }
-        self.arrivals.has_out_files = !out_files.is_empty();
+        self.has_out_files = !out_files.is_empty();
         out_files.iter().find_map(no_destination).map_or(Ok(self), Err)
     }
 
-    /// Prepares the destination for the output files of a stored job.
+    /// Prepares the destination for the output files and the log of a stored job.
     ///
     /// # Errors
-    /// Returns an error if there is no place for one of them. This includes a file whose name
+    /// Returns an error if there is no place for one of the files. This includes a file whose name
     /// contains a value of the input, if the job was submitted on another machine.
     pub fn with_files_of(self, job: &JobRow) -> Result<Destination, Fail> {
         let out_files = &job.manifest.body.out_files;
         let to = self.with_out_files(out_files)?;
         let mut paths = out_files.iter().flat_map(OutFile::paths);
         let needs_value = |path: &Arg| replace_in_path(path.as_str(), 0, b"", 0).is_err();
-        if job.remote && to.arrivals.has_out_files && paths.any(needs_value) {
+        if job.remote && to.has_out_files && paths.any(needs_value) {
             return Err(Fail::new(PlaceholderError::Unknown, PlaceholderError::Unknown.hint()));
         }
-        Ok(to)
+        Ok(to.continuing(job.manifest.body.first_chunk))
     }
 
-    /// Empties the job log, because its lines belong to an earlier job.
-    ///
-    /// # Errors
-    /// Returns an error if the log cannot be written.
-    pub fn start_anew(&mut self) -> Result<(), Fail> {
-        self.arrivals.log.as_mut().map_or(Ok(()), JobLog::start_anew)
+    /// Creates the files and folders. Blocks until a pipe has a reader.
+    fn open(self) -> Result<(Order, Arrivals), OutputError> {
+        let Destination { console, options, has_out_files, files, continued } = self;
+        let file = options.file.as_deref().filter(|_| !options.is_printed());
+        let sink = || file.map_or_else(Sink::stdout, Sink::file);
+        let order = match &options.folder {
+            Some(dir) => Folder::open(dir, files.clone()).map(Order::Files),
+            None if options.unordered => sink().map(Order::ByArrival),
+            None => sink().map(Order::ByNumber),
+        };
+        let order = order.map_err(OutputError::Refused)?;
+        let log = |path| JobLog::open(path, options.appends_log, continued);
+        let log = options.job_log.as_deref().map(log).transpose()?;
+        let out_files = has_out_files.then_some(files);
+        Ok((order, Arrivals { log, out_files, console, failure: None }))
     }
+}
+
+/// Checks that the file or folder for the outputs and the log can be written, and changes none of
+/// them. If `continues_log`, an existing file for the log must be a log.
+///
+/// # Errors
+/// Returns an error for the first place that cannot be written.
+pub fn check_destination(options: &OutputOptions, continues_log: bool) -> Result<(), Fail> {
+    match (&options.folder, &options.file) {
+        (Some(dir), _) => Folder::check(dir)?,
+        (None, Some(file)) if !options.is_printed() => Sink::check(file)?,
+        (None, _) => {}
+    }
+    let Some(log) = &options.job_log else { return Ok(()) };
+    if is_dash(log) && options.is_printed() {
+        let hint = "name a file for the log, or one for the output with -o";
+        return Err(Fail::new("the log and the output would both be printed", hint).with_status(2));
+    }
+    // The folder of the results is created before the log.
+    let (full, results) = (full_path(log), options.folder.as_deref().map(full_path));
+    let is_new = |dir: &Path| !dir.exists() && results.is_some_and(|it| it.starts_with(dir));
+    if is_dash(log) || full.parent().is_some_and(is_new) {
+        return Ok(());
+    }
+    JobLog::check(log, continues_log || options.appends_log)
 }
 
 /// Returns the error for an output file without a destination, if there are no folders for the
@@ -165,8 +212,8 @@ pub fn write_outputs(
     fold: Option<Folding>,
     stop: &StopFlag,
 ) -> Result<(), OutputError> {
-    let Destination { order, is_tagged, arrivals } = to;
-    let console = arrivals.console;
+    let (is_tagged, console) = (to.options.tag, to.console);
+    let (order, arrivals) = to.open()?;
     let (thread, sender) = arrivals.start()?.unzip();
     let segments = in_step(sender, segments);
     let written = match (order, fold) {

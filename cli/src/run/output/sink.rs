@@ -3,7 +3,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, IsTerminal, LineWriter, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::TerminalFilter;
@@ -73,6 +73,16 @@ impl Sink {
     pub fn stdout() -> Result<Sink, Fail> {
         let to = stdio::stdout().map_err(stdio::unwritten)?;
         Ok(Sink::Stdout(Stream::new(to, io::stdout().is_terminal())))
+    }
+
+    /// Checks that a file can be the destination of the output. A pipe is not opened: its reader
+    /// would take that for the end.
+    ///
+    /// # Errors
+    /// Returns the error of [`Sink::file`].
+    pub fn check(path: &Path) -> Result<(), Fail> {
+        let is_pipe = fs::metadata(path).is_ok_and(|about| about.file_type().is_fifo());
+        if is_pipe { Ok(()) } else { Sink::file(path).map(drop) }
     }
 
     /// Opens a file as the destination of the output.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
-use essaim_jobs::NodeId;
+use essaim_jobs::{JobId, NodeId};
 use serde_json::{Value, json};
 
 use self::queue::SegmentSender;
@@ -86,6 +86,8 @@ pub struct Segments {
     began: Instant,
     /// Index of the next chunk, counted across all jobs of the run.
     next_chunk: u32,
+    /// Identifier of the job that was submitted last.
+    latest: JobId,
     /// Total chunk counts and network traffic of the finished jobs deleted from the disk.
     forgotten: End,
     /// Number of finished jobs deleted from the disk.
@@ -121,6 +123,7 @@ impl Segments {
             sizing: Sizing::default(),
             began: Instant::now(),
             next_chunk: 0,
+            latest: job.id,
             forgotten: empty(),
             forgotten_count: 0,
             forgotten_bytes: 0,
@@ -140,6 +143,7 @@ impl Segments {
 
     fn push(&mut self, job: Job, bytes: u64) {
         self.queue.send(Segment::of(&job));
+        self.latest = job.id;
         self.next_chunk = job.manifest.first_chunk + job.manifest.chunks;
         let labels = ChunkLabels::new(Segment::of(&job));
         self.open.push_back(OpenSegment { job, labels, bytes, end: None });
@@ -427,6 +431,11 @@ impl Segments {
     /// Returns the jobs that are still running, or whose outputs have not been written yet.
     pub fn jobs(&self) -> impl Iterator<Item = &Job> {
         self.open.iter().map(|open| &open.job)
+    }
+
+    /// Returns the identifiers of [`Segments::jobs`], and that of the last job in any case.
+    pub fn latest_jobs(&self) -> BTreeSet<JobId> {
+        self.jobs().map(|job| job.id).chain([self.latest]).collect()
     }
 
     /// Returns the next unread message about a finished job. `at` is the index of the job.
