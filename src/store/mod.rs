@@ -25,6 +25,7 @@ mod partial_blob;
 mod programs;
 mod repair;
 mod result_cache;
+mod runs;
 mod saved_job;
 mod sealed_output;
 #[cfg(test)]
@@ -50,5 +51,6 @@ pub use partial_blob::PartialBlob;
 pub use programs::{ProgramName, Programs, ProgramsError, verified_program};
 pub use repair::Repair;
 pub use result_cache::CacheKey;
+pub use runs::{FatalFailure, RunTimes, Runs};
 pub use saved_job::{JobRow, SavedJob};
 pub use sealed_output::{SealedOutput, Written};
