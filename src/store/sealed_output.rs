@@ -42,7 +42,7 @@ impl SealedOutput {
     #[must_use]
     pub fn failure(&self) -> Option<FailureNote> {
         let decoded = || {
-            let bytes = self.bytes.read(0, legacy::FAILURE_BYTES).ok()?;
+            let bytes = self.bytes.read(0, bounds::FAILURE_BYTES).ok()?;
             decode(&bytes, bounds::FAILURE_BYTES).ok().or_else(|| legacy::failure(&bytes))
         };
         let unreadable = || {

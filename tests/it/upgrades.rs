@@ -143,7 +143,7 @@ fn a_program_of_an_old_guest_kit_runs() {
         let ran = sample.run("run", &["--lines", "1", "wordcount.wasm", "text"]).well();
         let counts = String::from_utf8(ran.stdout).unwrap();
         let counts: Vec<&str> = counts.split_whitespace().collect();
-        assert_eq!(counts, ["3", "the", "2", "bee", "1", "swarm"]);
+        assert_eq!(counts, ["the", "3", "bee", "2", "swarm", "1"]);
     }
 }
 

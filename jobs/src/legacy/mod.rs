@@ -7,4 +7,4 @@
 mod failure;
 pub mod manifest_2;
 
-pub use failure::{FAILURE_BYTES, failure};
+pub use failure::failure;
