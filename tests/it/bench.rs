@@ -30,7 +30,9 @@ fn workloads_are_measured_checked_and_reported() {
         let cases: Vec<_> =
             runs.iter().map(|run| (run["peers"].as_u64(), run["times"].as_u64())).collect();
         assert_eq!(cases, [(Some(1), Some(1)), (Some(2), Some(1)), (Some(2), Some(2))]);
-        assert!(work["sandbox"].as_f64().unwrap() > 0.0);
+        // The native code of a debug build is slower than the guest.
+        let sandbox = &work["sandbox"];
+        assert!(sandbox.is_null() || sandbox.as_f64().unwrap() > 0.85, "{sandbox}");
         for run in runs {
             let number = |value: &Value| value.as_f64().unwrap();
             let took = number(&run["seconds"]["median"]);
@@ -52,6 +54,18 @@ fn workloads_are_measured_checked_and_reported() {
     assert_eq!(std::fs::read_to_string(csv).unwrap().lines().count(), 1 + 3 * 3);
     let page = std::fs::read_to_string(html).unwrap();
     assert!(page.contains("<svg") && names.iter().all(|name| page.contains(name)));
+}
+
+#[test]
+fn speedups_without_a_run_on_one_peer_name_their_assumption() {
+    let world = World::new("bench-two");
+    let html = world.dir.path().join("b.html");
+    let words = ["--scale", "0.02", "--on", "2", "--strong", "fixed-1ms", "--html"];
+    let report = report(&world, &[&words[..], &[html.to_str().unwrap()]].concat());
+    assert_eq!(report["workloads"][0]["runs"][0]["speedup"], 2.0);
+    let page = std::fs::read_to_string(html).unwrap();
+    assert!(page.contains("2 peers count as 2 times as fast"), "{page}");
+    assert!(!page.contains("as fast on 2 peers as on one"), "an assumption is no headline");
 }
 
 #[test]

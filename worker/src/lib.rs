@@ -38,6 +38,7 @@ pub use input::{Input, Stretch};
 pub use inspect::ProgramInfo;
 pub use limits::StopFlag;
 pub use message::{Chunk, Compilation, ProgramId, Report, Request};
+pub use meter::thread_cpu;
 pub use pool::Pool;
 pub use program::{Outcome, PROGRAM_BYTES, Program};
 pub use sandbox::{Author, ChunkSpec, Data, DataFile, Handle, JobSpec};

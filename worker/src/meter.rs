@@ -39,7 +39,8 @@ impl Meter {
 }
 
 /// Returns the CPU time that the calling thread has used so far.
-pub(crate) fn thread_cpu() -> Duration {
+#[must_use]
+pub fn thread_cpu() -> Duration {
     Duration::from_nanos(thread_cpu_nanos(Instant::now()))
 }
 

@@ -70,7 +70,8 @@ impl Rounds {
             Spread::of(self.rounds.iter().map(|round| round.took.as_secs_f64()).collect())?;
         let native = Spread::of(self.native);
         let Round { chunks, phases, spans, .. } = self.rounds.swap_remove(self.rounds.len() / 2);
-        let speedup = one_peer.unwrap_or(seconds.median) * f64::from(case.times) / seconds.median;
+        let one_peer = one_peer.unwrap_or(seconds.median * f64::from(case.peers));
+        let speedup = one_peer * f64::from(case.times) / seconds.median;
         let speedup = possible(speedup, case.peers);
         let of_native = |native: Spread| possible(native.median / seconds.median, 1);
         let efficiency = native.map_or(speedup / f64::from(case.peers), of_native);

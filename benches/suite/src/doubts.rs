@@ -31,7 +31,7 @@ pub(crate) fn outliers(seconds: &[f64]) -> usize {
 }
 
 /// Returns a measured speed-up, or NaN if it is impossible. The work of one peer alone, or of as
-/// many native threads, was then slowed down by other programs.
+/// many native threads, was then slowed down by other programs, or by a debug build.
 pub(crate) fn possible(speedup: f64, peers: u16) -> f64 {
     if speedup <= POSSIBLE * f64::from(peers) { speedup } else { f64::NAN }
 }
@@ -41,7 +41,12 @@ impl Report {
     /// if there are none.
     #[must_use]
     pub fn doubts(&self) -> Option<Diagnostic> {
-        let reasons = [self.load_before(), self.varying_times(), self.impossible_figures()];
+        let reasons = [
+            self.load_before(),
+            self.varying_times(),
+            self.impossible_figures(),
+            self.impossible_costs(),
+        ];
         let reasons: Vec<String> = reasons.into_iter().flatten().collect();
         let hint = "close other programs, and measure again; more --rounds and a larger --scale \
                     help, too";
@@ -78,6 +83,17 @@ impl Report {
             n => format!(" and {}", count(n, "other measurement")),
         };
         Some(format!("the figures of {}{more} are impossible, and left out", on(&first)))
+    }
+
+    fn impossible_costs(&self) -> Option<String> {
+        let impossible = self.workloads.iter().filter(|it| it.sandbox.is_some_and(f64::is_nan));
+        let names: Vec<&str> = impossible.map(|workload| workload.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "the sandbox seemed faster than native code ({}), which is left out",
+                names.join(", ")
+            )
+        })
     }
 
     /// Returns all runs, each with the name of its workload.

@@ -34,7 +34,9 @@ pub struct Machine {
     pub version: &'static str,
     /// Start of the benchmark as a Unix time, in seconds.
     pub began: u64,
-    /// Mean number of busy threads in the minute before the benchmark. `None` if it is unknown.
+    /// Mean number of busy threads in the minute before the benchmark. If the benchmark has only
+    /// some of the machine's cores, their share of the threads counts. `None` if the number is
+    /// unknown.
     pub load: Option<f64>,
 }
 
@@ -47,8 +49,9 @@ pub struct Workload {
     pub about: String,
     /// Number of input items at the workload's base size. Weak scaling multiplies it.
     pub items: u64,
-    /// Factor by which the sandbox slows the workload down. It is the time of one sandboxed thread,
-    /// divided by that of one native thread. `None` without a native form.
+    /// Factor by which the sandbox slows the workload down. It is the processor time of one
+    /// sandboxed thread, divided by that of one native thread. `None` without a native form, and
+    /// NaN if the measured figure is impossible.
     pub sandbox: Option<f64>,
     /// Measured runs of the workload. Those of strong scaling come first, then those of weak
     /// scaling.
@@ -163,6 +166,13 @@ pub struct Span {
 }
 
 impl Report {
+    /// Returns the assumption behind the speed-ups if no run had one peer alone.
+    pub(crate) fn assumption(&self) -> Option<String> {
+        let runs = self.workloads.iter().flat_map(|workload| &workload.runs);
+        let fewest = runs.map(|run| run.peers).min().filter(|fewest| *fewest > 1)?;
+        Some(format!("one peer was not measured: {fewest} peers count as {fewest} times as fast"))
+    }
+
     /// Describes how often and with how much work the workloads were measured.
     pub(crate) fn conditions(&self) -> String {
         let rounds = match self.rounds {
@@ -186,13 +196,15 @@ impl Machine {
             .lines()
             .find_map(|line| line.strip_prefix("model name")?.split_once(": ").map(|(_, m)| m));
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+        let all = processors.lines().filter(|line| line.starts_with("processor")).count();
+        let share = f64::from(cores) / all.max(cores.into()) as f64;
         Machine {
             processor: model.unwrap_or(std::env::consts::ARCH).trim().to_owned(),
             cores,
             system: std::env::consts::OS.to_owned(),
             version: env!("CARGO_PKG_VERSION"),
             began: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
-            load: load.split(' ').next().and_then(|load| load.parse().ok()),
+            load: load.split(' ').next().and_then(|load| Some(load.parse::<f64>().ok()? * share)),
         }
     }
 }

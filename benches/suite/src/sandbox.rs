@@ -1,11 +1,12 @@
 //! Measurement of the sandbox's overhead. One thread computes a workload as a guest, and is
 //! compared with one native thread.
 
-use std::time::Instant;
-
 use bytes::Bytes;
-use essaim_worker::{ChunkSpec, Engine, EngineConfig, Interrupt, JobSpec, Program, StopFlag};
+use essaim_worker::{
+    ChunkSpec, Engine, EngineConfig, Interrupt, JobSpec, Program, StopFlag, thread_cpu,
+};
 
+use crate::doubts::possible;
 use crate::input::Input;
 use crate::native::{compute, pieces};
 use crate::workloads::Workload;
@@ -33,7 +34,7 @@ impl Guest {
     }
 
     /// Returns the factor by which the sandbox slows a workload down. It is the processor time of
-    /// the guest, divided by the time of a native thread.
+    /// the guest, divided by that of a native thread, or NaN if the figure is impossible.
     ///
     /// # Errors
     /// Returns an error if a run fails, which would be a bug.
@@ -43,15 +44,15 @@ impl Guest {
         spec.limits.millis = LIMIT_MS;
         let mut ratios = Vec::new();
         for _ in 0..TRIES {
-            let began = Instant::now();
+            let began = thread_cpu();
             compute(workload, &piece)?;
-            let native = began.elapsed();
+            let native = thread_cpu() - began;
             let input = Bytes::copy_from_slice(&piece);
             let ran = self.0.run(&spec, ChunkSpec::map(0), input, &StopFlag::default());
             let ran = ran.map_err(|(failure, _)| Error::Guest(failure))?;
             ratios.push(ran.cpu_micros as f64 / 1e6 / native.as_secs_f64().max(1e-9));
         }
         ratios.sort_by(f64::total_cmp);
-        Ok(ratios[ratios.len() / 2])
+        Ok(1.0 / possible(1.0 / ratios[ratios.len() / 2], 1))
     }
 }

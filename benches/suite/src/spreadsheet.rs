@@ -56,7 +56,7 @@ fn fields(workload: &Workload, run: &Run) -> [String; HEADING.len()] {
         optional(run.native.map(|native| native.median)),
         possible(run.speedup),
         possible(run.efficiency),
-        optional(workload.sandbox),
+        possible(workload.sandbox.unwrap_or(f64::NAN)),
         run.chunks.to_string(),
         split,
         start,

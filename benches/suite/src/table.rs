@@ -23,6 +23,9 @@ pub fn table(report: &Report) -> String {
     );
     let _ = writeln!(out, "{}", report.conditions());
     let _ = writeln!(out, "seconds with peers up and warm; last column: largest loss");
+    if let Some(assumption) = report.assumption() {
+        let _ = writeln!(out, "{assumption}");
+    }
     let words = "speed-up: against one peer; efficiency: against native code, if there is any";
     let _ = writeln!(out, "{words}\n");
     let heads = [

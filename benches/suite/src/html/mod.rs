@@ -45,6 +45,7 @@ pub fn page(report: &Report) -> String {
                     (tiles::tiles(&report.workloads))
                     (note_on_shared_cores(report))
                     (note_on_doubts(report))
+                    @if let Some(assumption) = report.assumption() { p class="note" { (assumption) } }
                     (tables::summary(report))
                     (speedups(report))
                     (efficiencies(report))
@@ -136,14 +137,15 @@ fn weak(workload: &Workload) -> Vec<&Run> {
     if runs.last().is_some_and(|run| run.peers > 1) { runs } else { Vec::new() }
 }
 
-/// Returns the lines of the speed-up plot, one per workload that has runs.
+/// Returns the lines of the speed-up plot. The first run of a workload is only the reference of the
+/// others, so a workload has a line if the speed-up of another run is known.
 fn lines(workloads: &[Workload], runs: fn(&Workload) -> Vec<&Run>) -> Vec<plot::Line<'_>> {
     let line = |(number, workload)| {
         let points = runs(workload).into_iter().map(|run| (run.peers, run.speedup));
         let points = points.filter(|(_, speedup)| speedup.is_finite() && *speedup > 0.0).collect();
         plot::Line { number, name: &workload.name, points }
     };
-    workloads.iter().enumerate().map(line).filter(|line| !line.points.is_empty()).collect()
+    workloads.iter().enumerate().map(line).filter(|line| line.points.len() > 1).collect()
 }
 
 fn speedups(report: &Report) -> Markup {
@@ -324,6 +326,40 @@ mod tests {
             "speed-up, efficiency, sandbox"
         );
         assert!(page.contains("Weak scaling") && page.contains("peer 2: "), "scaling and chunks");
+    }
+
+    #[test]
+    fn a_speedup_that_is_left_out_is_not_plotted() {
+        let plots = |peers, left_out: fn(u16) -> bool| {
+            let mut report = sample::report(peers);
+            for run in report.workloads[4].runs.iter_mut().filter(|run| left_out(run.peers)) {
+                run.speedup = f64::NAN;
+            }
+            speedups(&report).into_string()
+        };
+        let without = plots(2, |peers| peers == 2);
+        assert!(without.contains("mandelbrot") && !without.contains("primes"), "{without}");
+        // The names stand beside the points of the most peers.
+        let shorter = plots(4, |peers| peers == 4);
+        assert!(shorter.contains("primes, 2 peers") && !shorter.contains("primes, 4 peers"));
+        assert!(
+            shorter.contains(&format!("primes <tspan class=\"value\">{UNKNOWN}<")),
+            "{shorter}"
+        );
+        let leads = |plots: &str| plots.matches("class=\"lead\"").count();
+        assert_eq!(leads(&shorter) + 2, leads(&plots(4, |_| false)));
+    }
+
+    #[test]
+    fn an_impossible_cost_of_the_sandbox_is_left_out_everywhere() {
+        let mut report = sample::report(2);
+        report.workloads.retain(|workload| workload.name == "primes");
+        report.workloads[0].sandbox = Some(f64::NAN);
+        let page = page(&report);
+        assert!(!page.contains("the time of one thread, in the sandbox"), "{page}");
+        assert!(page.contains("faster than native code (primes), which is left out"), "{page}");
+        let csv = String::from_utf8(crate::csv(&report).unwrap()).unwrap();
+        assert!([page, csv, crate::table(&report)].iter().all(|text| !text.contains("NaN")));
     }
 
     #[test]

@@ -201,14 +201,14 @@ fn label_heights(scale: &Scale, lines: &[Line<'_>]) -> Vec<f64> {
 }
 
 /// Draws one workload's line in the plot, with its markers and name. The name stands at the height
-/// `label`.
+/// `label`, with the speed-up on the most peers.
 fn draw(scale: &Scale, line: &Line<'_>, label: f64) -> Markup {
     let Some(last) = line.points.last() else { return Markup::default() };
     let position = |(peers, speedup): &(u16, f64)| (scale.x(*peers), scale.y(*speedup));
     let mark = MARKS[line.number % MARKS.len()];
     let path: Vec<String> =
         line.points.iter().map(position).map(|(x, y)| format!("{x:.1} {y:.1}")).collect();
-    let end = position(last);
+    let (end, is_whole) = (position(last), last.0 == scale.max_peers);
     let (from, to) = (end.0 + 7.0, AREA.0 + 26.0);
     html! {
         g class={ "c" (line.number % COLOURS) } {
@@ -219,12 +219,14 @@ fn draw(scale: &Scale, line: &Line<'_>, label: f64) -> Markup {
                     title { (Text(line.name)) ", " (point.0) " peers: " (factor(point.1)) }
                 }
             }
-            path class="lead" d=(format!("M{from:.1} {:.1}L{:.1} {label:.1}H{to}", end.1, to - 7.0)) {}
+            @if is_whole {
+                path class="lead" d=(format!("M{from:.1} {:.1}L{:.1} {label:.1}H{to}", end.1, to - 7.0)) {}
+            }
             path class="mark" d=(mark) transform=(format!("translate({} {label:.1})", to + 6.0)) {}
             text class="name" x=(to + 16.0) y=(format!("{:.1}", label + 4.0)) {
                 title { (Text(line.name)) }
                 (Text(&shortened(line.name, NAME_CHARS))) " "
-                tspan class="value" { (factor(last.1)) }
+                tspan class="value" { (factor(if is_whole { last.1 } else { f64::NAN })) }
             }
         }
     }

@@ -22,7 +22,9 @@ pub fn tiles(workloads: &[Workload]) -> Markup {
     let native = native.map(|(workload, run)| (run.efficiency, workload.name.as_str()));
     let sandbox =
         workloads.iter().filter_map(|workload| Some((workload.sandbox?, workload.name.as_str())));
-    let speedup = figures(|run| run.speedup).filter(|_| most > 1);
+    let is_compared =
+        workloads.iter().flat_map(|workload| &workload.runs).any(|run| run.peers < most);
+    let speedup = figures(|run| run.speedup).filter(|_| is_compared);
     let running = figures(|run| run.phases.run / total(&run.phases));
     html! {
         div class="tiles" {
@@ -45,7 +47,7 @@ fn tile(mut figures: Vec<(f64, &str)>, format: fn(f64) -> String, caption: &str)
         [(_, only)] => (*only).to_owned(),
         [low, .., high] => format!("median; from {} to {}", named(*low), named(*high)),
     };
-    let median = format(figures[figures.len() / 2].0);
+    let median = format(figures[(figures.len() - 1) / 2].0.midpoint(figures[figures.len() / 2].0));
     html! { div { b { (median) } span { (caption) } small { (Text(&range)) } } }
 }
 
@@ -58,6 +60,7 @@ mod tests {
         let tile =
             |figures: &[(f64, &'static str)]| tile(figures.to_vec(), factor, "x").into_string();
         assert!(tile(&[]).is_empty() && tile(&[(f64::NAN, "a")]).is_empty());
+        assert!(tile(&[(1.0, "a"), (2.0, "b")]).contains("<b>1.50×"));
         assert!(tile(&[(1.5, "<a>")]).contains("1.50×</b><span>x</span><small>&lt;a&gt;<"));
         assert!(
             tile(&[(3.0, "c"), (1.0, "a"), (2.0, "b")])
