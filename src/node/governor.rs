@@ -3,7 +3,7 @@
 //! the lending hours. The number rises again only after the other programs have been quiet for 10
 //! s.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +13,14 @@ use std::time::{Duration, Instant};
 
 use essaim_worker::Workers;
 use serde::{Deserialize, Serialize};
-use sysinfo::{MINIMUM_CPU_UPDATE_INTERVAL, Pid, ProcessRefreshKind, ProcessesToUpdate, System};
+use sysinfo::MINIMUM_CPU_UPDATE_INTERVAL;
 use tokio::sync::watch;
 use utoipa::ToSchema;
 
 use super::admission::Admission;
 use super::failure::Watch;
 use super::hours::{Hours, Moment};
+use super::load::LoadMeter;
 use super::power::Power;
 
 /// Interval between measurements of the machine's load and power supply, if only idle cores are
@@ -141,7 +142,7 @@ pub struct Measurement {
     pub on_battery: bool,
     /// Local time of the measurement.
     pub moment: Moment,
-    /// Number of cores used by other programs.
+    /// Number of this node's cores that other programs use.
     pub others: f32,
 }
 
@@ -235,12 +236,13 @@ pub fn watch_machine(
     guard: Watch,
     is_crowded: Arc<AtomicBool>,
 ) -> std::io::Result<watch::Receiver<Lent>> {
-    let (mut machine, pause) = match governor.terms.when {
-        When::Idle => (Some(Machine::new(Arc::clone(&workers))?), MEASURE_EVERY),
-        // Without a meter, the messages do not say that the machine is busy.
-        When::Always => (Machine::new(Arc::clone(&workers)).ok(), SELDOM),
-    };
     let cores = governor.cores;
+    let meter = LoadMeter::new(Arc::clone(&workers), cores);
+    let (mut meter, pause) = match governor.terms.when {
+        When::Idle => (Some(meter?), MEASURE_EVERY),
+        // Without a meter, the messages do not say that the machine is busy.
+        When::Always => (meter.ok(), SELDOM),
+    };
     let mut measure = move |request: OwnerRequest, others: f32| {
         let now = Instant::now();
         // The power supply is not asked if it does not matter.
@@ -266,8 +268,8 @@ pub fn watch_machine(
             });
             if Instant::now() >= due {
                 due = Instant::now() + pause;
-                if let Some(machine) = &mut machine {
-                    others = machine.used_by_others();
+                if let Some(meter) = &mut meter {
+                    others = meter.used_by_others();
                     let (seconds, lent) = (pause.as_secs_f32(), sender.borrow().cores);
                     is_crowded.store(crowd.update(others, seconds, cores, lent), Ordering::Relaxed);
                 }
@@ -300,50 +302,6 @@ fn sleep_until(due: Instant, event: impl Future<Output = ()>) {
         && let Some(left) = due.checked_duration_since(Instant::now())
     {
         std::thread::park_timeout(left);
-    }
-}
-
-/// Meter for the number of cores used by other programs.
-struct Machine {
-    system: System,
-    workers: Arc<Workers>,
-    own: Option<Pid>,
-    /// Time of the latest load measurement.
-    measured: Instant,
-    /// Processor time used by each process of this node until the latest measurement, in
-    /// milliseconds.
-    used: HashMap<Pid, u64>,
-}
-
-impl Machine {
-    fn new(workers: Arc<Workers>) -> std::io::Result<Machine> {
-        let system = System::new().map_err(std::io::Error::other)?;
-        let own = sysinfo::get_current_pid().ok();
-        let mut machine =
-            Machine { system, workers, own, measured: Instant::now(), used: HashMap::new() };
-        // The first measurement covers an unknown time, and is discarded.
-        machine.used_by_others();
-        Ok(machine)
-    }
-
-    /// Returns the average number of cores used by other programs since the previous measurement.
-    fn used_by_others(&mut self) -> f32 {
-        let seconds = self.measured.elapsed().as_secs_f32().max(0.001);
-        self.measured = Instant::now();
-        self.system.refresh_cpu_usage();
-        let all = self.system.global_cpu_usage() / 100.0 * self.system.cpus().len() as f32;
-        let ours: Vec<Pid> =
-            self.workers.processes().into_iter().map(Pid::from_u32).chain(self.own).collect();
-        let kind = ProcessRefreshKind::nothing().without_tasks().with_cpu();
-        self.system.refresh_processes_specifics(ProcessesToUpdate::Some(&ours), true, kind);
-        let used = |pid: &Pid| Some((*pid, self.system.process(*pid)?.accumulated_cpu_time()));
-        let used: HashMap<Pid, u64> = ours.iter().filter_map(used).collect();
-        // A new process has used all of its time since the last measurement.
-        let since =
-            |(pid, millis): (&Pid, &u64)| millis.saturating_sub(*self.used.get(pid).unwrap_or(&0));
-        let own: u64 = used.iter().map(since).sum();
-        self.used = used;
-        (all - own as f32 / 1_000.0 / seconds).max(0.0)
     }
 }
 
