@@ -29,6 +29,7 @@ mod reachability;
 mod run;
 mod serve;
 mod shell;
+mod staying;
 mod stdio;
 mod swarm;
 mod terminal;
@@ -156,7 +157,7 @@ async fn run(
         Command::Cancel(cancel) => jobs::cancel(console, options, &cancel).await,
         Command::Peers(peers) => peers::peers(console, options, &peers).await,
         Command::Pair(pair) => pair::pair(console, options, pair.code.as_ref()).await,
-        Command::Swarm(keys) => swarm::manage(console, &options.swarm, &keys.action),
+        Command::Swarm(keys) => swarm::manage(console, options, &keys.action).await,
         Command::Explain(explain) => explain::explain(console, options, &explain).await,
         Command::Doctor => doctor::doctor(console, options).await,
         Command::Top => top::top(console, options).await,

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::console::Console;
 use super::fail::Fail;
 use super::node::{self, NodeOptions};
+use super::staying;
 
 /// Name of the private swarm that the first pairing creates.
 const NAME: &str = "own";
@@ -33,21 +34,26 @@ pub async fn pair(
                     `essaim pair` here without further words, and use the code there";
         return Err(Fail::new(message, hint));
     }
-    let swarm = match code {
+    let paired = match code {
         Some(code) => {
             console.report("essaim: looking for the other machine", "searching", json!({}));
-            let taken = pairing::take(code, &options.peers, &file).await;
-            taken.map_err(|error| failed(&error))?
+            pairing::take(code, &options.peers, &file).await.map_err(|error| failed(&error))
         }
-        None => give(console, options, &file).await?,
+        None => give(console, options, &file).await,
     };
-    let message = format!(
-        "essaim: paired: `essaim join` and `essaim run` now use the private swarm `{swarm}` on both \
-         machines\n  `essaim swarm leave` ends this"
-    );
-    let fields = json!({ "swarm": swarm.as_str(), "fingerprint": swarm.fingerprint() });
-    console.report(message, "paired", fields);
-    Ok(())
+    if let Ok(swarm) = &paired {
+        let message = format!(
+            "essaim: paired: the private swarm `{swarm}` is the default on both machines, for each \
+             `essaim join` and `essaim run` that starts from now on\n  `essaim swarm leave` ends this"
+        );
+        let fields = json!({ "swarm": swarm.as_str(), "fingerprint": swarm.fingerprint() });
+        console.report(message, "paired", fields);
+    }
+    // The key may be saved although the other machine has not confirmed it.
+    if let Ok(default) = SwarmName::read(&file) {
+        staying::report_default(console, options, &default).await;
+    }
+    paired.map(drop)
 }
 
 /// Shows a code, and gives the key of the current private swarm to the machine that uses the code.

@@ -181,7 +181,7 @@ fn list(
     known: &[PeerReputation],
     own: &HashSet<NodeId>,
 ) -> Result<(), Fail> {
-    let mut cores = 0;
+    let (mut cores, mut idle) = (0, 0);
     let width = found.keys().map(|node| peer_label(node).len()).max().unwrap_or(0).max(10);
     if !console.is_json() {
         print(format!(
@@ -191,7 +191,8 @@ fn list(
     }
     for (node, peer) in found {
         let seen = known.iter().find(|known| known.node == *node);
-        cores += u64::from(peer.advert.cores_spare);
+        cores += u64::from(peer.advert.cores);
+        idle += u64::from(peer.advert.cores_spare);
         let is_own = own.contains(node);
         print(if console.is_json() {
             json!(PeerReport::new(peer, is_own, seen)).to_string()
@@ -202,7 +203,7 @@ fn list(
     if !console.is_json() {
         let lend = if found.len() == 1 { "lends" } else { "lend" };
         let (peers, cores) = (count(found.len() as u64, "peer"), count(cores, "core"));
-        let message = format!("essaim: {peers} {lend} {cores}");
+        let message = format!("essaim: {peers} {lend} {cores}, {idle} of them free");
         console.report(message, "peers", json!({}));
     }
     Ok(())

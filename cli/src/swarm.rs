@@ -11,30 +11,44 @@ use serde_json::json;
 use super::args::swarm::SwarmAction;
 use super::console::{Console, print};
 use super::fail::Fail;
-use super::stdio;
+use super::node::NodeOptions;
+use super::{staying, stdio};
 
-/// Runs one subcommand of `essaim swarm`. `current` is the swarm that the other commands join.
+/// Runs one subcommand of `essaim swarm`, and names the running nodes that it leaves behind.
 ///
 /// # Errors
 /// Returns an error if a key file cannot be read or written.
-pub fn manage(console: Console, current: &SwarmName, action: &SwarmAction) -> Result<(), Fail> {
-    match action {
-        SwarmAction::New { name } => print_key(name),
-        SwarmAction::Show => show(console, current),
-        SwarmAction::Rotate { file } => rotate(console, file),
-        SwarmAction::Leave => leave(console),
-    }
+pub async fn manage(
+    console: Console,
+    options: &NodeOptions,
+    action: &SwarmAction,
+) -> Result<(), Fail> {
+    let swarm = match action {
+        SwarmAction::New { name } => print_key(name)?,
+        SwarmAction::Show => show(console, &options.swarm).map(|()| options.swarm.clone())?,
+        SwarmAction::Rotate { file } => rotate(console, file)?,
+        SwarmAction::Leave => {
+            leave(console)?;
+            staying::report_default(console, options, &SwarmName::default()).await;
+            return Ok(());
+        }
+    };
+    staying::report_key(console, options, &swarm).await;
+    Ok(())
 }
 
-/// Prints a new key. If standard output is a file, only its owner can read it afterwards.
-fn print_key(name: &SwarmName) -> Result<(), Fail> {
+/// Prints a new key, and returns its swarm. If standard output is a file, only its owner can read
+/// it afterwards.
+fn print_key(name: &SwarmName) -> Result<SwarmName, Fail> {
     let out = io::stdout();
     let is_file = fstat(&out).is_ok_and(|about| FileType::from_raw_mode(about.st_mode).is_file());
     if is_file {
         let owner_only = fchmod(&out, Mode::RUSR | Mode::WUSR);
         owner_only.map_err(|error| stdio::unwritten(error.into()))?;
     }
-    print(name.with_new_key().key_text().unwrap_or_default())
+    let new = name.with_new_key();
+    print(new.key_text().unwrap_or_default())?;
+    Ok(new)
 }
 
 /// Prints the name of a swarm, and the fingerprint of its key.
@@ -54,8 +68,8 @@ fn show(console: Console, swarm: &SwarmName) -> Result<(), Fail> {
     }
 }
 
-/// Replaces the key in a file.
-fn rotate(console: Console, file: &Path) -> Result<(), Fail> {
+/// Replaces the key in a file, and returns the new swarm.
+fn rotate(console: Console, file: &Path) -> Result<SwarmName, Fail> {
     let old = SwarmName::read(file).map_err(|error| Fail::new(&error, error.hint()))?;
     let new = old.with_new_key();
     new.write(file).map_err(|error| {
@@ -69,7 +83,7 @@ fn rotate(console: Console, file: &Path) -> Result<(), Fail> {
         file.display()
     );
     console.report(message, "rotated", json!({ "swarm": new.as_str(), "fingerprint": digits }));
-    Ok(())
+    Ok(new)
 }
 
 /// Removes the key of the private swarm that `essaim pair` has set as the default.
@@ -85,8 +99,8 @@ fn leave(console: Console) -> Result<(), Fail> {
             Fail::new(message, "delete the file yourself")
         }
     })?;
-    let message = "essaim: the default is the public swarm again; running nodes stay in the private \
-                   swarm until they are restarted";
+    let message =
+        "essaim: the default is the public swarm again, for commands that start from now on";
     console.report(message, "left-swarm", json!({}));
     Ok(())
 }

@@ -56,7 +56,7 @@ pub use hours::{HourRange, Hours, HoursError};
 pub use job_handle::{End, Job, OpenJob, Progress, Traffic};
 pub use opening::saved_progress;
 pub use outcome::{JobOutcome, outcomes};
-pub use own_nodes::runs_here;
+pub use own_nodes::{StartedNode, runs_here, started_here};
 pub use power::on_battery;
 pub use reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
 pub use snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot};
@@ -136,7 +136,7 @@ impl Node {
         let (net, events) = net::start(net::Config {
             seed,
             name: config.machine_name(),
-            swarm: config.swarm,
+            swarm: config.swarm.clone(),
             listen: config.listen,
             peers: config.peers,
             mdns: config.mdns,
@@ -172,7 +172,7 @@ impl Node {
             store: Arc::clone(config.home.store()),
             account: config.home.account(),
             ownership: Signed::sign(Ownership { swarm, node: me }, &author),
-            own_nodes: OwnNodes::new(me, named),
+            own_nodes: OwnNodes::new(me, config.home.dir(), &config.swarm, named),
         })?;
         let event_loop = tokio::spawn(event_loop.run(events, incoming));
         let event_loop = event_loop.map(|ended| ended.is_ok()).boxed().shared();

@@ -8,11 +8,13 @@ use std::collections::HashSet;
 use std::fs;
 use std::io;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use essaim_jobs::NodeId;
+use serde::{Deserialize, Serialize};
 
 use crate::machine::meeting_place;
+use crate::net::SwarmName;
 use crate::private_files;
 
 /// Name of the folder that lists the user's nodes on this machine.
@@ -24,6 +26,29 @@ const FOLDER: &str = "nodes";
 pub struct OwnNodes {
     me: NodeId,
     named: HashSet<NodeId>,
+}
+
+/// Node that the current user has started on this machine. It is the content of the node's file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StartedNode {
+    /// Identifier of the node, in hexadecimal.
+    pub peer: String,
+    /// Canonical path of the node's home folder.
+    pub home: PathBuf,
+    /// Name of the node's swarm.
+    pub swarm: String,
+    /// Identifier of the node's swarm, see [`SwarmName::id`].
+    pub swarm_id: [u8; 32],
+}
+
+/// Returns the nodes of the current user that run on this machine, and those that have crashed.
+/// Nodes of earlier releases are missing, because their files are empty.
+#[must_use]
+pub fn started_here() -> Vec<StartedNode> {
+    let files = meeting_place().and_then(|place| fs::read_dir(place.join(FOLDER)).ok());
+    let read = |file: fs::DirEntry| serde_json::from_slice(&fs::read(file.path()).ok()?).ok();
+    files.into_iter().flatten().flatten().filter_map(read).collect()
 }
 
 /// True if `node` runs on this machine and belongs to the current user. Also true after a crash of
@@ -39,19 +64,23 @@ fn file_of(node: &NodeId) -> Option<PathBuf> {
 }
 
 /// Creates the file that registers `node` as one of the user's nodes.
-fn register(node: &NodeId) -> io::Result<()> {
+fn register(node: &NodeId, home: &Path, swarm: &SwarmName) -> io::Result<()> {
     let Some(place) = meeting_place() else { return Ok(()) };
     private_files::folder(&place)?;
     let folder = place.join(FOLDER);
     private_files::folder(&folder)?;
-    private_files::write(&folder.join(node.to_string()), b"")
+    let (peer, home) = (node.to_string(), home.canonicalize()?);
+    let started = StartedNode { peer, home, swarm: swarm.as_str().into(), swarm_id: swarm.id() };
+    // JSON has no form for a path that is not UTF-8.
+    let content = serde_json::to_vec(&started).unwrap_or_default();
+    private_files::write(&folder.join(started.peer), &content)
 }
 
 impl OwnNodes {
     /// Registers this node as one of the user's nodes. `named` contains the nodes on other machines
     /// that the user has named as the user's own.
-    pub fn new(me: NodeId, named: HashSet<NodeId>) -> OwnNodes {
-        if let Err(error) = register(&me) {
+    pub fn new(me: NodeId, home: &Path, swarm: &SwarmName, named: HashSet<NodeId>) -> OwnNodes {
+        if let Err(error) = register(&me, home, swarm) {
             tracing::debug!(%error, "other nodes of this user take this one for a stranger");
         }
         OwnNodes { me, named }

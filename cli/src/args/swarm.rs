@@ -32,6 +32,7 @@ pub struct SwarmKeys {
 /// Run `essaim pair` on the first machine. It prints a code. Then run `essaim pair CODE` on the
 /// second machine. Afterwards, `essaim join` and `essaim run` use the same private swarm on both
 /// machines, until you run `essaim swarm leave`. You can add further machines in the same way.
+/// Commands that are already running stay in their swarm until you start them again.
 ///
 /// The second machine searches the local network for the first one. In another network, name an
 /// address of the first machine with --peer.

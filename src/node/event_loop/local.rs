@@ -9,7 +9,6 @@ use essaim_worker::Workers;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::machine_cores;
 use crate::machine::Memory;
 use crate::net::{self, Advert, Topic};
 use crate::node::admission::Admission;
@@ -106,7 +105,7 @@ impl LocalNode {
     pub(super) fn advert(&self, cores_spare: u16) -> Advert {
         Advert {
             cores_spare,
-            cores: machine_cores(),
+            cores: self.cpus,
             memory_bytes: Memory::now().available.min(self.memory_bytes),
             engine: self.engine_tag.clone(),
             rate_hint: 0,

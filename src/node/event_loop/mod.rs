@@ -105,6 +105,8 @@ pub struct EventLoop {
     /// Number of cores that the node currently lends. The reason is included if the node lends
     /// fewer cores than its owner allows.
     lent: watch::Receiver<Lent>,
+    /// Number of idle cores in this node's advert.
+    advertised: Option<u16>,
     /// True while other programs leave too few of the lent cores to this node.
     is_crowded: Arc<AtomicBool>,
     /// Authors whose shares of the disk the outputs of the worker pool use.
@@ -193,7 +195,7 @@ impl EventLoop {
         let lent = if cpus == 0 {
             watch::channel(Lent::default()).1
         } else {
-            let governor = Governor::new(terms, machine_cores());
+            let governor = Governor::new(terms, crate::machine::all_cpus());
             let guard = alarm.watch(NodeFailure::Governor);
             let (workers, power) = (Arc::clone(&pool), Power::new());
             let crowded = Arc::clone(&is_crowded);
@@ -228,6 +230,7 @@ impl EventLoop {
             status: StatusBoard::new(status, disk, gauges),
             idle_programs: IdlePrograms::default(),
             lent,
+            advertised: None,
             is_crowded,
             payers,
             reports,
@@ -253,9 +256,7 @@ impl EventLoop {
         let _guard = alarm.watch(NodeFailure::EventLoop);
         // Each node passes announcements on, as no node is connected to all others.
         self.node.net.subscribe(Topic::Jobs).await;
-        if self.node.lends {
-            self.advertise().await;
-        }
+        self.advertise().await;
         let mut timers = Timers::new();
         let mut leave_by = None;
         let mut reports = Vec::new();
@@ -307,6 +308,7 @@ impl EventLoop {
                     self.limit_kept();
                     self.share_threads();
                     self.report_status();
+                    self.advertise().await;
                     is_current = true;
                 }
                 _ = timers.record.tick() => {
@@ -358,9 +360,12 @@ impl EventLoop {
         }
     }
 
-    async fn advertise(&self) {
-        let cores = self.lent.borrow().cores;
-        self.node.net.advertise(self.node.advert(cores)).await;
+    /// Updates the advert of a node that lends cores, if its number of idle cores has changed.
+    async fn advertise(&mut self) {
+        let idle = self.status.idle_of(self.lent.borrow().cores);
+        if self.node.lends && self.advertised.replace(idle) != Some(idle) {
+            self.node.net.advertise(self.node.advert(idle)).await;
+        }
     }
 
     fn report_status(&mut self) {
@@ -369,9 +374,4 @@ impl EventLoop {
         self.status.set_announced(self.node.net.is_announced());
         self.status.report(&self.jobs, self.node.cpus, lent, self.connected.len());
     }
-}
-
-/// Returns the number of this machine's cores.
-fn machine_cores() -> u16 {
-    std::thread::available_parallelism().map_or(1, |n| n.get().min(usize::from(u16::MAX)) as u16)
 }

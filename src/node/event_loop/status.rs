@@ -64,6 +64,12 @@ impl StatusBoard {
         self.watchers.borrow().clone()
     }
 
+    /// Returns the number of the `lent` cores on which no chunk ran at the latest status.
+    pub(super) fn idle_of(&self, lent: u16) -> u16 {
+        let running: u64 = self.watchers.borrow().jobs.iter().map(|job| job.running).sum();
+        u64::from(lent).saturating_sub(running) as u16
+    }
+
     /// Adds newly finished chunks to the counters in the node's status.
     pub(super) fn on_finished(&mut self, results: &[(ChunkIndex, Leaf)]) {
         let failed = results.iter().filter(|(_, leaf)| matches!(leaf, Leaf::Failed(_))).count();
