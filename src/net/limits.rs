@@ -392,12 +392,14 @@ pub(super) const EARLY_EVENTS: usize = 1_024;
 /// Number of connected members from which on a node does not search the internet for more.
 /// Members at one public IP address count as one.
 pub(super) const MEMBERS_SOUGHT: usize = 4;
-/// Shortest and longest pause between two searches of the internet. The pause doubles after each
-/// search that finds no new address. A router lets a peer's packets in for about 30 seconds after
-/// this node has sent some to the peer. So two nodes behind such routers connect only if both dial
-/// at least that often.
+/// Shortest pause between two searches of the internet, and the longest for a node without members.
+/// Behind a router, such a node is found by nobody until it has searched.
 pub(super) const SEARCH_PAUSE: (Duration, Duration) =
-    (Duration::from_secs(5), Duration::from_secs(30));
+    (Duration::from_secs(5), Duration::from_mins(5));
+/// Interval at which a node with few members dials the addresses of its latest search. A router
+/// lets a peer's packets in for about 30 seconds after this node has sent some to the peer. So two
+/// nodes behind such routers connect only if one of them dials at least that often.
+pub(super) const DIAL_AGAIN: Duration = Duration::from_secs(25);
 /// Maximum number of addresses found on the internet that are dialled at once.
 pub(super) const DIALS_AT_ONCE: usize = 32;
 /// Maximum number of these addresses at one IP address. Several machines may share it.
@@ -413,8 +415,8 @@ pub(super) const REMEMBERED_PEERS: usize = 16;
 pub(super) const REMEMBERED_BYTES: u64 = 16 << 10;
 /// Time that remembered peers have to answer before the search of the internet begins.
 pub(super) const REMEMBERED_FIRST: Duration = Duration::from_secs(2);
-/// Interval between two announcements in BitTorrent's DHT (Mainline). They are forgotten after about
-/// half an hour.
+/// Longest pause between two announcements in BitTorrent's DHT (Mainline). They are forgotten after
+/// about half an hour.
 pub(super) const MAINLINE_ANNOUNCE: Duration = Duration::from_mins(15);
 /// Maximum duration of a lookup there, with the announcement.
 pub(super) const MAINLINE_LOOKUP: Duration = Duration::from_secs(15);
@@ -424,3 +426,5 @@ pub(super) const MAINLINE_ANSWERS: usize = 255;
 /// Time after which the client of that DHT is replaced. After 15 minutes, it would begin to answer
 /// the queries of others.
 pub(super) const MAINLINE_CLIENT: Duration = Duration::from_mins(10);
+/// Longest pause between two lookups during which the client keeps running.
+pub(super) const MAINLINE_IDLE: Duration = Duration::from_mins(2);

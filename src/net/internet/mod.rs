@@ -7,12 +7,13 @@
 //! is decided after the connection, as for all other peers. `docs/internet.md` describes what
 //! strangers see, and what they can do.
 //!
-//! `dht_client` asks the nodes of the DHT. `remembered` contains the peers of earlier starts, which
-//! come first.
+//! `dht_client` asks the nodes of the DHT, at the times that `schedule` chooses. `remembered`
+//! contains the peers of earlier starts, which come first.
 
 mod candidates;
 mod dht_client;
 mod remembered;
+mod schedule;
 #[cfg(test)]
 mod tests;
 
@@ -29,11 +30,12 @@ use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use mainline::Id;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use self::candidates::Candidates;
 use self::dht_client::DhtClient;
 use self::remembered::RememberedPeers;
+use self::schedule::Schedule;
 use super::commands::{Client, Command, PeerInfo};
 use super::reach::{self, Reach};
 use super::{SwarmName, limits};
@@ -108,30 +110,41 @@ impl Search {
     /// false while no node of BitTorrent's DHT answers.
     async fn run(mut self, searchable: watch::Sender<bool>) {
         self.remembered.dial(&self.client).await;
-        let (shortest, longest) = limits::SEARCH_PAUSE;
-        let mut pause = shortest;
+        let mut schedule = Schedule::new(Instant::now());
+        let (mut named, mut next_dials) = (Named::new(), Instant::now());
         loop {
-            let began = Instant::now();
-            let found = self.search().await;
-            let has_answer = found.is_some();
-            searchable.send_if_modified(|known| mem::replace(known, has_answer) != has_answer);
-            sleep_until(began + shortest).await;
-            self.remembered.update(self.peers().await).await;
-            if self.is_lonely().await {
-                pause = if found == Some(true) { shortest } else { longest.min(pause * 2) };
-                sleep_until(began + pause).await;
-                continue;
-            }
-            pause = shortest;
-            self.dht.stop();
-            let lonely = async {
-                while !self.is_lonely().await {
-                    self.members.changed().await?;
+            let now = Instant::now();
+            // An attacker with a single IP address cannot end the search.
+            let networks = self.peers().await.into_iter().map(|peer| peer.network);
+            schedule.on_members(now, reach::independent(networks));
+            let is_due = now >= schedule.next();
+            if is_due {
+                let found = self.look_up(schedule.is_lonely()).await;
+                let has_answer = found.is_some();
+                searchable.send_if_modified(|known| mem::replace(known, has_answer) != has_answer);
+                named = found.unwrap_or_default();
+                schedule.on_lookup(now);
+                if schedule.is_lonely() && self.candidates.has_news(&named) {
+                    schedule.on_news(now);
                 }
-                Ok::<(), watch::error::RecvError>(())
-            };
-            if let Ok(Err(_)) = timeout(limits::MAINLINE_ANNOUNCE, lonely).await {
-                return;
+            }
+            if schedule.pause() > limits::MAINLINE_IDLE {
+                self.dht.stop();
+            }
+            let dials = schedule.is_lonely() && (is_due || now >= next_dials);
+            if dials {
+                next_dials = Instant::now() + limits::DIAL_AGAIN;
+                self.dial(&named).await;
+            }
+            sleep_until(now + limits::SEARCH_PAUSE.0).await;
+            if is_due || dials {
+                self.remembered.update(self.peers().await).await;
+            }
+            let next = schedule.next();
+            tokio::select! {
+                () = sleep_until(if schedule.is_lonely() { next.min(next_dials) } else { next }) => {}
+                Ok(()) = self.members.changed() => {}
+                Ok(()) = self.addresses.changed() => schedule.on_news(Instant::now()),
             }
         }
     }
@@ -140,19 +153,11 @@ impl Search {
         self.client.ask(Command::Peers).await.unwrap_or_default()
     }
 
-    /// True if this node still searches for peers. An attacker with a single IP address cannot end
-    /// the search.
-    async fn is_lonely(&self) -> bool {
-        let peers = self.peers().await;
-        reach::independent(peers.iter().map(|peer| peer.network)) < limits::MEMBERS_SOUGHT
-    }
-
-    /// Announces this node. If it has few peers, also dials addresses that others have announced.
-    /// Returns true if there was a new one, and `None` if no node of BitTorrent's DHT has answered.
-    async fn search(&mut self) -> Option<bool> {
-        let is_lonely = self.is_lonely().await;
+    /// Announces this node, and returns the addresses that others have announced. Returns `None` if
+    /// no node of BitTorrent's DHT has answered.
+    async fn look_up(&mut self, is_lonely: bool) -> Option<Named> {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let mut port = announced_port(&self.addresses.borrow());
+        let mut port = announced_port(&self.addresses.borrow_and_update());
         let mut named: Option<Named> = None;
         for day in days(since_1970).take(if is_lonely { 2 } else { 1 }) {
             // This node is announced for the present day only, which comes first.
@@ -160,13 +165,8 @@ impl Search {
                 named.get_or_insert_default().extend(found);
             }
         }
-        let named = named?;
-        tracing::debug!(addresses = named.len(), "searched BitTorrent's DHT");
-        let has_news = is_lonely && self.candidates.has_news(&named);
-        if is_lonely {
-            self.dial(&named).await;
-        }
-        Some(has_news)
+        tracing::debug!(addresses = named.as_ref().map(Named::len), "searched BitTorrent's DHT");
+        named
     }
 
     /// Dials some of the addresses, and waits for the outcomes.

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use mainline::Testnet;
+use tokio::time::timeout;
 
 use super::*;
 use crate::net::tests::{Node, config};
