@@ -65,6 +65,7 @@ pub const TARGETS: &[Target] = &[
     target("program", program, 1_000),
     target("printable", printable, 8_000),
     target("terminal_output", terminal_output, 8_000),
+    target("router_answer", router_answer, 4_000),
 ];
 
 /// Runs the fuzz target called `name` on `bytes`.
@@ -288,6 +289,11 @@ fn program(bytes: &[u8]) {
         Engine::new(config).expect("an engine")
     });
     let _ = engine.check(bytes, None);
+}
+
+/// Fuzzes the decoders of the answers of a home router.
+fn router_answer(bytes: &[u8]) {
+    bounded(bytes.len(), || decoders::router_answer(bytes));
 }
 
 /// Fuzzes the function that escapes outside text for terminals, logs and JSON.

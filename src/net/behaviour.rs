@@ -62,8 +62,8 @@ pub(super) struct Behaviour {
 #[derive(NetworkBehaviour)]
 #[behaviour(to_swarm = "mdns::Event")]
 pub(super) struct LocalDiscovery {
-    v4: Toggle<mdns::tokio::Behaviour>,
-    v6: Toggle<mdns::tokio::Behaviour>,
+    pub(super) v4: Toggle<mdns::tokio::Behaviour>,
+    pub(super) v6: Toggle<mdns::tokio::Behaviour>,
 }
 
 /// Creates a node's libp2p swarm, which does not listen for connections yet. `machine` is the name

@@ -73,8 +73,9 @@ pub(super) enum Command {
     Publish(Topic, Bytes, oneshot::Sender<Result<(), PublishError>>),
     Greetings(Vec<Bytes>),
     Advertise(Advert),
-    /// Ends the delay with which a new node joins the DHT.
-    JoinDht,
+    /// Ends the delay with which a new node joins the DHT, and has the node search the local
+    /// network for a while.
+    NeedsPeers,
     View(oneshot::Sender<View>),
     /// Sets the DHT keys under which this node announces its large blobs.
     Provide(HashSet<kad::RecordKey>),

@@ -122,7 +122,7 @@ pub(super) async fn find(
     mut members: watch::Receiver<usize>,
     mut joined: watch::Receiver<bool>,
 ) -> Vec<Found> {
-    client.tell(Command::JoinDht).await;
+    client.tell(Command::NeedsPeers).await;
     let _ = timeout(limits::JOIN, members.wait_for(|members| *members > 0)).await;
     let _ = timeout(limits::JOIN, joined.wait_for(|joined| *joined)).await;
     let Some(view) = client.ask(Command::View).await else { return Vec::new() };

@@ -6,6 +6,7 @@ use essaim_jobs::BlobRef;
 
 use super::direct_messages::next_message;
 use super::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_head};
+use super::nat::router_answers;
 use super::{event_queue, limits, pieces};
 use crate::blob::Pieces;
 
@@ -41,4 +42,12 @@ pub fn encode_blob_request(name: BlobRef) -> Vec<u8> {
 /// stream or at the first error, and returns the number of inputs for the exchange.
 pub async fn session_frames(stream: &[u8], pieces: Arc<dyn Pieces>) -> usize {
     pieces::decode_session(stream, pieces).await
+}
+
+/// Decodes the bytes as each kind of answer of a router. Returns the number of things found.
+#[must_use]
+pub fn router_answer(answer: &[u8]) -> usize {
+    usize::from(router_answers::location(answer).is_some())
+        + router_answers::services(answer, 80).len()
+        + usize::from(router_answers::value(answer, "errorCode").is_some())
 }

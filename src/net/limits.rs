@@ -348,14 +348,46 @@ pub(super) const FORWARD_AFTER: Duration = Duration::from_secs(10);
 pub(super) const FORWARDED_FOR: Duration = Duration::from_secs(1_200);
 /// Maximum time for one answer of the router.
 pub(super) const ROUTER: Duration = Duration::from_secs(5);
-/// Maximum number of bytes that are read of an answer of the router. Descriptions of routers have
-/// up to 20 KiB.
-pub(super) const ROUTER_BYTES: u64 = 64 << 10;
+/// Maximum number of bytes that are read of the head, and of the body, of an answer of the router.
+/// Descriptions of routers have up to 20 KiB.
+pub(super) const ROUTER_BYTES: usize = 64 << 10;
+/// Maximum number of elements and texts in an answer of the router, which also limits their depth.
+pub(super) const ROUTER_NODES: u32 = 4_096;
+/// Maximum number of attributes in an answer of the router. The parser compares each attribute of
+/// an element with all others.
+pub(super) const ROUTER_ATTRIBUTES: usize = 1_024;
+/// Number of times that a search for routers is sent, as packets may be lost.
+pub(super) const ROUTER_SEARCHES: usize = 3;
+/// Pause between two of them.
+pub(super) const ROUTER_SEARCH_AGAIN: Duration = Duration::from_secs(1);
+/// Maximum duration of a search for routers, with the requests that choose one. A router may leave
+/// each of the three requests open for [`ROUTER`].
+pub(super) const ROUTER_SEARCH: Duration = Duration::from_secs(20);
+/// Maximum number of descriptions that are read in one search for routers.
+pub(super) const ROUTERS: usize = 16;
+/// Maximum number of a router's services that are asked for their public address.
+pub(super) const ROUTER_SERVICES: usize = 4;
+/// Maximum number of the router's ports that are tried for one port of this node.
+pub(super) const ROUTER_PORTS: usize = 5;
+/// Maximum time to wait for the router to close the forwarded ports when a node shuts down.
+pub(super) const ROUTER_FAREWELL: Duration = Duration::from_secs(2);
 
 /// Interval between a node's questions to the local network (multicast DNS), once a peer has
 /// answered. A new node asks at once. All nodes answer each question, and all of them receive each
 /// answer, so a node's cost grows with the square of their number.
 pub(super) const MDNS_QUERY: Duration = Duration::from_mins(30);
+/// Interval between the questions to a local network in which a node needs peers.
+pub(super) const MDNS_SEEK: Duration = Duration::from_secs(8);
+/// Number of neighbours above which that interval grows in proportion to them.
+pub(super) const MDNS_CROWD: usize = 32;
+/// Maximum number of packets that are read at once in the search for the questions of others.
+pub(super) const MDNS_PACKETS: usize = 1_024;
+/// Number of lost neighbours, and of new ones, that a node that needs peers dials per
+/// [`MDNS_SEEK`], however many members it has.
+pub(super) const MDNS_DIALS: usize = 4;
+/// Time for which a node needs peers after a search for spare CPU. A node searches every 15 s while
+/// a job of its user is unfinished.
+pub(super) const NEEDS_PEERS: Duration = Duration::from_secs(20);
 /// Interval between scans of the folder in which local nodes publish their addresses.
 pub(super) const RENDEZVOUS: Duration = Duration::from_secs(2);
 /// Maximum number of local nodes' address files found per scan. A node reads only as many as it

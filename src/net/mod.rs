@@ -7,11 +7,11 @@
 //! looks after its connections (`upkeep`). Slow work runs in tasks of its own: a writer and a
 //! reader of direct messages per peer (`direct_messages`), answers to requests (`blob_fetch`,
 //! `cpu_adverts`), one task per blob that is exchanged in pieces (`pieces`), and peer discovery
-//! (`rendezvous`, `internet`). Nodes of one user on one machine copy blobs from each other's files
-//! (`local_files`), and so do machines with a common folder (`shared_files`). The DHT (distributed
-//! hash table) names the nodes that lend CPU (`cpu_adverts`) and those that have a large blob
-//! (`blob_providers`). Nodes behind home routers connect by means of `nat`. All limits are in
-//! `limits`.
+//! (`rendezvous`, `neighbours`, `internet`). Nodes of one user on one machine copy blobs from each
+//! other's files (`local_files`), and so do machines with a common folder (`shared_files`). The DHT
+//! (distributed hash table) names the nodes that lend CPU (`cpu_adverts`) and those that have a
+//! large blob (`blob_providers`). Nodes behind home routers connect by means of `nat`. All limits
+//! are in `limits`.
 
 mod addr;
 mod behaviour;
@@ -32,6 +32,7 @@ mod limits;
 mod local_files;
 mod namesake;
 mod nat;
+mod neighbours;
 mod ordered;
 pub mod pairing;
 mod peer_names;
@@ -213,6 +214,8 @@ pub struct Handle {
     namesake: watch::Receiver<Option<Multiaddr>>,
     unreached: watch::Receiver<Vec<Unreached>>,
     searchable: watch::Receiver<bool>,
+    /// Channel that is closed unless the router may forward ports to this node.
+    forwarding: watch::Receiver<()>,
 }
 
 impl Handle {
@@ -504,10 +507,12 @@ impl Handle {
     }
 
     /// Shuts the network layer down, and closes all connections. Sent messages have half a second
-    /// to arrive. All other handles become unusable.
-    pub async fn shutdown(self) {
+    /// to arrive, and the router has two seconds to close the ports that it forwards. All other
+    /// handles become unusable.
+    pub async fn shutdown(mut self) {
         self.exchanges.close();
         self.outboxes.close(limits::FLUSH).await;
         self.client.ask(Command::Shutdown).await;
+        let _ = self.forwarding.changed().await;
     }
 }

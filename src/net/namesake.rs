@@ -5,21 +5,13 @@
 //! Nodes on one machine notice that they write the same file (`rendezvous`). Nodes on one local
 //! network hear each other by multicast DNS over IPv4.
 
-use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4};
-
 use libp2p::{Multiaddr, PeerId};
-use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{limits, reach};
+use super::{limits, neighbours, reach};
 
-/// Port of multicast DNS, and its IPv4 address (RFC 6762).
-const PORT: u16 = 5353;
-const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 /// Maximum length of a packet of multicast DNS, in bytes.
 const PACKET_BYTES: usize = 9_000;
 
@@ -31,7 +23,7 @@ pub(super) async fn listen(
     own: watch::Receiver<Vec<Multiaddr>>,
     found: watch::Sender<Option<Multiaddr>>,
 ) {
-    let socket = match open() {
+    let socket = match neighbours::open(neighbours::GROUP_V4.into()).and_then(UdpSocket::from_std) {
         Ok(socket) => socket,
         Err(error) => return tracing::debug!(%error, "no search for a node with the same key"),
     };
@@ -52,21 +44,6 @@ pub(super) async fn listen(
             _ => suspect = Some((address, Instant::now())),
         }
     }
-}
-
-/// Opens a socket for multicast DNS. Other programs on this machine may have one, too.
-fn open() -> io::Result<UdpSocket> {
-    let socket = socket(AddressFamily::INET, SocketType::DGRAM, None)?;
-    fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    sockopt::set_socket_reuseport(&socket, true)?;
-    bind(&socket, &SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, PORT))?;
-    let socket = std::net::UdpSocket::from(socket);
-    socket.set_nonblocking(true)?;
-    // Without a route there is no such interface, but Linux also delivers what other sockets of
-    // this machine have joined.
-    let _ = socket.join_multicast_v4(&GROUP, &Ipv4Addr::UNSPECIFIED);
-    UdpSocket::from_std(socket)
 }
 
 /// Returns the addresses that a packet gives to the node `me`. The packet contains them as text.

@@ -130,9 +130,10 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         let members = members_now.clone();
         task.tasks.spawn(rendezvous::keep(own, me, client, addresses, members, same_key.clone()));
     }
+    let (forwarding, forwarding_now) = watch::channel(());
     if mdns {
         task.tasks.spawn(namesake::listen(me, addresses_now.clone(), same_key));
-        task.tasks.spawn(keep_forwarded(client.clone(), addresses_now.clone()));
+        tokio::spawn(keep_forwarded(client.clone(), addresses_now.clone(), forwarding));
     }
     let searchable =
         internet::search(config.internet, &config.swarm, &client, &addresses_now, &members_now);
@@ -160,6 +161,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
             namesake: same_key_now,
             unreached: unreached_now,
             searchable,
+            forwarding: forwarding_now,
         },
         events,
     ))

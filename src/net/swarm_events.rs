@@ -121,7 +121,7 @@ impl SwarmTask {
                         addresses.first().map(|first| reach::worth_dialling(&addresses, first));
                     let mut near = near.unwrap_or_default();
                     near.truncate(limits::HINTS_PER_PEER);
-                    self.candidates.add(peer, near);
+                    self.on_neighbour(peer, near);
                 }
                 self.seek_members(Instant::now());
             }

@@ -24,6 +24,7 @@ use super::direct_messages::Outboxes;
 use super::event_queue::{Event, EventQueue};
 use super::failed_announcements::FailedAnnouncements;
 use super::nat::{Nat, Upgrade};
+use super::neighbours::Neighbours;
 use super::ordered::Heard;
 use super::pieces::Exchanges;
 use super::quotas::ServingPlaces;
@@ -87,6 +88,7 @@ pub(super) struct SwarmTask {
     greetings: Vec<Bytes>,
     pub(super) nat: Nat,
     pub(super) candidates: Candidates,
+    pub(super) neighbours: Neighbours,
     pub(super) started: Instant,
     /// Time at which this node has started, or has got its latest address.
     pub(super) moved: Instant,
@@ -179,6 +181,7 @@ impl SwarmTask {
             greetings: Vec::new(),
             nat: Nat::new(),
             candidates: Candidates::new(Instant::now()),
+            neighbours: Neighbours::new(Instant::now()),
             started: Instant::now(),
             moved: Instant::now(),
             deferred: VecDeque::new(),
@@ -283,7 +286,10 @@ impl SwarmTask {
             Command::IsStranger(peer, reply) => {
                 let _ = reply.send(self.strangers.contains(&peer));
             }
-            Command::JoinDht => behaviour.dht.allow_dials(),
+            Command::NeedsPeers => {
+                behaviour.dht.allow_dials();
+                self.neighbours.on_needed(Instant::now());
+            }
             Command::View(reply) => {
                 let _ = reply.send(self.view());
             }

@@ -157,6 +157,7 @@ impl SwarmTask {
         let now = Instant::now();
         let heard = self.parts.heard.take();
         self.seek_members(now);
+        self.seek_neighbours(now);
         self.join_dht_if_due();
         if self.is_working() {
             self.probe_members(now, &heard);
@@ -216,7 +217,7 @@ impl SwarmTask {
     }
 
     /// Dials a peer that this node has chosen as a member.
-    fn choose(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
+    pub(super) fn choose(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
         // The channel marks the attempt as this node's own choice. Nobody waits for the outcome.
         self.dial(Some(peer), addresses, Some(oneshot::channel().0));
     }

@@ -52,9 +52,22 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "control_response" => responses(),
         "guest_value" => guest_values(),
         "program" => programs(),
+        "router_answer" => router_answers(),
         "printable" | "terminal_output" => texts(),
         _ => panic!("target {name} has no seeds"),
     }
+}
+
+fn router_answers() -> Vec<Vec<u8>> {
+    let answers = [
+        "HTTP/1.1 200 OK\r\nLOCATION: http://router:5000/root.xml\r\n\r\n",
+        "<?xml version=\"1.0\"?><root xmlns=\"a\"><URLBase>http://router:1</URLBase><service>\
+         <serviceType>urn:schemas-upnp-org:service:WANIPConnection:1</serviceType>\
+         <controlURL>/a?b&amp;c</controlURL></service></root>",
+        "<s:Fault xmlns:s=\"a\"><!-- b --><errorCode c='d'><![CDATA[718]]></errorCode></s:Fault>",
+    ];
+    assert!(answers.iter().all(|answer| decoders::router_answer(answer.as_bytes()) == 1));
+    answers.map(Vec::from).into()
 }
 
 fn archives() -> [Index; 4] {

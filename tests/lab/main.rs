@@ -11,6 +11,9 @@
 //! - `strangers` lets machines find each other through BitTorrent's distributed hash table.
 //! - `costs` measures what a relay and idle nodes cost.
 //!
+//! In networks of a few machines, `routers` asks mocks of routers to forward ports, and
+//! `neighbours` joins local networks. `idle` runs a node on one processor of a simulated host.
+//!
 //! In the other network (`links`), each peer has a limited rate in both directions. `pairing` pairs
 //! two machines by a short code, while an eavesdropper records all packets. The other tests measure
 //! the distribution of a large blob (file) to many peers. They print the time, and the bytes that
@@ -26,15 +29,18 @@
 
 mod costs;
 mod dht;
+mod idle;
 mod internet;
 mod interruptions;
 mod links;
 mod namespace;
 mod nat;
+mod neighbours;
 mod nodes;
 mod pairing;
 mod pairs;
 mod plain;
+mod routers;
 mod strangers;
 mod swarm;
 mod torrent;

@@ -11,7 +11,7 @@
 //! `traversal` and `relay_places` decide which addresses the peers of the node learn, and at which
 //! relays it has a place, without input and output. `driver` carries out the decisions. For hole
 //! punching, the node dials from the port on which it listens (`own_port`). The node also asks its
-//! router to let others in (`port_forwarding`).
+//! router to let others in (`port_forwarding`, `router`, `router_answers`).
 
 pub(super) mod dial_back;
 mod driver;
@@ -19,6 +19,8 @@ mod own_port;
 mod port_forwarding;
 mod protocols;
 mod relay_places;
+mod router;
+pub(super) mod router_answers;
 #[cfg(test)]
 mod tests;
 mod traversal;

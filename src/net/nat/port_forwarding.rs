@@ -1,252 +1,251 @@
-//! Port forwarding: asks the home router to let other networks in at the ports of this node, by the
-//! protocol UPnP Internet Gateway Device.
-//!
-//! Any machine in the local network can answer in place of the router. So this node connects only
-//! to the machine that answers, reads little of what it sends, and searches it for a few words. The
-//! crate `igd-next` 0.17 opens any URL, and a few kilobytes of nested XML exhaust its stack, which
-//! ends the process.
+//! Port forwarding: has the home router let other networks in at the ports of this node, for as
+//! long as the node runs. `router` contains the protocol.
 
+use std::iter;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use futures::future::join_all;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use super::router::{Refusal, Router};
 use crate::net::commands::{Client, Command};
 use crate::net::{addr, limits, reach};
 
-/// Address at which the routers of a local network hear requests.
+/// Address at which the routers of a local network receive searches.
 const ROUTERS: (Ipv4Addr, u16) = (Ipv4Addr::new(239, 255, 255, 250), 1_900);
-const SEARCH: &[u8] = b"M-SEARCH * HTTP/1.1\r\nHOST: 239.255.255.250:1900\r\n\
-    ST: urn:schemas-upnp-org:device:InternetGatewayDevice:1\r\n\
-    MAN: \"ssdp:discover\"\r\nMX: 2\r\n\r\n";
-/// Services of routers that forward ports.
-const SERVICES: [&str; 3] = [
-    "urn:schemas-upnp-org:service:WANIPConnection:1",
-    "urn:schemas-upnp-org:service:WANIPConnection:2",
-    "urn:schemas-upnp-org:service:WANPPPConnection:1",
-];
 
-/// Keeps the node's ports forwarded, and reports the addresses for other networks.
+/// Keeps the node's ports forwarded, and reports the addresses for other networks. When the network
+/// layer ends, has the router close the ports, and then drops `running`.
 pub(in crate::net) async fn keep_forwarded(
     client: Client,
     mut listening: watch::Receiver<Vec<Multiaddr>>,
+    running: watch::Sender<()>,
 ) {
-    loop {
-        // A command that soon ends needs no forwarded port.
-        sleep(limits::FORWARD_AFTER).await;
-        let own = listening.borrow_and_update().clone();
-        let forwarded = forward(&own).await.unwrap_or_default();
-        tracing::debug!(?forwarded, "asked the router to forward ports");
-        if !client.tell(Command::Forwarded(forwarded)).await {
-            return;
-        }
-        let _ = timeout(limits::FORWARDED_FOR / 2, listening.changed()).await;
-    }
-}
-
-/// Has the router forward the ports of the given addresses. Returns the addresses for other
-/// networks, or `None` if this machine is not behind a router that does so.
-async fn forward(listening: &[Multiaddr]) -> Option<Vec<Multiaddr>> {
-    let is_private = |own: &IpAddr| matches!(own, IpAddr::V4(own) if own.is_private());
-    let own = reach::outgoing_ip().filter(is_private)?;
-    let own_ports: Vec<_> = listening.iter().filter(|at| addr::ip(at) == Some(own)).collect();
-    if own_ports.is_empty() {
-        return None;
-    }
-    let router = timeout(2 * limits::ROUTER, Router::find(own)).await.ok()??;
-    let outer = router.outer_ip().await?;
-    let mut forwarded = Vec::new();
-    for address in own_ports {
-        let (protocol, port) = match address.iter().nth(1) {
-            Some(Protocol::Tcp(port)) => ("TCP", port),
-            Some(Protocol::Udp(port)) => ("UDP", port),
-            _ => continue,
-        };
-        if router.forward(protocol, SocketAddr::new(own, port)).await {
-            forwarded.extend(address.replace(0, |_| Some(outer.into())));
-        }
-    }
-    Some(forwarded)
-}
-
-/// A router that forwards ports.
-#[derive(Debug)]
-struct Router {
-    address: SocketAddr,
-    /// Path of the URL for requests.
-    path: String,
-    service: &'static str,
-}
-
-impl Router {
-    /// Searches the local network of the address `own` for a router.
-    async fn find(own: IpAddr) -> Option<Router> {
-        let socket = UdpSocket::bind((own, 0)).await.ok()?;
-        socket.send_to(SEARCH, ROUTERS).await.ok()?;
-        let mut answer = [0; 1_500];
+    let mut mappings = Mappings::default();
+    let keep = async {
         loop {
-            let (len, from) = socket.recv_from(&mut answer).await.ok()?;
-            let answer = String::from_utf8_lossy(&answer[..len]);
-            if let Some(router) = Router::at(from.ip(), &answer).await {
-                return Some(router);
+            // A command that soon ends needs no forwarded port.
+            sleep(limits::FORWARD_AFTER).await;
+            let is_private = |own: &IpAddr| matches!(own, IpAddr::V4(own) if own.is_private());
+            let (ip, mut own) = (reach::outgoing_ip(), listening.borrow_and_update().clone());
+            own.retain(|at| addr::ip(at).is_some_and(|at| Some(at) == ip && is_private(&at)));
+            let forwarded = mappings.renew(&own, ROUTERS.into()).await.unwrap_or_default();
+            tracing::debug!(?forwarded, "asked the router to forward ports");
+            client.tell(Command::Forwarded(forwarded)).await;
+            let _ = timeout(limits::FORWARDED_FOR / 2, listening.changed()).await;
+        }
+    };
+    tokio::select! {
+        () = client.ended() => {}
+        () = keep => {}
+    }
+    let _ = timeout(limits::ROUTER_FAREWELL, mappings.remove_all_except(&[])).await;
+    drop(running);
+}
+
+/// Port on which this node listens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Port {
+    protocol: &'static str,
+    address: SocketAddr,
+}
+
+/// Port of a router that is forwarded to this node, or for which the node has asked.
+#[derive(Debug)]
+struct Mapping {
+    router: Router,
+    outer: u16,
+    inner: Port,
+}
+
+/// Mappings that this node has to remove, at most one per port of the node.
+#[derive(Debug, Default)]
+struct Mappings(Vec<Mapping>);
+
+impl Port {
+    fn of(address: &Multiaddr) -> Option<Port> {
+        let (protocol, port) = match address.iter().nth(1)? {
+            Protocol::Tcp(port) => ("TCP", port),
+            Protocol::Udp(port) => ("UDP", port),
+            _ => return None,
+        };
+        Some(Port { protocol, address: SocketAddr::new(addr::ip(address)?, port) })
+    }
+}
+
+impl Mapping {
+    /// Has the router create or renew the mapping.
+    async fn add(&self) -> Result<(), Refusal> {
+        let (router, Port { protocol, address }) = (&self.router, self.inner);
+        let add = async || {
+            let seconds = limits::FORWARDED_FOR.as_secs();
+            match router.forward(protocol, self.outer, address, seconds).await {
+                Err(Refusal::OnlyForEver) => router.forward(protocol, self.outer, address, 0).await,
+                outcome => outcome,
+            }
+        };
+        let outcome = add().await;
+        // Some routers take the renewal of a mapping for a conflict with it.
+        let is_taken = outcome == Err(Refusal::PortTaken);
+        if is_taken && router.target(protocol, self.outer).await == Some(address) {
+            router.close(protocol, self.outer).await;
+            return add().await;
+        }
+        outcome
+    }
+
+    /// Has the router remove the mapping, unless it says that the port is another program's.
+    async fn remove(&self) {
+        let Port { protocol, address } = self.inner;
+        if self.router.target(protocol, self.outer).await.is_none_or(|to| to == address) {
+            self.router.close(protocol, self.outer).await;
+        }
+    }
+}
+
+impl Mappings {
+    /// Has a router forward the ports of the addresses `own`, which have the same IP address, and
+    /// no others. Returns the addresses for other networks, or `None` if no router is found.
+    /// `routers` is the address at which routers receive searches.
+    async fn renew(&mut self, own: &[Multiaddr], routers: SocketAddr) -> Option<Vec<Multiaddr>> {
+        let ports: Vec<Port> = own.iter().filter_map(Port::of).collect();
+        self.remove_all_except(&ports).await;
+        let (router, ip) = Router::find(ports.first()?.address.ip(), routers).await?;
+        let mut forwarded = Vec::new();
+        for address in own {
+            let Some(inner) = Port::of(address) else { continue };
+            let Some(outer) = self.add(&router, inner).await else { continue };
+            let port = match inner.protocol {
+                "TCP" => Protocol::Tcp(outer),
+                _ => Protocol::Udp(outer),
+            };
+            forwarded.push([ip.into(), port].into_iter().chain(address.iter().skip(2)).collect());
+        }
+        Some(forwarded)
+    }
+
+    /// Has `router` forward one of its ports to `inner`, and returns that port. The first choice is
+    /// the port of the last time, or else the number of `inner`.
+    async fn add(&mut self, router: &Router, inner: Port) -> Option<u16> {
+        let earlier = self.0.iter().find(|mapping| mapping.inner == inner);
+        let first = earlier.map_or(inner.address.port(), |mapping| mapping.outer);
+        let others = iter::repeat_with(|| rand::random_range(1_024..=u16::MAX));
+        for outer in iter::once(first).chain(others).take(limits::ROUTER_PORTS) {
+            // The node may end before the answer arrives.
+            self.0.retain(|mapping| mapping.inner != inner);
+            self.0.push(Mapping { router: router.clone(), outer, inner });
+            match self.0.last()?.add().await {
+                Ok(()) => return Some(outer),
+                Err(Refusal::PortTaken) => drop(self.0.pop()),
+                Err(_) => return None,
             }
         }
+        None
     }
 
-    /// Reads the description of the router at `ip` that has answered the search.
-    async fn at(ip: IpAddr, answer: &str) -> Option<Router> {
-        let (port, path) = location(answer)?;
-        let address = SocketAddr::new(ip, port);
-        let description = request(address, &format!("GET {path}"), "", "").await?;
-        let service = SERVICES.into_iter().find(|service| description.contains(*service))?;
-        let (_, description) = description.split_once(service)?;
-        let (_, path) = port_and_path(between(description, "<controlURL>", "</controlURL>")?)?;
-        Some(Router { address, path, service })
+    /// Removes the mappings of all ports of this node except those in `kept`.
+    async fn remove_all_except(&mut self, kept: &[Port]) {
+        let others = self.0.iter().filter(|mapping| !kept.contains(&mapping.inner));
+        join_all(others.map(Mapping::remove)).await;
+        self.0.retain(|mapping| kept.contains(&mapping.inner));
     }
-
-    /// Returns the public IP address of the router. Returns `None` if it is behind another router.
-    async fn outer_ip(&self) -> Option<IpAddr> {
-        let answer = self.call("GetExternalIPAddress", "").await?;
-        let ip = between(&answer, "<NewExternalIPAddress>", "</NewExternalIPAddress>")?;
-        ip.parse().ok().filter(|ip| reach::is_public(*ip))
-    }
-
-    /// Has the router forward a port to the same port of this machine. Returns true if it does.
-    async fn forward(&self, protocol: &str, to: SocketAddr) -> bool {
-        let (ip, port, seconds) = (to.ip(), to.port(), limits::FORWARDED_FOR.as_secs());
-        let arguments = format!(
-            "<NewRemoteHost></NewRemoteHost><NewExternalPort>{port}</NewExternalPort>\
-             <NewProtocol>{protocol}</NewProtocol><NewInternalPort>{port}</NewInternalPort>\
-             <NewInternalClient>{ip}</NewInternalClient><NewEnabled>1</NewEnabled>\
-             <NewPortMappingDescription>essaim</NewPortMappingDescription>\
-             <NewLeaseDuration>{seconds}</NewLeaseDuration>"
-        );
-        self.call("AddPortMapping", &arguments).await.is_some()
-    }
-
-    /// Has the router do something, and returns its answer. Returns `None` if it refuses.
-    async fn call(&self, action: &str, arguments: &str) -> Option<String> {
-        let service = self.service;
-        let body = format!(
-            "<?xml version=\"1.0\"?>\
-             <s:Envelope xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\" \
-             s:encodingStyle=\"http://schemas.xmlsoap.org/soap/encoding/\"><s:Body>\
-             <u:{action} xmlns:u=\"{service}\">{arguments}</u:{action}></s:Body></s:Envelope>"
-        );
-        let head = format!(
-            "Content-Type: text/xml; charset=\"utf-8\"\r\nContent-Length: {}\r\n\
-             SOAPAction: \"{service}#{action}\"\r\n",
-            body.len()
-        );
-        request(self.address, &format!("POST {}", self.path), &head, &body).await
-    }
-}
-
-/// Returns the port and the path of the description to which the answer to a search refers.
-fn location(answer: &str) -> Option<(u16, String)> {
-    let mut fields = answer.lines().filter_map(|line| line.split_once(':'));
-    let (_, url) = fields.find(|(name, _)| name.eq_ignore_ascii_case("location"))?;
-    port_and_path(url.trim())
-}
-
-/// Returns the port and the path of a URL. The host is ignored, and may be left out.
-fn port_and_path(url: &str) -> Option<(u16, String)> {
-    let (host, path) = match url.strip_prefix("http://") {
-        Some(url) => url.split_once('/')?,
-        None => ("", url.trim_start_matches('/')),
-    };
-    let port = host.split_once(':').map_or(Some(80), |(_, port)| port.parse().ok())?;
-    Some((port, format!("/{path}")))
-}
-
-/// Sends an HTTP request, and returns the beginning of the answer. Returns `None` after a failure.
-async fn request(router: SocketAddr, what: &str, head: &str, body: &str) -> Option<String> {
-    let head = format!("{what} HTTP/1.1\r\nHost: {router}\r\nConnection: close\r\n{head}\r\n");
-    let text = head + body;
-    let mut answer = Vec::new();
-    let exchange = async {
-        let mut stream = TcpStream::connect(router).await?;
-        stream.write_all(text.as_bytes()).await?;
-        stream.take(limits::ROUTER_BYTES).read_to_end(&mut answer).await
-    };
-    // Some routers do not close the connection.
-    let _ = timeout(limits::ROUTER, exchange).await;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let is_done = answer.split_whitespace().nth(1) == Some("200");
-    is_done.then_some(answer)
-}
-
-/// Returns the text between the first `start` and the next `end`.
-fn between<'a>(text: &'a str, start: &str, end: &str) -> Option<&'a str> {
-    let (_, text) = text.split_once(start)?;
-    Some(text.split_once(end)?.0.trim())
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
+    use std::io::ErrorKind;
+    use std::net::TcpListener;
+
+    use essaim_test_support::router::{Mapped, MockRouter, OUTER_IP, Quirk};
 
     use super::*;
+    use crate::net::addr::tests::addrs;
 
-    const DESCRIPTION: &str = "<root><device><serviceList><service>\
-        <serviceType>urn:schemas-upnp-org:service:Layer3Forwarding:1</serviceType>\
-        <controlURL>/wrong</controlURL></service></serviceList><deviceList><device><serviceList>\
-        <service><serviceType>urn:schemas-upnp-org:service:WANIPConnection:1</serviceType>\
-        <controlURL>/control/ip</controlURL></service></serviceList></device></deviceList>";
+    const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 
-    /// Answers one request after the other, and returns their first lines and bodies.
-    async fn answers(listener: TcpListener, answers: Vec<String>) -> Vec<String> {
-        let mut requests = Vec::new();
-        for answer in answers {
-            let (mut stream, _) = listener.accept().await.expect("a connection");
-            let mut request = vec![0; 4_096];
-            let len = stream.read(&mut request).await.expect("a request");
-            requests.push(String::from_utf8_lossy(&request[..len]).into_owned());
-            let _ = stream.write_all(answer.as_bytes()).await;
-        }
-        requests
+    fn own() -> Vec<Multiaddr> {
+        addrs(&["/ip4/127.0.0.1/tcp/4001", "/ip4/127.0.0.1/udp/4002/quic-v1"])
     }
 
-    /// Creates a router on loopback with the given answers. Returns what it says in a search.
-    async fn start(texts: &[&str]) -> (String, tokio::task::JoinHandle<Vec<String>>) {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a socket");
-        let port = listener.local_addr().expect("an address").port();
-        let texts = texts.iter().map(|text| format!("HTTP/1.1 {text}")).collect();
-        // The host is another one, to which nobody connects.
-        let found =
-            format!("HTTP/1.1 200 OK\r\nLocation: http://203.0.113.9:{port}/root.xml\r\n\r\n");
-        (found, tokio::spawn(answers(listener, texts)))
+    /// Returns the addresses for other networks at which `router` really forwards to [`own`].
+    fn forwarded_by(router: &MockRouter) -> Vec<Multiaddr> {
+        let address = |Mapped { protocol, outer, to }| match (protocol.as_str(), to.port()) {
+            ("TCP", 4_001) => format!("/ip4/{OUTER_IP}/tcp/{outer}").parse().ok(),
+            ("UDP", 4_002) => format!("/ip4/{OUTER_IP}/udp/{outer}/quic-v1").parse().ok(),
+            _ => None,
+        };
+        router.mapped().into_iter().filter_map(address).collect()
     }
 
     #[tokio::test]
-    async fn a_router_forwards_a_port() {
-        let description = format!("200 OK\r\n\r\n{DESCRIPTION}");
-        let ip = "200 OK\r\n\r\n<NewExternalIPAddress>8.8.8.8</NewExternalIPAddress>";
-        let (found, requests) =
-            start(&[&description, ip, "200 OK\r\n\r\n", "500 Internal Server Error\r\n\r\n"]).await;
-        let router = Router::at(Ipv4Addr::LOCALHOST.into(), &found).await.expect("a router");
-        assert_eq!(router.outer_ip().await, Some([8, 8, 8, 8].into()));
-        let to = SocketAddr::from(([192, 168, 1, 7], 4_001));
-        assert!(router.forward("UDP", to).await);
-        assert!(!router.forward("TCP", to).await, "the router has refused");
-        let requests = requests.await.expect("requests");
-        assert!(requests[0].starts_with("GET /root.xml HTTP/1.1\r\n"), "{requests:?}");
-        assert!(requests[2].starts_with("POST /control/ip HTTP/1.1\r\n"), "{requests:?}");
-        assert!(requests[2].contains("<NewInternalClient>192.168.1.7</"), "{requests:?}");
+    async fn every_kind_of_router_forwards_renews_and_closes_the_ports() {
+        join_all(Quirk::ALL.map(async |quirk| {
+            let (router, mut mappings) = (MockRouter::on_loopback(quirk), Mappings::default());
+            let forwarded = mappings.renew(&own(), router.searches()).await;
+            let forwarded = forwarded.unwrap_or_else(|| panic!("{quirk:?}: not found"));
+            assert_eq!((forwarded.len(), &forwarded), (2, &forwarded_by(&router)), "{quirk:?}");
+            let again = mappings.renew(&own(), router.searches()).await;
+            assert_eq!(again.as_ref(), Some(&forwarded), "{quirk:?}");
+            assert_eq!(forwarded_by(&router), forwarded, "{quirk:?}");
+            mappings.remove_all_except(&[]).await;
+            assert_eq!(router.mapped(), [], "{quirk:?}");
+        }))
+        .await;
     }
 
     #[tokio::test]
-    async fn a_hostile_neighbour_achieves_nothing() {
-        let nested = format!("200 OK\r\n\r\n{}", "<a>".repeat(1 << 20));
-        let (found, _requests) = start(&[&nested]).await;
-        assert!(Router::at(Ipv4Addr::LOCALHOST.into(), &found).await.is_none());
-        for answer in ["", "location:http://", "location: http://a:b/", "location: http://a:99999/"]
-        {
-            assert_eq!(location(answer), None, "{answer}");
-        }
+    async fn a_port_on_which_the_node_has_stopped_listening_is_closed() {
+        let (router, mut mappings) = (MockRouter::on_loopback(Quirk::None), Mappings::default());
+        let both = mappings.renew(&own(), router.searches()).await.unwrap();
+        mappings.renew(&own()[1..], router.searches()).await.unwrap();
+        assert_eq!(forwarded_by(&router), both[1..]);
+    }
+
+    #[tokio::test]
+    async fn the_ports_of_other_programs_stay_open() {
+        let (router, mut mappings) = (MockRouter::on_loopback(Quirk::None), Mappings::default());
+        let other = |protocol: &str, outer| Mapped {
+            protocol: protocol.to_owned(),
+            outer,
+            to: (HERE, 7).into(),
+        };
+        router.set(other("TCP", 4_001));
+        let forwarded = mappings.renew(&own(), router.searches()).await.unwrap();
+        assert_eq!((forwarded.len(), &forwarded), (2, &forwarded_by(&router)));
+        // The router has restarted, and another program was faster.
+        router.set(other("UDP", 4_002));
+        mappings.remove_all_except(&[]).await;
+        assert_eq!(router.mapped(), [other("TCP", 4_001), other("UDP", 4_002)]);
+    }
+
+    /// Linux has many loopback addresses.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_neighbour_cannot_send_this_node_to_another_host() {
+        // The node connects to the named port, but at the machine that has answered.
+        let same = TcpListener::bind((HERE, 0)).unwrap();
+        let port = same.local_addr().unwrap().port();
+        let other = TcpListener::bind((Ipv4Addr::new(127, 0, 0, 2), port)).unwrap();
+        other.set_nonblocking(true).unwrap();
+        let named = other.local_addr().unwrap();
+        let quirks = [Quirk::LocationAt, Quirk::BaseAt, Quirk::ControlAt, Quirk::RedirectsTo]
+            .map(|at| at(named));
+        join_all(quirks.map(async |quirk| {
+            let router = MockRouter::on_loopback(quirk);
+            Mappings::default().renew(&own(), router.searches()).await;
+            assert!(router.requests() > 0, "{quirk:?}");
+        }))
+        .await;
+        assert_eq!(other.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+    }
+
+    #[tokio::test]
+    async fn a_description_without_an_end_is_given_up() {
+        let router = MockRouter::on_loopback(Quirk::Endless);
+        assert_eq!(Mappings::default().renew(&own(), router.searches()).await, None);
+        assert_eq!(router.requests(), 1);
     }
 }

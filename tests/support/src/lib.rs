@@ -7,6 +7,7 @@ mod events;
 mod paths;
 mod poll;
 pub mod process;
+pub mod router;
 mod sandbox;
 mod streamed;
 mod worker;
