@@ -96,7 +96,9 @@ pub(super) fn swarm(
             ping::Config::new().with_interval(limits::PING).with_timeout(limits::PING_ANSWER),
         ),
         dht: dht(me, name),
-        gossip: gossip(&key, name).map_err(|reason| transport(reason.to_owned()))?,
+        gossip: gossip_config(name)
+            .and_then(|config| gossip(&key, config))
+            .map_err(|reason| transport(reason.to_owned()))?,
         mdns: LocalDiscovery::new(me, mdns),
     };
     let swarm = SwarmBuilder::with_existing_identity(key)
@@ -161,12 +163,14 @@ fn dht(me: PeerId, name: &SwarmName) -> Dht {
     Dht::new(dht)
 }
 
-fn gossip(key: &Keypair, name: &SwarmName) -> Result<Gossip, &'static str> {
-    let config = gossipsub::ConfigBuilder::default()
+pub(super) fn gossip_config(name: &SwarmName) -> Result<gossipsub::Config, &'static str> {
+    gossipsub::ConfigBuilder::default()
         .protocol_id_prefix(format!("/essaim/{}/gossip", name.scope()))
         .validation_mode(gossipsub::ValidationMode::Strict)
         .validate_messages()
-        .max_transmit_size(limits::GOSSIP_BYTES + 1_024)
+        .max_transmit_size(limits::GOSSIP_FRAME_BYTES)
+        .max_control_message_size(limits::CONTROL_BYTES)
+        .max_control_messages_sent(limits::GOSSIP_IDS)
         .flood_publish(true)
         .heartbeat_initial_delay(Duration::from_millis(100))
         .heartbeat_interval(Duration::from_secs(1))
@@ -176,7 +180,10 @@ fn gossip(key: &Keypair, name: &SwarmName) -> Result<Gossip, &'static str> {
         .mesh_outbound_min(2)
         .duplicate_cache_time(Duration::from_secs(60))
         .build()
-        .map_err(|_| "the gossip settings contradict each other")?;
+        .map_err(|_| "the gossip settings contradict each other")
+}
+
+pub(super) fn gossip(key: &Keypair, config: gossipsub::Config) -> Result<Gossip, &'static str> {
     let short: fn(&TopicHash) -> bool = |topic| topic.as_str().len() <= limits::TOPIC_BYTES;
     let filter = gossipsub::MaxCountSubscriptionFilter {
         filter: gossipsub::CallbackSubscriptionFilter(short),

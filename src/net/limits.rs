@@ -156,6 +156,22 @@ pub(super) const FAREWELL: Duration = Duration::from_millis(200);
 pub const GOSSIP_BYTES: usize = 256 << 10;
 /// Maximum number of gossip subscriptions per node.
 pub const TOPICS: usize = 1_024;
+/// Maximum length of the control data in one message of gossipsub, in bytes. A node sends all its
+/// subscriptions in its first message. A peer that refuses a message hears no more gossip from the
+/// sender.
+pub(super) const CONTROL_BYTES: usize = TOPICS * SUBSCRIPTION_BYTES;
+/// Value of [`CONTROL_BYTES`] at peers that keep the default of gossipsub, as release 81c17053 does.
+pub(super) const PORTABLE_CONTROL_BYTES: usize = 16 << 10;
+/// Maximum length of one encoded subscription, in bytes.
+const SUBSCRIPTION_BYTES: usize = TOPIC_BYTES + 12;
+/// Maximum number of subscriptions that all peers accept.
+pub const PORTABLE_TOPICS: usize = PORTABLE_CONTROL_BYTES / SUBSCRIPTION_BYTES;
+/// Maximum number of gossip messages that a node offers or requests at once, such that all peers
+/// accept the list. The encoded identifier of a message has up to 75 bytes.
+pub(super) const GOSSIP_IDS: usize = (PORTABLE_CONTROL_BYTES - SUBSCRIPTION_BYTES) / 75;
+/// Maximum length of a message of gossipsub, in bytes. Its check of the length also counts the
+/// beginning of the next message, of which up to 8 KiB may have been read.
+pub(super) const GOSSIP_FRAME_BYTES: usize = GOSSIP_BYTES + (16 << 10);
 /// Interval at which invalid messages of a peer are partly forgotten.
 pub(super) const SCORE_DECAY: Duration = Duration::from_secs(10);
 /// Maximum length of a gossip topic's name, in bytes. The name consists of the swarm's name (64
@@ -324,7 +340,7 @@ pub(super) const CIRCUITS: usize = 64;
 /// Maximum number of connections that a relay passes on for one peer at once.
 pub(super) const CIRCUITS_PER_PEER: usize = 16;
 /// Number of connections that one peer can begin through a relay at once, and the time after which
-/// it can begin another one.
+/// it can begin another one. The same rate applies to its requests for a place.
 pub(super) const CIRCUIT_RATE: (NonZeroU32, Duration) =
     (NonZeroU32::new(64).expect("not zero"), Duration::from_secs(10));
 /// Maximum duration of a relayed connection. Its peers connect again if they need to.

@@ -38,9 +38,12 @@ impl Protocols {
             max_circuit_duration: limits::CIRCUIT,
             max_circuit_bytes: limits::CIRCUIT_BYTES,
             circuit_src_rate_limiters: Vec::new(),
+            // The default would leave out all but 60 of the nodes behind one router.
+            reservation_rate_limiters: Vec::new(),
             ..relay::Config::default()
         };
         let (burst, pause) = limits::CIRCUIT_RATE;
+        let config = config.reservation_rate_per_peer(burst, pause);
         let mut protocols = Protocols {
             relay: relay::Behaviour::new(me, config.circuit_src_per_peer(burst, pause)),
             circuits: Screened { behaviour: circuits, streams: usize::MAX },

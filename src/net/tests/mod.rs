@@ -6,6 +6,7 @@
 mod bounds;
 mod discovery;
 mod figures;
+mod library_limits;
 mod pairing;
 mod pieces;
 mod private;

@@ -230,6 +230,21 @@ fn strangers_with_many_connections_neither_lock_the_user_out_nor_keep_them() {
     while !String::from_utf8(events.piece().unwrap()).unwrap().contains(r#""paused":true"#) {}
 }
 
+/// hyper and axum have limits of their own, which are lower by default.
+#[test]
+fn the_longest_headers_and_the_longest_json_are_read() {
+    let world = World::new("longest");
+    let server = Server::new(&world);
+    let header = format!("X-Long: {}", "x".repeat(63 << 10));
+    assert_eq!(server.raw("GET /", &[&header], b"").status, 200);
+    let status = |body: &[u8]| {
+        let headers = ["Content-Type: application/json", &server.bearer()];
+        server.raw("POST /api/v1/jobs", &headers, body).status
+    };
+    let longest = [&vec![b' '; (16 << 20) - 2][..], b"{}"].concat();
+    assert_eq!(status(&longest), status(b"{}"));
+}
+
 #[test]
 fn huge_headers_and_bodies_are_not_read() {
     let world = World::new("huge");
