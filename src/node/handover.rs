@@ -16,7 +16,7 @@ use super::source::{LARGE_BYTES, Source, rank};
 use super::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
 use crate::blob::Blob;
 use crate::net;
-use crate::store::{Blobs, CachedBlob, Inputs, Output, Outputs, SealedOutput};
+use crate::store::{Blobs, CachedBlob, Inputs, KeptJob, Output, Outputs, SealedOutput};
 
 /// Number of peers that receive a copy of each blob. When three of ten peers vanish together, three
 /// copies lose one blob in 120, and four lose none.
@@ -265,10 +265,14 @@ fn bundle(outputs: &Outputs, sealed: &IntervalSet, store: &Blobs) -> std::io::Re
     Ok(bundles)
 }
 
-/// Fetches `blobs` from other nodes, and keeps them in this node's store. Returns the blobs that
-/// are kept, and the indices of the others. A blob for which the author's share of the disk has no
-/// space is not fetched.
-pub async fn keep(source: Source, blobs: Vec<BlobRef>) -> (Vec<BlobRef>, Vec<u16>) {
+/// Fetches `blobs` from other nodes, and keeps them in the files of a job, or else in this node's
+/// store. Returns the blobs that are kept, and the indices of the others. A blob for which the
+/// author's share of the disk has no space is not fetched.
+pub async fn keep(
+    source: Source,
+    blobs: Vec<BlobRef>,
+    files: Option<Arc<KeptJob>>,
+) -> (Vec<BlobRef>, Vec<u16>) {
     let payer = source.payer;
     let (mut kept, mut without) = (Vec::new(), Vec::new());
     for (index, name) in (0_u16..).zip(blobs) {
@@ -279,11 +283,12 @@ pub async fn keep(source: Source, blobs: Vec<BlobRef>) -> (Vec<BlobRef>, Vec<u16
             without.push(index);
             continue;
         }
-        let store = Arc::clone(&source.blobs);
+        let (store, files) = (Arc::clone(&source.blobs), files.clone());
         let put = |(blob, held): (Blob, Option<Arc<CachedBlob>>)| async move {
-            let put = move || match &blob {
-                Blob::Memory(bytes) => store.put_for(payer, bytes),
-                Blob::File { .. } => store.put_copy(payer, &blob),
+            let put = move || match (files, &blob) {
+                (Some(files), _) => files.put_blob(name, &blob),
+                (None, Blob::Memory(bytes)) => store.put_for(payer, bytes).map(drop),
+                (None, Blob::File { .. }) => store.put_copy(payer, &blob).map(drop),
             };
             let kept = tokio::task::spawn_blocking(put).await.is_ok_and(|put| put.is_ok());
             drop(held);
@@ -391,7 +396,7 @@ mod tests {
             let blobs = Arc::new(Blobs::new(dir.path().to_owned(), cache));
             let payer = Some(AuthorId([1; 32]));
             let source = Source::only(&blobs, &keeper, worker.node(), payer);
-            assert_eq!(keep(source, vec![name]).await.0.len(), kept);
+            assert_eq!(keep(source, vec![name], None).await.0.len(), kept);
             assert_eq!(requests.load(Ordering::Relaxed), kept);
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::{Member, Notice, Resume};
-use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, Keypair, Manifest, NodeId, Signed};
+use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, Keypair, Leaf, Manifest, NodeId, Signed};
 use essaim_worker::kind;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -20,13 +20,14 @@ use super::handover::{Answer, Handed};
 use super::postponed::Postponed;
 use super::prefetch::Prefetch;
 use super::reputation::Observations;
+use super::safekeeping::Safekeeping;
 use super::source::{Holders, LARGE_BYTES};
 use super::weights::Place;
 use super::wire::{AuthorLocation, VerifiedAnnouncement};
 use super::work_done::WorkDone;
 use super::{End, Progress, Traffic};
 use crate::blob::Pieces;
-use crate::store::{CachedBlob, Inputs, Outputs};
+use crate::store::{CachedBlob, Inputs, KeptResult, Outputs, RunTimes};
 
 /// Approximate memory for the index entry of a stored blob, in bytes.
 pub const ENTRY_BYTES: usize = 256;
@@ -69,12 +70,15 @@ pub struct JobState {
     pub holders: watch::Sender<Holders>,
     /// References that keep the job's large data files in this node's cache.
     pub held: Vec<Arc<CachedBlob>>,
-    /// Outputs kept by this node for the author, indexed by chunk number.
+    /// Outputs kept by this node for the author, indexed by chunk number. Those that are saved
+    /// with the job are left out.
     pub kept: HashMap<ChunkIndex, BlobId>,
     /// Blobs kept by this node for the job while the author is absent.
     pub custody: BTreeSet<BlobRef>,
     /// True if this node is fetching blobs to keep for the author.
     pub keeping: bool,
+    /// Copy of the job on this node's disk. `None` at the author's node.
+    pub safekeeping: Option<Safekeeping>,
     /// Number and size of the messages sent and received by this node for the job.
     pub traffic: Traffic,
     /// True if this node has compiled the program and can run chunks.
@@ -106,7 +110,23 @@ impl JobState {
     /// Returns the approximate memory used by the results that the job's author has not collected,
     /// in bytes.
     pub fn kept_bytes(&self) -> u64 {
-        (self.member.kept_bytes() + self.kept.len() * ENTRY_BYTES) as u64
+        let keeping = self.safekeeping.as_ref();
+        // Unsaved results share their bytes with those of the member.
+        let results = self.member.kept_bytes().max(keeping.map_or(0, Safekeeping::unsaved_bytes));
+        let outputs = self.kept.len() + keeping.map_or(0, |keeping| keeping.files.outputs());
+        (results + outputs * ENTRY_BYTES) as u64
+    }
+
+    /// True if the job was restored from the disk, and its author has not returned since.
+    pub fn is_restored(&self) -> bool {
+        self.safekeeping.as_ref().is_some_and(|keeping| keeping.is_restored)
+    }
+
+    /// Remembers a result for the case that the author leaves without it.
+    pub fn remember(&mut self, chunk: ChunkIndex, leaf: &Leaf, run: Option<RunTimes>) {
+        if let Some(keeping) = &mut self.safekeeping {
+            keeping.add(KeptResult { chunk, leaf: leaf.clone(), run });
+        }
     }
 
     /// True if the author of the job is absent.
@@ -174,6 +194,8 @@ pub struct AuthorSide {
     pub handed: Option<Handed>,
     /// Channel for the peers' answers while the job is handed over to them.
     pub handing: Option<mpsc::Sender<Answer>>,
+    /// Members of the job that are recorded in its folder.
+    pub keepers: BTreeSet<NodeId>,
     /// Time after the handover in which the user can still cancel the job at this node.
     pub grace: Duration,
     /// Inputs of the job's chunks.
@@ -224,6 +246,7 @@ impl AuthorSide {
             again: own.again,
             handed: None,
             handing: None,
+            keepers: BTreeSet::new(),
             grace: Duration::ZERO,
             inputs: own.inputs,
             sealed: own.outputs.sealed().len() as u32,

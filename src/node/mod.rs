@@ -31,11 +31,13 @@ mod prefetch;
 mod remote_jobs;
 mod reports;
 mod reputation;
+mod safekeeping;
 mod snapshot;
 mod source;
 mod standby;
 mod status;
 mod submission;
+mod survey;
 mod text_position;
 mod weights;
 pub mod wire;
@@ -61,6 +63,7 @@ pub use snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot};
 pub use standby::StandbyNotice;
 pub use status::{JobStatus, Status};
 pub use submission::{Submission, SubmitError};
+pub use survey::{SurveyPurpose, SurveyedJob, survey};
 pub use text_position::TextPosition;
 
 use std::fmt::Display;
@@ -162,6 +165,7 @@ impl Node {
             incarnation,
             closed,
             keypair,
+            home: config.home.dir().to_owned(),
             blobs: Arc::clone(&blobs),
             sandbox,
             terms: config.terms.clone(),

@@ -72,7 +72,9 @@ impl Node {
         if bytes > bounds::MANIFEST_BYTES {
             return Err(SubmitError::TooLarge(bytes));
         }
-        if let Some(saved) = self.same_job(&manifest)?.filter(|_| work.resume) {
+        if work.resume
+            && let Some(saved) = self.same_job(&manifest)?
+        {
             return self.attach(saved).await;
         }
         let key = work.reuse.then(|| cache_key(&manifest));

@@ -225,6 +225,23 @@ impl BlobCache {
         file: &Arc<T>,
     ) -> io::Result<()> {
         self.budget.reserve(payer, bytes, file)?;
+        self.make_room(payer, bytes, file)
+    }
+
+    /// Takes the space of a file of an earlier process, as [`DiskBudget::occupy`] does, and evicts
+    /// blobs if necessary.
+    pub(super) fn occupy<T: Send + Sync + 'static>(
+        &self,
+        payer: AuthorId,
+        bytes: u64,
+        file: &Arc<T>,
+    ) -> io::Result<()> {
+        self.budget.occupy(payer, bytes, file)?;
+        self.make_room(Some(payer), bytes, file)
+    }
+
+    /// Evicts blobs if the `bytes` bytes that were just reserved for `file` need their space.
+    fn make_room<T>(&self, payer: Option<AuthorId>, bytes: u64, file: &Arc<T>) -> io::Result<()> {
         if self.stored_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > self.max_bytes() {
             let made_room = self.evict(&mut self.lock(), payer, None);
             made_room.inspect_err(|_| self.budget.give_back(bytes, file))?;

@@ -3,7 +3,8 @@
 //! Small blobs are kept in memory. Larger blobs are appended to scratch files of about 64 MiB, with
 //! files of its own for each author, whose share of `--disk` they use. A scratch file is deleted
 //! once its last blob is forgotten, and never outlives the process. The inputs of an author's own
-//! job are served from their original files ([`Inputs`]).
+//! job are served from their original files ([`Inputs`]), and blobs that are kept for absent authors
+//! from the files of their jobs.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -15,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use bytes::Bytes;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId};
 
-use super::{BlobCache, CompleteBlob, Inputs};
+use super::{BlobCache, CompleteBlob, Inputs, KeptJob};
 use crate::blob::{Blob, PIECE, Pieces};
 
 /// Maximum size of a blob kept in memory, in bytes. For a small blob, two system calls would cost
@@ -30,6 +31,12 @@ const SEGMENT_BYTES: u64 = 64 << 20;
 /// Minimum number of temporary files over which other people's blobs are spread if they fill the
 /// disk budget. The space of a file is free only when all its blobs are forgotten.
 const SEGMENTS: u64 = 64;
+
+/// Returns the size at which a file with other people's blobs is full, if the disk budget has
+/// `disk_bytes` bytes.
+pub(super) fn segment_bytes(disk_bytes: u64) -> u64 {
+    (disk_bytes / SEGMENTS).min(SEGMENT_BYTES)
+}
 
 /// The blob store of one node, shared by reference among threads.
 #[derive(Debug)]
@@ -49,6 +56,8 @@ struct State {
     known: HashMap<BlobId, StoredBlob>,
     /// Inputs of the jobs submitted by this node's author.
     jobs: HashMap<JobId, Arc<Inputs>>,
+    /// Files of other people's jobs.
+    kept: Vec<Weak<KeptJob>>,
     /// Total size of the blobs in memory, in bytes.
     in_memory: usize,
 }
@@ -122,9 +131,11 @@ impl Blobs {
             return Some(stored.blob.clone());
         }
         let jobs: Vec<Arc<Inputs>> = state.jobs.values().cloned().collect();
+        let kept: Vec<Arc<KeptJob>> = state.kept.iter().filter_map(Weak::upgrade).collect();
         // The lookup may read the disk, so the lock is released first.
         drop(state);
-        jobs.iter().find_map(|inputs| inputs.find(id))
+        let kept = kept.iter().find_map(|files| files.find(id));
+        kept.or_else(|| jobs.iter().find_map(|inputs| inputs.find(id)))
     }
 
     /// Returns the path of the file that contains an input of this node's user, and the input's
@@ -248,6 +259,14 @@ impl Blobs {
         self.state().jobs.insert(job, inputs);
     }
 
+    /// Serves the blobs in the files of another person's job to other nodes, as long as `files`
+    /// exists.
+    pub(crate) fn serve_kept(&self, files: &Arc<KeptJob>) {
+        let kept = &mut self.state().kept;
+        kept.retain(|other| other.strong_count() > 0);
+        kept.push(Arc::downgrade(files));
+    }
+
     /// Stops serving the inputs of `job`.
     pub fn stop_serving(&self, job: &JobId) {
         self.state().jobs.remove(job);
@@ -272,8 +291,7 @@ impl Blobs {
         let mut segments = self.segments();
         // A file is deleted once no blob in it is left.
         segments.retain(|_, (file, _)| file.strong_count() > 0);
-        let share = payer.map_or(u64::MAX, |_| self.cache.max_bytes() / SEGMENTS);
-        let full = share.min(SEGMENT_BYTES);
+        let full = payer.map_or(SEGMENT_BYTES, |_| segment_bytes(self.cache.max_bytes()));
         let current = segments.get(&payer).filter(|(_, end)| *end < full);
         let (file, offset) = match current.and_then(|(file, end)| Some((file.upgrade()?, *end))) {
             Some((file, end)) => {

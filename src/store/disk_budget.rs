@@ -104,6 +104,26 @@ impl DiskBudget {
         Ok(())
     }
 
+    /// Takes the space of a file that an earlier process has written for the author `payer`. The
+    /// shares of authors depend on the order in which they came, which is not known any more. So
+    /// each author may have half of the budget here.
+    ///
+    /// # Errors
+    /// Returns [`ErrorKind::StorageFull`] if the budget or this half has too little space.
+    pub(super) fn occupy<T: Send + Sync + 'static>(
+        &self,
+        payer: AuthorId,
+        bytes: u64,
+        file: &Arc<T>,
+    ) -> io::Result<()> {
+        let half = (self.max_bytes / 2).saturating_sub(self.used_by(payer));
+        let mut uses = self.live();
+        fits(bytes, self.left(&uses, None).min(half))?;
+        let file: Weak<T> = Arc::downgrade(file);
+        uses.push(Use { payer: Some(payer), bytes, file });
+        Ok(())
+    }
+
     /// Returns `bytes` bytes that a file did not need.
     pub(super) fn give_back<T>(&self, bytes: u64, file: &Arc<T>) {
         if let Some(used) = self.live().iter_mut().find(|used| used.is_of(file)) {

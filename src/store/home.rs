@@ -18,7 +18,8 @@ const SLOTS: usize = 64;
 /// File name of the database in a home folder.
 const STORE: &str = "store.redb";
 const LOCK: &str = "lock";
-const JOBS: &str = "jobs";
+pub(super) const JOBS: &str = "jobs";
+pub(super) const KEPT: &str = "kept";
 const BLOBS: &str = "blobs";
 pub(super) const PAST: &str = "past";
 const CONTROL: &str = "control";
@@ -28,10 +29,11 @@ pub(super) const HTTP: &str = "http";
 /// folder that the user's nodes share.
 pub(crate) const COMPILED: &str = "compiled";
 /// Names of all files and folders that essaim creates in a home folder.
-const NAMES: [&str; 13] = [
+const NAMES: [&str; 14] = [
     STORE,
     LOCK,
     JOBS,
+    KEPT,
     BLOBS,
     PAST,
     CONTROL,
@@ -364,6 +366,12 @@ fn create_key(home: &Path, file: &str, seed: &[u8; 32]) -> Result<[u8; 32], Home
     let created = private_files::new_folder(home).and_then(|()| private_files::create(&path, seed));
     created.map_err(|source| HomeError::Io { path: path.clone(), source })?;
     read_key(&path)?.ok_or(HomeError::BadKey(path))
+}
+
+/// Derives a secret for the purpose `context` from the node's key in a home folder, which may be in
+/// use. Returns none if the key cannot be read.
+pub(crate) fn derived_seed(home: &Path, context: &str) -> Option<[u8; 32]> {
+    Some(blake3::derive_key(context, &read_key(&home.join("node.key")).ok()??))
 }
 
 /// Returns the secret key in a file. Returns none if there is no such file.

@@ -110,6 +110,13 @@ impl PartialBlob {
         &self.paths
     }
 
+    /// Waits until the stored pieces are safe on the disk.
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        let folder = self.paths[0].parent();
+        self.paths.iter().try_for_each(|path| File::open(path)?.sync_data())?;
+        folder.map_or(Ok(()), super::kept_job::sync_folder)
+    }
+
     /// True if every piece of the blob is stored.
     #[must_use]
     pub fn is_complete(&self) -> bool {

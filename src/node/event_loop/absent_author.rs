@@ -16,6 +16,7 @@ use super::announcer::Announcer;
 use super::background::TaskEvent;
 use crate::node::handover::{self, Answer, Handed, Handover};
 use crate::node::job::JobState;
+use crate::node::safekeeping::Promise;
 use crate::node::source::Source;
 use crate::node::wire::{BUNDLES, Direct, VerifiedAnnouncement};
 
@@ -74,6 +75,13 @@ impl EventLoop {
         state.location = location.clone();
         // An author whose last node was this one is absent.
         state.author_node = Some(node).filter(|node| *node != me);
+        // A restored member looks after the job until the author is back.
+        let was_restored = state.is_restored();
+        if let Some(keeping) = &mut state.safekeeping {
+            keeping.is_restored &= location.left;
+        }
+        let has_moved = has_moved || was_restored;
+        let is_restored = state.is_restored();
         state.announcement = Some(announcement);
         if has_moved {
             info!(job = %job.short(), author = %node.short(), "the author has moved");
@@ -82,7 +90,7 @@ impl EventLoop {
                 let net = self.node.net.clone();
                 self.tasks.spawn(async move { net.add_address(node, addresses).await });
             }
-            self.input(job, Input::Author(node));
+            self.input(job, Input::Author(if is_restored { me } else { node }));
             self.introduce(node);
         }
     }
@@ -102,18 +110,17 @@ impl EventLoop {
     /// Leaves a job submitted by this node's user, and hands the job over to its connected members.
     /// For the time `grace` after the handover, the user can still cancel the job at this node.
     pub(super) async fn hand_over(&mut self, job: JobId, grace: Duration) {
-        let me = self.node.me;
-        let Some(state) = self.jobs.get_mut(&job) else { return };
-        let Some(author) = state.author.as_mut().filter(|author| author.handing.is_none()) else {
-            return;
-        };
-        let members = state.member.view().members;
-        let is_connected = |node: &NodeId| *node != me && self.connected.contains(node);
-        let alive = members.iter().filter(|member| member.alive).map(|member| member.node);
-        let peers: Vec<NodeId> = alive.filter(is_connected).collect();
-        if peers.is_empty() {
+        let is_followed =
+            |state: &&JobState| state.author.as_ref().is_some_and(|own| own.handing.is_none());
+        let Some(state) = self.jobs.get(&job).filter(is_followed) else { return };
+        let members = self.connected_members(state);
+        if members.is_empty() {
             return self.end(job, None, None).await;
         }
+        let peers = members.iter().copied().collect();
+        self.record_keepers(job, members, true).await;
+        let Some(state) = self.jobs.get_mut(&job) else { return };
+        let Some(author) = &mut state.author else { return };
         let (answer, answers) = mpsc::channel(ANSWERS);
         (author.handing, author.grace) = (Some(answer), grace);
         let handover = Handover {
@@ -144,7 +151,7 @@ impl EventLoop {
 
     /// Tells peers that a job's author is leaving, once they have taken over the job. Each peer
     /// receives a last announcement and an empty custody request. The answer to the request
-    /// confirms that the announcement has arrived.
+    /// confirms that the announcement is on the peer's disk.
     pub(super) async fn on_handed_over(&mut self, job: JobId, outcome: Result<Handed, String>) {
         let Some(author) = self.jobs.author_mut(&job) else { return };
         match outcome {
@@ -179,7 +186,8 @@ impl EventLoop {
         });
     }
 
-    /// Handles an author's request to keep blobs while the author is away.
+    /// Handles an author's request to keep blobs while the author is away. Anybody may send an empty
+    /// request: its answer confirms that this node has saved what it keeps for an absent author.
     pub(super) fn on_custody_request(
         &mut self,
         from: NodeId,
@@ -187,8 +195,12 @@ impl EventLoop {
         number: u32,
         blobs: Vec<BlobRef>,
     ) {
+        let promise = Promise { to: from, number, blobs: blobs.len() as u16, without: Vec::new() };
         if blobs.is_empty() {
-            return self.node.post(from, &Direct::Kept { job, number, without: Vec::new() });
+            if self.jobs.get(&job).is_some_and(JobState::is_author_absent) {
+                return self.answer_when_saved(job, promise);
+            }
+            return self.node.post(from, &promise.answer(job, true));
         }
         let author = self.jobs.get(&job).map(|state| state.manifest.author);
         let has_room = author.is_some_and(|author| self.has_custody_room(author, blobs.len()));
@@ -203,16 +215,16 @@ impl EventLoop {
                 && has_room
         };
         let Some(state) = self.jobs.get_mut(&job).filter(may_ask) else {
-            let without = (0..blobs.len() as u16).collect();
-            return self.node.post(from, &Direct::Kept { job, number, without });
+            return self.node.post(from, &promise.answer(job, false));
         };
         state.keeping = true;
+        let files = state.safekeeping.as_ref().map(|keeping| Arc::clone(&keeping.files));
         let (holders, payer) = (state.holders.subscribe(), state.payer());
         let (store, net) = (Arc::clone(&self.node.blobs), self.node.net.clone());
         let source = Source { blobs: store, net, holders, shared: true, payer };
         self.tasks.spawn_event(async move {
-            let (kept, without) = handover::keep(source, blobs).await;
-            Some(TaskEvent::InCustody { job, author: from, number, kept, without })
+            let (kept, without) = handover::keep(source, blobs, files).await;
+            Some(TaskEvent::InCustody { job, kept, promise: Promise { without, ..promise } })
         });
     }
 }

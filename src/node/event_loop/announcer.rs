@@ -1,5 +1,5 @@
 //! Announcer: tells peers about unfinished jobs of this node's user and of absent authors. Peers
-//! that connect are greeted with the announcements.
+//! that connect are greeted with the announcements. It also subscribes to the topics of the jobs.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -9,7 +9,7 @@ use essaim_jobs::{BlobId, JobId, NodeId, Signed, encode};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::job_table::JobTable;
+use super::job_table::{JobTable, MAX_JOBS};
 use super::local::LocalNode;
 use crate::net::{self, Topic};
 use crate::node::admission::keep_time;
@@ -20,6 +20,11 @@ use crate::node::wire::{ADDRESSES, Announcement, AuthorLocation, Direct};
 /// Maximum number of connected peers that receive a new job's announcement directly.
 const DIRECT_ANNOUNCEMENTS: usize = 64;
 
+/// Maximum number of jobs of this node's user to whose topics the node subscribes. With the topics
+/// of other people's jobs, they are within [`net::PORTABLE_TOPICS`]. The author publishes on the
+/// topics of further jobs all the same, and their members send it everything directly.
+const OWN_TOPICS: usize = net::PORTABLE_TOPICS - MAX_JOBS - 1;
+
 /// Record of the jobs and blobs that this node announces.
 #[derive(Default)]
 pub(super) struct Announcer {
@@ -29,9 +34,50 @@ pub(super) struct Announcer {
     provided: BTreeSet<BlobId>,
     /// Jobs of this node's user whose latest announcement had no listener.
     unheard: BTreeSet<JobId>,
+    /// Jobs of this node's user to whose topics the node subscribes, at most [`OWN_TOPICS`].
+    subscribed: BTreeSet<JobId>,
+    /// Waiting job that was last offered to the members of an ended one.
+    offered: Option<JobId>,
 }
 
 impl Announcer {
+    /// Subscribes to the topic of a job that is being opened, unless this node's user has many.
+    pub(super) async fn subscribe(&mut self, node: &LocalNode, job: JobId, is_own: bool) {
+        if !is_own || self.subscribed.len() < OWN_TOPICS && self.subscribed.insert(job) {
+            node.net.subscribe(Topic::Job(job)).await;
+        }
+    }
+
+    /// Unsubscribes from the topic of a job that has left the table. Another job of this node's user
+    /// may take its place.
+    pub(super) async fn unsubscribe(&mut self, node: &LocalNode, jobs: &JobTable, job: JobId) {
+        node.net.unsubscribe(Topic::Job(job)).await;
+        if self.subscribed.remove(&job)
+            && let Some(next) = jobs.own().into_iter().find(|own| !self.subscribed.contains(own))
+        {
+            self.subscribe(node, next, true).await;
+        }
+    }
+
+    /// Announces a job without members to the members of a job that has just ended. They have a
+    /// free place now, and would be idle until the next regular announcement. The jobs take turns.
+    pub(super) fn offer_waiting_job(
+        &mut self,
+        node: &LocalNode,
+        jobs: &JobTable,
+        members: &BTreeSet<NodeId>,
+    ) {
+        let waits = |state: &&JobState| {
+            state.author.is_some() && state.member.ledger().records().is_empty()
+        };
+        let waiting = || jobs.states().filter(waits).map(|state| state.location.job);
+        let next = waiting().find(|job| Some(*job) > self.offered).or_else(|| waiting().next());
+        if let Some(job) = next.filter(|_| !members.is_empty()) {
+            self.offered = next;
+            Announcer::announce_directly(node, jobs, &members.iter().copied().collect(), job);
+        }
+    }
+
     /// Creates a signed announcement of a job submitted by this node's user.
     pub(super) fn announcement(
         node: &LocalNode,
@@ -154,12 +200,10 @@ impl Announcer {
 
     /// Sets the job announcements that are sent to newly connected peers.
     pub(super) async fn greet(&self, node: &LocalNode, jobs: &JobTable) {
-        let own = jobs.own();
-        let own: Vec<Announcement> =
-            own.into_iter().filter_map(|job| Announcer::announcement(node, jobs, job)).collect();
+        let own = jobs.own().into_iter().filter_map(|job| Announcer::announcement(node, jobs, job));
         let others = self.passed_on.iter().filter_map(|job| jobs.get(job)?.announcement.clone());
         let others = others.map(Announcement::from);
-        let all = own.into_iter().chain(others).take(net::GREETINGS);
+        let all = own.chain(others).take(net::GREETINGS);
         let mut free = net::GREETING_BYTES;
         let greetings = all
             .map(|announcement| encode(&Direct::Announce(Box::new(announcement))).into())

@@ -10,6 +10,7 @@ use crate::node::assets::Assets;
 use crate::node::failure::{Alarm, NodeFailure};
 use crate::node::handover::Handed;
 use crate::node::prefetch::{InputBudgets, LostInput};
+use crate::node::safekeeping::{Promise, Saved};
 use crate::node::source::Lack;
 use crate::node::wire::VerifiedAnnouncement;
 use crate::store::WriteResult as Stored;
@@ -35,9 +36,11 @@ pub(super) enum TaskEvent {
     Stored { job: JobId, stored: Stored },
     /// This node has copied an output from another member of the job.
     Copied { job: JobId, chunk: ChunkIndex, leaf: Leaf },
-    /// This node has finished storing blobs for an author. `without` lists the blobs that could not
-    /// be stored.
-    InCustody { job: JobId, author: NodeId, number: u32, kept: Vec<BlobRef>, without: Vec<u16> },
+    /// This node has finished storing blobs for an author.
+    InCustody { job: JobId, kept: Vec<BlobRef>, promise: Promise },
+    /// A job of an absent author was saved on the disk, or the attempt has failed. `number`
+    /// identifies the job in the worker pool.
+    Saved { job: JobId, number: u32, saved: Saved },
     /// A job was handed over to peers, or the handover failed.
     HandedOver { job: JobId, outcome: Result<Handed, String> },
     /// All peers have acknowledged the author's departure, or the time limit has passed.

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::EventLoop;
+use super::saving::delete;
 use crate::net::Topic;
 use crate::node::admission::keep_time;
 use crate::node::assets::program_of;
@@ -71,7 +72,7 @@ impl EventLoop {
         reason: Option<Reason>,
         statement: Option<Signed<Close>>,
     ) {
-        let Some(state) = self.jobs.remove(&job) else { return };
+        let Some(mut state) = self.jobs.remove(&job) else { return };
         info!(job = %job.short(), ?reason, "job closed");
         self.node.pool.submit(Request::ForgetJob { job: u64::from(state.number) });
         // Nobody takes the outputs of chunks that still run, or pays for their disk space.
@@ -79,9 +80,20 @@ impl EventLoop {
         self.node.pool.submit(Request::Stop { tickets });
         self.payers.set(state.number, None);
         self.release_program(program_of(&state.manifest));
-        let custody = state.custody.iter().map(|blob| &blob.id);
-        state.kept.values().chain(custody).for_each(|id| self.node.blobs.forget(id));
-        self.node.net.unsubscribe(Topic::Job(job)).await;
+        if self.leaving && statement.is_none() {
+            self.save_finally(&mut state).await;
+        } else if let Some(keeping) = state.safekeeping.take() {
+            delete(keeping.files).await;
+        }
+        state.kept.values().for_each(|id| self.node.blobs.forget(id));
+        self.announcer.unsubscribe(&self.node, &self.jobs, job).await;
+        if state.author.is_some() && reason.is_some() {
+            self.announcer.offer_waiting_job(
+                &self.node,
+                &self.jobs,
+                &self.connected_members(&state),
+            );
+        }
         if reason.is_some() {
             self.jobs.remember_end(job, statement, keep_time(&state.manifest.options));
         }

@@ -142,13 +142,16 @@ impl EventLoop {
 
     /// Copies a chunk's output to this node from the member that ran it.
     fn copy(&mut self, job: JobId, chunk: ChunkIndex, worker: NodeId, leaf: Leaf) {
-        let Some(state) = self.jobs.get(&job) else { return };
+        let Some(state) = self.jobs.get_mut(&job) else { return };
         // A node that is full takes no copies. The result stays at its worker, and is offered
         // again.
         if state.is_full {
             return;
         }
-        let Leaf::Blob(name) = leaf else { return self.input(job, Input::Kept { chunk, leaf }) };
+        let Leaf::Blob(name) = leaf else {
+            state.remember(chunk, &leaf, None);
+            return self.input(job, Input::Kept { chunk, leaf });
+        };
         if !is_promised(&state.manifest.options.limits, name) {
             return;
         }
@@ -161,7 +164,7 @@ impl EventLoop {
             let _queued = queued;
             let _permit = permits.acquire_owned().await;
             // An output that cannot be fetched or stored stays at its worker.
-            let (kept, _) = handover::keep(source, vec![name]).await;
+            let (kept, _) = handover::keep(source, vec![name], None).await;
             let leaf = Leaf::Blob(name);
             (!kept.is_empty()).then_some(TaskEvent::Copied { job, chunk, leaf })
         });

@@ -24,7 +24,7 @@ use crate::node::reports::PoolEvent;
 use crate::node::source::Lack;
 use crate::node::standby::StandbyNotice;
 use crate::node::wire::{ANNOUNCEMENT_BYTES, Announcement, Direct, VerifiedAnnouncement};
-use crate::store::{NoRoom, WriteResult as Stored};
+use crate::store::{NoRoom, RunTimes, WriteResult as Stored};
 
 impl EventLoop {
     pub(super) async fn on_event(&mut self, event: Event) {
@@ -38,6 +38,7 @@ impl EventLoop {
                 self.jobs.input_all(self.node.now(), || Input::Up(peer));
                 self.send_close(peer);
                 self.introduce(peer);
+                self.jobs.states().for_each(|state| self.seek_members(state, [peer].into_iter()));
             }
             Event::Address(peer, ip) => {
                 let is_news = self.addresses.insert(peer, ip) != Some(ip);
@@ -114,6 +115,11 @@ impl EventLoop {
         if let Some(state) = self.jobs.get_mut(&job) {
             state.traffic.messages_in += 1;
             state.traffic.bytes_in += bytes as u64;
+            if let (Message::Refused { chunks }, Some(keeping)) = (&message, &mut state.safekeeping)
+                && state.author_node == Some(from)
+            {
+                keeping.forget(chunks);
+            }
         }
         self.input(job, Input::Message { from, message });
     }
@@ -193,7 +199,10 @@ impl EventLoop {
             return stored.for_each(|id| self.node.blobs.forget(&id));
         };
         if let Some(state) = self.jobs.get_mut(&job) {
+            let count = results.len().max(1) as u64;
+            let run = RunTimes { cpu_micros: cpu_micros / count, wall_micros: wall_micros / count };
             for (chunk, leaf) in &results {
+                state.remember(*chunk, leaf, Some(run));
                 state.postponed.drop_chunks(&[*chunk]);
                 let before = stored_blob(leaf).and_then(|id| state.kept.insert(*chunk, id));
                 if let Some(before) = before {
@@ -233,27 +242,21 @@ impl EventLoop {
                     if let Some(before) = before {
                         self.node.blobs.forget(&before);
                     }
+                    state.remember(chunk, &leaf, None);
                     self.input(job, Input::Kept { chunk, leaf });
                 }
                 None => stored_blob(&leaf).iter().for_each(|id| self.node.blobs.forget(id)),
             },
-            TaskEvent::InCustody { job, author, number, kept, without } => {
-                let missing = without.len();
+            TaskEvent::InCustody { job, kept, promise } => {
+                let missing = promise.without.len();
                 debug!(job = %job.short(), kept = kept.len(), missing, "no more blobs to keep");
-                match self.jobs.get_mut(&job) {
-                    Some(state) => {
-                        state.keeping = false;
-                        for blob in kept {
-                            if !state.custody.insert(blob) {
-                                // An earlier request named the blob, too.
-                                self.node.blobs.forget(&blob.id);
-                            }
-                        }
-                        self.node.post(author, &Direct::Kept { job, number, without });
-                    }
-                    None => kept.iter().for_each(|blob| self.node.blobs.forget(&blob.id)),
+                if let Some(state) = self.jobs.get_mut(&job) {
+                    state.keeping = false;
+                    state.custody.extend(kept);
                 }
+                self.answer_when_saved(job, promise);
             }
+            TaskEvent::Saved { job, number, saved } => self.on_saved(job, number, saved),
             TaskEvent::HandedOver { job, outcome } => self.on_handed_over(job, outcome).await,
             TaskEvent::Parted { job } => self.end(job, None, None).await,
             TaskEvent::Stored { job, stored } => self.on_stored(job, stored).await,

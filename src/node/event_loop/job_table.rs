@@ -18,7 +18,7 @@ use crate::node::wire::CLOCK_TOLERANCE;
 use crate::store::{CLOSED_KEPT, ClosedJob};
 
 /// Maximum number of jobs in which a node takes part at the same time.
-const MAX_JOBS: usize = 64;
+pub(super) const MAX_JOBS: usize = 64;
 /// Maximum number of jobs whose program and data a node fetches at the same time.
 const MAX_JOINING: usize = 64;
 /// Maximum number of ended jobs that a node remembers. A late announcement does not open a

@@ -1,5 +1,6 @@
 //! Resources shared by all parts of a node's event loop. They stay the same while the node runs.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -27,6 +28,8 @@ pub(super) struct LocalNode {
     pub(super) swarm: [u8; 32],
     /// Key pair for signing this node's messages.
     pub(super) keypair: Keypair,
+    /// Path of the node's home folder.
+    pub(super) home: PathBuf,
     /// This node's blob store.
     pub(super) blobs: Arc<Blobs>,
     /// Database in the node's home folder.

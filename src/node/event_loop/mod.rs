@@ -20,7 +20,9 @@ mod job_table;
 mod kept;
 mod local;
 mod opening;
+mod restoring;
 mod room;
+mod saving;
 mod sharing;
 mod snapshots;
 mod status;
@@ -29,6 +31,7 @@ pub use command::Command;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -56,6 +59,7 @@ use closing::{Revoked, UnknownCloses};
 use idle_programs::IdlePrograms;
 use job_table::JobTable;
 use local::LocalNode;
+use restoring::DormantJobs;
 use status::StatusBoard;
 
 /// Interval between announcements of a node's unfinished jobs and large blobs.
@@ -83,6 +87,8 @@ pub struct Parts {
     /// Jobs that their authors have closed while the node ran earlier.
     pub closed: Vec<ClosedJob>,
     pub keypair: Keypair,
+    /// Path of the node's home folder.
+    pub home: PathBuf,
     pub blobs: Arc<Blobs>,
     pub sandbox: Sandbox,
     pub terms: Terms,
@@ -98,6 +104,7 @@ pub struct Parts {
 pub struct EventLoop {
     node: LocalNode,
     jobs: JobTable,
+    dormant: DormantJobs,
     announcer: Announcer,
     status: StatusBoard,
     tasks: BackgroundTasks,
@@ -171,6 +178,7 @@ impl EventLoop {
             incarnation,
             closed,
             keypair,
+            home,
             blobs,
             sandbox,
             terms,
@@ -208,6 +216,7 @@ impl EventLoop {
                 net,
                 swarm,
                 keypair,
+                home,
                 blobs,
                 store,
                 account,
@@ -224,6 +233,7 @@ impl EventLoop {
                 announcements: AtomicU64::new(incarnation),
             },
             jobs: JobTable::new(closed),
+            dormant: DormantJobs::new(),
             announcer: Announcer::default(),
             status: StatusBoard::new(status, disk, gauges),
             idle_programs: IdlePrograms::default(),
@@ -256,6 +266,7 @@ impl EventLoop {
         if self.node.lends {
             self.advertise().await;
         }
+        self.restore().await;
         let mut timers = Timers::new();
         let mut leave_by = None;
         let mut reports = Vec::new();
@@ -299,14 +310,21 @@ impl EventLoop {
                     self.repeat_ends().await;
                     self.send_standby_notices();
                     self.forget_idle_programs();
+                    self.end_overdue_jobs().await;
                     self.record_closed_jobs().await;
+                    self.record_all_keepers().await;
                 }
-                _ = timers.find_workers.tick() => self.find_workers(),
+                _ = timers.find_workers.tick() => {
+                    self.find_workers();
+                    self.seek_former_members();
+                }
                 _ = timers.report.tick(), if needs_report => {
                     self.spread_jobs().await;
                     self.limit_kept();
                     self.share_threads();
                     self.report_status();
+                    // The report has just found out which authors are present.
+                    self.save_all();
                     is_current = true;
                 }
                 _ = timers.record.tick() => {
@@ -320,10 +338,20 @@ impl EventLoop {
             if self.leaving {
                 let by = *leave_by.get_or_insert_with(|| Instant::now() + LEAVE_WITHIN);
                 if self.jobs.is_empty() || by <= Instant::now() {
-                    return self.record_closed_jobs().await;
+                    return self.stop().await;
                 }
             }
         }
+    }
+
+    /// Saves what the next run of this node needs.
+    async fn stop(mut self) {
+        for job in self.jobs.ids() {
+            if let Some(mut state) = self.jobs.remove(&job) {
+                self.save_finally(&mut state).await;
+            }
+        }
+        self.record_closed_jobs().await;
     }
 
     /// Passes an event to the state machine of one job.

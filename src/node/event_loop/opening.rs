@@ -7,7 +7,9 @@ use std::time::Duration;
 use coordinator_free::invitation::{Candidate, joining_time, lot};
 use coordinator_free::io::Input;
 use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tuning};
-use essaim_jobs::{AuthorId, Diagnostic, JobId, Manifest, ManifestError, NodeId, Signed};
+use essaim_jobs::{
+    AuthorId, ChunkIndex, Diagnostic, JobId, Leaf, Manifest, ManifestError, NodeId, Signed,
+};
 use essaim_worker::{Author, Request};
 use libp2p::Multiaddr;
 use tokio::sync::watch;
@@ -18,8 +20,8 @@ use super::EventLoop;
 use super::announcer::Announcer;
 use super::background::TaskEvent;
 use super::diagnosis::PREPARING_AFTER;
+use super::restoring::Dormant;
 use crate::machine::online_cpus;
-use crate::net::Topic;
 use crate::node::assets::{Assets, program_of, spec};
 use crate::node::diagnosis::Cause;
 use crate::node::failure::NodeFailure;
@@ -29,12 +31,13 @@ use crate::node::outcome;
 use crate::node::own_nodes;
 use crate::node::postponed::Postponed;
 use crate::node::prefetch::{Prefetch, PrefetchConfig};
+use crate::node::safekeeping::Safekeeping;
 use crate::node::source::{Holders, Source};
 use crate::node::standby::StandbyNotice;
 use crate::node::weights::Place;
 use crate::node::wire::{Announcement, AnnouncementError, AuthorLocation, VerifiedAnnouncement};
 use crate::node::{Traffic, since_1970};
-use crate::store::Outputs;
+use crate::store::{KeptJob, Outputs};
 
 /// Maximum number of queued requests to prefetch inputs for one job. The core's window of chunks is
 /// smaller.
@@ -65,6 +68,7 @@ impl EventLoop {
         let author = AuthorSide::new(own);
         // The node may be joining the job as a worker, or be a member already.
         self.jobs.end_joining(&job);
+        self.delete_dormant(job).await;
         if self.jobs.contains(&job) {
             self.end(job, None, None).await;
         }
@@ -327,7 +331,10 @@ impl EventLoop {
         let (name, role) = (manifest.name.as_str(), manifest.role.as_str());
         let by = manifest.author;
         info!(job = %job.short(), name, role, chunks = manifest.chunks, author = %by, "job opened");
-        self.node.net.subscribe(Topic::Job(job)).await;
+        self.announcer.subscribe(&self.node, job, author.is_some()).await;
+        let mut dormant = self.dormant.remove(&job);
+        let safekeeping =
+            author.is_none().then(|| self.safekeeping(&manifest, &assets, dormant.as_ref()));
         if self.node.cpus > 0 {
             let program = program_of(&manifest);
             self.idle_programs.remove(program);
@@ -340,7 +347,9 @@ impl EventLoop {
             self.node.pool.submit(Request::Load { program, bytes: assets.program });
         }
         let keep = self.node.admission.keep(&manifest.options);
-        let member = self.new_member(&manifest, location.node, keep, author.as_ref());
+        let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
+        let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
+        let member = self.new_member(&manifest, node, keep, author.as_ref(), copies);
         let author_node =
             Some(location.node).filter(|node| *node != self.node.me || author.is_some());
         let (holders, watching) = watch::channel(Holders {
@@ -351,7 +360,7 @@ impl EventLoop {
         let payer = author.is_none().then_some(manifest.author);
         self.payers.set(number, payer);
         let prefetch = self.start_prefetch(number, &manifest, watching, payer);
-        let state = JobState {
+        let mut state = JobState {
             number,
             manifest,
             member,
@@ -370,12 +379,17 @@ impl EventLoop {
             kept: HashMap::new(),
             custody: BTreeSet::new(),
             keeping: false,
+            safekeeping,
             traffic: Traffic::default(),
             ready: false,
             has_run: false,
             is_full: false,
             author,
         };
+        if let Some(dormant) = dormant {
+            dormant.resume(&mut state, self.node.me, self.node.now());
+        }
+        self.seek_members(&state, self.connected.iter().copied());
         self.jobs.insert(job, state);
         self.send_standby_notices();
         for peer in self.connected.iter().copied().collect::<Vec<_>>() {
@@ -384,12 +398,34 @@ impl EventLoop {
         }
     }
 
+    /// Prepares the copy of another person's job on the disk, or continues that of an earlier run.
+    fn safekeeping(
+        &self,
+        manifest: &Manifest,
+        assets: &Assets,
+        dormant: Option<&Dormant>,
+    ) -> Safekeeping {
+        let (home, blobs) = (&self.node.home, &self.node.blobs);
+        let files = dormant.map(|dormant| Arc::clone(&dormant.files)).unwrap_or_else(|| {
+            let files = Arc::new(KeptJob::new(home, blobs.cache(), manifest.id(), manifest.author));
+            blobs.serve_kept(&files);
+            files
+        });
+        let program = match &assets.program {
+            essaim_worker::Input::Bytes(bytes) => Some(bytes.clone()),
+            essaim_worker::Input::File(_) => None,
+        };
+        Safekeeping::new(files, program)
+    }
+
+    /// Creates the state machine of a job. `copies` are results of an earlier run of this node.
     fn new_member(
         &self,
         manifest: &Manifest,
         author_node: NodeId,
         author_silence: Duration,
         author: Option<&AuthorSide>,
+        copies: Vec<(ChunkIndex, Leaf)>,
     ) -> Member {
         let chunks = manifest.chunks;
         let longest_chunk = Duration::from_millis(manifest.options.limits.millis);
@@ -414,7 +450,8 @@ impl EventLoop {
             incarnation: self.node.incarnation + uptime_ms,
             retries: manifest.options.retries,
             bears: manifest.options.halt.tolerated_failures(),
-            resume: author.map_or_else(Resume::default, |author| author.resume()),
+            resume: author
+                .map_or(Resume { results: copies, ..Resume::default() }, AuthorSide::resume),
             distrusted: author.map_or_else(Vec::new, |author| author.distrusted.clone()),
             credible: author.map_or_else(Vec::new, |author| author.credible.clone()),
             tuning: Tuning { author_silence, longest_chunk, ..Tuning::default() },

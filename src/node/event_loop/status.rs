@@ -117,10 +117,12 @@ impl StatusBoard {
 
     /// Publishes the current status of the node.
     pub(super) fn report(&self, jobs: &JobTable, cpus: u16, lent: Lent, connected: usize) {
+        let unsaved = jobs.states().find_map(|state| state.safekeeping.as_ref()?.problem.clone());
         let jobs = jobs.states().map(|state| self.of_job(state)).collect();
         let trouble = self
             .output_problem()
             .or_else(|| self.input_problem.clone())
+            .or(unsaved)
             .or_else(|| self.join_problem.clone())
             .or_else(|| (!self.is_announced).then(|| Diagnostic::new(UNANNOUNCED, HINT)));
         self.watchers.send_replace(Status {

@@ -15,6 +15,7 @@ use essaim_jobs::{
 mod blobs;
 mod crash;
 mod database;
+mod kept;
 mod private;
 mod result_cache;
 

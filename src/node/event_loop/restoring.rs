@@ -1,0 +1,269 @@
+//! Restores the jobs that earlier runs of this node have kept for absent authors.
+//!
+//! Leases are not saved. A restored member behaves like one at the last node of an absent author:
+//! it adopts the chunks that no living member holds. So the job goes on, whichever members return.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_free::Member;
+use coordinator_free::io::Input;
+use coordinator_free::message::{MESSAGE_BYTES, Message, Reason};
+use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, Manifest, NodeId, decode};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::EventLoop;
+use super::saving::delete;
+use crate::blob::Pieces;
+use crate::node::assets::Assets;
+use crate::node::job::JobState;
+use crate::node::safekeeping::Header;
+use crate::node::since_1970;
+use crate::node::source::{Holders, LARGE_BYTES, Source};
+use crate::node::survey::record_request;
+use crate::node::wire::VerifiedAnnouncement;
+use crate::store::{BlobCache, CachedBlob, CompleteBlob, KeptJob, KeptResult};
+
+/// Jobs on the disk that are not open. They belong to another swarm, this node lends no cores to
+/// others, or their programs or data have to be fetched again.
+pub(super) type DormantJobs = HashMap<JobId, Dormant>;
+
+/// Job of an absent author that was read from the disk.
+pub(super) struct Dormant {
+    pub(super) files: Arc<KeptJob>,
+    announcement: VerifiedAnnouncement,
+    header: Header,
+    results: Vec<KeptResult>,
+}
+
+impl Dormant {
+    /// Decodes the header of a job. Returns `None` if it is not valid, or not any more.
+    fn new(files: &Arc<KeptJob>, header: &[u8]) -> Option<Dormant> {
+        let header: Header = decode(header, 4 * MESSAGE_BYTES).ok()?;
+        let swarm = header.announcement.manifest.body.swarm;
+        let announcement = header.announcement.clone().verify(&swarm, since_1970()).ok()?;
+        Some(Dormant { files: Arc::clone(files), announcement, header, results: Vec::new() })
+    }
+
+    fn absent_for(&self) -> Duration {
+        since_1970().saturating_sub(Duration::from_millis(self.header.heard_ms))
+    }
+
+    /// Returns a name for the author's node that no real node has. The member must take the saved
+    /// state from the author, even if the author's node was this one.
+    pub(super) fn stand_in(&self) -> NodeId {
+        NodeId(self.announcement.manifest().author.0)
+    }
+
+    /// Removes and returns the results whose engine is not known to be this node's.
+    pub(super) fn take_copies(&mut self) -> Vec<(ChunkIndex, Leaf)> {
+        let copies = self.results.extract_if(.., |result| result.run.is_none());
+        copies.map(|result| (result.chunk, result.leaf)).collect()
+    }
+
+    /// Continues a job that has just been opened from the saved state. Its member was created with
+    /// [`Dormant::stand_in`] and [`Dormant::take_copies`]. `me` is this node.
+    pub(super) fn resume(self, state: &mut JobState, me: NodeId, now: Duration) {
+        let has_news = state.location.is_after(self.announcement.location());
+        let is_absent = !has_news || state.location.left;
+        if !has_news {
+            let heard = Instant::now().checked_sub(self.absent_for());
+            state.author_heard = heard.unwrap_or(state.author_heard);
+        }
+        state.has_run = !self.results.is_empty();
+        state.custody = self.files.custody().into_iter().collect();
+        if let Some(keeping) = &mut state.safekeeping {
+            (keeping.is_restored, keeping.fellows) = (is_absent, self.header.fellows.clone());
+        }
+        self.replay(&mut state.member, now);
+        state.member.handle(now, Input::Author(if is_absent { me } else { state.location.node }));
+    }
+
+    /// Passes the events to a new member that have led to the saved state: the author's statements,
+    /// and the runs of this node. The runs thus keep their engine, and count for the author's
+    /// checks.
+    fn replay(self, member: &mut Member, now: Duration) {
+        let from = self.stand_in();
+        let Header { seals, bans, .. } = self.header;
+        let message = Message::Ledger { seals, bans, records: Vec::new() };
+        member.handle(now, Input::Message { from, message });
+        if !self.results.is_empty() {
+            // Other members do not adopt chunks that this one holds.
+            let chunks = self.results.iter().map(|result| result.chunk).collect();
+            member
+                .handle(now, Input::Message { from, message: Message::Assign { ask: 0, chunks } });
+            let runs = self.results.iter().filter_map(|result| result.run);
+            let (cpu_micros, wall_micros) = runs
+                .fold((0, 0), |(cpu, wall), run| (cpu + run.cpu_micros, wall + run.wall_micros));
+            let results = self.results.into_iter().map(|kept| (kept.chunk, kept.leaf)).collect();
+            member.handle(now, Input::Finished { results, cpu_micros, wall_micros });
+        }
+        // The member has only answered the stand-in.
+        while member.poll().is_some() {}
+    }
+}
+
+impl EventLoop {
+    /// Reads the jobs that earlier runs of this node have kept, and opens those of this swarm.
+    /// Deletes jobs that are over, and those that the owner's present rules do not allow.
+    pub(super) async fn restore(&mut self) {
+        let (home, cache) = (self.node.home.clone(), Arc::clone(self.node.blobs.cache()));
+        let all = spawn_blocking(move || KeptJob::all(&home, &cache)).await.unwrap_or_default();
+        let mut found = Vec::new();
+        for (files, header) in all {
+            let files = Arc::new(files);
+            match Dormant::new(&files, &header) {
+                Some(dormant) => found.push(dormant),
+                None => delete(files).await,
+            }
+        }
+        // The owner's limits affect the jobs of the longest absent authors first.
+        found.sort_by_key(Dormant::absent_for);
+        let mut allowed: Vec<(Dormant, Option<Assets>)> = Vec::new();
+        for mut dormant in found {
+            let job = dormant.announcement.location().job;
+            let is_known = self.dormant.contains_key(&job)
+                || allowed.iter().any(|(other, _)| other.announcement.location().job == job);
+            if is_known || self.is_over(&dormant) || self.is_refused(&dormant, &allowed) {
+                info!(job = %job.short(), "a job on the disk is over, or not allowed any more");
+                delete(dormant.files).await;
+            } else if !self.node.lends {
+                // The rules of this command are not those under which the owner lends the machine.
+                self.dormant.insert(job, dormant);
+            } else {
+                match self.read_files(&mut dormant).await {
+                    Ok(assets) => allowed.push((dormant, assets)),
+                    Err(error) => warn!(job = %job.short(), %error, "a job cannot be restored"),
+                }
+            }
+        }
+        // The programs and data have their space by now, as they had when the jobs were joined.
+        for (dormant, assets) in allowed {
+            let (announcement, files) = (dormant.announcement.clone(), Arc::clone(&dormant.files));
+            let job = announcement.location().job;
+            if let Ok(Err(error)) = spawn_blocking(move || files.occupy()).await {
+                warn!(job = %job.short(), %error, "a job on the disk is deleted");
+                delete(dormant.files).await;
+                continue;
+            }
+            self.dormant.insert(job, dormant);
+            if let Some(assets) = assets.filter(|_| !self.jobs.is_full()) {
+                let manifest = announcement.manifest().as_signed().clone();
+                let location = announcement.location().clone();
+                self.open(&manifest, location, Some(announcement), assets, None).await;
+            }
+        }
+    }
+
+    /// True if the author has closed a job on the disk, or has been absent for too long.
+    fn is_over(&self, dormant: &Dormant) -> bool {
+        let keep = self.node.admission.keep(&dormant.announcement.manifest().options);
+        self.jobs.has_ended(&dormant.announcement.location().job) || dormant.absent_for() >= keep
+    }
+
+    /// True if the owner's rules do not allow a job on the disk beside the jobs `allowed`.
+    fn is_refused(&self, dormant: &Dormant, allowed: &[(Dormant, Option<Assets>)]) -> bool {
+        let Manifest { author, options, swarm, .. } = &**dormant.announcement.manifest();
+        let others = allowed.iter().map(|(other, _)| other.announcement.manifest());
+        let jobs = others.filter(|other| other.author == *author && other.swarm == *swarm).count();
+        let is_here = self.node.lends && *swarm == self.node.swarm;
+        is_here && self.node.admission.refusal(author, options, jobs).is_some()
+    }
+
+    /// Reads the results of a job on the disk. Returns its program and data, if they are complete and
+    /// the job belongs to this swarm.
+    async fn read_files(&self, dormant: &mut Dormant) -> io::Result<Option<Assets>> {
+        let (files, engine) = (Arc::clone(&dormant.files), self.node.engine_tag.clone());
+        let results = spawn_blocking(move || files.read(&engine)).await??;
+        let manifest = Manifest::clone(dormant.announcement.manifest());
+        if manifest.swarm != self.node.swarm {
+            return Ok(None);
+        }
+        dormant.results = results;
+        let (blobs, files) = (Arc::clone(&self.node.blobs), Arc::clone(&dormant.files));
+        blobs.serve_kept(&files);
+        let (cache, described) = (Arc::clone(blobs.cache()), manifest.clone());
+        let Some(_held) = spawn_blocking(move || open_assets(&cache, &files, &described)).await?
+        else {
+            return Ok(None);
+        };
+        let (net, holders) = (self.node.net.clone(), watch::channel(Holders::default()).1);
+        let source = Source { blobs, net, holders, shared: true, payer: Some(manifest.author) };
+        Ok(Assets::fetch(&source, &manifest).await.ok())
+    }
+
+    /// Deletes the jobs of earlier runs whose authors have been absent for too long, or have closed
+    /// them.
+    pub(super) async fn end_overdue_jobs(&mut self) {
+        let over = self.dormant.iter().filter(|(_, dormant)| self.is_over(dormant));
+        for job in over.map(|(job, _)| *job).collect::<Vec<_>>() {
+            self.delete_dormant(job).await;
+        }
+        // The core counts the author's absence from the restart.
+        let is_overdue =
+            |state: &&JobState| state.is_restored() && state.author_heard.elapsed() >= state.keep;
+        let overdue = self.jobs.states().filter(is_overdue).map(|state| state.location.job);
+        for job in overdue.collect::<Vec<_>>() {
+            self.end(job, Some(Reason::Cancelled), None).await;
+        }
+    }
+
+    /// Deletes a job on the disk, if it is not open.
+    pub(super) async fn delete_dormant(&mut self, job: JobId) {
+        if let Some(dormant) = self.dormant.remove(&job) {
+            delete(dormant.files).await;
+        }
+    }
+
+    /// Asks peers if they are members of a job whose author is absent. The author would otherwise
+    /// introduce the members to each other.
+    pub(super) fn seek_members(&self, state: &JobState, peers: impl Iterator<Item = NodeId>) {
+        if state.author.is_none() && state.is_author_absent() {
+            let is_unknown = |peer: &NodeId| state.member.ledger().record(peer).is_none();
+            for peer in peers.filter(is_unknown) {
+                self.node.post(peer, &record_request(state.location.job, Some(peer)));
+            }
+        }
+    }
+
+    /// Searches for the former members of restored jobs that are not finished.
+    pub(super) fn seek_former_members(&self) {
+        for state in self.jobs.states().filter(|state| state.is_restored()) {
+            if let Some(keeping) = &state.safekeeping
+                && !state.member.has_all_results()
+            {
+                self.seek_members(state, keeping.fellows.iter().copied());
+            }
+        }
+    }
+}
+
+/// Opens the data files of a job in the cache, and its program if only the cache has it. Returns
+/// `None` unless the program and all data are on the disk. Blocks the thread.
+fn open_assets(
+    cache: &Arc<BlobCache>,
+    files: &KeptJob,
+    manifest: &Manifest,
+) -> Option<Vec<Arc<CachedBlob>>> {
+    let open = |name: BlobRef| {
+        let cached = cache.open(Some(manifest.author), name).ok()?;
+        if !cached.is_complete() {
+            // The cache has lost the file, but it may be in custody.
+            let kept = CompleteBlob::new(name, files.find(&name.id)?).ok()?;
+            for piece in kept.have().difference(&cached.have()).iter() {
+                cached.write(piece, &kept.encode(piece).ok()?).ok()?;
+            }
+        }
+        Some(cached)
+    };
+    let program = Some(manifest.program).filter(|name| files.find(&name.id).is_none());
+    if program.is_some_and(|name| name.len <= LARGE_BYTES) {
+        return None;
+    }
+    manifest.data.iter().map(|mount| mount.blob).chain(program).map(open).collect()
+}

@@ -1,0 +1,38 @@
+//! List of the peers that work on a job of this home's user. It is a file in the job's folder, so
+//! that commands can read it while a node uses the home.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use essaim_jobs::{JobId, NodeId, decode, encode};
+
+use super::checked_file;
+use super::home::JOBS;
+use crate::private_files;
+
+/// Version of the file's format.
+const VERSION: u16 = 1;
+
+/// Peers that work on a job, each with its network addresses in the binary multiaddress format.
+pub(crate) type Keepers = Vec<(NodeId, Vec<Vec<u8>>)>;
+
+fn path(home: &Path, job: JobId) -> PathBuf {
+    home.join(JOBS).join(job.to_string()).join("keepers")
+}
+
+/// Records the peers that work on a job. If `is_synced`, waits until the list is safe on the disk.
+pub(crate) fn write_keepers(
+    home: &Path,
+    job: JobId,
+    keepers: &Keepers,
+    is_synced: bool,
+) -> io::Result<()> {
+    let write = if is_synced { private_files::replace } else { private_files::write };
+    write(&path(home, job), &checked_file::frame(VERSION, &encode(keepers)))
+}
+
+/// Returns the peers that have last worked on a job. The list is empty if they are not known.
+pub(crate) fn read_keepers(home: &Path, job: JobId) -> Keepers {
+    let content = checked_file::read(&path(home, job), VERSION).unwrap_or_default();
+    decode(&content, checked_file::MAX_BYTES).unwrap_or_default()
+}
