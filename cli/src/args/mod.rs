@@ -86,6 +86,9 @@ pub enum Command {
     Programs(ListPrograms),
     Uninstall(Uninstall),
     /// List your unfinished jobs, and those that ended last
+    ///
+    /// If other machines continue a job without you, they are asked how far it is. That takes at
+    /// most two seconds, and does not disturb the job.
     Jobs,
     Attach(Attach),
     Results(Results),

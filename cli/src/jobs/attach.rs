@@ -5,6 +5,7 @@ use std::time::Instant;
 use essaim_jobs::Role;
 use serde_json::json;
 
+use super::at_peers::report_kept;
 use super::ended::counts;
 use super::find::{self, Unavailable, author_key};
 use super::reducer::compile_reducer;
@@ -40,6 +41,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     let to = Destination::open(console, &output, true)?;
     let (node, requests, saved) = match found {
         Ok((home, saved)) => {
+            report_kept(console, options, &home, &saved).await;
             let (node, requests) = start(options, attach, home, cpus).await?;
             (node, requests, saved)
         }

@@ -1,5 +1,6 @@
 //! Commands for stored jobs: `essaim jobs`, `attach`, `results` and `cancel`.
 
+mod at_peers;
 mod attach;
 mod cancel;
 mod ended;

@@ -1,0 +1,95 @@
+//! Progress of unfinished jobs at the peers that have continued them without their author.
+
+use std::sync::Arc;
+
+use essaim_jobs::{ChunkIndex, ChunkSet, Diagnostic, NodeId};
+use serde_json::json;
+
+use crate::console::Console;
+use crate::format::count;
+use crate::node::NodeOptions;
+use essaim::machine::loopback_place;
+use essaim::net::{Config, Verdict};
+use essaim::node::{SurveyPurpose, SurveyedJob, survey};
+use essaim::store::{Home, SavedJob};
+
+/// Asks the peers how far `jobs` are. Without a network, no peer answers.
+pub async fn ask(options: &NodeOptions, purpose: SurveyPurpose, jobs: &mut [SurveyedJob]) {
+    let config = Config {
+        seed: [0; 32],
+        name: None,
+        swarm: options.swarm.clone(),
+        listen: options.listen.clone(),
+        peers: options.peers.clone(),
+        mdns: options.mdns,
+        // A search there takes longer than the whole survey.
+        internet: None,
+        local_dir: loopback_place().filter(|_| options.mdns),
+        shared_files: None,
+        serve: Arc::new(|_| None),
+        serve_pieces: Arc::new(|_| None),
+        upload: None,
+        validate: Arc::new(|_, _| Verdict::Ignore),
+    };
+    if let Err(error) = survey(config, purpose, jobs).await {
+        tracing::warn!(%error, "the peers cannot be asked about jobs");
+    }
+}
+
+/// Returns the chunks of a stored job whose outputs are on this machine. The set is empty if they
+/// cannot be read.
+pub fn here(saved: &SavedJob) -> ChunkSet {
+    let sealed = saved.outputs().map(|outputs| outputs.sealed()).unwrap_or_default();
+    sealed.iter().map(ChunkIndex).collect()
+}
+
+/// Tells the user which results of a stored job its peers have kept, and warns if some are lost. To
+/// be called before the job's node starts. Does nothing if no peer has worked on the job.
+pub async fn report_kept(console: Console, options: &NodeOptions, home: &Home, saved: &SavedJob) {
+    let manifest = &saved.row().manifest.body;
+    let mut job = SurveyedJob::new(home.dir().to_owned(), saved.id(), manifest.chunks);
+    if job.keepers().next().is_none() || manifest.swarm != options.swarm.id() {
+        return;
+    }
+    let here = here(saved);
+    let missing = u64::from(manifest.chunks).saturating_sub(here.len());
+    if missing == 0 {
+        return;
+    }
+    ask(options, SurveyPurpose::Return, std::slice::from_mut(&mut job)).await;
+    let kept = job.run().difference(&here).len();
+    let (left, id) = (missing.saturating_sub(kept), saved.id());
+    let (forgetful, silent): (Vec<_>, Vec<_>) = (job.forgetful().collect(), job.silent().collect());
+    let mut fields = json!({ "job": id.to_string(), "kept": kept, "left": left });
+    let (kept, rest) = (count(kept, "chunk"), count(left, "chunk"));
+    if left == 0 || forgetful.is_empty() && silent.is_empty() {
+        let rest = if left == 0 { String::new() } else { format!(", and none yet of {rest}") };
+        let message = format!("essaim: peers have the results of {kept}{rest}");
+        return console.report(message, "kept", fields);
+    }
+    let reasons =
+        [(&forgetful, "has lost", "have lost"), (&silent, "is gone with", "are gone with")];
+    let reasons = reasons.into_iter().filter(|(peers, ..)| !peers.is_empty());
+    let reasons: Vec<String> = reasons
+        .map(|(peers, one, many)| match peers.as_slice() {
+            [peer] => format!("peer {} {one} its results", peer.short()),
+            _ => format!("{} peers {many} their results", peers.len()),
+        })
+        .collect();
+    let message = format!(
+        "results of job {} are lost: {}; {rest} must run now, perhaps for the second time",
+        id.short(),
+        reasons.join(", and ")
+    );
+    let hint = if silent.is_empty() {
+        "a peer deletes a job when --keep or its --max-keep is over, and when its owner's limits \
+         no longer allow the job"
+    } else {
+        "a peer that starts again with the same home still has its results; --peer ADDR names one \
+         that is not found"
+    };
+    let names = |peers: &[NodeId]| peers.iter().map(ToString::to_string).collect::<Vec<_>>();
+    (fields["forgetful"], fields["silent"]) = (names(&forgetful).into(), names(&silent).into());
+    (fields["message"], fields["hint"]) = (message.as_str().into(), hint.into());
+    console.report(format!("essaim: {}", Diagnostic::new(message, hint)), "results-lost", fields);
+}
