@@ -33,11 +33,13 @@ mod prefetch;
 mod remote_jobs;
 mod reports;
 mod reputation;
+mod safekeeping;
 mod snapshot;
 mod source;
 mod standby;
 mod status;
 mod submission;
+mod survey;
 mod text_position;
 mod weights;
 pub mod wire;
@@ -63,6 +65,7 @@ pub use snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot};
 pub use standby::StandbyNotice;
 pub use status::{JobStatus, Status};
 pub use submission::{Submission, SubmitError};
+pub use survey::{SurveyPurpose, SurveyedJob, survey};
 pub use text_position::TextPosition;
 
 use std::fmt::Display;
@@ -164,6 +167,7 @@ impl Node {
             incarnation,
             closed,
             keypair,
+            home: config.home.dir().to_owned(),
             blobs: Arc::clone(&blobs),
             sandbox,
             terms: config.terms.clone(),

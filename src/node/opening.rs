@@ -39,12 +39,11 @@ impl Node {
     /// Returns an error if the job breaks a bound or cannot be stored, or if the node is shutting
     /// down.
     pub async fn submit(&self, work: Submission) -> Result<Job, SubmitError> {
-        let resume = work.resume;
-        self.submit_or_continue(work, |_| resume).await
+        self.submit_or_continue(work, |_| true).await
     }
 
-    /// Submits a job, or continues the latest saved job that does the same work and for which
-    /// `is_wanted` returns true. [`Submission::resume`] is ignored.
+    /// Submits a job. With [`Submission::resume`], only a saved job for which `is_wanted` returns
+    /// true is continued instead.
     ///
     /// # Errors
     /// Returns the errors of [`Node::submit`].
@@ -87,7 +86,9 @@ impl Node {
         if bytes > bounds::MANIFEST_BYTES {
             return Err(SubmitError::TooLarge(bytes));
         }
-        if let Some(saved) = self.same_job(&manifest, is_wanted)? {
+        if work.resume
+            && let Some(saved) = self.same_job(&manifest, is_wanted)?
+        {
             return self.attach(saved).await;
         }
         let key = work.reuse.then(|| cache_key(&manifest));

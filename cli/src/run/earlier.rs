@@ -56,12 +56,13 @@ fn needs_own_job(template: &JobTemplate) -> Option<&'static str> {
 pub async fn submit(node: &Node, template: &JobTemplate, work: Submission) -> Result<Job, Fail> {
     let (options, files) = (work.options, work.draft.files());
     let is_same = |saved: &SavedJob| {
-        needs_own_job(template).is_none()
-            && saved.row().manifest.body.options == options
+        saved.row().manifest.body.options == options
             && saved.row().files == files
             && saved.cache_key().is_ok_and(|key| key.is_some() == template.reuse)
             && saved.command().is_some_and(|command| is_command_line(&command))
     };
+    let resume = template.options.resume || needs_own_job(template).is_none();
+    let work = Submission { resume, ..work };
     let job = node.submit_or_continue(work, |saved| template.options.resume || is_same(saved));
     job.await.map_err(|e| Fail::of(&e, e.hint()))
 }

@@ -52,8 +52,9 @@ struct Old {
 /// The bytes must come from the node's own disk, because the lists in them have no bounds.
 #[must_use]
 pub fn read(bytes: &[u8]) -> Option<(Signed<Manifest>, &[u8])> {
+    postcard::take_from_bytes(bytes).ok().filter(|(version, _): &(u16, _)| *version == VERSION)?;
     let (signed, rest) = postcard::take_from_bytes::<Signed<Old>>(bytes).ok()?;
-    (signed.body.version == VERSION).then(|| (signed.map(Manifest::from), rest))
+    Some((signed.map(Manifest::from), rest))
 }
 
 /// Returns the old encoding of a converted manifest, whose hash is the job's identifier.
