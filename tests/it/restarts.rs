@@ -368,3 +368,19 @@ fn jobs_shows_how_far_the_peers_are_and_works_without_them() {
     let listed = crew.listed();
     assert!(listed["done"] == 0 && listed["peers"] == 0 && listed["sealed"] == 0, "{listed}");
 }
+
+#[test]
+fn a_restored_result_that_met_a_limit_serves_no_higher_limit() {
+    let mut crew = Crew::new("limited", 1);
+    let values = ["a".to_owned(), "m".to_owned()];
+    let with = |memory| ["--trust", "own", "--no-reduce", "--memory", memory];
+    let job = crew.detach_paused(&with("16MiB"), "thrifty", &values);
+    crew.tell_all("resume");
+    crew.have_results(2);
+    crew.start(1, &[]);
+    crew.have_results(2);
+    assert_eq!(crew.attach(&job).stdout, b"all\ncut\n");
+    let ran = run(&mut crew.job(&with("64MiB"), "thrifty", &values), b"").well();
+    assert_eq!(String::from_utf8_lossy(&ran.stdout), "all\nall\n");
+    assert_eq!(ran.event("done")["reused"], 1);
+}
