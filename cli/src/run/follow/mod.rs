@@ -68,7 +68,7 @@ enum Stop {
     /// The job has ended, or the reader of the job's output has closed the pipe.
     Over(Fail),
     /// The outputs could not be folded into one result, so the job has failed.
-    NotFolded(Fail, FailureNote),
+    NotFolded(Fail, Box<FailureNote>),
     /// The job continues without this node.
     Left(Fail),
     /// The user does not want to wait until the job is handed over to its peers.
@@ -136,7 +136,7 @@ pub async fn follow_to_end(
     stop.stop();
     requests.close().await;
     if let Err(Stop::NotFolded(_, note)) = &outcome {
-        let record = |job| record_fold(node.home(), job, Some(note));
+        let record = |job| record_fold(node.home(), job, Some(&**note));
         tokio::task::block_in_place(|| segments.latest_jobs().into_iter().for_each(record));
     }
     let (total, combined) = (segments.total(), segments.combined());
@@ -210,7 +210,7 @@ impl Follower<'_> {
                 return done.map_err(|stop| {
                     match limit.map_or(stop, |limit| Stop::Over(limit.error(&progress))) {
                         Stop::Over(fail) if is_fold_cut || self.has_combining_failed => {
-                            let note = note_of(&fail);
+                            let note = Box::new(note_of(&fail));
                             Stop::NotFolded(fail, note)
                         }
                         stop => stop,

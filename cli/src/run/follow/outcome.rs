@@ -32,7 +32,9 @@ pub fn check(
             segments.take_trouble().map_or(Ok(()), |trouble| Err(Stop::Over(trouble)))
         }
         (_, Err(OutputError::Failed(fail))) => Err(Stop::Over(fail)),
-        (_, Err(OutputError::NotFolded(note))) => Err(Stop::NotFolded(not_folded(&note), note)),
+        (_, Err(OutputError::NotFolded(note))) => {
+            Err(Stop::NotFolded(not_folded(&note), note.into()))
+        }
         (_, Err(OutputError::Lost(_))) => Err(Stop::Left(left(segments, home))),
         (_, Err(OutputError::Refused(fail))) => Err(Stop::Left(to_be_written(fail, segments))),
         (_, Err(OutputError::Full(message))) => Err(Stop::Left(needs_space(message, segments))),

@@ -93,8 +93,8 @@ impl ChunkFiles {
         Ok(())
     }
 
-    /// Writes a file into a folder. The machine that has run the chunk has chosen `path`, which begins
-    /// at this folder. Therefore the path may not lead through a link, and so out of the folder.
+    /// Writes a file into a folder. The machine that has run the chunk has chosen `path`, which
+    /// begins at this folder. Therefore the path may not lead through a link, out of the folder.
     pub fn write_inside(
         &self,
         folder: &Path,
