@@ -48,6 +48,6 @@ pub use outputs::{Output, Outputs, SealedChunk, WriteResult};
 pub use partial_blob::PartialBlob;
 pub use programs::{ProgramName, Programs, ProgramsError, verified_program};
 pub use result_cache::CacheKey;
-pub use runs::{FatalFailure, RunTimes, Runs};
+pub use runs::{ChunkTimes, FatalFailure, Runs};
 pub use saved_job::{JobRow, SavedJob};
 pub use sealed_output::{SealedOutput, Written};

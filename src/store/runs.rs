@@ -28,7 +28,7 @@ const TIME_BYTES: usize = 12;
 
 /// Times of the run of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RunTimes {
+pub struct ChunkTimes {
     /// Time at which the author received the result, since 1970.
     pub arrived: Duration,
     /// Approximate processor time of the chunk, if it is known.
@@ -94,7 +94,7 @@ impl Runs {
     /// Returns the times of a chunk that has a result. They are unknown for an output of an earlier
     /// job. Reads the disk.
     #[must_use]
-    pub fn times(&self, chunk: u32) -> Option<RunTimes> {
+    pub fn times(&self, chunk: u32) -> Option<ChunkTimes> {
         let mut record = [0; TIME_BYTES];
         self.times
             .as_ref()?
@@ -104,7 +104,7 @@ impl Runs {
         let (arrived, cpu) =
             (u64::from_be_bytes(*arrived), u32::from_be_bytes(cpu.try_into().ok()?));
         let cpu = (cpu > 0).then(|| Duration::from_micros(cpu.into()));
-        (arrived > 0).then(|| RunTimes { arrived: Duration::from_millis(arrived), cpu })
+        (arrived > 0).then(|| ChunkTimes { arrived: Duration::from_millis(arrived), cpu })
     }
 
     /// Stores the failure that ends the job now. An error is only logged.

@@ -21,7 +21,7 @@ use crate::peer_label::peer_label;
 use crate::stdio;
 use crate::used_files::check_writable;
 use essaim::node::{ChunkLabel, ChunkLabels, Segment};
-use essaim::store::{RunTimes, SealedOutput};
+use essaim::store::{ChunkTimes, SealedOutput};
 
 const HEADER: &str = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n";
 /// Maximum length of a line in an existing log, in bytes. GNU parallel logs whole command lines.
@@ -38,7 +38,7 @@ pub struct JobLog {
 struct Run {
     chunk: u32,
     worker: NodeId,
-    times: Option<RunTimes>,
+    times: Option<ChunkTimes>,
     /// Length of the output in bytes, or the failure.
     result: Result<u64, FailureNote>,
 }
@@ -124,7 +124,7 @@ impl JobLog {
         let Some(fatal) = fatal.filter(|fatal| segment.outputs.get(fatal.chunk).is_none()) else {
             return Ok(());
         };
-        let times = Some(RunTimes { arrived: fatal.arrived, cpu: None });
+        let times = Some(ChunkTimes { arrived: fatal.arrived, cpu: None });
         let run = Run { chunk: fatal.chunk, worker: fatal.worker, times, result: Err(fatal.note) };
         self.write(segment, &run, labels)
     }
