@@ -25,6 +25,10 @@ const DIRECT_ANNOUNCEMENTS: usize = 64;
 /// topics of further jobs all the same, and their members send it everything directly.
 const OWN_TOPICS: usize = net::PORTABLE_TOPICS - MAX_JOBS - 1;
 
+/// Maximum number of jobs of this node's user that are announced in one round. More jobs take
+/// turns, because every node of the swarm verifies each announcement.
+const ANNOUNCED: usize = 128;
+
 /// Record of the jobs and blobs that this node announces.
 #[derive(Default)]
 pub(super) struct Announcer {
@@ -36,6 +40,8 @@ pub(super) struct Announcer {
     unheard: BTreeSet<JobId>,
     /// Jobs of this node's user to whose topics the node subscribes, at most [`OWN_TOPICS`].
     subscribed: BTreeSet<JobId>,
+    /// Job of this node's user that was last announced in a round.
+    announced: Option<JobId>,
     /// Waiting job that was last offered to the members of an ended one.
     offered: Option<JobId>,
 }
@@ -110,7 +116,10 @@ impl Announcer {
     /// Announces unfinished jobs to the swarm, and this node's large blobs on the DHT.
     pub(super) async fn announce_all(&mut self, node: &LocalNode, jobs: &mut JobTable) {
         let own = jobs.own();
-        for job in &own {
+        let (earlier, later) =
+            own.split_at(own.partition_point(|job| Some(*job) <= self.announced));
+        for job in later.iter().chain(earlier).take(ANNOUNCED) {
+            self.announced = Some(*job);
             self.announce(node, jobs, *job).await;
         }
         if !own.is_empty() {

@@ -91,6 +91,11 @@ impl BackgroundTasks {
         }
     }
 
+    /// Returns the next result of a background task, if one is waiting.
+    pub(super) fn try_next(&mut self) -> Option<TaskEvent> {
+        self.events.try_recv().ok()
+    }
+
     /// Starts a background task. A panic in the task is a failure of the node.
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let guard = self.alarm.watch(NodeFailure::Background);

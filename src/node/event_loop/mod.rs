@@ -57,7 +57,7 @@ use announcer::Announcer;
 use background::BackgroundTasks;
 use closing::{Revoked, UnknownCloses};
 use idle_programs::IdlePrograms;
-use job_table::JobTable;
+use job_table::{JobTable, MAX_JOBS};
 use local::LocalNode;
 use restoring::DormantJobs;
 use status::StatusBoard;
@@ -75,6 +75,9 @@ const RECORD_EVERY: Duration = Duration::from_secs(30);
 const LEAVE_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum number of worker report batches per iteration of the event loop.
 const REPORTS: usize = 256;
+
+/// Maximum number of further events and commands that one iteration handles if they are waiting.
+const WAITING: usize = 256;
 
 /// Components needed to create an event loop.
 pub struct Parts {
@@ -333,6 +336,9 @@ impl EventLoop {
                 }
                 () = sleep_until(wake) => {}
             }
+            if self.jobs.len() > MAX_JOBS {
+                self.catch_up(&mut events, &mut commands).await;
+            }
             self.jobs.tick(self.node.now());
             self.carry_out_all().await;
             if self.leaving {
@@ -340,6 +346,23 @@ impl EventLoop {
                 if self.jobs.is_empty() || by <= Instant::now() {
                     return self.stop().await;
                 }
+            }
+        }
+    }
+
+    /// Handles events and commands that are waiting already. With many jobs, timers are always due,
+    /// and would otherwise take a turn after each event.
+    async fn catch_up(&mut self, events: &mut Events, commands: &mut mpsc::Receiver<Command>) {
+        for _ in 0..WAITING {
+            self.carry_out_all().await;
+            if let Some(event) = self.tasks.try_next() {
+                self.on_task_event(event).await;
+            } else if let Ok(command) = commands.try_recv() {
+                self.on_command(command).await;
+            } else if let Some(event) = events.try_recv() {
+                self.on_event(event).await;
+            } else {
+                return;
             }
         }
     }
