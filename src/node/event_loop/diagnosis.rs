@@ -165,10 +165,8 @@ impl EventLoop {
         text: Diagnostic,
     ) {
         let notice = (!reason.is_empty()).then(|| StandbyNotice::new(Cause::of_peer(reason), text));
-        for state in self.jobs.states_mut() {
-            if let Some(author) = &mut state.author
-                && job.is_none_or(|job| job == state.location.job)
-            {
+        for job in job.map_or_else(|| self.jobs.own(), |job| vec![job]) {
+            if let Some(author) = self.jobs.author_mut(&job) {
                 author.evidence.on_standby(from, notice.clone(), Instant::now());
             }
         }

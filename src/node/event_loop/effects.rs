@@ -30,7 +30,7 @@ impl EventLoop {
     /// Carries out all actions requested by the state machines of this node's jobs.
     pub(super) async fn carry_out_all(&mut self) {
         let mut ended = Vec::new();
-        for job in self.jobs.ids() {
+        for job in self.jobs.take_touched() {
             while let Some(output) = self.jobs.get_mut(&job).and_then(|state| state.member.poll()) {
                 match output {
                     Output::Send { to, message } => self.send(job, to, message),

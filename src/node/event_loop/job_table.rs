@@ -1,6 +1,6 @@
 //! Table of a node's current and past jobs.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
 use coordinator_free::io::Input;
@@ -34,6 +34,8 @@ pub(super) struct JobTable {
     /// Job identifiers, indexed by the job's number in the worker pool.
     numbers: HashMap<u32, JobId>,
     next_number: u32,
+    /// Jobs whose state machines may have outputs.
+    touched: BTreeSet<JobId>,
     /// Jobs whose program and data are being fetched.
     joining: HashMap<JobId, Joining>,
     /// Ended jobs, each with the author's signed statement that the job has ended. The statement is
@@ -131,6 +133,7 @@ impl JobTable {
     pub(super) fn insert(&mut self, job: JobId, state: JobState) {
         self.numbers.insert(state.number, job);
         self.open.insert(job, state);
+        self.touched.insert(job);
     }
 
     /// Removes a job from the table of this node's jobs.
@@ -314,12 +317,19 @@ impl JobTable {
     pub(super) fn input(&mut self, now: Duration, job: JobId, input: Input) {
         if let Some(state) = self.open.get_mut(&job) {
             state.member.handle(now, input);
+            self.touched.insert(job);
         }
     }
 
     /// Passes an event to the state machines of all jobs of this node.
     pub(super) fn input_all(&mut self, now: Duration, input: impl Fn() -> Input) {
         self.open.values_mut().for_each(|state| state.member.handle(now, input()));
+        self.touched.extend(self.open.keys());
+    }
+
+    /// Returns the jobs whose state machines have handled something since the last call.
+    pub(super) fn take_touched(&mut self) -> BTreeSet<JobId> {
+        std::mem::take(&mut self.touched)
     }
 
     /// Returns the time at which the next timer of any job expires.
@@ -329,9 +339,10 @@ impl JobTable {
 
     /// Handles the expired timers of all jobs.
     pub(super) fn tick(&mut self, now: Duration) {
-        for state in self.open.values_mut() {
+        for (job, state) in &mut self.open {
             if state.member.deadline().is_some_and(|at| at <= now) {
                 state.member.tick(now);
+                self.touched.insert(*job);
             }
         }
     }

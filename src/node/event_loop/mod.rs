@@ -77,7 +77,7 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(10);
 const REPORTS: usize = 256;
 
 /// Maximum number of further events and commands that one iteration handles if they are waiting.
-const WAITING: usize = 256;
+const WAITING: usize = 1_024;
 
 /// Components needed to create an event loop.
 pub struct Parts {
