@@ -198,7 +198,7 @@ fn begin_batch(
 fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let Batch { job, spec, role, chunks, .. } = batch;
     let say = |request: &Request| frame::write(process.node.get_ref(), request);
-    if !process.jobs.get(&job).is_some_and(|sent| sent.as_ptr() == Arc::as_ptr(&spec)) {
+    if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
         let has_data = !spec.data.files().is_empty();
         if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
             process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;
