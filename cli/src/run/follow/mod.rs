@@ -211,7 +211,7 @@ impl Follower<'_> {
                     match limit.map_or(stop, |limit| Stop::Over(limit.error(&progress))) {
                         Stop::Over(fail) if is_fold_cut || self.has_combining_failed => {
                             let note = Box::new(note_of(&fail));
-                            Stop::NotFolded(fail, note.into())
+                            Stop::NotFolded(fail, note)
                         }
                         stop => stop,
                     }
