@@ -175,12 +175,13 @@ def rust(user, checkout):
     """Yields the public items of the Rust crates."""
     # Only rustdoc gets the variable that allows JSON. It would make cargo compile the dependencies again.
     rustdoc = user.folder / "rustdoc"
-    rustdoc.write_text(f'#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc "$@" -Zunstable-options -wjson -o {user.folder}\n')
+    rustdoc.write_text('#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc "$@"\n')
     rustdoc.chmod(0o755)
     document = ["cargo", "doc", "--quiet", "--locked", "--workspace", "--no-deps", "--lib"]
-    subprocess.run(document, cwd=checkout, env=os.environ | {"RUSTDOC": str(rustdoc)}, check=True)
+    env = os.environ | {"RUSTDOC": str(rustdoc), "RUSTDOCFLAGS": "-Zunstable-options --output-format=json"}
+    subprocess.run(document, cwd=checkout, env=env, check=True)
     for crate in CRATES:
-        file = user.folder / f"{crate.replace('-', '_')}.json"
+        file = checkout / env.get("CARGO_TARGET_DIR", "target") / "doc" / f"{crate.replace('-', '_')}.json"
         command = ["cargo", "public-api", "--rustdoc-json", file, "--omit", "blanket-impls,auto-derived-impls"]
         items = subprocess.check_output(command, cwd=checkout, text=True).splitlines()
         # Of the automatic traits, programs rely on `Send` and `Sync`.
