@@ -329,6 +329,8 @@ impl World {
         }
         let power = self.scenario.power();
         let needed = total * f64::from(self.scenario.copies);
+        // A cut that outlasts the job has kept nodes apart, too.
+        self.excuses.alone += makespan.saturating_sub(self.cut_at.unwrap_or(makespan));
         bounds::judge(&mut self, needed, longest);
         if let Some(violation) = self.checks.violation.take() {
             return Err(violation.into());

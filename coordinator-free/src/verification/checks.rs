@@ -86,12 +86,19 @@ impl Verification {
     }
 
     /// True if members report that the chunk fails on every machine, and these members are more
-    /// credible than those with a result.
+    /// credible than those with a result. Credibility does not outweigh a greater number of
+    /// unsuspected members that agree on a result: a liar can earn it before its first lie.
     fn is_refuted(&self, chunk: ChunkIndex) -> bool {
         let Some(ballot) = self.ballots.get(&chunk) else { return false };
         let weight = |member: &Credibility| 1 + u64::from(member.passed);
         let failed = ballot.refuted_by.iter().filter_map(|node| self.members.get(node));
         let failed = failed.filter(|member| !member.is_banned);
+        let is_suspected = |node: &NodeId| self.members.get(node).is_some_and(|m| m.is_quarantined);
+        let agreeing = ballot.weigh(|node| if is_suspected(node) { 0.0 } else { 1.0 });
+        let majority = self.voices().max(failed.clone().count() + 1);
+        if agreeing.first().is_some_and(|(_, members)| *members >= majority as f64) {
+            return false;
+        }
         let votes = ballot.votes.iter().filter(|vote| vote.is_own_run);
         let voters = votes.map(|vote| self.members.get(&vote.worker).map_or(1, weight));
         failed.map(weight).sum::<u64>() > voters.sum()

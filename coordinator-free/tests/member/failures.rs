@@ -159,3 +159,22 @@ fn newcomers_alone_get_through_many_failing_chunks() {
     let rounds = run(config, &[worker("test", trap); 3]).rounds;
     assert!(rounds < 900, "{rounds} rounds");
 }
+
+#[test]
+fn one_credible_member_does_not_make_a_chunk_fail_that_two_others_have_run() {
+    let credible = vec![(node(3), 1_000)];
+    let config = Config { trust: Trust::Audit, bears: 1, credible, ..config(0, 0, 1) };
+    let honest = worker("test", right);
+    let job = run(config, &[honest, honest, honest, worker("test", trap)]);
+    assert_eq!(job.accepted, [(ChunkIndex(0), right(ChunkIndex(0)))]);
+}
+
+#[test]
+fn a_failure_of_one_machine_does_not_outweigh_the_only_result() {
+    let broken = |_| Leaf::Failed(FailureNote::new(FailureKind::Worker, "no", ""));
+    let credible = vec![(node(2), 1_000)];
+    let config = Config { trust: Trust::Audit, bears: 1, credible, ..config(0, 0, 1) };
+    let honest = worker("test", right);
+    let job = run(config, &[honest, honest, worker("test", broken)]);
+    assert_eq!(job.accepted, [(ChunkIndex(0), right(ChunkIndex(0)))]);
+}

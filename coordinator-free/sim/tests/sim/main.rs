@@ -44,6 +44,9 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// Number of seeds of the test that are simulated once more, each with chunks that fail at every
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
+/// Seeds of rare worlds that belong to the test: a partition that outlasts the job, and a credible
+/// liar whose failure stands against three equal results while all members are paused.
+const RARE: [&str; 2] = ["46462869126", "46462876161"];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -68,8 +71,9 @@ fn main() -> ExitCode {
     // A run without arguments is the test.
     if args.is_empty() {
         let failing = ["--seeds", FAILING, "--with", "doomed"].map(str::to_owned);
+        let rare = RARE.map(|seed| simulate(&["--from", seed, "--seeds", "1"].map(str::to_owned)));
         let parts = [attacks::run(), simulate(&failing), simulate(&args)];
-        let is_ok = parts.iter().all(|part| *part == ExitCode::SUCCESS);
+        let is_ok = rare.iter().chain(&parts).all(|part| *part == ExitCode::SUCCESS);
         return if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     simulate(&args)
