@@ -49,16 +49,15 @@ impl World {
             }
             Event::Finish { node, chunk, run } => self.finish(node, chunk, run),
             Event::Collected { life, .. } if life != self.nodes[0].starts => {}
-            Event::Collected { chunk, worker, leaf, .. } => {
-                let there = self.nodes[worker].member.is_some();
+            Event::Collected { chunk, worker, id, leaf, .. } => {
+                let there = self.nodes[worker].member.is_some() && self.nodes[worker].id == id;
                 let safe = !matches!(leaf, Leaf::Blob(_))
                     || (there && self.nodes[worker].kept.contains_key(&chunk));
                 self.count(if safe { "collected" } else { "output lost" });
                 if safe {
                     self.checks.safe(chunk, worker, &leaf);
                 }
-                let worker = self.nodes[worker].id;
-                self.feed(0, Input::Collected { chunk, worker, safe });
+                self.feed(0, Input::Collected { chunk, worker: id, safe });
             }
             Event::Wake { node } => {
                 if self.nodes[node].wake.is_some_and(|at| at <= self.now) {
@@ -209,8 +208,8 @@ impl World {
                     Leaf::Blob(_) => self.now + 2 * self.links.latency(&mut self.rng, 0, worker),
                     _ => self.now,
                 };
-                self.queue
-                    .at(at, Event::Collected { chunk, worker, leaf, life: self.nodes[0].starts });
+                let (id, life) = (self.nodes[worker].id, self.nodes[0].starts);
+                self.queue.at(at, Event::Collected { chunk, worker, id, leaf, life });
             }
             Output::Keep { chunk, worker, leaf } => {
                 let Some(worker) = self.number(&worker) else { return };

@@ -27,6 +27,8 @@ pub(crate) enum Event {
     Collected {
         chunk: ChunkIndex,
         worker: usize,
+        /// Identity of the worker at the time of the request. It may have a new key by now.
+        id: essaim_jobs::NodeId,
         leaf: essaim_jobs::Leaf,
         /// Number of times that the author's node had started when it requested the output. After a
         /// restart, the event is ignored.

@@ -408,8 +408,11 @@ impl World {
         let fails = scenario.doomed > 0.0
             || scenario.peers.iter().any(|peer| matches!(peer.nature, Nature::Flaky(_)));
         let lone = if fails { 2.0 * Tuning::default().lone_failure.as_secs_f64() } else { 0.0 };
+        // A chunk that fails everywhere must be tried by a second member, however slow that is.
+        let retries = scenario.doomed * total * slowest;
         let seconds = 60.0
             + lone
+            + retries
             + 2.0 * back
             + 3.0 * total * copies * copies / power
             + 10.0 * longest * slowest;

@@ -108,6 +108,11 @@ impl Member {
         } else {
             // Nobody else knows the new holder yet.
             self.gossip.lease_taken();
+            if chunks.is_empty() {
+                // The seals known here may belong to an earlier term. Further requests would then
+                // empty the granter's queue, and nobody would hold its chunks.
+                self.stealing.skip(&mut self.ctx, from);
+            }
         }
         self.take_over(&chunks, false);
         Ok(())

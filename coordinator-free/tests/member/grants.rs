@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use coordinator_free::message::Seal;
 use coordinator_free::{Config, Input, Load, Member, Message, Notice, Output, Reason};
-use essaim_jobs::{ChunkIndex, ChunkSet, Trust};
+use essaim_jobs::{ChunkIndex, ChunkSet, Signed, Trust};
 
 use super::support::{
-    CHUNKS, MS, config, drain, granted, idle, member, node, record, requested, right, say, set,
-    split,
+    CHUNKS, JOB, MS, config, drain, granted, idle, key, member, node, record, requested, right,
+    say, set, split,
 };
 
 #[test]
@@ -194,4 +195,19 @@ fn a_repeated_assignment_does_not_hide_a_newer_one() {
         _ => None,
     });
     assert_eq!(taken, Some(Some(second)), "the author would take the chunks back");
+}
+
+#[test]
+fn a_grant_of_sealed_chunks_alone_delays_the_next_request() {
+    let mut worker = member(1, 1, CHUNKS);
+    let author =
+        record(0, 2_000, set(&[(0, 100)]), ChunkSet::new(), Load { queued: 100, ..idle(0) });
+    let ask = requested(&say(&mut worker, MS, 0, Message::Record(author))).unwrap();
+    let chunks = set(&[(0, 10)]);
+    let seal = Signed::sign(Seal { job: JOB, term: 0, chunks: chunks.clone() }, &key(100));
+    say(&mut worker, MS, 0, Message::Seal(seal));
+    let outputs = say(&mut worker, MS * 2, 0, Message::Grant { ask, chunks });
+    assert_eq!(requested(&outputs), None);
+    worker.tick(MS * 600);
+    assert!(requested(&drain(&mut worker)).is_some(), "the member is still idle");
 }

@@ -44,9 +44,19 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// Number of seeds of the test that are simulated once more, each with chunks that fail at every
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
-/// Seeds of rare worlds that belong to the test: a partition that outlasts the job, and a credible
-/// liar whose failure stands against three equal results while all members are paused.
-const RARE: [&str; 2] = ["46462869126", "46462876161"];
+/// Seeds of rare worlds that belong to the test.
+const RARE: [&str; 5] = [
+    // A partition outlasts the job.
+    "46462869126",
+    // A credible liar's failure stands against three equal results while all members are paused.
+    "46462876161",
+    // A liar takes a new key while its outputs are being fetched.
+    "46462880354",
+    // Only a very slow member is left to repeat many failures.
+    "46462883782",
+    // A member with the seals of an earlier term asks for work.
+    "46462885250",
+];
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
