@@ -329,6 +329,8 @@ impl World {
         }
         let power = self.scenario.power();
         let needed = total * f64::from(self.scenario.copies);
+        // A cut that outlasts the job has kept nodes apart, too.
+        self.excuses.alone += makespan.saturating_sub(self.cut_at.unwrap_or(makespan));
         bounds::judge(&mut self, needed, longest);
         if let Some(violation) = self.checks.violation.take() {
             return Err(violation.into());
@@ -406,8 +408,11 @@ impl World {
         let fails = scenario.doomed > 0.0
             || scenario.peers.iter().any(|peer| matches!(peer.nature, Nature::Flaky(_)));
         let lone = if fails { 2.0 * Tuning::default().lone_failure.as_secs_f64() } else { 0.0 };
+        // A chunk that fails everywhere must be tried by a second member, however slow that is.
+        let retries = scenario.doomed * total * slowest;
         let seconds = 60.0
             + lone
+            + retries
             + 2.0 * back
             + 3.0 * total * copies * copies / power
             + 10.0 * longest * slowest;
