@@ -81,7 +81,7 @@ impl StoreError {
             }
             _ if self.is_damage() => {
                 "run `essaim doctor --repair`, with the same --home: it keeps the keys, the \
-                 installed programs, and the unfinished jobs with their outputs"
+                 installed programs, and what it can of the unfinished jobs"
             }
             _ if self.is_full() => "make room, or choose a home on another disk with --home DIR",
             _ if self.io().is_some_and(|error| error.kind() == ErrorKind::FileTooLarge) => {

@@ -166,9 +166,11 @@ impl Home {
     pub fn repair(dir: &Path) -> Result<(Home, Repair), HomeError> {
         let lock = Home::lock(dir)?;
         let lost = repair::set_aside_if_damaged(dir).map_err(|e| spoilt(dir, e))?;
+        let before = repair::job_folders(dir);
         let home = Home::open_locked(dir, lock)?;
+        let unrestored = before.saturating_sub(repair::job_folders(dir));
         let shortened = repair::forget_missing_outputs(dir, &home.store);
-        Ok((home, Repair { lost, shortened: shortened.map_err(|e| spoilt(dir, e))? }))
+        Ok((home, Repair { lost, unrestored, shortened: shortened.map_err(|e| spoilt(dir, e))? }))
     }
 
     /// Creates the home folder `dir` if it does not exist, and returns its locked lock file.

@@ -99,8 +99,16 @@ pub struct Repair {
     /// Folder to which the damaged database and the files of ended jobs have moved. `None` if the
     /// database was intact.
     pub lost: Option<PathBuf>,
+    /// Number of unfinished jobs that have moved there too, because they had no backup.
+    pub unrestored: usize,
     /// Number of jobs whose file of outputs was too short. The missing chunks run again.
     pub shortened: usize,
+}
+
+/// Returns the number of folders of unfinished jobs in a home.
+pub(super) fn job_folders(home: &Path) -> usize {
+    let entries = fs::read_dir(home.join(JOBS)).into_iter().flatten().flatten();
+    entries.filter_map(|entry| JobId::parse(entry.file_name().to_str()?)).count()
 }
 
 /// Moves the database of a home to the folder `lost`, if it is damaged. Returns that folder.

@@ -154,6 +154,9 @@ fn attach_writes_where_the_run_would_have_written() {
     assert_eq!((ran.stdout.len(), author.read("out")), (0, "a\nb\n".into()));
     assert_eq!(author.read("log").lines().count(), 3);
     assert_eq!(run(&mut author.verb("results", &job), b"").well().stdout, b"a\nb\n");
+    std::fs::write(author.folder.join("out"), "edited").unwrap();
+    assert_eq!(author.attaches(&job, "").stdout, b"a\nb\n", "an ended job is printed");
+    assert_eq!(author.read("out"), "edited");
 
     author.attaches(&author.interrupts("--results all echo.wat ::: c"), "");
     assert_eq!(author.read("all/000000-c"), "c\n");

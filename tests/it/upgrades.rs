@@ -147,6 +147,17 @@ fn a_program_of_an_old_guest_kit_runs() {
     }
 }
 
+#[test]
+fn a_repair_says_that_it_cannot_restore_jobs_without_a_backup() {
+    let sample = Sample::of("81c17053");
+    std::fs::write(sample.home().join("store.redb"), "").unwrap();
+    let words = sample.run("doctor", &["--repair"]).values()[0]["words"].to_string();
+    assert!(words.contains("0 of 2 unfinished jobs"), "{words}");
+    for (_, id, _) in sample.jobs("unfinished") {
+        assert!(sample.home().join("lost").join(id).join("outputs").exists());
+    }
+}
+
 /// Returns the content and the metadata of all files and folders below `dir`.
 fn snapshot(dir: &Path) -> BTreeMap<PathBuf, String> {
     let mut all = BTreeMap::new();

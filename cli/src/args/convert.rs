@@ -124,6 +124,7 @@ impl Out {
     pub fn options(&self) -> OutputOptions {
         let appended =
             self.joblog.as_ref().and_then(|log| log.as_os_str().as_bytes().strip_prefix(b"+"));
+        let appended = appended.filter(|name| !name.is_empty());
         OutputOptions {
             unordered: self.unordered && !self.keep_order,
             keep_order: self.keep_order,

@@ -334,9 +334,9 @@ pub enum SandboxArg {
 /// output has already arrived on this machine is not done again. If the job has ended, its output
 /// is printed again, as long as this machine still has it.
 ///
-/// The output goes where `essaim run` was told to write it, with -o, --results, --joblog, --tag,
-/// --unordered, --out-file and --collect, in whatever folder you are now. Options that you give
-/// here replace those: `-o -` prints the output.
+/// Otherwise the output goes where `essaim run` was told to write it, with -o, --results, --joblog,
+/// --tag, --unordered, --out-file and --collect, in whatever folder you are now. Options that you
+/// give here replace those: `-o -` prints the output. Jobs of essaim 0.1.0 need them again.
 ///
 /// With --key, you can also continue a job that was submitted on another machine. essaim then gets
 /// the job from the machines that have worked on it.

@@ -54,7 +54,7 @@ pub fn repair(options: &NodeOptions) -> Result<Vec<Check>, Fail> {
             let jobs = SavedJob::all(&home);
             Ok((jobs.map_err(|source| HomeError::Store { path: dir.clone(), source })?, repair))
         });
-        let (jobs, Repair { lost, shortened, .. }) = match repaired {
+        let (jobs, Repair { lost, unrestored, shortened, .. }) = match repaired {
             Ok(repaired) => repaired,
             Err(error @ HomeError::InUse(_)) => {
                 let hint = "if that home is damaged, end the node first";
@@ -66,9 +66,10 @@ pub fn repair(options: &NodeOptions) -> Result<Vec<Check>, Fail> {
         };
         let restored = lost.map(|lost| {
             format!(
-                "a new database has {}; ended jobs and the reputations of peers are lost, and \
-                 their files are in {}",
-                count(jobs.len() as u64, "unfinished job"),
+                "a new database has {} of {}; other jobs and the reputations of peers are lost, \
+                 and their files are in {}",
+                jobs.len(),
+                count((jobs.len() + unrestored) as u64, "unfinished job"),
                 lost.display()
             )
         });

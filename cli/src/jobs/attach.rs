@@ -1,5 +1,6 @@
 //! `essaim attach`: resumes a stored job, and prints its complete output.
 
+use std::path::PathBuf;
 use std::time::Instant;
 
 use essaim_jobs::Role;
@@ -35,7 +36,9 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     let found = match find::open(options, &attach.job).await {
         Err(Unavailable::Ended(ended)) if ended.has_output() => {
             let (home, saved) = ended.open()?;
-            let (output, to) = destination(console, attach, Some((&home, &saved)))?;
+            // The job's files were written when it ended, and may have been edited since.
+            let (output, stored) = (attach.out.options(), Some((&home, &saved)));
+            let to = checked_destination(console, stored, &output, PathBuf::new(), None)?;
             return print_ended(&ended, (home, saved), &output, to);
         }
         Err(Unavailable::Ended(ended)) => return Err(Unavailable::Ended(ended).into()),

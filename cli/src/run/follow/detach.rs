@@ -103,7 +103,7 @@ fn no_worker(job: JobId, delays: &Delays) -> Fail {
 /// author's key.
 fn report(console: Console, id: JobId, end: &End, key: &Path) {
     if end.reason.is_some() {
-        let hint = format!("`essaim results {}` prints its output", id.short());
+        let hint = format!("`essaim attach {}` gets the output", id.short());
         let message = format!("essaim: job {} has ended already", id.short());
         console.report(Diagnostic::new(message, hint), "ended", json!({}));
         return;
