@@ -169,7 +169,8 @@ fn a_node_whose_author_was_killed_joins_in_the_same_home_and_the_author_attaches
     // A second job, whose author is killed: its peers hold none of its blobs in custody.
     let values = (0..CHUNKS).map(|n| n.to_string());
     let mut submit = kept.command("run");
-    submit.args(["--cpus", "0"]).arg(guest("brief")).arg(":::").args(values);
+    // With the same options, the command would continue the first job.
+    submit.args(["--cpus", "0", "--retries", "2"]).arg(guest("brief")).arg(":::").args(values);
     submit.stdout(Stdio::null()).stderr(Stdio::null());
     let mut author = Process(submit.spawn().unwrap());
     let jobs = || tell(&kept.world, "status", &kept.worker_home)["jobs"].as_array().unwrap().len();

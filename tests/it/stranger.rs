@@ -189,7 +189,7 @@ impl Stranger {
     fn results(&self, chunks: &ChunkSet, leaf: impl Fn(u32) -> Leaf) -> Results {
         let leaves: Vec<Leaf> = chunks.iter().map(|chunk| leaf(chunk.0)).collect();
         let job = self.target.map_or(JobId([0; 32]), |target| target.job);
-        let (root, engine) = (Receipt::root(&leaves), "engine".to_owned());
+        let (root, engine) = (Receipt::root(&leaves), essaim_worker::tag());
         let receipt = Receipt { job, chunks: chunks.clone(), root, engine, cpu_micros: 1 };
         Results { receipt: Signed::sign(receipt, &self.key), leaves }
     }

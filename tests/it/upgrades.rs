@@ -7,8 +7,10 @@ use std::process::Command;
 
 use essaim::store::Home;
 use essaim_jobs::NodeId;
-use essaim_test_support::{Ran, Worker, World, root, run};
+use essaim_test_support::{Ran, Worker, World, root, run, spawn, until, wait_for};
 use serde_json::Value;
+
+use crate::owner::tell;
 
 const RELEASES: [&str; 2] = ["ac0d169", "81c17053"];
 
@@ -62,9 +64,8 @@ fn left(job: &Value) -> u64 {
 fn a_killed_job_ends_under_its_identifier_and_no_sealed_chunk_runs_again() {
     for sample in RELEASES.map(Sample::of) {
         let listed = sample.run("jobs", &[]).well().unfinished_jobs();
-        let mut join = sample.world.alone("join");
-        join.env("XDG_CONFIG_HOME", "/nonexistent");
-        let mut worker = Worker::start(join);
+        let worker_home = sample.world.dir.path().join("worker");
+        let worker = Worker::start(sample.world.at(&worker_home, "join"));
         let jobs = sample.jobs("unfinished");
         for (job, id, _) in &jobs {
             let found = listed.iter().find(|listed| listed["job"] == *id).unwrap();
@@ -72,11 +73,12 @@ fn a_killed_job_ends_under_its_identifier_and_no_sealed_chunk_runs_again() {
         }
         // One job ends at a peer, the other one on this machine.
         let [(far, far_id, far_output), (_, near_id, near_output)] = &jobs;
-        let me = worker.peer.clone();
-        sample.run("peers", &["--mine", &me]).well();
+        sample.run("peers", &["--mine", &worker.peer]).well();
         let at_peer = [&far_id[..8], "--cpus", "0", "--peer", &worker.address];
         assert_eq!(&sample.run("attach", &at_peer).well().stdout, far_output);
-        assert_eq!(worker.interrupt()["chunks_run"], left(far));
+        let chunks_run = || tell(&sample.world, "status", &worker_home)["chunks_run"].as_u64();
+        until("the worker has counted its chunks", || chunks_run() >= Some(left(far)));
+        assert_eq!(chunks_run(), Some(left(far)));
         assert_eq!(&sample.run("attach", &[near_id]).well().stdout, near_output);
 
         assert_eq!(sample.run("jobs", &[]).well().unfinished_jobs(), [Value::Null; 0]);
@@ -113,8 +115,8 @@ fn no_output_of_an_old_engine_serves_a_new_job() {
 #[test]
 fn keys_settings_and_bans_are_kept() {
     for sample in RELEASES.map(Sample::of) {
-        let (_process, events) = essaim_test_support::spawn(sample.command("join").arg("--json"));
-        let joined = essaim_test_support::wait_for(&events, "joined");
+        let (_process, events) = spawn(sample.command("join").arg("--json"));
+        let joined = wait_for(&events, "joined");
         assert_eq!((&joined["peer"], &joined["cpus"]), (&sample.expected["node"], &1.into()));
     }
     for sample in RELEASES.map(Sample::of) {
