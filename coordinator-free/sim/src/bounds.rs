@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use essaim_jobs::{ChunkIndex, ChunkSet};
+
 use crate::world::World;
 
 /// Damage done by simulated faults, which raises the limit on wasted work.
@@ -19,6 +21,26 @@ pub struct Excuses {
     pub unacquainted: bool,
 }
 
+/// Outputs that the author's node is fetching. Each takes a random time, so those of short chunks
+/// arrive in any order. They leave holes in the seals and records, which no member can avoid.
+#[derive(Clone, Debug, Default)]
+pub struct Downloads {
+    open: ChunkSet,
+    /// Largest number of chunk ranges that were open at once.
+    holes: u64,
+}
+
+impl Downloads {
+    pub fn begin(&mut self, chunk: ChunkIndex) {
+        self.open.add(chunk);
+    }
+
+    pub fn end(&mut self, chunk: ChunkIndex) {
+        self.open.remove(chunk.0..chunk.0 + 1);
+        self.holes = self.holes.max(self.open.spans().len() as u64);
+    }
+}
+
 /// Maximum number of messages per second from one node to another. They are the node's record, five
 /// times, and a digest, by a clock that may run at double speed; answers do not count.
 const MESSAGES: u64 = 12;
@@ -28,6 +50,9 @@ const MORE_MESSAGES: u64 = 60;
 /// Maximum average size of a message in bytes. A message holds a record of a few intervals, and
 /// sometimes members of other groups.
 const MESSAGE_BYTES: u64 = 400;
+/// Further bytes per second from one node to another for each hole that [`Downloads`] leave. It
+/// takes two bytes in a seal and in both sets of a record, by a clock that may run at double speed.
+const HOLE_BYTES: u64 = 12;
 
 pub fn judge(world: &mut World, needed: f64, longest: f64) {
     judge_waste(world, needed, longest);
@@ -42,16 +67,16 @@ pub fn judge(world: &mut World, needed: f64, longest: f64) {
         true => 2 * MESSAGE_BYTES,
         false => MESSAGE_BYTES,
     };
+    let most_bytes = most * bytes_each + HOLE_BYTES * world.downloads.holes * others;
     for number in 0..world.nodes.len() {
         if world.nodes[number].nature.is_hostile() {
             continue;
         }
         let (messages, bytes) = world.nodes[number].meter.most;
-        if messages > most || bytes > most * bytes_each {
+        if messages > most || bytes > most_bytes {
             world.checks.fail(format!(
                 "node {number} sent {messages} messages and {bytes} bytes in one second beyond those that it received, but at most \
-                 {most} and {} are allowed",
-                most * bytes_each
+                 {most} and {most_bytes} are allowed"
             ));
         }
     }

@@ -48,8 +48,11 @@ impl World {
                 }
             }
             Event::Finish { node, chunk, run } => self.finish(node, chunk, run),
-            Event::Collected { life, .. } if life != self.nodes[0].starts => {}
+            Event::Collected { chunk, life, .. } if life != self.nodes[0].starts => {
+                self.downloads.end(chunk);
+            }
             Event::Collected { chunk, worker, id, leaf, .. } => {
+                self.downloads.end(chunk);
                 let there = self.nodes[worker].member.is_some() && self.nodes[worker].id == id;
                 let safe = !matches!(leaf, Leaf::Blob(_))
                     || (there && self.nodes[worker].kept.contains_key(&chunk));
@@ -208,6 +211,9 @@ impl World {
                     Leaf::Blob(_) => self.now + 2 * self.links.latency(&mut self.rng, 0, worker),
                     _ => self.now,
                 };
+                if at > self.now {
+                    self.downloads.begin(chunk);
+                }
                 let (id, life) = (self.nodes[worker].id, self.nodes[0].starts);
                 self.queue.at(at, Event::Collected { chunk, worker, id, leaf, life });
             }

@@ -12,7 +12,7 @@ use essaim_jobs::{
 };
 use rustc_hash::FxHashMap;
 
-use crate::bounds::{self, Excuses};
+use crate::bounds::{self, Downloads, Excuses};
 use crate::checks::Checks;
 use crate::clock::Clock;
 use crate::converge::{Orphans, Said};
@@ -167,6 +167,7 @@ pub struct World {
     pub(crate) diary: Diary,
     pub(crate) makespan: Option<(Duration, Reason)>,
     pub(crate) excuses: Excuses,
+    pub(crate) downloads: Downloads,
     /// Start time of the current period with interrupted links; `None` while all links work.
     pub(crate) cut_at: Option<Duration>,
     /// Time at which a pause of all work ends; `None` if work is not paused.
@@ -255,6 +256,7 @@ impl World {
             diary: Diary::default(),
             makespan: None,
             excuses: Excuses::default(),
+            downloads: Downloads::default(),
             cut_at: None,
             thaw: None,
             plotted: BTreeMap::new(),
