@@ -48,11 +48,13 @@ pub(crate) struct Failures {
     /// Number of chunks given up after failures, including those before a restart of the author's
     /// node.
     given_up: u32,
+    /// True if an output has become final since the previous search for hopeless chunks.
+    has_advanced: bool,
 }
 
 impl Failures {
     pub(crate) fn new(given_up: u32) -> Failures {
-        Failures { failures: BTreeMap::new(), given_up }
+        Failures { failures: BTreeMap::new(), given_up, has_advanced: false }
     }
 
     /// Returns the chunks that have failed and have no final output yet.
@@ -72,6 +74,7 @@ impl Failures {
     /// Forgets the failures of a chunk whose output is now final. Returns the members that said
     /// that it fails everywhere.
     pub(crate) fn sealed(&mut self, chunk: ChunkIndex) -> Vec<NodeId> {
+        self.has_advanced |= !self.gives_up(chunk);
         self.failures.remove(&chunk).map(|failure| failure.sure().collect()).unwrap_or_default()
     }
 
@@ -140,6 +143,10 @@ impl Failures {
     ) -> Vec<ChunkIndex> {
         let open = self.failures.iter().filter(|(_, failure)| failure.given_up.is_none());
         let open: Vec<ChunkIndex> = open.map(|(chunk, _)| *chunk).collect();
+        // Members get no chunks while too many of their results wait for checks. Each final output
+        // may make room for a retry.
+        let has_advanced = std::mem::take(&mut self.has_advanced);
+        let is_wanted = |chunk| has_advanced || is_wanted(chunk);
         let mut hopeless = Vec::new();
         for chunk in open {
             // Silent members could take turns with the chunk for ever. Once a second member has

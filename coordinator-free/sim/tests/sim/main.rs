@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 6] = [
+const RARE: [&str; 7] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -58,6 +58,8 @@ const RARE: [&str; 6] = [
     "46462885250",
     // Thousands of outputs arrive in random order while members join.
     "120313660881",
+    // Checks keep all members from retrying a failed chunk for over a minute.
+    "120313671322",
 ];
 
 fn main() -> ExitCode {
