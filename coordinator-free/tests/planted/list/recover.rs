@@ -20,8 +20,8 @@ pub fn plants() -> Vec<Plant> {
             what: "an author that has restarted does not count the chunks that it had given up",
             edits: &[Edit {
                 file: "coordinator-free/src/failures.rs",
-                old: "failures: BTreeMap::new(), given_up }",
-                new: "failures: BTreeMap::new(), given_up: 0 * given_up }",
+                old: "failures: BTreeMap::new(), given_up,",
+                new: "failures: BTreeMap::new(), given_up: 0 * given_up,",
             }],
             sim: "--seeds 100 --with doomed",
         },
