@@ -304,7 +304,8 @@ fn a_restart_does_not_prolong_the_time_for_which_a_job_is_kept() {
     crew.detach_paused(&["--keep", "1m"], "echo", &values());
     let left =
         || tell(&crew.world, "status", &crew.home(0))["jobs"][0]["forgotten_in_seconds"].as_u64();
-    until("some time has passed", || left().is_none_or(|left| left < 55));
+    // The status has no time until it shows that the author has left, and none once the job is gone.
+    until("some time has passed", || left().map_or(crew.kept(0).is_empty(), |left| left < 55));
     crew.start(1, &[]);
     until_every(Duration::from_secs(2), PATIENCE, "the job is deleted", || {
         let left = crew.tell_all("status")[0]["jobs"][0]["forgotten_in_seconds"].as_u64();
