@@ -153,7 +153,8 @@ pub struct Tuning {
     pub resend_counted: Duration,
     /// Duration of the author's silence after which a worker leaves the job.
     pub author_silence: Duration,
-    /// Maximum wait for a new member when a chunk has failed at every current member.
+    /// Maximum wait for a new member when a chunk has failed at every current member, or when no
+    /// member is left to decide between its results.
     pub lone_failure: Duration,
     /// Size limits for the groups of members in a job.
     pub group: GroupSize,

@@ -92,14 +92,14 @@ impl Gossip {
     }
 
     /// Returns the time of this member's next state announcement.
-    pub(crate) fn announce_at(&self, ctx: &Context) -> Duration {
+    pub(crate) fn announce_at(&self, ctx: &Context, chunks: &Chunks) -> Duration {
         let tuning = &ctx.config.tuning;
         let had_nothing = self.signed.as_ref().is_some_and(|signed| signed.body.held.is_empty());
         let gap = match self.change {
             // Only the author gives chunks away, and it knows what it has given.
             Change::Load | Change::Lease | Change::Taken if ctx.is_supervised() => tuning.heartbeat,
             // Others may be idle, and cannot know yet that there is something to split.
-            Change::Lease if had_nothing => FIRST_GAP,
+            Change::Lease if had_nothing && !chunks.held().is_empty() => FIRST_GAP,
             Change::Taken => FIRST_GAP,
             Change::Nothing => tuning.heartbeat,
             Change::Load => tuning.load_gap,
@@ -117,7 +117,7 @@ impl Gossip {
 
     /// Announces this member's state to its group, if an announcement is due.
     pub(crate) fn announce(&mut self, ctx: &mut Context, chunks: &mut Chunks) {
-        if ctx.now >= self.announce_at(ctx) {
+        if ctx.now >= self.announce_at(ctx, chunks) {
             chunks.refresh();
             let record = self.sign_record(ctx, chunks);
             self.announced = Some(ctx.now);

@@ -32,6 +32,9 @@ pub(crate) struct Groups {
     looked: Duration,
     /// Time of this member's latest report to the author.
     reported: Duration,
+    /// Time at which the author expects the next report, by the work that the latest one showed.
+    /// `None` in the author's group.
+    report_by: Option<Duration>,
     /// Number of consecutive checks in which the group was too large or too small.
     misfits: u32,
 }
@@ -43,6 +46,7 @@ impl Groups {
             look_at: now + LOOK.1,
             looked: now,
             reported: now,
+            report_by: None,
             misfits: 0,
         }
     }
@@ -57,7 +61,7 @@ impl Groups {
 
     /// Returns the time of this member's next contact with other groups.
     pub(crate) fn look_at(&self) -> Duration {
-        self.look_at
+        self.report_by.map_or(self.look_at, |report_by| report_by.min(self.look_at))
     }
 
     /// Schedules an early contact with other groups, because this group has no chunks left to take.
@@ -75,12 +79,13 @@ impl Groups {
     }
 
     /// True if this member's next report to the author is due. Reports come more often near the end
-    /// of the work, when a loss is noticed by all.
+    /// of the work, when a loss is noticed by all. New work never delays a report: the author would
+    /// take the silence for a loss, and have that work done twice.
     pub(crate) fn begin_report(&mut self, ctx: &Context, own_time: Duration) -> bool {
         let gap = ctx.config.tuning.tell_gap.min(REPORT_GAP_LEAST.max(own_time / 2));
-        let due = ctx.group != FIRST_GROUP && ctx.now >= self.reported + gap;
+        let due = self.report_by.is_some_and(|by| ctx.now >= by.min(self.reported + gap));
         if due {
-            self.reported = ctx.now;
+            (self.reported, self.report_by) = (ctx.now, Some(ctx.now + gap));
         }
         due
     }
@@ -160,8 +165,9 @@ impl Groups {
     }
 
     /// Records that this member has moved to another group.
-    pub(crate) fn moved(&mut self) {
+    pub(crate) fn moved(&mut self, ctx: &Context) {
         self.misfits = 0;
+        self.report_by = (ctx.group != FIRST_GROUP).then(|| ctx.now + REPORT_GAP_LEAST);
     }
 }
 

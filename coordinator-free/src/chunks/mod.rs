@@ -255,7 +255,12 @@ impl Chunks {
     /// Allows this member to try its failed chunks again. Those whose failure the author has not
     /// received yet are excepted.
     pub(crate) fn forgive_failures(&mut self) {
-        self.failed = self.failed.intersection(&self.done);
+        self.forgive(&self.failed.clone());
+    }
+
+    /// Does the same as [`Chunks::forgive_failures`], for the failed chunks among `chunks`.
+    pub(crate) fn forgive(&mut self, chunks: &ChunkSet) {
+        self.failed = self.failed.difference(&chunks.difference(&self.done));
         self.blocked_stale = true;
     }
 

@@ -77,7 +77,8 @@ impl Chunks {
     }
 
     /// Chooses up to `wanted` running chunks for another member to run as well. Chunks that have
-    /// run for longest come first. An invitation that is long past counts no more.
+    /// run for longest come first. An invitation that is long past counts no more. Urgent chunks
+    /// are copies or checks themselves, and are not copied again.
     pub(crate) fn duplicate(
         &mut self,
         now: Duration,
@@ -95,7 +96,7 @@ impl Chunks {
             }
             let slow = stragglers.any || started <= stragglers.since;
             let invited = flight.duplicates.0 >= stragglers.duplicators;
-            if slow && !invited && !forbidden.contains(*chunk) {
+            if slow && !invited && !forbidden.contains(*chunk) && !self.urgent.contains(*chunk) {
                 running.push((started, *chunk));
             }
         }

@@ -211,7 +211,7 @@ impl Member {
             .into_iter()
             .flatten()
             .chain([
-                self.gossip.announce_at(&self.ctx),
+                self.gossip.announce_at(&self.ctx, &self.chunks),
                 self.gossip.compare_at(),
                 self.detector.pulse_at(),
                 self.groups.look_at(),

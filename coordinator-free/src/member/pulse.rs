@@ -218,7 +218,7 @@ impl Member {
         let moved = group != self.ctx.group;
         if moved {
             let old = std::mem::replace(&mut self.ctx.group, group);
-            self.groups.moved();
+            self.groups.moved(&self.ctx);
             self.detector.moved();
             for node in &before {
                 if let Some(record) = self.ctx.ledger.take_record(node) {

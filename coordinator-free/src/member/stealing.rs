@@ -105,6 +105,8 @@ impl Member {
         if self.ctx.is_supervised() {
             // The author may have lost the results of chunks that this member has run.
             self.outbox.resend(self.ctx.now, &chunks.intersection(self.chunks.done()));
+            // The author knows which chunks this member must not run, and nobody else takes any.
+            self.chunks.forgive(&chunks);
         } else {
             // Nobody else knows the new holder yet.
             self.gossip.lease_taken();

@@ -68,6 +68,8 @@ pub(super) struct Ballot {
     pub(super) is_passed: bool,
     /// True if members have returned different results for the chunk.
     pub(super) is_disputed: bool,
+    /// Time at which the results were first found to differ.
+    pub(super) disputed_at: Option<Duration>,
     /// True if the author's node should run the chunk itself to decide which result is correct.
     pub(super) is_for_author: bool,
     /// True if a third result was requested, because the first two came from new members.

@@ -369,7 +369,12 @@ impl Verification {
             let is_doubted = ballot.votes.iter().all(|vote| is_doubtful(&vote.worker));
             // Nor is a result that members have only kept for another one.
             let first = sums.first().filter(|(_, weight)| *weight > 0.0 && !is_doubted);
+            let is_tie = first.zip(sums.get(1)).is_some_and(|(one, other)| one.1 <= other.1);
             let first = first.map(|(digest, _)| *digest);
+            // A result that another one contradicts is wrong half of the time.
+            let disputed_at = ballot.disputed_at.filter(|_| ballot.is_disputed);
+            let is_due =
+                disputed_at.is_none_or(|at| ctx.now >= at + ctx.config.tuning.lone_failure);
             if ballot.is_pending() {
                 self.alone.remove(&chunk);
                 continue;
@@ -386,9 +391,13 @@ impl Verification {
                 self.alone.remove(&chunk);
                 continue;
             }
-            let may_accept = is_alone && !self.is_copies();
+            let may_accept = is_alone && is_due && !self.is_copies();
             if let Some(digest) = first.filter(|_| may_accept) {
                 self.alone.remove(&chunk);
+                if is_tie {
+                    self.steps.push_back(Step::Disagree(chunk, self.voters(chunk)));
+                    continue;
+                }
                 // Nobody is blamed, because there is no judge.
                 self.checks.unchecked += 1;
                 self.believe(chunk, digest);

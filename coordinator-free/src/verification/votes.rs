@@ -79,6 +79,7 @@ impl Verification {
             return;
         }
         ballot.is_disputed = true;
+        ballot.disputed_at.get_or_insert(ctx.now);
         if let Some(own) = ballot.vote_of(&self.me) {
             let digest = own.digest;
             return self.settle(ctx, chunk, digest);

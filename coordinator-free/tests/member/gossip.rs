@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use coordinator_free::message::{Ban, Record, Seal};
-use coordinator_free::{Config, Member, Message, Output, Resume};
+use coordinator_free::{Config, Input, Member, Message, Output, Resume};
 use essaim_jobs::{ChunkIndex, ChunkSet, Signed, Trust, encode};
 
-use super::support::{CHUNKS, JOB, MS, config, drain, idle, key, member, node, record, say, set};
+use super::support::{
+    CHUNKS, JOB, MS, config, drain, idle, key, member, node, record, right, say, set,
+};
 
 /// Returns the terms of the seals with which `member` answers a digest of term 0 from node 2.
 fn terms_told(member: &mut Member) -> Vec<u64> {
@@ -83,4 +85,17 @@ fn ever_new_keys_get_the_bans_at_a_limited_rate_and_no_records_of_banned_members
         }
     }
     assert!((2..=3).contains(&told), "the bans were sent {told} times in a second");
+}
+
+#[test]
+fn a_member_without_chunks_announces_kept_results_at_the_usual_rate() {
+    let mut worker = member(1, 1, 1_000);
+    let is_record = |o: &&Output| matches!(o, Output::Send { message: Message::Record(_), .. });
+    let mut records = 0;
+    for step in 0..100 {
+        let chunk = ChunkIndex(step);
+        worker.handle(10 * step * MS, Input::Kept { chunk, leaf: right(chunk) });
+        records += drain(&mut worker).iter().filter(is_record).count();
+    }
+    assert!((4..=6).contains(&records), "{records} records in a second");
 }

@@ -211,3 +211,37 @@ fn a_grant_of_sealed_chunks_alone_delays_the_next_request() {
     worker.tick(MS * 600);
     assert!(requested(&drain(&mut worker)).is_some(), "the member is still idle");
 }
+
+/// Returns the chunks that a member hands to its worker.
+fn runs(outputs: &[Output]) -> Vec<ChunkIndex> {
+    let runs = outputs.iter().filter_map(|output| match output {
+        Output::Run(chunks) => Some(chunks.clone()),
+        _ => None,
+    });
+    runs.flatten().collect()
+}
+
+#[test]
+fn a_member_runs_a_chunk_that_the_author_has_taken_back_and_grants_again() {
+    let (mut worker, ask) = asking_worker();
+    let (chunk, chunks) = (ChunkIndex(0), set(&[(0, 1)]));
+    say(&mut worker, MS * 2, 0, Message::Grant { ask, chunks: chunks.clone() });
+    let results = vec![(chunk, right(chunk))];
+    worker.handle(MS * 3, Input::Finished { results, cpu_micros: 1, wall_micros: 1 });
+    let outputs = say(&mut worker, MS * 4, 0, Message::Refused { chunks: chunks.clone() });
+    let ask = requested(&outputs).unwrap();
+    assert_eq!(runs(&say(&mut worker, MS * 5, 0, Message::Grant { ask, chunks })), [chunk]);
+}
+
+#[test]
+fn a_copy_that_the_author_has_ordered_is_not_copied_again() {
+    let mut worker = member(1, 1, CHUNKS);
+    let results = vec![(ChunkIndex(0), right(ChunkIndex(0)))];
+    worker.handle(MS, Input::Finished { results, cpu_micros: 1_000, wall_micros: 1_000 });
+    let outputs = say(&mut worker, MS, 0, Message::Assign { ask: 0, chunks: set(&[(1, 2)]) });
+    assert_eq!(runs(&outputs), [ChunkIndex(1)]);
+    worker.handle(MS, Input::Started { chunk: ChunkIndex(1) });
+    let outputs = say(&mut worker, 500 * MS, 2, split(5));
+    let refuses = |o: &Output| matches!(o, Output::Send { message: Message::Nothing { .. }, .. });
+    assert!(outputs.iter().any(refuses), "{outputs:?}");
+}

@@ -7,7 +7,8 @@ use coordinator_free::{Config, GroupSize, Input, Load, Member, Message, Output, 
 use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, NodeId, Signed};
 
 use super::support::{
-    CHUNKS, MS, config, drain, granted, idle, key, node, record, results, right, say, set, split,
+    CHUNKS, MS, config, drain, granted, idle, key, member, node, record, results, right, say, set,
+    split,
 };
 
 /// Interval between the author's looks at its job.
@@ -150,4 +151,23 @@ fn a_failed_copy_uses_up_no_retry() {
         outputs.iter().any(|output| matches!(output, Output::Ended { .. }))
     };
     assert_eq!([ends(3), ends(2)], [false, true]);
+}
+
+#[test]
+fn a_member_that_was_idle_at_its_last_report_reports_again_within_a_second() {
+    let mut worker = member(1, 1, 1_000);
+    say(&mut worker, MS, 0, Message::Place { group: 9, contacts: Vec::new() });
+    let results = vec![(ChunkIndex(0), right(ChunkIndex(0)))];
+    worker.handle(MS, Input::Finished { results, cpu_micros: 1, wall_micros: 1_000_000 });
+    say(&mut worker, 2 * MS, 0, Message::Assign { ask: 0, chunks: set(&[(1, 1_000)]) });
+    let mut reports = Vec::new();
+    while let Some(now) = worker.deadline().filter(|at| *at < Duration::from_secs(8)) {
+        worker.tick(now);
+        let is_report = |output: &Output| match output {
+            Output::Send { to, message: Message::Record(_) } => *to == node(0),
+            _ => false,
+        };
+        reports.extend(drain(&mut worker).iter().any(is_report).then_some(now.as_secs()));
+    }
+    assert_eq!(reports, [1, 6]);
 }

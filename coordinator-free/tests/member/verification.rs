@@ -409,6 +409,47 @@ fn the_result_of_the_only_member_is_believed_after_a_while() {
     assert!(believed_at.is_some_and(|second| second >= 10), "{believed_at:?}");
 }
 
+/// Lets members 1 and 2 contradict each other in a job of one chunk, while member 3 stays and
+/// answers nothing. Returns the second at which the job moves on, and the outputs of that second.
+fn dispute_without_a_judge(credible: Vec<(NodeId, u32)>) -> (u64, Vec<Output>) {
+    let config = Config { trust: Trust::Quorum, credible, ..config(0, 0, 1) };
+    let mut author = Member::new(config, Duration::ZERO);
+    let chunks = take(&mut author, 1, 1);
+    take(&mut author, 2, 1);
+    say(&mut author, 2 * MS, 1, results(1, &chunks, wrong));
+    say(&mut author, 3 * MS, 2, results(2, &chunks, right));
+    for second in 1..200 {
+        let at = Duration::from_secs(second);
+        for number in 1..=3 {
+            let record = record(number, second, set(&[]), set(&[]), idle(1));
+            author.handle(
+                at,
+                Input::Message { from: node(number), message: Message::Record(record) },
+            );
+        }
+        author.tick(at);
+        let outputs = drain(&mut author);
+        if outputs.iter().any(|o| matches!(o, Output::Collect { .. } | Output::Ended { .. })) {
+            return (second, outputs);
+        }
+    }
+    panic!("the job waits for ever");
+}
+
+#[test]
+fn a_contradicted_result_waits_a_minute_for_a_third_one() {
+    let (second, outputs) = dispute_without_a_judge(vec![(node(2), 10)]);
+    assert!(second >= 60, "{second}");
+    assert_eq!(collected(&outputs), [(ChunkIndex(0), node(2))]);
+}
+
+#[test]
+fn chance_does_not_choose_between_two_results_of_equal_weight() {
+    let (_, outputs) = dispute_without_a_judge(Vec::new());
+    let is_told = |output: &Output| matches!(output, Output::Notice(Notice::Disagreement { .. }));
+    assert!(outputs.iter().any(is_told) && collected(&outputs).is_empty(), "{outputs:?}");
+}
+
 #[test]
 fn the_first_member_gets_a_large_share_only_after_others_had_time_to_come() {
     let share = |at| {

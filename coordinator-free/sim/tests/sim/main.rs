@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 7] = [
+const RARE: [&str; 12] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -60,6 +60,16 @@ const RARE: [&str; 7] = [
     "120313660881",
     // Checks keep all members from retrying a failed chunk for over a minute.
     "120313671322",
+    // The last chunk is long, and the author orders a copy of it.
+    "120313674804",
+    // A member without chunks receives hundreds of results to keep, one by one.
+    "525721572676",
+    // A slow member of another group takes many chunks just after its report.
+    "525721582180",
+    // Two results differ, and the only other member pauses.
+    "525721596705",
+    // The author grants chunks to a member whose results for them it has refused.
+    "525721600141",
 ];
 
 fn main() -> ExitCode {
