@@ -96,6 +96,11 @@ impl Ballot {
         self.decided.is_none() && self.votes.len() == 1 && !self.is_pending()
     }
 
+    /// True if the chunk's first result has passed its check, and needs no further one.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.is_passed && !self.is_disputed && (!self.has_third || self.votes.len() > 2)
+    }
+
     pub(super) fn is_unanimous(&self) -> bool {
         self.votes.windows(2).all(|pair| pair[0].digest == pair[1].digest)
     }

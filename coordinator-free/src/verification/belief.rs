@@ -83,10 +83,7 @@ impl Verification {
         let needed = self.level.needed.max(PROVEN);
         let Some(member) = self.members.get_mut(&node) else { return };
         let is_confirmed = |chunk: &ChunkIndex| {
-            self.ballots.get(chunk).is_some_and(|ballot| {
-                let has_enough = !ballot.has_third || ballot.votes.len() > 2;
-                ballot.is_passed && !ballot.is_disputed && !ballot.is_for_author && has_enough
-            })
+            self.ballots.get(chunk).is_some_and(|b| b.is_confirmed() && !b.is_for_author)
         };
         let is_trusted = member.passed >= needed;
         if !(self.is_closing || is_trusted) || !member.open.values().all(is_confirmed) {

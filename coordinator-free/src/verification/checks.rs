@@ -33,6 +33,11 @@ impl Verification {
     /// time, else a member that is drawn now.
     pub(super) fn check(&mut self, ctx: &mut Context, chunk: ChunkIndex) {
         if let Some(ballot) = self.ballots.get_mut(&chunk) {
+            if ballot.is_confirmed() {
+                // A late answer has ended the wait for a checker.
+                self.alone.remove(&chunk);
+                return;
+            }
             let owner = ballot.owner.and_then(|owner| self.members.get(&owner));
             ballot.drawn_at = owner.map_or(0, |owner| owner.index);
         }

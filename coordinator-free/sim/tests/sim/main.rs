@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 12] = [
+const RARE: [&str; 13] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -70,6 +70,8 @@ const RARE: [&str; 12] = [
     "525721596705",
     // The author grants chunks to a member whose results for them it has refused.
     "525721600141",
+    // A checker answers from behind a partition while its chunks wait for another one.
+    "605608288316",
 ];
 
 fn main() -> ExitCode {
