@@ -39,7 +39,7 @@ pub(crate) struct Chunks {
     /// Chunks already run by this member whose outputs are not final yet. Some of them were run for
     /// another holder.
     done: ChunkSet,
-    /// Chunks that this member must leave to others after a failed run or a refused result.
+    /// Chunks that this member must leave to others after a failed run.
     failed: ChunkSet,
     /// Chunks recently taken over from other members. Each entry has the time until which old
     /// records of their former holders are ignored.
@@ -294,14 +294,12 @@ impl Chunks {
         stop
     }
 
-    /// Drops and returns the finished chunks whose results were refused by the author. A chunk that
-    /// comes back in a late grant must be passed on, so it does not count as run either.
+    /// Drops and returns the finished chunks whose results were refused by the author. They do not
+    /// count as run any more, because they may come back.
     pub(crate) fn drop_refused(&mut self, chunks: &ChunkSet) -> ChunkSet {
         let refused = chunks.intersection(&self.done);
         self.held = self.held.difference(&refused);
         self.done = self.done.difference(&refused);
-        self.failed = intervals::union([&self.failed, &refused]);
-        self.blocked_stale = true;
         refused
     }
 

@@ -249,8 +249,9 @@ impl Member {
         let Some(chunks) = handed_back else { return };
         self.grant_failed(node);
         let Some(author) = &mut self.author else { return };
-        let chunks = author.verification.handed_back(node, &chunks);
+        let chunks = author.verification.handed_back(&mut self.ctx, node, &chunks);
         self.requeue(&chunks);
+        self.follow_votes();
     }
 
     /// Puts chunks back into the author's queue.

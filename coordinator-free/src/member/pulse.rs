@@ -66,6 +66,7 @@ impl Member {
     /// Searches for chunks that need a new holder. Runs once a second.
     fn search(&mut self) {
         self.ctx.directory.expire(self.ctx.now);
+        self.ctx.exclusions.expire(self.ctx.now);
         self.replication.replicate(&mut self.ctx, &self.chunks, &self.outbox);
         if self.ctx.is_author() && self.ctx.is_supervised() {
             self.look_after_leases();

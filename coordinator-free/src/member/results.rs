@@ -229,8 +229,10 @@ impl Member {
             }
             Some(Err(gone)) => {
                 let me = self.ctx.config.me;
+                // Other members come first, but there may be none.
+                let end = self.ctx.now + self.ctx.config.tuning.orphan_grace;
                 for worker in gone.iter().copied().filter(|worker| *worker != me) {
-                    self.ctx.exclusions.add(worker, chunk);
+                    self.ctx.exclusions.add_until(worker, chunk, end);
                     self.ctx.send(worker, Message::Refused { chunks: ChunkSet::of(chunk) });
                 }
                 if gone.contains(&me) {

@@ -246,7 +246,8 @@ impl Verification {
         self.members.get(node).map(|member| member.checking.clone()).unwrap_or_default()
     }
 
-    /// Withdraws all checks from a member that is gone or banned, and asks other members instead.
+    /// Withdraws all checks from a member that leaves, is gone or is banned, and asks other members
+    /// instead.
     pub(super) fn withdraw_checks(&mut self, ctx: &mut Context, node: NodeId) {
         let Some(member) = self.members.get_mut(&node) else { return };
         for chunk in std::mem::take(&mut member.checking).iter() {

@@ -221,8 +221,15 @@ impl Verification {
         self.unanswered(&leased)
     }
 
-    /// Ends the leases of chunks handed back by a member. Returns those that others are to run.
-    pub(crate) fn handed_back(&mut self, node: NodeId, chunks: &ChunkSet) -> ChunkSet {
+    /// Ends the checks of a leaving member, and the leases of the chunks that it has handed back.
+    /// Returns the chunks that others are to run.
+    pub(crate) fn handed_back(
+        &mut self,
+        ctx: &mut Context,
+        node: NodeId,
+        chunks: &ChunkSet,
+    ) -> ChunkSet {
+        self.withdraw_checks(ctx, node);
         let Some(member) = self.members.get_mut(&node) else { return ChunkSet::new() };
         let ended = member.leased.intersection(chunks);
         member.leased = member.leased.difference(&ended);

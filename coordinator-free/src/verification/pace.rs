@@ -89,7 +89,7 @@ impl Verification {
             let claimed = f64::from(peer.load.chunk_micros) / 1e6;
             let mean = if is_untimed { claimed.min(longest) } else { member.pace.mean() };
             let pace = mean.max(waited);
-            if pace > 0.0 {
+            if pace > 0.0 || member.pace.chunks > 0.0 {
                 paces.push(pace);
             }
         }

@@ -76,6 +76,11 @@ impl Verification {
             } else if self.is_closing {
                 self.close(ctx, owner);
             }
+            // The answer to a request for a third result may only have replaced a kept copy.
+            let lacks = |b: &Ballot| b.has_third && b.votes.len() < 3 && b.decided.is_none();
+            if self.ballots.get(&chunk).is_some_and(|b| lacks(b) && !b.is_pending()) {
+                self.check(ctx, chunk);
+            }
             return;
         }
         ballot.is_disputed = true;

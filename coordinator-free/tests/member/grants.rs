@@ -7,8 +7,8 @@ use coordinator_free::{Config, Input, Load, Member, Message, Notice, Output, Rea
 use essaim_jobs::{ChunkIndex, ChunkSet, Signed, Trust};
 
 use super::support::{
-    CHUNKS, JOB, MS, config, drain, granted, idle, key, member, node, record, requested, right,
-    say, set, split,
+    CHUNKS, JOB, MS, author_of, config, drain, granted, idle, key, member, node, record, requested,
+    results, right, say, set, split,
 };
 
 #[test]
@@ -244,4 +244,18 @@ fn a_copy_that_the_author_has_ordered_is_not_copied_again() {
     let outputs = say(&mut worker, 500 * MS, 2, split(5));
     let refuses = |o: &Output| matches!(o, Output::Send { message: Message::Nothing { .. }, .. });
     assert!(outputs.iter().any(refuses), "{outputs:?}");
+}
+
+#[test]
+fn the_only_member_gets_a_chunk_again_some_time_after_its_output_could_not_be_fetched() {
+    let mut author = author_of(1);
+    let (chunk, chunks) = (ChunkIndex(0), set(&[(0, 1)]));
+    say(&mut author, MS, 1, results(1, &chunks, right));
+    author.handle(MS, Input::Collected { chunk, worker: node(1), safe: false });
+    let is_granted = |second: &u64| {
+        let at = Duration::from_secs(*second);
+        author.tick(at);
+        granted(&say(&mut author, at, 1, split(5 + second))).is_some()
+    };
+    assert_eq!((1..60).find(is_granted), Some(5));
 }
