@@ -104,7 +104,8 @@ fn judge_waste(world: &mut World, needed: f64, longest: f64) {
     }
     if rested || !scenario.mild {
         let Excuses { lost, alone, unacquainted } = world.excuses;
-        let most = if unacquainted { 2.0 * needed } else { needed };
+        let runs = if unacquainted { world.nodes.len().max(3) - 1 } else { 1 };
+        let most = runs as f64 * needed;
         allowed += lost + most.min(alone.as_secs_f64() * power) + 0.5 * needed;
     }
     let wasted = world.done_work - needed;

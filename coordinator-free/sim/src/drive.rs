@@ -10,7 +10,7 @@ use essaim_jobs::{
 };
 
 use crate::attack;
-use crate::converge::AGAIN;
+use crate::converge::{AGAIN, AGREED_WITHIN};
 use crate::diary::End;
 use crate::event::{Event, Fault};
 use crate::net::Rng;
@@ -286,7 +286,11 @@ impl World {
                 let lies =
                     |nature: Nature| matches!(nature, Nature::Liar(_)) || nature.is_hostile();
                 let honest = || self.nodes.iter().all(|node| !lies(node.nature));
-                self.checks.notice(&notice, worker, honest);
+                // Until honest members work again, a liar may be the only one that answers.
+                let is_early = self.now < self.scenario.heal + self.scenario.rest + AGREED_WITHIN;
+                let author = self.nodes[0].member.as_ref().filter(|_| is_early);
+                let unchecked = || author.is_some_and(|it| it.view().checks.unchecked > 0);
+                self.checks.notice(&notice, worker, honest, unchecked);
             }
             Output::Invite => self.announce(),
             Output::Ended { reason, word } => {

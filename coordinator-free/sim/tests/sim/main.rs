@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 13] = [
+const RARE: [&str; 18] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -72,6 +72,16 @@ const RARE: [&str; 13] = [
     "525721600141",
     // A checker answers from behind a partition while its chunks wait for another one.
     "605608288316",
+    // The only worker has deleted outputs that it has just offered.
+    "169288159946",
+    // A liar is the only member for more than ten seconds.
+    "543257646037",
+    // A leaving member and a silent one have checks, while the author's clock stands still.
+    "543257662447",
+    // A member that has kept a result for another one is asked for a third result.
+    "73565582235",
+    // The author crashes before twelve members have met, and five of them each run the whole job.
+    "297211253094",
 ];
 
 fn main() -> ExitCode {
