@@ -7,7 +7,7 @@
 //! that negotiates the hello is a member, and one that refuses it is a stranger. The swarm task
 //! disconnects peers that do neither.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
@@ -167,11 +167,12 @@ impl Behaviour {
             return;
         }
         waiting.push(opening);
-        self.actions.push_back(ToSwarm::Dial {
-            opts: DialOpts::peer_id(peer)
-                .condition(PeerCondition::DisconnectedAndNotDialing)
-                .build(),
-        });
+        self.dial(peer);
+    }
+
+    fn dial(&mut self, peer: PeerId) {
+        let opts = DialOpts::peer_id(peer).condition(PeerCondition::DisconnectedAndNotDialing);
+        self.actions.push_back(ToSwarm::Dial { opts: opts.build() });
     }
 
     /// Dials the peers to which streams wait to be opened once more. Intended for a node that has
@@ -236,6 +237,7 @@ impl NetworkBehaviour for Behaviour {
         _: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
         let Some(peer) = peer else { return Ok(Vec::new()) };
+        self.hints.untried.remove(&peer);
         let mut known = self.hints.of(&peer);
         // libp2p dials a relay only once, at the first of its addresses. That one uses UDP, which
         // this network may block.
@@ -281,6 +283,9 @@ impl NetworkBehaviour for Behaviour {
                     return;
                 }
                 let Some(peer) = failure.peer_id else { return };
+                if self.waiting.contains_key(&peer) && self.hints.untried.remove(&peer) {
+                    return self.dial(peer);
+                }
                 let error = match failure.error {
                     DialError::NoAddresses => OpenError::NoAddress,
                     error => OpenError::Unreachable(dial_error_text(error)),
@@ -482,6 +487,8 @@ struct Hints {
     known: HashMap<PeerId, VecDeque<Multiaddr>>,
     /// Peers in insertion order, so that the oldest can be forgotten.
     order: VecDeque<PeerId>,
+    /// Peers with an address that is newer than their latest dial.
+    untried: HashSet<PeerId>,
 }
 
 impl Hints {
@@ -491,12 +498,16 @@ impl Hints {
                 && let Some(oldest) = self.order.pop_front()
             {
                 self.known.remove(&oldest);
+                self.untried.remove(&oldest);
             }
             self.order.push_back(peer);
         }
         let known = self.known.entry(peer).or_default();
         let short = |address: &Multiaddr| address.len() <= limits::ADDRESS_BYTES;
         for address in addresses.into_iter().filter(short).take(limits::HINTS_PER_PEER) {
+            if !known.contains(&address) {
+                self.untried.insert(peer);
+            }
             known.retain(|other| *other != address);
             known.push_front(address);
         }
@@ -510,6 +521,8 @@ impl Hints {
 
 #[cfg(test)]
 mod tests {
+    use libp2p::swarm::DialFailure;
+
     use super::*;
 
     fn port(n: usize) -> Multiaddr {
@@ -543,6 +556,39 @@ mod tests {
             _ => false,
         };
         assert!(streams.actions.len() == 1 && streams.actions.iter().all(is_dial));
+    }
+
+    #[test]
+    fn an_address_that_arrives_during_a_dial_is_tried_before_a_stream_fails() {
+        let (mut streams, peer) = (Behaviour::new(&SwarmName::default()), PeerId::random());
+        let connection_id = ConnectionId::new_unchecked(1);
+        let dial = |streams: &mut Behaviour| {
+            streams.actions.clear();
+            streams
+                .handle_pending_outbound_connection(
+                    connection_id,
+                    Some(peer),
+                    &[],
+                    Endpoint::Dialer,
+                )
+                .expect("no denial")
+        };
+        let error = DialError::Transport(Vec::new());
+        let failure = DialFailure { peer_id: Some(peer), error: &error, connection_id };
+        streams.hint(peer, [port(1)]);
+        let (reply, mut opened) = oneshot::channel();
+        streams.open(peer, Opening { kind: Kind::Direct, reply });
+        assert_eq!(dial(&mut streams), [port(1)]);
+
+        streams.hint(peer, [port(2)]);
+        streams.on_swarm_event(FromSwarm::DialFailure(failure));
+        assert!(matches!(opened.try_recv(), Ok(None)), "the stream still waits");
+        assert!(matches!(streams.actions.front(), Some(ToSwarm::Dial { .. })));
+        assert_eq!(dial(&mut streams), [port(2), port(1)]);
+
+        streams.hint(peer, [port(2)]);
+        streams.on_swarm_event(FromSwarm::DialFailure(failure));
+        assert!(matches!(opened.try_recv(), Ok(Some(Err(OpenError::Unreachable(_))))));
     }
 
     #[test]
