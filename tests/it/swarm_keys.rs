@@ -89,6 +89,17 @@ fn results_are_not_checked_by_default_in_a_private_swarm() {
 }
 
 #[test]
+fn a_damaged_default_key_stops_every_command_except_leaving_its_swarm() {
+    let world = World::new("damaged-key").in_swarm("");
+    std::fs::create_dir_all(world.dir.path().join("data/essaim")).unwrap();
+    world.file("data/essaim/default.swarm", "");
+    let refused = run(world.bare("swarm").arg("show"), b"");
+    assert!(refused.status != 0 && refused.stderr.contains("default.swarm"), "{}", refused.stderr);
+    run(world.bare("swarm").arg("leave"), b"").well();
+    assert!(run(world.bare("swarm").arg("show"), b"").well().stdout.starts_with(b"public"));
+}
+
+#[test]
 fn paired_machines_share_a_private_swarm_by_default() {
     // Each world has a data folder of its own, like a machine.
     let (here, there) = (World::new("here").in_swarm(""), World::new("there").in_swarm(""));

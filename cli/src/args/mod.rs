@@ -477,6 +477,13 @@ fn without_key(mut error: clap::Error) -> clap::Error {
     error
 }
 
+/// True if the words are `essaim swarm leave`, which must work even if the key file is damaged.
+fn leaves_swarm(command: &clap::Command, words: &[OsString]) -> bool {
+    let matches = command.clone().try_get_matches_from(words).ok();
+    let swarm = matches.as_ref().and_then(|matches| matches.subcommand_matches("swarm"));
+    swarm.and_then(|swarm| swarm.subcommand_name()) == Some("leave")
+}
+
 /// Parses the command line.
 ///
 /// The words behind `:::`, `::::` and `--` are separated first, since clap does not parse them. The
@@ -498,7 +505,8 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let mut command = command();
     let config = Config::read(&command).map_err(|error| command.error(ErrorKind::Io, error))?;
     // After `essaim pair`, the default is the user's own private swarm.
-    if let Some(file) = Home::swarm_file().ok().filter(|file| file.is_file()) {
+    let is_used = |file: &PathBuf| SwarmName::read(file).is_ok() || !leaves_swarm(&command, &words);
+    if let Some(file) = Home::swarm_file().ok().filter(|file| file.is_file() && is_used(file)) {
         command = command.mut_arg("swarm", |swarm| swarm.default_value(file.into_os_string()));
     }
     command = config.apply(command);
