@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use essaim_jobs::{JobId, Manifest, Role, Signed};
+use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Role, Signed};
 use serde::{Deserialize, Serialize};
 
 use super::home::{JOBS, read_key};
@@ -269,6 +269,18 @@ impl SavedJob {
             failed += batch.failed.len() as u64;
         })?;
         Ok((outputs.min(self.row.manifest.body.chunks.into()), failed))
+    }
+
+    /// Returns the chunks whose outputs or final failures are safely on disk.
+    ///
+    /// # Errors
+    /// Returns an error if the database cannot be read.
+    pub fn sealed(&self) -> Result<ChunkSet, StoreError> {
+        let mut sealed = ChunkSet::new();
+        self.store.outputs(self.id, |batch, _| {
+            batch.outputs.iter().for_each(|(chunk, ..)| sealed.add(ChunkIndex(*chunk)));
+        })?;
+        Ok(sealed)
     }
 
     /// Opens the outputs of the job.

@@ -249,6 +249,18 @@ fn attach_says_that_results_were_lost() {
 }
 
 #[test]
+fn a_command_that_continues_its_job_says_that_results_were_lost() {
+    let mut crew = Crew::new("continued-lost", 1);
+    let options = ["--trust", "own"];
+    let mut again = crew.job(&options, "echo", &values());
+    let job = crew.finished_job(&options);
+    crew.workers.clear();
+    let (_author, events) = spawn(again.stdout(Stdio::null()));
+    let lost = wait_for(&events, "results-lost");
+    assert_eq!((&lost["job"], &lost["left"]), (&job.into(), &CHUNKS.into()), "{lost}");
+}
+
+#[test]
 fn damaged_outputs_run_again() {
     let mut crew = Crew::new("kept-damaged", 1);
     let job = crew.finished_job(&["--trust", "own"]);

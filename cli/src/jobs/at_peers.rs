@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use essaim_jobs::{ChunkIndex, ChunkSet, Diagnostic, NodeId};
-use serde_json::json;
+use essaim_jobs::{Diagnostic, JobId, NodeId};
+use serde_json::{Value, json};
 
 use crate::console::Console;
 use crate::format::count;
@@ -36,25 +36,38 @@ pub async fn ask(options: &NodeOptions, purpose: SurveyPurpose, jobs: &mut [Surv
     }
 }
 
-/// Returns the chunks of a stored job whose outputs are on this machine. The set is empty if they
-/// cannot be read.
-pub fn here(saved: &SavedJob) -> ChunkSet {
-    let sealed = saved.outputs().map(|outputs| outputs.sealed()).unwrap_or_default();
-    sealed.iter().map(ChunkIndex).collect()
+/// Message about the results of a stored job that its peers have kept or lost.
+pub struct KeptResults {
+    pub job: JobId,
+    message: String,
+    event: &'static str,
+    fields: Value,
 }
 
-/// Tells the user which results of a stored job its peers have kept, and warns if some are lost. To
-/// be called before the job's node starts. Does nothing if no peer has worked on the job.
-pub async fn report_kept(console: Console, options: &NodeOptions, home: &Home, saved: &SavedJob) {
+impl KeptResults {
+    /// Tells the user.
+    pub fn report(self, console: Console) {
+        console.report(format!("essaim: {}", self.message), self.event, self.fields);
+    }
+}
+
+/// Asks the peers which results of a stored job they have kept. To be called before the job's node
+/// starts. Returns `None` if no peer has worked on the job.
+pub async fn kept_results(
+    options: &NodeOptions,
+    home: &Home,
+    saved: &SavedJob,
+) -> Option<KeptResults> {
     let manifest = &saved.row().manifest.body;
     let mut job = SurveyedJob::new(home.dir().to_owned(), saved.id(), manifest.chunks);
     if job.keepers().next().is_none() || manifest.swarm != options.swarm.id() {
-        return;
+        return None;
     }
-    let here = here(saved);
+    // Opening the job reports a database that cannot be read.
+    let here = saved.sealed().ok()?;
     let missing = u64::from(manifest.chunks).saturating_sub(here.len());
     if missing == 0 {
-        return;
+        return None;
     }
     ask(options, SurveyPurpose::Return, std::slice::from_mut(&mut job)).await;
     let kept = job.run().difference(&here).len();
@@ -64,8 +77,8 @@ pub async fn report_kept(console: Console, options: &NodeOptions, home: &Home, s
     let (kept, rest) = (count(kept, "chunk"), count(left, "chunk"));
     if left == 0 || forgetful.is_empty() && silent.is_empty() {
         let rest = if left == 0 { String::new() } else { format!(", and none yet of {rest}") };
-        let message = format!("essaim: peers have the results of {kept}{rest}");
-        return console.report(message, "kept", fields);
+        let message = format!("peers have the results of {kept}{rest}");
+        return Some(KeptResults { job: id, message, event: "kept", fields });
     }
     let reasons =
         [(&forgetful, "has lost", "have lost"), (&silent, "is gone with", "are gone with")];
@@ -91,5 +104,6 @@ pub async fn report_kept(console: Console, options: &NodeOptions, home: &Home, s
     let names = |peers: &[NodeId]| peers.iter().map(ToString::to_string).collect::<Vec<_>>();
     (fields["forgetful"], fields["silent"]) = (names(&forgetful).into(), names(&silent).into());
     (fields["message"], fields["hint"]) = (message.as_str().into(), hint.into());
-    console.report(format!("essaim: {}", Diagnostic::new(message, hint)), "results-lost", fields);
+    let message = Diagnostic::new(message, hint).to_string();
+    Some(KeptResults { job: id, message, event: "results-lost", fields })
 }

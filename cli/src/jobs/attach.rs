@@ -6,7 +6,7 @@ use std::time::Instant;
 use essaim_jobs::Role;
 use serde_json::json;
 
-use super::at_peers::report_kept;
+use super::at_peers::kept_results;
 use super::ended::counts;
 use super::find::{self, Unavailable, author_key};
 use super::reducer::compile_reducer;
@@ -48,7 +48,9 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     let (output, to) = destination(console, attach, stored)?;
     let (node, requests, saved) = match found {
         Ok((home, saved)) => {
-            report_kept(console, options, &home, &saved).await;
+            if let Some(kept) = kept_results(options, &home, &saved).await {
+                kept.report(console);
+            }
             let (node, requests) = start(options, attach, home, cpus).await?;
             (node, requests, saved)
         }

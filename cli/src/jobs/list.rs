@@ -7,7 +7,7 @@ use essaim::store::SavedJob;
 use essaim_jobs::{ChunkSet, printable_line};
 use serde_json::json;
 
-use super::at_peers::{ask, here};
+use super::at_peers::ask;
 use super::ended::{EndedJob, counts, ending};
 use super::find::{JobSource, KnownJob, over};
 use crate::console::{Console, print};
@@ -38,8 +38,9 @@ impl Listed {
             && listed.may_be_at_peers()
             && listed.job.sealed > 0
             && let Ok(Some(saved)) = SavedJob::find(home, listed.job.id)
+            && let Ok(here) = saved.sealed()
         {
-            listed.here = here(&saved);
+            listed.here = here;
         }
         listed
     }

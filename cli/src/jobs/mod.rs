@@ -9,6 +9,7 @@ mod list;
 mod reducer;
 mod results;
 
+pub use at_peers::{KeptResults, kept_results};
 pub use attach::attach;
 pub use cancel::cancel;
 pub use ended::{counts, ending, remedy, result};

@@ -12,6 +12,7 @@ use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::count;
 use crate::homes::homes;
+use crate::jobs::{self, KeptResults};
 use crate::node::NodeOptions;
 use essaim::node::{Job, Node, Submission};
 use essaim::store::{Home, SavedJob};
@@ -24,6 +25,18 @@ use essaim::store::{Home, SavedJob};
 pub fn open_home(options: &NodeOptions, command: &str) -> Result<Home, Fail> {
     let mut earlier = submitted_by(options, command).filter(|_| options.home.is_none());
     earlier.find_map(|(home, _)| Home::open(&home).ok()).map_or_else(|| options.open_home(), Ok)
+}
+
+/// Asks the peers what they have kept of the latest unfinished job of a command in `home`.
+pub async fn kept_results(
+    options: &NodeOptions,
+    home: &Home,
+    command: &str,
+) -> Option<KeptResults> {
+    let ids = SavedJob::submitted_by(home.dir(), command).into_iter();
+    let saved = ids.filter_map(|id| SavedJob::find(home, id).ok()?);
+    let latest = saved.max_by_key(|saved| saved.row().manifest.body.created_ms)?;
+    jobs::kept_results(options, home, &latest).await
 }
 
 /// Returns the unfinished jobs of a command line, each with its home.

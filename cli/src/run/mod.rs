@@ -74,6 +74,7 @@ pub async fn run(
         return Ok(());
     }
     let to = Destination::new(console, &options.output)?.with_out_files(&options.out_files)?;
+    let kept = earlier::kept_results(node_options, &home, &invocation.command).await;
     let requests = node::listen(home.dir())?;
     let terms = node::terms(cpus, options.lend);
     let node = node_options.start(home, options.sandbox, terms).await?;
@@ -117,6 +118,9 @@ pub async fn run(
     });
     console.report(format!("essaim: {text}"), "submitted", fields);
     earlier::report(console, node_options, &node, &template, &job);
+    if let Some(kept) = kept.filter(|kept| kept.job == job.id) {
+        kept.report(console);
+    }
     let to = to.beside(used, PathBuf::new());
     let to = if job.again { to.continuing(0) } else { to };
     report_reused(console, &job, chunks);
