@@ -112,6 +112,7 @@ impl World {
             Event::Look => self.look(),
             Event::Thaw => self.wake_up(),
             Event::Announce => self.announce_again(),
+            Event::Transfers => self.transfers_arrive(),
         }
     }
 
@@ -189,12 +190,14 @@ impl World {
                 if self.is_idler(number) {
                     self.hog(number, chunks);
                 } else {
+                    self.fetch_inputs(number, &chunks);
                     self.nodes[number].waiting.extend(chunks);
                     self.start(number);
                 }
             }
             Output::Stop(chunks) => {
                 for chunk in chunks {
+                    self.abandon_input(number, chunk);
                     self.nodes[number].waiting.retain(|waiting| *waiting != chunk);
                     if let Some((_, began)) = self.nodes[number].running.remove(&chunk) {
                         self.ran(number, chunk, began, End::Stopped);
@@ -215,21 +218,24 @@ impl World {
                     self.downloads.begin(chunk);
                 }
                 let (id, life) = (self.nodes[worker].id, self.nodes[0].starts);
-                self.queue.at(at, Event::Collected { chunk, worker, id, leaf, life });
+                self.fetch_output(
+                    (worker, 0),
+                    chunk,
+                    at,
+                    Event::Collected { chunk, worker, id, leaf, life },
+                );
             }
             Output::Keep { chunk, worker, leaf } => {
                 let Some(worker) = self.number(&worker) else { return };
                 let at = self.now + 2 * self.links.latency(&mut self.rng, number, worker);
-                self.queue.at(
-                    at,
-                    Event::Kept {
-                        node: number,
-                        life: self.nodes[number].starts,
-                        chunk,
-                        worker,
-                        leaf,
-                    },
-                );
+                let kept = Event::Kept {
+                    node: number,
+                    life: self.nodes[number].starts,
+                    chunk,
+                    worker,
+                    leaf,
+                };
+                self.fetch_output((worker, number), chunk, at, kept);
             }
             Output::Release(chunks) => {
                 for chunk in chunks.iter() {
@@ -364,7 +370,11 @@ impl World {
             return;
         }
         while self.nodes[number].running.len() < usize::from(self.nodes[number].threads) {
-            let Some(chunk) = self.nodes[number].waiting.pop_front() else { return };
+            let next = self.nodes[number].waiting.front().copied();
+            let Some(chunk) = next.filter(|chunk| !self.lacks_input(number, *chunk)) else {
+                return;
+            };
+            self.nodes[number].waiting.pop_front();
             let cost = match self.nodes[number].nature {
                 Nature::Hostile(_) => 0.0,
                 _ => self.cost(chunk) * self.nodes[number].slowness,

@@ -68,6 +68,8 @@ pub(crate) enum Event {
     Thaw,
     /// The author's node announces the job to idle nodes.
     Announce,
+    /// A transfer of an input or an output may begin or end.
+    Transfers,
 }
 
 /// Fault or other change in a simulated swarm, such as a crash.

@@ -27,6 +27,7 @@ pub mod scenario;
 mod schemer;
 mod suffer;
 mod traffic;
+pub mod transfers;
 pub mod world;
 
 pub use forecast::{

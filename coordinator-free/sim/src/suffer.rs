@@ -136,6 +136,8 @@ impl World {
             self.author_moves();
         }
         let author_node = self.nodes[0].id;
+        let known = self.nodes[1..].iter().take_while(|_| number == 0 && self.history > 0);
+        let credible = known.map(|peer| (peer.id, self.history)).collect();
         let node = &mut self.nodes[number];
         match node.nature {
             Nature::Grabber | Nature::Spammer(_) | Nature::Schemer(_) => {
@@ -199,7 +201,7 @@ impl World {
             bears: 0,
             resume,
             distrusted: Vec::new(),
-            credible: Vec::new(),
+            credible,
             tuning: Tuning { group: self.scenario.group, ..Tuning::default() },
         };
         if number == 0 {

@@ -23,6 +23,7 @@ use crate::newcomers::Idle;
 use crate::scenario::{Nature, Scenario};
 use crate::schemer::Schemers;
 use crate::traffic::Meter;
+use crate::transfers::Transfers;
 
 /// Number of simulated events between two checks of a member's state.
 const CHECK_EVERY: u64 = 64;
@@ -140,6 +141,8 @@ pub struct Outcome {
     pub most_held: u64,
     /// Number of idle nodes that have joined the job, or were about to.
     pub joined: u64,
+    /// Number of bytes of inputs that the author's node has sent; 0 if inputs have no size.
+    pub uploaded: u64,
 }
 
 /// State of a simulated swarm.
@@ -182,6 +185,10 @@ pub struct World {
     pub(crate) sealed_at: Vec<(Duration, ChunkIndex)>,
     /// Idle nodes that join the job when they are invited; `None` if all starts are planned.
     pub(crate) idle: Option<Idle>,
+    /// Inputs and outputs on their way; `None` if they have no size.
+    pub(crate) transfers: Option<Transfers>,
+    /// Number of checks that each peer has passed in earlier jobs of the author.
+    pub(crate) history: u32,
 }
 
 /// Returns the correct output of a chunk, which is the same on every honest node.
@@ -265,7 +272,15 @@ impl World {
             schemers: Schemers::default(),
             sealed_at: Vec::new(),
             idle: None,
+            transfers: None,
+            history: 0,
         }
+    }
+
+    /// Lets the author remember that each peer has passed `checks` checks in earlier jobs.
+    #[must_use]
+    pub fn with_history(self, checks: u32) -> World {
+        World { history: checks, ..self }
     }
 
     /// Runs the simulation until the job has ended for all members.
@@ -373,6 +388,7 @@ impl World {
             honest_banned: self.checks.honest_banned,
             most_held: self.most_held,
             joined: self.idle.map_or(0, |idle| idle.joined),
+            uploaded: self.transfers.map_or(0, |transfers| transfers.uploaded.round() as u64),
         })
     }
 

@@ -1,0 +1,180 @@
+//! Transfers of inputs and outputs. Each node has an upload and a download, which its transfers
+//! share equally.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use essaim_jobs::ChunkIndex;
+
+use crate::event::Event;
+use crate::world::World;
+
+/// Number of inputs that a node fetches at the same time.
+const INPUTS: usize = 8;
+/// Number of outputs that are fetched from one worker at the same time.
+const OUTPUTS: usize = 2;
+
+/// Sizes of a job's inputs and outputs, and the speed of each node's line.
+#[derive(Clone, Copy, Debug)]
+pub struct Lines {
+    /// Size of each chunk's input in bytes; 0 if the chunk table contains it.
+    pub input: f64,
+    /// Size of each chunk's output in bytes. It counts only if outputs are blobs.
+    pub output: f64,
+    /// Number of bytes that a node can send per second.
+    pub up: f64,
+    /// Number of bytes that a node can receive per second.
+    pub down: f64,
+}
+
+/// Input or output of a chunk on its way from one node to another.
+#[derive(Debug)]
+struct Transfer {
+    from: usize,
+    to: usize,
+    chunk: ChunkIndex,
+    /// Time at which the first byte can arrive.
+    begins: Duration,
+    /// Number of bytes that have not arrived yet.
+    left: f64,
+    /// Current speed in bytes per second.
+    speed: f64,
+    /// Event that follows the arrival of an output; `None` for an input.
+    then: Option<Event>,
+}
+
+/// Unfinished transfers of a simulated swarm.
+#[derive(Debug)]
+pub(crate) struct Transfers {
+    lines: Lines,
+    /// The transfers, in the order of their requests.
+    open: Vec<Transfer>,
+    /// Time up to which the transfers' bytes are counted.
+    counted: Duration,
+    /// Time of the next event for the transfers.
+    due: Option<Duration>,
+    /// Number of bytes that the author's node has sent.
+    pub(crate) uploaded: f64,
+}
+
+impl Transfers {
+    /// Counts the bytes that have moved until `now`.
+    fn advance(&mut self, now: Duration) {
+        let seconds = (now - std::mem::replace(&mut self.counted, now)).as_secs_f64();
+        for transfer in &mut self.open {
+            let moved = transfer.left.min(transfer.speed * seconds);
+            transfer.left -= moved;
+            self.uploaded += if transfer.from == 0 { moved } else { 0.0 };
+        }
+    }
+
+    /// Divides the lines among the transfers. Returns the time at which the next one begins or ends.
+    fn share(&mut self, now: Duration) -> Option<Duration> {
+        let (mut pairs, mut sent, mut received) =
+            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let mut moving = Vec::new();
+        for transfer in &mut self.open {
+            transfer.speed = 0.0;
+            let place: &mut usize = pairs.entry((transfer.from, transfer.to)).or_default();
+            *place += 1;
+            if transfer.begins <= now
+                && *place <= transfer.then.as_ref().map_or(INPUTS, |_| OUTPUTS)
+            {
+                *sent.entry(transfer.from).or_insert(0.0) += 1.0;
+                *received.entry(transfer.to).or_insert(0.0) += 1.0;
+                moving.push(transfer);
+            }
+        }
+        let Lines { up, down, .. } = self.lines;
+        let end = |transfer: &mut Transfer| {
+            transfer.speed = f64::min(up / sent[&transfer.from], down / received[&transfer.to]);
+            now + Duration::from_secs_f64(transfer.left / transfer.speed) + Duration::from_nanos(1)
+        };
+        let first_end = moving.into_iter().map(end).min();
+        let beginnings = self.open.iter().map(|transfer| transfer.begins);
+        beginnings.filter(|begins| *begins > now).chain(first_end).min()
+    }
+}
+
+impl World {
+    /// Gives inputs and outputs a size, so that their transfers take time.
+    #[must_use]
+    pub fn with_lines(mut self, lines: Lines) -> World {
+        let (open, counted) = (Vec::new(), Duration::ZERO);
+        self.transfers = Some(Transfers { lines, open, counted, due: None, uploaded: 0.0 });
+        self
+    }
+
+    /// Begins to fetch the inputs of chunks from the author's node.
+    pub(crate) fn fetch_inputs(&mut self, to: usize, chunks: &[ChunkIndex]) {
+        let lines = self.transfers.as_ref().map(|transfers| transfers.lines);
+        let Some(Lines { input, .. }) = lines.filter(|lines| to > 0 && lines.input > 0.0) else {
+            return;
+        };
+        let begins = self.now + 2 * self.links.latency(&mut self.rng, 0, to);
+        let fetch =
+            |&chunk| Transfer { from: 0, to, chunk, begins, left: input, speed: 0.0, then: None };
+        self.change_transfers(|open| open.extend(chunks.iter().map(fetch)));
+    }
+
+    /// True if a node is still fetching the input of a chunk.
+    pub(crate) fn lacks_input(&self, node: usize, chunk: ChunkIndex) -> bool {
+        let mut open = self.transfers.iter().flat_map(|transfers| &transfers.open);
+        open.any(|it| it.to == node && it.chunk == chunk && it.then.is_none())
+    }
+
+    /// Stops fetching the input of a chunk.
+    pub(crate) fn abandon_input(&mut self, node: usize, chunk: ChunkIndex) {
+        self.change_transfers(|open| {
+            open.retain(|it| it.to != node || it.chunk != chunk || it.then.is_some());
+        });
+    }
+
+    /// Plans the event `then` for the arrival of an output, whose first byte can arrive at `begins`.
+    /// An output that the receiver has is there at once.
+    pub(crate) fn fetch_output(
+        &mut self,
+        (from, to): (usize, usize),
+        chunk: ChunkIndex,
+        begins: Duration,
+        then: Event,
+    ) {
+        let Some(transfers) = self.transfers.as_ref().filter(|_| self.scenario.blobs) else {
+            return self.queue.at(begins, then);
+        };
+        if self.nodes[to].kept.contains_key(&chunk) {
+            return self.queue.at(self.now, then);
+        }
+        let (left, then) = (transfers.lines.output, Some(then));
+        self.change_transfers(|open| {
+            open.push(Transfer { from, to, chunk, begins, left, speed: 0.0, then })
+        });
+    }
+
+    /// Ends the transfers whose bytes have all arrived.
+    pub(crate) fn transfers_arrive(&mut self) {
+        if self.transfers.as_mut().and_then(|it| it.due.take_if(|due| *due <= self.now)).is_none() {
+            return;
+        }
+        let mut arrived = Vec::new();
+        self.change_transfers(|open| arrived.extend(open.extract_if(.., |it| it.left == 0.0)));
+        for Transfer { to, then, .. } in arrived {
+            match then {
+                Some(event) => self.queue.at(self.now, event),
+                None => self.start(to),
+            }
+        }
+    }
+
+    fn change_transfers(&mut self, change: impl FnOnce(&mut Vec<Transfer>)) {
+        let Some(transfers) = &mut self.transfers else { return };
+        transfers.advance(self.now);
+        change(&mut transfers.open);
+        if let Some(at) =
+            transfers.share(self.now).filter(|at| transfers.due.is_none_or(|due| *at < due))
+        {
+            transfers.due = Some(at);
+            self.queue.at(at, Event::Transfers);
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Tests of jobs whose inputs and outputs cross limited lines, and whose authors know their peers.
+
+use std::time::Duration;
+
+use essaim_jobs::Trust;
+use essaim_sim::event::Fault;
+use essaim_sim::net::Weather;
+use essaim_sim::scenario::{Peer, Scenario};
+use essaim_sim::transfers::Lines;
+use essaim_sim::world::{Outcome, World};
+
+/// Delay in milliseconds, and upload and download in Mbit/s.
+type Net = (u64, f64, f64);
+const LAN: Net = (1, 1_000.0, 1_000.0);
+const HOME: Net = (30, 20.0, 100.0);
+const SLOW: Net = (30, 2.0, 2.0);
+
+/// Returns a job of equal chunks on nodes with one thread. The peers join one after the other.
+fn scenario(net: Net, peers: usize, trust: Trust, (chunks, seconds): (usize, f64)) -> Scenario {
+    let (nodes, deadline) = (vec![Peer::new(1, 1.0); peers + 1], Duration::from_secs(2_000));
+    let mut scenario = Scenario::calm(nodes, vec![seconds; chunks], trust, deadline);
+    scenario.weather = Weather::fair(Duration::from_millis(net.0), 0.0, 0.05);
+    for node in 1..=peers {
+        scenario.fault(Duration::from_millis(100 + 50 * node as u64), Fault::Join(node));
+    }
+    scenario
+}
+
+/// Runs a job with megabytes of input and of output per second of work.
+fn run(mut scenario: Scenario, (_, up, down): Net, [input, output]: [f64; 2]) -> Outcome {
+    let bytes = |megabytes| megabytes * 1e6 * scenario.costs.as_ref().expect("it is calm")[0];
+    let lines =
+        Lines { input: bytes(input), output: bytes(output), up: up * 125e3, down: down * 125e3 };
+    scenario.blobs = output > 0.0;
+    World::new(1, scenario, false).with_lines(lines).run().expect("the job ends")
+}
+
+#[test]
+fn a_job_is_no_slower_with_peers_than_alone() {
+    let sizes = [0.0, 1.0, 20.0, 70.0].into_iter().flat_map(|input| [[input, 0.0], [input, 20.0]]);
+    let mut slower = Vec::new();
+    for (size, net) in sizes.flat_map(|size| [LAN, HOME, SLOW].map(|net| (size, net))) {
+        for (peers, trust) in [1, 8].into_iter().flat_map(|n| [(n, Trust::Own), (n, Trust::Audit)])
+        {
+            for work in [(200, 0.015), (240, 0.5)] {
+                let outcome = run(scenario(net, peers, trust, work), net, size);
+                let ratio = outcome.makespan.as_secs_f64() / (work.0 as f64 * work.1);
+                if ratio > 1.05 {
+                    slower.push(format!("{ratio:.2}: {size:?} {net:?} {peers} {trust:?} {work:?}"));
+                }
+            }
+        }
+    }
+    assert!(slower.is_empty(), "{slower:#?}");
+}
+
+#[test]
+fn an_upload_limits_what_peers_can_run() {
+    let mut scenario = scenario(HOME, 8, Trust::Own, (100, 0.1));
+    scenario.peers[0].threads = 0;
+    let outcome = run(scenario, HOME, [10.0, 0.0]);
+    assert!(outcome.makespan >= Duration::from_secs(40), "100 MB at 2.5 MB/s: {outcome:?}");
+    assert!((100_000_000..120_000_000).contains(&outcome.uploaded), "{}", outcome.uploaded);
+}
+
+#[test]
+fn the_first_known_peer_leaves_chunks_for_those_that_come_later() {
+    let mut scenario = scenario(HOME, 8, Trust::Audit, (2_000, 0.08));
+    scenario.peers[0].threads = 0;
+    let outcome = World::new(1, scenario, false).with_history(100).run().expect("the job ends");
+    let chunks = |node| outcome.diary.sealed.values().filter(|worker| **worker == node).count();
+    let shares: Vec<usize> = (1..=8).map(chunks).collect();
+    assert!(shares.iter().all(|share| (200..300).contains(share)), "{shares:?}");
+}
+
+#[test]
+fn the_only_peer_works_at_full_speed_once_nobody_has_come_to_check_it() {
+    let mut scenario = scenario(LAN, 1, Trust::Audit, (240, 0.0125));
+    scenario.peers[0].threads = 0;
+    let outcome = run(scenario, LAN, [0.0, 0.0]);
+    let seconds = outcome.makespan.as_secs_f64();
+    assert!((10.0..15.0).contains(&seconds), "3 s of work, after a wait of 10 s: {seconds}");
+}
