@@ -97,10 +97,31 @@ impl Chunks {
     /// Accepts copies of chunks that another member is already running (speculative execution).
     /// Returns the chunks to hand to the worker.
     pub(crate) fn run_duplicates(&mut self, now: Duration, chunks: &ChunkSet) -> Vec<ChunkIndex> {
+        self.run_unheld(now, chunks, self.window())
+    }
+
+    /// Accepts copies of the first of `chunks` for the idle threads. Returns the chunks to hand to
+    /// the worker. No long copy waits there, because it would delay chunks that this member gets.
+    pub(crate) fn run_copies(&mut self, now: Duration, chunks: &ChunkSet) -> Vec<ChunkIndex> {
+        let room = self.window().saturating_sub(u32::from(self.threads) + self.flight.len() as u32);
+        self.run_unheld(now, chunks, room)
+    }
+
+    /// True if this member holds a chunk that waits to be started.
+    pub(crate) fn has_own_work(&self) -> bool {
+        self.queued() > self.blocked || self.has_deferred()
+    }
+
+    /// Returns the number of waiting chunks for which a thread is free. Their inputs are on the way.
+    pub(crate) fn arriving(&self) -> u32 {
+        u32::from(self.threads).saturating_sub(self.running).min(self.waiting_owned)
+    }
+
+    fn run_unheld(&mut self, now: Duration, chunks: &ChunkSet, most: u32) -> Vec<ChunkIndex> {
         let known = intervals::union([&self.failed, &self.held, &self.done]);
         let wanted = chunks.difference(&known);
         let new = wanted.iter().filter(|chunk| !self.flight.contains_key(chunk));
-        let taken: Vec<ChunkIndex> = new.take(self.window() as usize).collect();
+        let taken: Vec<ChunkIndex> = new.take(most as usize).collect();
         for chunk in &taken {
             self.flight.insert(*chunk, InFlight::new(now, false));
         }

@@ -162,10 +162,10 @@ impl Member {
         let there = rate_of(&to, load);
         let threads = verification.threads_of(ctx, &to, load.threads);
         let part = f64::from(queued) * there / (ROUNDS * (others + there + rate(&mine, assumed)));
-        // The author's own machines skip the limits for newcomers, so a slow one that comes first
+        // Members that the author knows skip the limits for newcomers, so the first one to come
         // would get half of the job. Its share takes at most as long as the job has lasted.
         let lasted = author.invitations.open(ctx.now).as_secs_f64();
-        let part = if ctx.is_own(&to) { part.min(there * lasted) } else { part };
+        let part = if verification.knew(ctx, &to) { part.min(there * lasted) } else { part };
         let least = f64::from(threads).max(there * AHEAD.as_secs_f64());
         // Peers arrive one after the other. The first ones must not take all chunks if these run
         // long. The running time that a member claims is no proof.

@@ -9,6 +9,7 @@ mod chunk_map;
 mod inspect;
 mod inviting;
 mod messages;
+mod overtaking;
 mod pulse;
 mod results;
 mod stealing;
@@ -65,6 +66,8 @@ pub struct Member {
     had_chunks: bool,
     /// Time of the author's latest search for chunks to run on its idle threads.
     helped: Duration,
+    /// Time since which the author's node has had an idle thread and no chunks of its own.
+    idle_since: Option<Duration>,
     /// True while only the author assigns chunks to members.
     supervised: bool,
     ended: bool,
@@ -108,6 +111,7 @@ impl Member {
             waiting: BTreeMap::new(),
             had_chunks: false,
             helped: now,
+            idle_since: None,
             supervised: false,
             ended: false,
             rejected: 0,
@@ -207,16 +211,22 @@ impl Member {
         }
         let urgent = self.chunks.startable() == 0;
         let seals = self.author.as_ref().and_then(|author| author.seals.deadline(&self.ctx));
-        [self.stealing.deadline(&self.ctx, &self.chunks), self.outbox.deadline(urgent), seals]
-            .into_iter()
-            .flatten()
-            .chain([
-                self.gossip.announce_at(&self.ctx, &self.chunks),
-                self.gossip.compare_at(),
-                self.detector.pulse_at(),
-                self.groups.look_at(),
-            ])
-            .min()
+        let overtake = self.overtake_at().filter(|at| *at > self.ctx.now);
+        [
+            self.stealing.deadline(&self.ctx, &self.chunks),
+            self.outbox.deadline(urgent),
+            seals,
+            overtake,
+        ]
+        .into_iter()
+        .flatten()
+        .chain([
+            self.gossip.announce_at(&self.ctx, &self.chunks),
+            self.gossip.compare_at(),
+            self.detector.pulse_at(),
+            self.groups.look_at(),
+        ])
+        .min()
     }
 
     /// Performs all actions that are due at the time `now`. A call before or after the deadline
@@ -255,6 +265,7 @@ impl Member {
             if !run.is_empty() {
                 self.ctx.emit(Output::Run(run));
             }
+            self.overtake();
             self.stealing.ask(&mut self.ctx, &self.chunks, &mut self.groups);
         }
         self.serve_waiting();

@@ -76,8 +76,8 @@ pub(super) struct Ballot {
     pub(super) has_third: bool,
     /// Hash of the accepted result, whose output is being stored.
     pub(super) decided: Option<BlobId>,
-    /// Worker from which the accepted output is being fetched.
-    pub(super) collecting: Option<NodeId>,
+    /// Workers from which the accepted output is being fetched: a peer, the author's node, or both.
+    pub(super) collecting: Vec<NodeId>,
 }
 
 impl Ballot {

@@ -26,7 +26,7 @@ const TRIES: u32 = 6;
 const SILENT_TRIES: u32 = 2;
 /// Time after which a result is accepted unchecked if no member can check it. This applies only if
 /// the author's node lends no thread.
-const ALONE: Duration = Duration::from_secs(10);
+pub(super) const ALONE: Duration = Duration::from_secs(10);
 
 impl Verification {
     /// Requests another run of a chunk to check its result. The author's own node runs it if it has
@@ -356,6 +356,7 @@ impl Verification {
             self.ballots.entry(chunk).and_modify(|ballot| ballot.overdue += 1);
             self.replace_check(ctx, chunk, node);
         }
+        self.find_lone(ctx);
         self.end_standstill(ctx);
         self.close_all(ctx);
         self.decide_next(ctx);

@@ -50,6 +50,8 @@ pub(super) struct Credibility {
     /// True after the member has returned a wrong result, until all its results are checked again.
     pub(super) is_quarantined: bool,
     pub(super) is_banned: bool,
+    /// True if the member has passed checks in earlier jobs.
+    pub(super) has_past: bool,
     /// True if the member has missed a deadline and has not answered since.
     pub(super) is_silent: bool,
     /// Number of consecutive deadlines missed by the member. For that reason it gets no chunks
@@ -101,6 +103,7 @@ impl Credibility {
             settled: passed,
             good: passed,
             results: 12 * passed,
+            has_past: true,
             ..Credibility::default()
         }
     }
@@ -141,9 +144,9 @@ impl Credibility {
 
     /// Returns the number of additional chunks that the member may receive. It may have at most
     /// `most` undecided ones.
-    pub(super) fn room(&self, threads: u16, bans: u32, most: u64) -> u64 {
+    pub(super) fn room(&self, most: u64) -> u64 {
         let used = self.leased.len() + self.open.len() as u64 + self.only_here.len();
-        self.window(threads, bans).min(most).saturating_sub(used)
+        most.saturating_sub(used)
     }
 
     /// Records that the member has missed a deadline. It gets no chunks for a while, which doubles

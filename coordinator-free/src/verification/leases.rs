@@ -49,11 +49,13 @@ impl Verification {
         }
         let bans = self.level.banned;
         let most = self.most_undecided(threads.min(THREADS));
+        let is_lone = self.believed_lone(ctx) == Some(node);
         let member = self.member(node);
         if member.is_silent && ctx.now < member.rests_until {
             return 0;
         }
-        let room = member.room(threads, bans, most);
+        let window = if is_lone { most } else { member.window(threads, bans).min(most) };
+        let room = member.room(window);
         if room == 0 {
             self.check_any(ctx, node);
         }
@@ -84,10 +86,16 @@ impl Verification {
         self.rule != Rule::Own && self.members.get(node).is_some_and(|member| member.is_silent)
     }
 
+    /// True if the member belongs to the author, or has passed checks in earlier jobs.
+    pub(crate) fn knew(&self, ctx: &Context, node: &NodeId) -> bool {
+        ctx.is_own(node) || self.members.get(node).is_some_and(|member| member.has_past)
+    }
+
     /// True if a result of the member has passed a check, or needs none. A repeated failure counts,
     /// too.
     pub(crate) fn has_passed(&self, ctx: &Context, node: &NodeId) -> bool {
         ctx.is_own(node)
+            || self.believed_lone(ctx) == Some(*node)
             || self.members.get(node).is_some_and(|member| member.settled > 0 || member.retried > 0)
     }
 

@@ -18,6 +18,7 @@ mod closing;
 mod credibility;
 mod leases;
 mod level;
+mod lone;
 mod pace;
 mod strikes;
 mod votes;
@@ -138,6 +139,8 @@ pub(crate) struct Verification {
     deciding: usize,
     /// Chunks that no member can currently check, with the time of the first attempt.
     alone: BTreeMap<ChunkIndex, Duration>,
+    /// The only member that runs chunks, and the time since which nobody could check it.
+    lone: Option<(NodeId, Duration)>,
     /// Chunks that have failed at the author's node.
     failed_here: ChunkSet,
     /// Undecided chunks that have failed at any member. Each result for them is checked.
@@ -184,6 +187,7 @@ impl Verification {
             busy_at: Duration::ZERO,
             deciding: 0,
             alone: BTreeMap::new(),
+            lone: None,
             failed_here: ChunkSet::new(),
             doubted: ChunkSet::new(),
             lost: ChunkSet::new(),
@@ -326,6 +330,13 @@ impl Verification {
         if let Some(member) = self.members.get_mut(&worker).filter(|_| is_check) {
             member.checking.discard(chunk);
         }
+        let is_on_its_way = ballot.decided == Some(digest) && matches!(leaf, Leaf::Blob(_));
+        if is_author && is_on_its_way && ballot.vote_of(&worker).is_none() {
+            // The author's node has overtaken a slow line.
+            ballot.votes.push(Vote { worker, digest, leaf: Some(leaf.clone()), is_own_run });
+            self.collect(chunk);
+            return;
+        }
         if ballot.vote_of(&worker).is_some()
             || ballot.decided.is_some()
             || (ballot.votes.len() >= VOTES && !is_author)
@@ -366,6 +377,7 @@ impl Verification {
         if is_check {
             self.check_waiting(ctx);
         }
+        self.believe_lone(ctx);
     }
 
     /// Drops a member's forwarded result for a chunk that the member has now run itself.

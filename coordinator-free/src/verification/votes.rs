@@ -181,7 +181,7 @@ impl Verification {
         let Some((worker, leaf)) = shown.min_by_key(cost) else {
             return false;
         };
-        ballot.collecting = Some(worker);
+        ballot.collecting.push(worker);
         self.steps.push_back(Step::Collect(worker, chunk, leaf));
         true
     }
@@ -196,7 +196,7 @@ impl Verification {
         safe: bool,
     ) -> Option<Result<Sealed, Vec<NodeId>>> {
         let ballot = self.ballots.get_mut(&chunk)?;
-        ballot.collecting.take_if(|asked| *asked == worker)?;
+        ballot.collecting.extract_if(.., |asked| *asked == worker).next()?;
         if safe {
             let ballot = self.remove(chunk)?;
             let provers = ballot
@@ -209,7 +209,7 @@ impl Verification {
         }
         let votes = ballot.votes.iter_mut().filter(|vote| vote.worker == worker);
         votes.for_each(|vote| vote.leaf = None);
-        if self.collect(chunk) {
+        if !ballot.collecting.is_empty() || self.collect(chunk) {
             return Some(Err(Vec::new()));
         }
         // None of the members that voted for this output can show it.

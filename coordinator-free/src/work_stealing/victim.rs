@@ -23,7 +23,13 @@ impl WorkStealing {
             [mine.chunk_micros, load.chunk_micros, UNKNOWN_MICROS].into_iter().find(|m| *m > 0);
         let assumed = known.unwrap_or(UNKNOWN_MICROS);
         let (here, there) = (rate(&mine, assumed), rate(load, assumed));
-        let free = mine.queued - mine.blocked;
+        // A thief would have to fetch an arriving input anew, and so would the next one.
+        let is_remote = !ctx.is_author() && thief != ctx.config.author_node;
+        let free = (mine.queued - mine.blocked).saturating_sub(if is_remote {
+            chunks.arriving()
+        } else {
+            0
+        });
         if mine.threads == 0 {
             return share_among_idle(ctx, chunks, thief, load, mine.queued);
         }

@@ -24,10 +24,21 @@ fn checking(trust: Trust, copies: u8, threads: u16, chunks: u32) -> Member {
 /// Lets member `number` request work from the author and accept the granted chunks. Returns these
 /// chunks.
 fn take(author: &mut Member, number: u8, ask: u64) -> ChunkSet {
-    let outputs = say(author, MS, number, split(ask));
-    let (ask, chunks) = granted(&outputs).unwrap_or((ask, ChunkSet::new()));
+    take_by(author, number, split(ask))
+}
+
+/// Does the same as [`take`], with the given request.
+fn take_by(author: &mut Member, number: u8, request: Message) -> ChunkSet {
+    let Some((ask, chunks)) = granted(&say(author, MS, number, request)) else {
+        return ChunkSet::new();
+    };
     say(author, MS, number, Message::Taken { ask });
     chunks
+}
+
+/// Returns a request for work from a member that runs a chunk in 100 µs.
+fn fast_split(ask: u64) -> Message {
+    Message::Split { ask, taken: None, load: Load { chunk_micros: 100, ..idle(1) } }
 }
 
 fn collected(outputs: &[Output]) -> Vec<(ChunkIndex, NodeId)> {
@@ -468,12 +479,12 @@ fn even_a_credible_member_has_a_limited_number_of_unproven_chunks() {
     let config = Config { trust: Trust::Audit, credible, ..config(0, 0, 60_000) };
     let mut author = Member::new(config, Duration::ZERO);
     let chunks = take(&mut author, 1, 1);
-    say(&mut author, Duration::from_secs(1), 1, results(1, &chunks, right));
+    say(&mut author, MS * 2, 1, results(1, &chunks, right));
     let mut given = 0;
     for ask in 2..2_000 {
         let at = Duration::from_secs(2);
         author.tick(at);
-        if let Some((ask, chunks)) = granted(&say(&mut author, at, 1, split(ask))) {
+        if let Some((ask, chunks)) = granted(&say(&mut author, at, 1, fast_split(ask))) {
             say(&mut author, at, 1, Message::Taken { ask });
             given += chunks.len();
         }
@@ -487,7 +498,7 @@ fn no_result_is_believed_unchecked_while_another_member_still_answers() {
     let config = Config { trust: Trust::Quorum, credible, ..config(0, 0, 10_000) };
     let mut author = Member::new(config, Duration::ZERO);
     say(&mut author, MS, 2, Message::Record(record(2, 9, set(&[]), set(&[]), idle(1))));
-    let mut mine = take(&mut author, 1, 1);
+    let mut mine = take_by(&mut author, 1, fast_split(1));
     let ignored = mine.first().unwrap();
     let (mut outputs, mut requests) = (Vec::new(), 0);
     for second in 1..600 {
@@ -500,7 +511,7 @@ fn no_result_is_believed_unchecked_while_another_member_still_answers() {
             }
         }
         if mine.is_empty() {
-            mine = take(&mut author, 1, second + 1);
+            mine = take_by(&mut author, 1, fast_split(second + 1));
         }
         outputs.extend(say(&mut author, at, 1, results(1, &mine.take_front(1), right)));
         author.tick(at);
@@ -519,7 +530,7 @@ fn idle_members_get_no_more_checks_than_members_that_work() {
     say(&mut author, MS, 3, Message::Record(record(3, 9, set(&[]), set(&[]), idle(1))));
     let mut asked = [0; 4];
     for ask in 1..3 {
-        for chunk in take(&mut author, 1, ask).iter().take(300) {
+        for chunk in take_by(&mut author, 1, fast_split(ask)).iter().take(300) {
             let answer = |number| results(number, &ChunkSet::of(chunk), right);
             let outputs = say(&mut author, MS, 1, answer(1));
             for (_, checker) in checks(&outputs) {

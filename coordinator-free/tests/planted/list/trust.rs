@@ -170,8 +170,8 @@ pub fn plants() -> Vec<Plant> {
             what: "a chunk is sealed though its output could not be fetched",
             edits: &[Edit {
                 file: "coordinator-free/src/verification/votes.rs",
-                old: "ballot.collecting.take_if(|asked| *asked == worker)?; if safe {",
-                new: "ballot.collecting.take_if(|asked| *asked == worker)?; if safe || self.chunks > 0 {",
+                old: "ballot.collecting.extract_if(.., |asked| *asked == worker).next()?; if safe {",
+                new: "ballot.collecting.extract_if(.., |asked| *asked == worker).next()?; if safe || self.chunks > 0 {",
             }],
             sim: SIM,
         },
