@@ -52,7 +52,7 @@ impl Endgame {
         }
         let mut copies = Vec::new();
         for (node, idle) in idle_members(ctx).filter(|(node, _)| !helpers.contains_key(node)) {
-            let barred = work_stealing::barred(ctx, node);
+            let barred = work_stealing::barred(ctx, node, &ChunkSet::new());
             let allowed = left.iter().filter(|chunk| !barred.contains(*chunk));
             let chunks: ChunkSet = allowed.take(idle).collect();
             if !chunks.is_empty() {

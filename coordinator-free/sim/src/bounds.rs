@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use essaim_jobs::{ChunkIndex, ChunkSet};
 
+use crate::diary::Run;
 use crate::world::World;
 
 /// Damage done by simulated faults, which raises the limit on wasted work.
@@ -108,7 +109,7 @@ fn judge_waste(world: &mut World, needed: f64, longest: f64) {
         let most = runs as f64 * needed;
         allowed += lost + most.min(alone.as_secs_f64() * power) + 0.5 * needed;
     }
-    let wasted = world.done_work - needed;
+    let wasted = world.done_work - needed - overtaking(world);
     if wasted > allowed {
         world.checks.fail(format!(
             "{wasted:.3} s of work were wasted beside {needed:.3} s of necessary work, but at most {allowed:.3} s are \
@@ -116,6 +117,16 @@ fn judge_waste(world: &mut World, needed: f64, longest: f64) {
             world.excuses
         ));
     }
+}
+
+/// Returns the work of the author's node on chunks that peers have run, too. Its threads do such work
+/// instead of being idle.
+fn overtaking(world: &World) -> f64 {
+    let (own, others): (Vec<&Run>, Vec<&Run>) =
+        world.diary.runs.iter().partition(|run| run.node == 0);
+    let others: ChunkSet = others.into_iter().map(|run| run.chunk).collect();
+    let twice = own.into_iter().filter(|run| others.contains(run.chunk));
+    twice.map(|run| run.ended.saturating_sub(run.began).as_secs_f64()).sum()
 }
 
 /// Checks that each sent message either arrived or was lost to a simulated fault. A fault that was

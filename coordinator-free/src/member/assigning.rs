@@ -77,7 +77,7 @@ impl Member {
         let mut chunks = author.verification.stragglers(&self.ctx, to, idle.into());
         if chunks.is_empty() {
             // Chunks that have run for long on the author's own node.
-            let barred = work_stealing::barred(&self.ctx, to);
+            let barred = work_stealing::barred(&self.ctx, to, &ChunkSet::new());
             chunks = work_stealing::duplicates(&self.ctx, &mut self.chunks, load, &barred);
         }
         if chunks.is_empty() {

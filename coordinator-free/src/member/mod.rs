@@ -265,8 +265,9 @@ impl Member {
             if !run.is_empty() {
                 self.ctx.emit(Output::Run(run));
             }
-            self.overtake();
+            // In this order, because a member with waiting copies requests no work.
             self.stealing.ask(&mut self.ctx, &self.chunks, &mut self.groups);
+            self.overtake();
         }
         self.serve_waiting();
         self.send_orders();

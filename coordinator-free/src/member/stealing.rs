@@ -67,7 +67,7 @@ impl Member {
     /// Answers a request for work with a share of the queue, or with copies of chunks that run too
     /// long. The copies are given if the queue is empty. Returns false if there is nothing to give.
     fn give(&mut self, to: NodeId, ask: u64, load: &Load) -> bool {
-        let barred = work_stealing::barred(&self.ctx, to);
+        let barred = work_stealing::barred(&self.ctx, to, &self.chunks.fresh(self.ctx.now));
         let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load);
         let (chunks, stop) = self.chunks.split(wanted, &barred);
         self.ctx.stop(stop);

@@ -87,11 +87,12 @@ pub(crate) fn duplicates(
 }
 
 /// Returns the chunks that `node` must not receive: those that it holds, has run or has failed at.
-pub(crate) fn barred(ctx: &Context, node: NodeId) -> ChunkSet {
+/// Its record may still show `fresh` chunks that it has just given to this member.
+pub(crate) fn barred(ctx: &Context, node: NodeId, fresh: &ChunkSet) -> ChunkSet {
     let none = ChunkSet::new();
     let excluded = ctx.exclusions.of(&node).unwrap_or(&none);
     match ctx.record_of(&node) {
-        Some(record) => intervals::union([&record.held, &record.done, excluded]),
+        Some(record) => intervals::union([&record.held.difference(fresh), &record.done, excluded]),
         None => excluded.clone(),
     }
 }

@@ -259,3 +259,14 @@ fn the_only_member_gets_a_chunk_again_some_time_after_its_output_could_not_be_fe
     };
     assert_eq!((1..60).find(is_granted), Some(5));
 }
+
+#[test]
+fn the_former_holder_gets_chunks_back_although_its_record_still_shows_them() {
+    let mut worker = member(1, 1, CHUNKS);
+    let all = set(&[(0, CHUNKS)]);
+    let author = record(0, 2_000, all.clone(), set(&[]), Load { queued: CHUNKS, ..idle(1) });
+    let ask = requested(&say(&mut worker, MS, 0, Message::Record(author))).unwrap();
+    say(&mut worker, 2 * MS, 0, Message::Grant { ask, chunks: all });
+    let (_, back) = granted(&say(&mut worker, 3 * MS, 0, split(5))).unwrap();
+    assert_eq!(back, set(&[(50, CHUNKS)]));
+}
