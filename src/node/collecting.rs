@@ -1,8 +1,10 @@
 //! Places for the outputs that an author fetches at the same time.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use essaim_jobs::NodeId;
+use essaim_jobs::{ChunkIndex, NodeId};
+use futures::future::{AbortHandle, AbortRegistration};
 use tokio::sync::Semaphore;
 
 use crate::keyed_semaphore::KeyedSemaphore;
@@ -15,9 +17,13 @@ const PLACES: usize = 8;
 const PLACES_PER_WORKER: usize = 2;
 
 /// Semaphores that limit how many outputs of a job are fetched at the same time, in total and per
-/// worker.
+/// worker. The outputs of the author's own node have places of their own: they must not wait for
+/// slow lines.
 pub struct CollectingPlaces {
     all: Arc<Semaphore>,
+    own: Arc<Semaphore>,
+    /// Handles that stop the fetches of each chunk that is not sealed yet.
+    fetches: HashMap<ChunkIndex, Vec<AbortHandle>>,
     by_worker: KeyedSemaphore<NodeId>,
 }
 
@@ -25,6 +31,8 @@ impl Default for CollectingPlaces {
     fn default() -> CollectingPlaces {
         CollectingPlaces {
             all: Arc::new(Semaphore::new(PLACES)),
+            own: Arc::new(Semaphore::new(PLACES)),
+            fetches: HashMap::new(),
             by_worker: KeyedSemaphore::new(PLACES_PER_WORKER),
         }
     }
@@ -32,9 +40,21 @@ impl Default for CollectingPlaces {
 
 impl CollectingPlaces {
     /// Returns the semaphore of `worker`, and that of all places. Fetching an output needs a permit
-    /// of each, in this order.
-    pub fn of(&self, worker: NodeId) -> (Arc<Semaphore>, Arc<Semaphore>) {
-        (self.by_worker.of(worker), Arc::clone(&self.all))
+    /// of each, in this order. `me` is the author's node.
+    pub fn of(&self, worker: NodeId, me: NodeId) -> (Arc<Semaphore>, Arc<Semaphore>) {
+        (self.by_worker.of(worker), Arc::clone(if worker == me { &self.own } else { &self.all }))
+    }
+
+    /// Registers a fetch of a chunk's output.
+    pub fn begin(&mut self, chunk: ChunkIndex) -> AbortRegistration {
+        let (stop, stopped) = AbortHandle::new_pair();
+        self.fetches.entry(chunk).or_default().push(stop);
+        stopped
+    }
+
+    /// Stops all fetches for a chunk that is sealed.
+    pub fn end(&mut self, chunk: ChunkIndex) {
+        self.fetches.remove(&chunk).iter().flatten().for_each(AbortHandle::abort);
     }
 }
 
@@ -46,7 +66,7 @@ mod tests {
     fn a_slow_worker_does_not_stop_the_others() {
         let places = CollectingPlaces::default();
         let begin = |worker| {
-            let (own, all) = places.of(NodeId([worker; 32]));
+            let (own, all) = places.of(NodeId([worker; 32]), NodeId([0; 32]));
             Some((own.try_acquire_owned().ok()?, all.try_acquire_owned().ok()?))
         };
         // Each of these fetches takes for ever.
@@ -54,5 +74,6 @@ mod tests {
         assert_eq!(slow.len(), PLACES_PER_WORKER);
         let others: Vec<_> = (2..=u8::MAX).map_while(begin).collect();
         assert_eq!(others.len(), PLACES - PLACES_PER_WORKER);
+        assert!(begin(0).is_some(), "the author's own outputs pass them all");
     }
 }

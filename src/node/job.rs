@@ -272,6 +272,7 @@ impl AuthorSide {
     pub fn seal(&mut self, chunk: ChunkIndex) {
         self.sealed += 1;
         self.outputs.seal(chunk.0);
+        self.collecting.end(chunk);
     }
 
     /// Counts the work of the node whose output was accepted.

@@ -5,12 +5,13 @@
 //! The authors of all jobs share the memory and the disk space for prefetched inputs
 //! ([`InputBudgets`]).
 
-use std::collections::HashSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkInput, FileName, Manifest, Page, bounds, decode};
 use essaim_worker::{Chunk, Input, Request, Stretch, Workers};
+use futures::future::{AbortHandle, AbortRegistration, Abortable};
 use futures::{StreamExt, stream};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
 
@@ -61,12 +62,22 @@ impl AsRef<[u8]> for Guarded {
     }
 }
 
+/// Chunks whose inputs are still to be fetched, each with a handle that stops its fetch.
+#[derive(Clone, Debug, Default)]
+struct Wanted(Arc<Mutex<HashMap<ChunkIndex, AbortHandle>>>);
+
+impl Wanted {
+    fn lock(&self) -> MutexGuard<'_, HashMap<ChunkIndex, AbortHandle>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Handle of the task that prefetches the inputs of one job. The task stops when the handle is
 /// dropped.
 #[derive(Debug)]
 pub struct Prefetch {
-    batches: mpsc::Sender<Vec<ChunkIndex>>,
-    dropped: Arc<Mutex<HashSet<ChunkIndex>>>,
+    batches: mpsc::Sender<Vec<(ChunkIndex, AbortRegistration)>>,
+    wanted: Wanted,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -117,30 +128,34 @@ impl Prefetch {
     #[must_use]
     pub fn start(config: PrefetchConfig, guard: Watch) -> Prefetch {
         let (batches, incoming) = mpsc::channel(config.window);
-        let dropped = Arc::new(Mutex::new(HashSet::new()));
-        let prefetching = run(config, incoming, Arc::clone(&dropped));
+        let wanted = Wanted::default();
+        let prefetching = run(config, incoming, wanted.clone());
         let task = tokio::spawn(async move {
             let _guard = guard;
             prefetching.await;
         });
-        Prefetch { batches, dropped, task }
+        Prefetch { batches, wanted, task }
     }
 
     /// Queues the inputs of `chunks` for prefetching, in the given order. Returns false if the
     /// queue is full.
     pub fn push(&self, chunks: Vec<ChunkIndex>) -> bool {
-        let mut dropped = self.dropped.lock().unwrap_or_else(PoisonError::into_inner);
-        for chunk in &chunks {
-            dropped.remove(chunk);
-        }
-        drop(dropped);
-        self.batches.try_send(chunks).is_ok()
+        let Ok(place) = self.batches.try_reserve() else { return false };
+        let mut wanted = self.wanted.lock();
+        let want = |chunk| {
+            let (stop, stopped) = AbortHandle::new_pair();
+            wanted.insert(chunk, stop);
+            (chunk, stopped)
+        };
+        place.send(chunks.into_iter().map(want).collect());
+        true
     }
 
-    /// Cancels the prefetching of inputs for chunks that no longer need to run. Chunks that have
-    /// reached the worker pool already are not affected.
+    /// Cancels the prefetching of inputs for chunks that no longer need to run. Their transfers
+    /// stop at once. Chunks that have reached the worker pool already are not affected.
     pub fn drop_chunks(&self, chunks: &[ChunkIndex]) {
-        self.dropped.lock().unwrap_or_else(PoisonError::into_inner).extend(chunks);
+        let mut wanted = self.wanted.lock();
+        chunks.iter().filter_map(|chunk| wanted.remove(chunk)).for_each(|fetch| fetch.abort());
     }
 }
 
@@ -152,8 +167,8 @@ impl Drop for Prefetch {
 
 async fn run(
     config: PrefetchConfig,
-    incoming: mpsc::Receiver<Vec<ChunkIndex>>,
-    dropped: Arc<Mutex<HashSet<ChunkIndex>>>,
+    incoming: mpsc::Receiver<Vec<(ChunkIndex, AbortRegistration)>>,
+    wanted: Wanted,
 ) {
     let table = Arc::new(Table {
         manifest: Arc::clone(&config.manifest),
@@ -161,8 +176,6 @@ async fn run(
         budgets: config.budgets.clone(),
         page: AsyncMutex::default(),
     });
-    let is_dropped =
-        |chunk: ChunkIndex| dropped.lock().unwrap_or_else(PoisonError::into_inner).remove(&chunk);
     let chunks = stream::unfold(incoming, |mut incoming| async {
         incoming.recv().await.map(|batch| (batch, incoming))
     })
@@ -170,29 +183,28 @@ async fn run(
     let inputs = chunks
         // Budgets are taken one chunk after the other, in the order in which the pool gives them
         // back.
-        .then(|chunk| {
+        .then(|(chunk, stopped)| {
             let table = Arc::clone(&table);
-            async move { (chunk, table.reserve(chunk).await) }
+            async move { (chunk, stopped, table.reserve(chunk).await) }
         })
-        .map(|(chunk, reserved)| {
+        .map(|(chunk, stopped, reserved)| {
             let table = Arc::clone(&table);
-            async move {
-                match reserved {
-                    Ok((file, reserved)) => {
-                        (chunk, table.fetch(reserved).await.map(|input| (file, input)))
-                    }
-                    Err(lack) => (chunk, Err(lack)),
-                }
-            }
+            let fetch = async move {
+                let (file, reserved) = reserved?;
+                Ok((file, table.fetch(reserved).await?))
+            };
+            Abortable::new(async move { (chunk, fetch.await) }, stopped)
         })
         .buffered(FETCHES)
         .ready_chunks(BATCH);
     let mut inputs = std::pin::pin!(inputs);
     while let Some(batch) = inputs.next().await {
         let mut chunks = Vec::with_capacity(batch.len());
-        for (chunk, input) in batch {
+        for (chunk, input) in batch.into_iter().flatten() {
+            // The chunk may have been dropped while its input waited for earlier ones.
+            let is_wanted = wanted.lock().remove(&chunk).is_some();
             match input {
-                _ if is_dropped(chunk) => {}
+                _ if !is_wanted => {}
                 Ok((file, input)) => {
                     chunks.push(Chunk {
                         ticket: ticket(config.number, chunk),

@@ -1,15 +1,18 @@
-//! Tests that a running node notices and reports its own failure.
+//! Tests that need a running node: its own failures, and the prefetching of inputs.
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use std::time::Duration;
 
-use essaim_worker::{Engine, EngineConfig, Sandbox};
+use essaim_jobs::{AuthorId, BlobRef, ChunkIndex, ChunkInput, Page, encode};
+use essaim_worker::{Engine, EngineConfig, Sandbox, Workers};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
+use super::prefetch::{InputBudgets, Prefetch, PrefetchConfig};
 use super::*;
 use crate::sandbox;
+use crate::store::tests::result_cache::manifest;
 
 /// Maximum time for a node to report a failure. A node that works reports it at once.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -89,4 +92,29 @@ async fn a_node_that_is_shut_down_has_not_failed() {
     let failure = node.failure();
     node.shutdown().await;
     assert!(timeout(Duration::from_millis(100), failure).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
+    let (_dir, node) = start().await;
+    // No peer has these inputs, and the source waits for one. The chunk after them has no input.
+    let inputs = (0..100_u8).map(|number| ChunkInput::Blob(BlobRef::of(&[number]))).collect();
+    let page = node.blobs.put(&encode(&Page(inputs)).into()).unwrap();
+    let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() }).unwrap();
+    let (lost, mut reports) = tokio::sync::mpsc::channel(1);
+    let config = PrefetchConfig {
+        number: 1,
+        manifest: Arc::new(manifest(101, vec![page], AuthorId([0; 32]), 0)),
+        source: node.source().await,
+        budgets: InputBudgets::new(1 << 20),
+        pool: Arc::new(Workers::new(Sandbox::Threads(engine, 1), drop).unwrap()),
+        lost,
+        window: 1,
+    };
+    let prefetch = Prefetch::start(config, node.alarm.watch(NodeFailure::Outputs));
+    let chunks: Vec<ChunkIndex> = (0..=100).map(ChunkIndex).collect();
+    assert!(prefetch.push(chunks.clone()));
+    assert!(timeout(Duration::from_millis(100), reports.recv()).await.is_err());
+    prefetch.drop_chunks(&chunks[..100]);
+    assert_eq!(timeout(PATIENCE, reports.recv()).await.unwrap().unwrap().chunk, chunks[100]);
 }

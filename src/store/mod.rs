@@ -33,7 +33,7 @@ mod runs;
 mod saved_job;
 mod sealed_output;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 pub use account::{Account, Given};
 pub use blob_cache::{BlobCache, CachedBlob};

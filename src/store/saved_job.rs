@@ -263,12 +263,8 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn collected(&self) -> Result<(u64, u64), StoreError> {
-        let (mut outputs, mut failed) = (0, 0);
-        self.store.outputs(self.id, |batch, _| {
-            outputs += batch.outputs.len() as u64;
-            failed += batch.failed.len() as u64;
-        })?;
-        Ok((outputs.min(self.row.manifest.body.chunks.into()), failed))
+        let (sealed, failed) = self.read_batches()?;
+        Ok((sealed.len(), failed))
     }
 
     /// Returns the chunks whose outputs or final failures are safely on disk.
@@ -276,11 +272,18 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn sealed(&self) -> Result<ChunkSet, StoreError> {
-        let mut sealed = ChunkSet::new();
+        Ok(self.read_batches()?.0)
+    }
+
+    /// Returns the chunks in the job's batches, and the number of failures among them. An output
+    /// that has arrived from two nodes is there twice.
+    fn read_batches(&self) -> Result<(ChunkSet, u64), StoreError> {
+        let (mut sealed, mut failed) = (ChunkSet::new(), 0);
         self.store.outputs(self.id, |batch, _| {
             batch.outputs.iter().for_each(|(chunk, ..)| sealed.add(ChunkIndex(*chunk)));
+            failed += batch.failed.len() as u64;
         })?;
-        Ok(sealed)
+        Ok((sealed, failed))
     }
 
     /// Opens the outputs of the job.

@@ -11,6 +11,7 @@ use essaim_jobs::{
     bounds, encode,
 };
 use essaim_worker::Request;
+use futures::future::Abortable;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
@@ -226,10 +227,11 @@ impl EventLoop {
                 self.input(job, Input::Collected { chunk, worker, safe: false });
             }
             Leaf::Blob(name) => {
-                let (own, all) = author.collecting.of(worker);
+                let (own, all) = author.collecting.of(worker, self.node.me);
+                let stopped = author.collecting.begin(chunk);
                 let net = self.node.net.sharing(Arc::clone(&all));
                 let source = Source::only(&self.node.blobs, &net, worker, None);
-                self.tasks.spawn_event(async move {
+                let fetch = async move {
                     // The worker's own place comes first: while its outputs wait for one, they use no
                     // place of the others.
                     let _own = own.acquire_owned().await;
@@ -255,7 +257,8 @@ impl EventLoop {
                             Some(TaskEvent::Stored { job, stored })
                         }
                     }
-                });
+                };
+                self.tasks.spawn_event(async { Abortable::new(fetch, stopped).await.ok()? });
             }
         }
     }

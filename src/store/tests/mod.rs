@@ -18,7 +18,7 @@ mod database;
 mod kept;
 mod migration;
 mod private;
-mod result_cache;
+pub(crate) mod result_cache;
 
 use super::{
     BlobCache, Draft, Home, HomeError, JobRow, Output, Outputs, Reputation, SavedJob, SealedOutput,

@@ -100,7 +100,7 @@ impl Setup {
     }
 }
 
-pub(super) fn manifest(chunks: u32, pages: Vec<BlobRef>, author: AuthorId, nonce: u64) -> Manifest {
+pub(crate) fn manifest(chunks: u32, pages: Vec<BlobRef>, author: AuthorId, nonce: u64) -> Manifest {
     Manifest {
         version: VERSION,
         name: "test".to_owned().try_into().unwrap(),
