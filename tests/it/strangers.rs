@@ -1,14 +1,15 @@
-//! Test of a stranger with three keys that attacks a real job over real connections. It claims
+//! Tests of strangers in real jobs. One has three keys, and attacks over real connections. It claims
 //! everything, answers what nobody has asked, lies about what it is asked, and reports failures
 //! that are none.
 
+use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::bare_net::bare_net;
 use crate::stranger::{Answer, Stranger};
-use essaim_test_support::{World, guest, run};
+use essaim_test_support::{Worker, World, guest, run, spawn, wait_for};
 
 /// Number of chunks of the attacked job.
 const CHUNKS: u32 = 300;
@@ -38,4 +39,19 @@ async fn a_job_among_strangers_that_lie_and_flood_has_the_right_output() {
     assert!(given > 0, "the strangers have taken part");
     let done = ran.event("done");
     assert!(done["wrong_peers"].as_u64() >= Some(1), "{done}");
+}
+
+#[test]
+fn a_run_says_that_nobody_checks_its_only_stranger() {
+    let world = World::new("only-stranger");
+    // Nodes with different folders for runtime files are strangers to one another.
+    let elsewhere = World::new("elsewhere").in_swarm(world.swarm());
+    let worker = Worker::start(elsewhere.alone("join"));
+    let mut command = world.alone("run");
+    command.args(["--json", "--cpus", "0", "--peer", &worker.address]);
+    // The last chunk never ends, so that the message comes while the job runs.
+    command.args(["--timeout", "1h"]).arg(guest("stuck")).args([":::", "1", "2", "x"]);
+    let (_author, events) = spawn(command.stdout(Stdio::null()));
+    let hint = &wait_for(&events, "unchecked")["hint"];
+    assert!(hint.as_str().unwrap().contains("--cpus 1"), "{hint}");
 }

@@ -28,6 +28,8 @@ pub struct RunState {
     pub failed: u32,
     /// Number of chunks whose results have arrived, but are not trusted yet.
     pub held_back: u64,
+    /// True if results were believed because nobody could check them.
+    pub is_unchecked: bool,
     /// Number of bytes read from standard input, if the input has not ended yet.
     pub read: Option<u64>,
     /// Number of peers that work on the job.
@@ -53,6 +55,7 @@ pub struct ProgressView {
     began: Instant,
     last_line: Instant,
     reported_alone: bool,
+    reported_unchecked: bool,
     /// True if a peer has worked on the job.
     has_had_peers: bool,
     template: &'static str,
@@ -79,6 +82,7 @@ impl ProgressView {
             began: now,
             last_line: now,
             reported_alone: false,
+            reported_unchecked: false,
             has_had_peers: false,
             template: "",
             is_updated: false,
@@ -96,6 +100,12 @@ impl ProgressView {
         if is_alone && !self.reported_alone && self.began.elapsed() > ALONE_AFTER {
             self.reported_alone = true;
             self.report_alone(state);
+        }
+        if state.is_unchecked && !std::mem::replace(&mut self.reported_unchecked, true) {
+            let message = "no other machine can check the results of a peer, so they are believed";
+            let hint = "with --cpus 1, this machine checks; --trust own does not wait for a check";
+            let fields = json!({ "message": message, "hint": hint });
+            self.report(format!("essaim: {}", Diagnostic::new(message, hint)), "unchecked", fields);
         }
         if !self.has_bar && self.last_line.elapsed() > LINE_INTERVAL {
             self.last_line = Instant::now();

@@ -491,6 +491,7 @@ impl Segments {
             state.failed += progress.given_up;
             state.chunks += progress.chunks;
             state.held_back += progress.checks.held;
+            state.is_unchecked |= progress.checks.unchecked > 0;
             state.connected = progress.connected;
             add_workers(&progress);
             if open.end.is_none() {
