@@ -38,6 +38,19 @@ pub fn is_running(process: u32) -> bool {
     stat(&process.to_string()).first().is_some_and(|state| state != "Z")
 }
 
+/// Returns the parent of a process, or of the process to which a thread belongs.
+#[must_use]
+pub fn parent(process: u32) -> Option<u32> {
+    stat(&process.to_string()).get(1)?.parse().ok()
+}
+
+/// Returns the CPU time that a thread has used, in seconds; 0 if it does not exist.
+#[must_use]
+pub fn thread_cpu_seconds(thread: u32) -> f64 {
+    let times = std::fs::read_to_string(format!("/proc/{thread}/schedstat")).unwrap_or_default();
+    times.split(' ').next().and_then(|nanos| nanos.parse::<f64>().ok()).unwrap_or(0.0) / 1e9
+}
+
 /// Returns the CPU time that a process has used, in seconds. It includes user and system mode;
 /// `self` is this process. A process that does not exist has used no time.
 #[must_use]

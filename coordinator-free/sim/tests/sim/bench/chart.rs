@@ -201,11 +201,9 @@ fn legend(svg: &mut String, names: &[&str], (mut x, y): (f64, f64)) {
 
 fn close(mut svg: String, file: &str) -> Result<(), String> {
     svg.push_str("</svg>\n");
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    let path = docs.join(file);
-    std::fs::create_dir_all(&docs)
-        .and_then(|()| std::fs::write(&path, svg))
-        .map_err(|error| format!("{}: {error}", path.display()))?;
+    let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|it| it.join("docs"));
+    let path = folders.find(|docs| docs.is_dir()).ok_or("there is no folder `docs`")?.join(file);
+    std::fs::write(&path, svg).map_err(|error| format!("{}: {error}", path.display()))?;
     println!("drawn: docs/{file}");
     Ok(())
 }

@@ -1,0 +1,128 @@
+//! Cases that the lab measures.
+
+use crate::lab::{HOME, LAN, Net, SLOW};
+use crate::work::Work;
+
+/// Ideal time of most jobs, in seconds.
+const SECONDS: f64 = 20.0;
+/// Share of a core that most hosts have.
+const SHARE: f64 = 1.0 / 16.0;
+/// Share of a core for each of 16 hosts.
+const SMALL_SHARE: f64 = 1.0 / 32.0;
+/// Share of a core for each host of the grid.
+const GRID_SHARE: f64 = 1.0 / 8.0;
+
+/// Kind of swarm in which essaim runs a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Swarm {
+    Private,
+    /// A public swarm, and an author who has never met the peers.
+    Public,
+    /// A public swarm, and an author who has run the same job before.
+    Known,
+}
+
+/// Loss of hosts during a job. The first worker always stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    /// A quarter of the workers lose power after ten seconds.
+    PowerCut,
+    /// A worker loses power every three seconds, and is back six seconds later.
+    Churn,
+}
+
+/// Job on a number of hosts.
+#[derive(Clone, Debug)]
+pub struct Case {
+    pub name: String,
+    pub net: Net,
+    /// Share of a core for each host, beginning with the author's.
+    pub shares: Vec<f64>,
+    pub swarm: Swarm,
+    pub work: Work,
+    /// Further options of `essaim run`.
+    pub options: Vec<String>,
+    pub trouble: Option<Trouble>,
+    /// True if HyperQueue and Dask run the job, too.
+    pub has_rivals: bool,
+}
+
+impl Case {
+    /// Returns a job without input that ideally takes `seconds` on the workers alone.
+    fn items(name: &str, net: Net, workers: &[f64], seconds: f64) -> Case {
+        let count = (seconds * workers.iter().sum::<f64>() * 1e3) as u64;
+        Case {
+            name: name.to_owned(),
+            net,
+            shares: [&[0.0], workers].concat(),
+            swarm: Swarm::Private,
+            work: Work::Items { count, input: 0, output: 0 },
+            options: Vec::new(),
+            trouble: None,
+            has_rivals: true,
+        }
+    }
+
+    /// Returns a job in which the author's host computes, too, and is as fast as each worker.
+    fn shared(name: &str, net: Net, share: f64, workers: usize, work: Work) -> Case {
+        let shares = vec![share; workers + 1];
+        Case { shares, work, has_rivals: false, ..Case::items(name, net, &[], 0.0) }
+    }
+
+    /// Returns the same job on the author's host alone, if that host computes.
+    pub fn alone(&self) -> Option<Case> {
+        let shares = self.shares[..1].to_vec();
+        (shares[0] > 0.0).then(|| Case { shares, swarm: Swarm::Private, ..self.clone() })
+    }
+}
+
+/// Returns the cases of the main table.
+pub fn table() -> Vec<Case> {
+    let words = Work::Words { bytes: 200_000_000 };
+    let many = |name, net, seconds| Case::items(name, net, &[SMALL_SHARE; 16], seconds);
+    let audit = |name, swarm| {
+        // 250 chunks per host.
+        let options = vec!["--block".to_owned(), "5".to_owned()];
+        Case { swarm, options, has_rivals: false, ..Case::items(name, HOME, &[SHARE; 8], SECONDS) }
+    };
+    let lone = Case::items("one-stranger", LAN, &[1.0], 3.0);
+    let mixed = [1.0, 0.4, 2.0, 0.6].repeat(2).into_iter().map(|speed| speed * SHARE);
+    let churn = Case::items("churn", HOME, &mixed.collect::<Vec<_>>(), SECONDS);
+    vec![
+        Case::shared("words-home", HOME, 1.0, 8, words),
+        Case::shared("words-lan", LAN, SHARE, 4, words),
+        many("cpu-home", HOME, SECONDS),
+        many("cpu-lan", LAN, SECONDS),
+        audit("audit-first", Swarm::Public),
+        audit("audit-again", Swarm::Known),
+        Case { swarm: Swarm::Public, has_rivals: false, ..lone },
+        Case { trouble: Some(Trouble::Churn), ..churn },
+        Case { trouble: Some(Trouble::PowerCut), ..many("power-cut", HOME, SECONDS) },
+        many("short", HOME, 3.0),
+    ]
+}
+
+/// Returns the cases of the chart: jobs of the same ideal time on more and more hosts.
+pub fn scaling() -> Vec<Case> {
+    let case =
+        |hosts| Case::items(&format!("{hosts}-hosts"), HOME, &vec![SMALL_SHARE; hosts], SECONDS);
+    [1, 2, 4, 8, 16].map(case).into()
+}
+
+/// Returns the cases in which peers could slow a job down. The author's host alone needs about five
+/// seconds. Inputs and outputs are given in MB per second of its work.
+pub fn grid() -> Vec<Case> {
+    let per_item = |megabytes: u8| (f64::from(megabytes) * 1e3 / GRID_SHARE) as usize;
+    let count = (5.0 * GRID_SHARE * 1e3) as u64;
+    let mut cases = Vec::new();
+    for (input, output) in [0, 1, 20].into_iter().flat_map(|input| [(input, 0), (input, 2)]) {
+        let work = Work::Items { count, input: per_item(input), output: per_item(output) };
+        for (net, peers) in [LAN, HOME, SLOW].into_iter().flat_map(|net| [(net, 1), (net, 8)]) {
+            for (swarm, kind) in [(Swarm::Private, "private"), (Swarm::Public, "public")] {
+                let name = format!("in{input}-out{output}-{}-{peers}-{kind}", net.name);
+                cases.push(Case { swarm, ..Case::shared(&name, net, GRID_SHARE, peers, work) });
+            }
+        }
+    }
+    cases
+}

@@ -1,0 +1,141 @@
+//! Runs a case in a lab of its own, and derives the figures of each round.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant};
+
+use crate::cases::{Case, Swarm, Trouble};
+use crate::lab::{Host, Lab};
+use crate::nodes::Nodes;
+use crate::rivals::Rival;
+use crate::system::System;
+use crate::work::{Job, Work};
+
+/// Pause after the start of a worker.
+const START_GAP: Duration = Duration::from_millis(350);
+/// Pause before each job.
+const REST: Duration = Duration::from_secs(4);
+/// Interval between searches for new sandboxes.
+const LOOK: Duration = Duration::from_millis(20);
+
+/// Figures of one job. Times are seconds since its start.
+#[derive(Clone, Copy, Debug)]
+pub struct Round {
+    pub seconds: f64,
+    pub ideal: f64,
+    /// Time of the first result, whichever it was.
+    pub first_result: f64,
+    /// Time of the first line of the ordered output.
+    pub first_line: f64,
+    /// Time by which half of the lines were printed.
+    pub half_printed: f64,
+    /// Number of hosts whose results were used.
+    pub hosts: f64,
+    /// Megabytes that the author's host has sent.
+    pub uploaded: f64,
+}
+
+/// Runs a case with the system `name`, and returns its rounds.
+///
+/// # Errors
+/// Returns the reason if a job fails, does not end, or has a wrong output.
+pub fn measure(case: &Case, name: &'static str, rounds: usize) -> Result<Vec<Round>, String> {
+    let lab = Lab::new(case.net, &case.shares);
+    let job = Job::new(case.work, lab.folder());
+    let run_all = |system: &dyn System| {
+        for host in lab.workers() {
+            system.start_worker(host);
+            sleep(START_GAP);
+        }
+        let before = usize::from(case.swarm == Swarm::Known);
+        let all = (0..before + rounds).map(|_| round(&lab, system, &job, case.trouble));
+        let all = all.collect::<Result<Vec<_>, _>>().map_err(|reason| {
+            let log = std::fs::read_to_string(lab.author().log()).unwrap_or_default();
+            format!("{reason}; last message: {}", log.lines().last().unwrap_or("none"))
+        });
+        Ok(all?.split_off(before))
+    };
+    if let (Work::Items { count, .. }, false) = (case.work, name == "essaim") {
+        return run_all(&Rival::new(&lab, name, count));
+    }
+    let nodes = &Nodes::new(&lab, &job, case.swarm, &case.options);
+    scope(|scope| {
+        let (_running, end) = mpsc::sync_channel(0);
+        scope.spawn(move || {
+            while goes_on(&end, LOOK) {
+                nodes.slow_down();
+            }
+        });
+        run_all(nodes)
+    })
+}
+
+/// Waits for `pause`. Returns false, and does so at once, if the sender of `end` is dropped.
+fn goes_on(end: &Receiver<()>, pause: Duration) -> bool {
+    end.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
+}
+
+fn round(
+    lab: &Lab,
+    system: &dyn System,
+    job: &Job,
+    trouble: Option<Trouble>,
+) -> Result<Round, String> {
+    sleep(REST);
+    let sent = || lab.author().namespace.traffic().sent;
+    let (mut start, sent_before) = (Instant::now(), sent());
+    let ran = scope(|scope| {
+        let (running, end) = mpsc::sync_channel(1);
+        if let Some(trouble) = trouble {
+            scope.spawn(move || end.recv().map(|()| disturb(lab, system, trouble, &end)));
+        }
+        system.run(&mut || {
+            start = Instant::now();
+            // Nobody waits for the start of a job without trouble.
+            let _ = running.send(());
+        })
+    })?;
+    let uploaded = (sent() - sent_before) as f64 / 1e6;
+    if !job.is_right(&ran.lines.iter().map(|(_, line)| line.as_str()).collect::<Vec<_>>()) {
+        return Err("the output is wrong".to_owned());
+    }
+    let since = |time: Instant| (time - start).as_secs_f64();
+    Ok(Round {
+        seconds: since(ran.ended),
+        ideal: lab.ideal(start, ran.work),
+        first_result: since(ran.first),
+        first_line: since(ran.lines[0].0),
+        half_printed: since(ran.lines[ran.lines.len() / 2].0),
+        hosts: ran.hosts.iter().collect::<BTreeSet<_>>().len() as f64,
+        uploaded,
+    })
+}
+
+/// Switches hosts off until the job has ended, and then on again.
+fn disturb(lab: &Lab, system: &dyn System, trouble: Trouble, end: &Receiver<()>) {
+    let restart = |host: &Host| {
+        lab.switch_on(host);
+        system.start_worker(host);
+    };
+    let (victims, mut off) = (lab.workers()[1..].iter(), VecDeque::new());
+    match trouble {
+        Trouble::PowerCut => {
+            if goes_on(end, Duration::from_secs(10)) {
+                off.extend(victims.take(lab.workers().len() / 4));
+                off.iter().for_each(|host| lab.switch_off(host));
+                goes_on(end, Duration::MAX);
+            }
+        }
+        Trouble::Churn => {
+            for host in victims.cycle().take_while(|_| goes_on(end, Duration::from_secs(3))) {
+                lab.switch_off(host);
+                off.push_back(host);
+                if off.len() > 2 {
+                    off.pop_front().into_iter().for_each(restart);
+                }
+            }
+        }
+    }
+    off.into_iter().for_each(restart);
+}

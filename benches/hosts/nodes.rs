@@ -1,0 +1,127 @@
+//! essaim in the lab. Only the computing threads of its sandboxes are under a host's quota, so that
+//! fixed costs have their real size as long as the machine has cores to spare.
+
+use std::collections::HashMap;
+use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::process::Command;
+use std::sync::Mutex;
+use std::time::{Duration, Instant, SystemTime};
+
+use essaim_test_support::{essaim, process};
+
+use crate::cases::Swarm;
+use crate::lab::{Host, Lab};
+use crate::system::{Ran, System, follow};
+use crate::work::Job;
+
+/// Port of the first worker, which all others know if the network has no multicast.
+const PORT: u16 = 4_001;
+/// Time within which a new thread has its name.
+const NAMED: Duration = Duration::from_millis(200);
+
+/// Nodes of one swarm on the hosts of a lab.
+pub struct Nodes<'a> {
+    lab: &'a Lab,
+    job: &'a Job,
+    /// Further options of `essaim run`.
+    options: &'a [String],
+    swarm: Swarm,
+    /// Value of the option `--swarm`.
+    name: OsString,
+    /// Time at which each thread was first seen without a quota.
+    seen: Mutex<HashMap<u32, Instant>>,
+    /// CPU time in seconds that computing threads had beyond their quotas, before they were found.
+    leaked: Mutex<f64>,
+}
+
+impl<'a> Nodes<'a> {
+    /// Creates the swarm, and has each host compile the program.
+    pub fn new(lab: &'a Lab, job: &'a Job, swarm: Swarm, options: &'a [String]) -> Nodes<'a> {
+        let mut name = OsString::from("public");
+        if swarm == Swarm::Private {
+            name = lab.folder().join("lab.swarm").into();
+            let key = fs::File::options().write(true).create_new(true).mode(0o600).open(&name);
+            let mut new = lab.author().command(essaim());
+            new.args(["swarm", "new", "lab"]).stdout(key.unwrap());
+            assert!(new.status().unwrap().success());
+        }
+        for host in &lab.hosts {
+            let mut run = host.command(essaim());
+            run.args(["run", "--no-mdns", "--swarm", &host.name, "--home"]);
+            run.arg(host.folder.join("warm")).arg(&job.words[0]).arg("0..1").args(&job.words[2..]);
+            assert!(run.status().unwrap().success(), "see {}", host.log().display());
+        }
+        Nodes { lab, job, options, swarm, name, seen: Mutex::default(), leaked: Mutex::default() }
+    }
+
+    /// Returns the command `essaim VERB` for a host. In a local network, hosts find each other by
+    /// multicast DNS.
+    fn node(&self, host: &Host, verb: &str) -> Command {
+        let mut node = host.command(essaim());
+        node.args([verb, "--name", &host.name, "--swarm"]).arg(&self.name);
+        node.args(["--cpus", if host.share > 0.0 { "1" } else { "0" }]);
+        if let Some(first) = self.lab.workers().first().filter(|_| !self.lab.net.delay.is_zero()) {
+            let option = if host.name == first.name { "--listen" } else { "--peer" };
+            node.args(["--no-mdns", option, &format!("{}:{PORT}", first.address)]);
+        }
+        node
+    }
+
+    /// Moves the computing threads of new sandboxes under the quotas of their hosts.
+    pub fn slow_down(&self) {
+        let (mut seen, now) = (self.seen.lock().unwrap(), Instant::now());
+        let threads = self.lab.cgroups.free_threads().into_iter();
+        *seen = threads.map(|id| (id, seen.get(&id).copied().unwrap_or(now))).collect();
+        for (thread, _) in seen.iter().filter(|(_, since)| now < **since + NAMED) {
+            if let Some(host) = self.host_of(*thread).filter(|host| host.quota.add(*thread)) {
+                let used = process::thread_cpu_seconds(*thread);
+                *self.leaked.lock().unwrap() += used * (1.0 - host.share);
+            }
+        }
+    }
+
+    /// Returns the host of a thread that runs chunks in a sandbox process.
+    fn host_of(&self, thread: u32) -> Option<&Host> {
+        let read = |file| fs::read_to_string(format!("/proc/{thread}/{file}")).ok();
+        read("comm").filter(|name| name.starts_with("essaim-run"))?;
+        read("cmdline").filter(|words| words.contains("sandbox-process\0run\0"))?;
+        let node = process::parent(thread)?;
+        let inode = |path: String| fs::metadata(path).ok().map(|it| it.ino());
+        let namespace = inode(format!("/proc/{node}/ns/net"))?;
+        let of = |host: &Host| inode(format!("/var/run/netns/{}", host.namespace.name()));
+        self.lab.hosts.iter().find(|host| of(host) == Some(namespace))
+    }
+}
+
+impl System for Nodes<'_> {
+    fn start_worker(&self, host: &Host) {
+        host.start(self.node(host, "join").args(["--nice", "0"]));
+    }
+
+    fn run(&self, begin: &mut dyn FnMut()) -> Result<Ran, String> {
+        let (author, log) = (self.lab.author(), self.lab.folder().join("joblog"));
+        let mut run = self.node(author, "run");
+        run.arg("--no-cache").arg("--joblog").arg(&log).args(self.options);
+        if self.swarm == Swarm::Public {
+            run.arg("--home").arg(tempfile::tempdir_in(&author.folder).unwrap().keep());
+        }
+        *self.leaked.lock().unwrap() = 0.0;
+        let mut lines = Vec::new();
+        begin();
+        let (began, since_1970) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap());
+        follow(run.args(&self.job.words), |line| lines.push((Instant::now(), line)))?;
+        let ended = Instant::now();
+        let (mut hosts, mut work, mut first) = (Vec::new(), 0.0, f64::MAX);
+        for row in fs::read_to_string(log).unwrap().lines().skip(1) {
+            let fields: Vec<&str> = row.split('\t').map(str::trim).collect();
+            let [start, runtime] = [2, 3].map(|column| fields[column].parse::<f64>().unwrap());
+            hosts.push(fields[1].to_owned());
+            work += runtime;
+            first = first.min(start + runtime - since_1970.as_secs_f64());
+        }
+        let first = began + Duration::from_secs_f64(first.max(0.0));
+        Ok(Ran { ended, lines, first, hosts, work: work - *self.leaked.lock().unwrap() })
+    }
+}
