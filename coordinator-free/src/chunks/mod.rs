@@ -230,9 +230,9 @@ impl Chunks {
         let flight: ChunkSet = self.flight.keys().copied().collect();
         let busy = intervals::union([&flight, &self.deferred]);
         self.done = self.done.difference(chunks);
-        self.held = intervals::union([&self.held, chunks]);
+        // Copies at the worker become this member's own chunks.
+        self.adopt(chunks, false);
         self.queue = intervals::union([&self.queue, &chunks.difference(&busy)]);
-        self.blocked_stale = true;
     }
 
     pub(crate) fn has_deferred(&self) -> bool {

@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 18] = [
+const RARE: [&str; 19] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -82,6 +82,8 @@ const RARE: [&str; 18] = [
     "73565582235",
     // The author crashes before twelve members have met, and five of them each run the whole job.
     "297211253094",
+    // The author takes chunks back of which it runs copies.
+    "18833499734",
 ];
 
 fn main() -> ExitCode {
