@@ -1,6 +1,6 @@
-//! Tests of strangers in real jobs. One has three keys, and attacks over real connections. It claims
-//! everything, answers what nobody has asked, lies about what it is asked, and reports failures
-//! that are none.
+//! Tests of strangers in real jobs. One has three keys, and attacks over real connections. It
+//! claims everything, answers what nobody has asked, lies about what it is asked, and reports
+//! failures that are none.
 
 use std::process::Stdio;
 use std::sync::Arc;

@@ -119,8 +119,8 @@ fn judge_waste(world: &mut World, needed: f64, longest: f64) {
     }
 }
 
-/// Returns the work of the author's node on chunks that peers have run, too. Its threads do such work
-/// instead of being idle.
+/// Returns the work of the author's node on chunks that peers have run, too. Its threads do such
+/// work instead of being idle.
 fn overtaking(world: &World) -> f64 {
     let (own, others): (Vec<&Run>, Vec<&Run>) =
         world.diary.runs.iter().partition(|run| run.node == 0);

@@ -68,7 +68,8 @@ impl Transfers {
         }
     }
 
-    /// Divides the lines among the transfers. Returns the time at which the next one begins or ends.
+    /// Divides the lines among the transfers. Returns the time at which the next one begins or
+    /// ends.
     fn share(&mut self, now: Duration) -> Option<Duration> {
         let (mut pairs, mut sent, mut received) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
@@ -130,8 +131,8 @@ impl World {
         });
     }
 
-    /// Plans the event `then` for the arrival of an output, whose first byte can arrive at `begins`.
-    /// An output that the receiver has is there at once.
+    /// Plans the event `then` for the arrival of an output, whose first byte can arrive at
+    /// `begins`. An output that the receiver has is there at once.
     pub(crate) fn fetch_output(
         &mut self,
         (from, to): (usize, usize),
@@ -147,7 +148,7 @@ impl World {
         }
         let (left, then) = (transfers.lines.output, Some(then));
         self.change_transfers(|open| {
-            open.push(Transfer { from, to, chunk, begins, left, speed: 0.0, then })
+            open.push(Transfer { from, to, chunk, begins, left, speed: 0.0, then });
         });
     }
 

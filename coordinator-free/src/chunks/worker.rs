@@ -112,7 +112,8 @@ impl Chunks {
         self.queued() > self.blocked || self.has_deferred()
     }
 
-    /// Returns the number of waiting chunks for which a thread is free. Their inputs are on the way.
+    /// Returns the number of waiting chunks for which a thread is free. Their inputs are on the
+    /// way.
     pub(crate) fn arriving(&self) -> u32 {
         u32::from(self.threads).saturating_sub(self.running).min(self.waiting_owned)
     }

@@ -1,9 +1,8 @@
 //! Overtaking: the author's idle threads run chunks that are late at other members.
 //!
-//! The author's node has all inputs, and needs no line for its outputs. Whatever delays a peer, a
-//! job therefore ends about as soon as on that node alone. Once per job, it first waits for as long as a
-//! chunk takes, because a result or a grant may be about to arrive (the rule of ski rental: Karlin,
-//! Manasse, Rudolph and Sleator, 1988).
+//! The author's node has all inputs, and needs no line for its outputs, so it need not wait for any
+//! peer. Once per job, it does wait for as long as a chunk takes, because a result or a grant may
+//! be about to arrive (the rule of ski rental: Karlin, Manasse, Rudolph and Sleator, 1988).
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Jobs in which nothing can be checked: the author's node runs no chunks, and only one member does.
-//! After a wait for others, that member's results are believed as they arrive.
+//! Jobs in which nothing can be checked: the author's node runs no chunks, and only one member
+//! does. After a wait for others, that member's results are believed as they arrive.
 
 use essaim_jobs::{ChunkIndex, NodeId};
 
