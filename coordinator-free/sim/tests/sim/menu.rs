@@ -221,6 +221,8 @@ fn author_moves(world: &mut Scenario, rng: &mut Rng) -> bool {
 fn detached(world: &mut Scenario, rng: &mut Rng) -> bool {
     let at = world.early(rng);
     world.heal += Duration::from_secs_f64(rng.between(8.0, 25.0));
+    // Members rightly leave after a minute without the author, by clocks of up to double speed.
+    let at = at.max(world.heal.saturating_sub(Duration::from_secs(27)));
     for _ in 0..rng.below(3) {
         let Some(node) = world.victim(rng) else { break };
         let died = at + (world.heal - at).mul_f64(rng.between(0.5, 1.0));
