@@ -1,6 +1,7 @@
 //! Command-line program `essaim`, based on the library of the same name.
 
 mod args;
+mod at_peers;
 mod bench;
 mod command_line;
 mod config;

@@ -6,12 +6,12 @@ use std::time::Instant;
 use essaim_jobs::Role;
 use serde_json::json;
 
-use super::at_peers::kept_results;
 use super::ended::counts;
 use super::find::{self, Unavailable, author_key};
 use super::reducer::compile_reducer;
 use super::results::{checked_destination, print_ended};
 use crate::args::Attach;
+use crate::at_peers::kept_results;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::{self, NodeOptions};

@@ -7,9 +7,9 @@ use essaim::store::SavedJob;
 use essaim_jobs::{ChunkSet, printable_line};
 use serde_json::json;
 
-use super::at_peers::ask;
 use super::ended::{EndedJob, counts, ending};
 use super::find::{JobSource, KnownJob, over};
+use crate::at_peers::ask;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::format::{age, count, short};

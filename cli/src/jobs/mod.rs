@@ -1,6 +1,5 @@
 //! Commands for stored jobs: `essaim jobs`, `attach`, `results` and `cancel`.
 
-mod at_peers;
 mod attach;
 mod cancel;
 mod ended;
@@ -9,7 +8,6 @@ mod list;
 mod reducer;
 mod results;
 
-pub use at_peers::{KeptResults, kept_results};
 pub use attach::attach;
 pub use cancel::cancel;
 pub use ended::{counts, ending, remedy, result};

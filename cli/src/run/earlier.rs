@@ -7,12 +7,12 @@ use essaim_jobs::{Diagnostic, JobId};
 use serde_json::json;
 
 use super::template::JobTemplate;
+use crate::at_peers::{self, KeptResults};
 use crate::command_line::is_command_line;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::count;
 use crate::homes::homes;
-use crate::jobs::{self, KeptResults};
 use crate::node::NodeOptions;
 use essaim::node::{Job, Node, Submission};
 use essaim::store::{Home, SavedJob};
@@ -36,7 +36,7 @@ pub async fn kept_results(
     let ids = SavedJob::submitted_by(home.dir(), command).into_iter();
     let saved = ids.filter_map(|id| SavedJob::find(home, id).ok()?);
     let latest = saved.max_by_key(|saved| saved.row().manifest.body.created_ms)?;
-    jobs::kept_results(options, home, &latest).await
+    at_peers::kept_results(options, home, &latest).await
 }
 
 /// Returns the unfinished jobs of a command line, each with its home.
