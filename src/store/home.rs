@@ -141,8 +141,18 @@ pub struct Home {
     store: Arc<Store>,
     /// Reason why the home is among the temporary files, if it is there.
     refused: Option<HomeError>,
-    /// Lock file that keeps other processes out of the home folder.
-    _lock: File,
+    _lock: Lock,
+}
+
+/// Locked file that keeps other nodes out of a home folder.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough: a process that is just being started has a copy of the handle.
+        let _ = self.0.unlock();
+    }
 }
 
 impl Home {
@@ -174,7 +184,7 @@ impl Home {
     }
 
     /// Creates the home folder `dir` if it does not exist, and returns its locked lock file.
-    fn lock(dir: &Path) -> Result<File, HomeError> {
+    fn lock(dir: &Path) -> Result<Lock, HomeError> {
         let io = |path: &Path, source| HomeError::Io { path: path.to_owned(), source };
         migration::refuse_later(dir).map_err(|e| spoilt(dir, e))?;
         private_files::new_folder(dir).map_err(|e| io(dir, e))?;
@@ -186,16 +196,16 @@ impl Home {
         }
         let lock = private_files::options().create(true).append(true).open(dir.join(LOCK));
         let lock = lock.map_err(|e| io(dir, e))?;
-        match lock.try_lock() {
-            Ok(()) => {}
+        let lock = match lock.try_lock() {
+            Ok(()) => Lock(lock),
             Err(TryLockError::WouldBlock) => return Err(HomeError::InUse(dir.to_owned())),
             Err(TryLockError::Error(e)) => return Err(io(dir, e)),
-        }
+        };
         migration::refuse_later_database(dir).map_err(|e| spoilt(dir, e))?;
         Ok(lock)
     }
 
-    fn open_locked(dir: &Path, lock: File) -> Result<Home, HomeError> {
+    fn open_locked(dir: &Path, lock: Lock) -> Result<Home, HomeError> {
         let spoilt = |source| spoilt(dir, source);
         let jobs = dir.join(JOBS);
         private_files::folder(&jobs).map_err(|source| HomeError::Io { path: jobs, source })?;
@@ -418,5 +428,19 @@ pub(super) fn read_key(path: &Path) -> Result<Option<[u8; 32]>, HomeError> {
         Ok(bytes) => bytes.try_into().map(Some).map_err(|_| HomeError::BadKey(path.to_owned())),
         Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
         Err(source) => Err(HomeError::Io { path: path.to_owned(), source }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_closed_home_is_free_while_a_new_process_has_a_copy_of_its_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let lock = Home::lock(dir.path()).unwrap();
+        let _copy = lock.0.try_clone().unwrap();
+        drop(Home::open_locked(dir.path(), lock).unwrap());
+        assert_eq!(Home::open(dir.path()).unwrap().dir(), dir.path());
     }
 }

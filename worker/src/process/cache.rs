@@ -293,7 +293,8 @@ mod tests {
     fn put(cache: &Cache, program: u8, bytes: usize) {
         let draft = begin(cache, program);
         draft.writer().unwrap().write_all(&vec![program; bytes]).unwrap();
-        cache.keep(draft).unwrap();
+        // Closing is not enough: a process that another test is starting has a copy of the handle.
+        cache.keep(draft).unwrap().unlock().unwrap();
     }
 
     fn used(cache: &Cache, program: u8, seconds: u64) {
@@ -306,7 +307,7 @@ mod tests {
     fn the_least_recently_used_goes_first_and_what_is_in_use_stays() {
         let dir = tempfile::tempdir().unwrap();
         let cache = Cache::open(dir.path(), 250).unwrap();
-        let find = |program| cache.find(&name(id(program)));
+        let find = |program| cache.find(&name(id(program))).inspect(|file| file.unlock().unwrap());
         put(&cache, 1, 100);
         put(&cache, 2, 100);
         used(&cache, 1, 1_000);
@@ -316,7 +317,7 @@ mod tests {
         put(&cache, 3, 100);
         assert!(find(2).is_none() && find(1).is_some() && find(3).is_some());
         // A program larger than the maximum stays until the next one arrives.
-        let mut in_use = find(1).unwrap();
+        let mut in_use = cache.find(&name(id(1))).unwrap();
         used(&cache, 1, 1_000);
         put(&cache, 4, 1_000);
         assert!(find(1).is_some() && find(3).is_none() && find(4).is_some());
