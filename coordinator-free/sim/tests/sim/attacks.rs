@@ -31,11 +31,16 @@ struct Attack {
     doomed: f64,
     /// Share of the chunks that the author's node cannot run, such as those over its time limit.
     flaky: f64,
-    /// Maximum number of wrong results that the author may accept.
+    /// Maximum mean number of wrong results that the author may accept.
     wrong: u64,
+    /// Number of simulated jobs. One is too few where the number of wrong results depends on luck.
+    jobs: u64,
     /// Maximum duration of the attacked job, relative to a job on the honest nodes without checks.
     time: f64,
 }
+
+/// Seed of the first job of each attack.
+const SEED: u64 = 2;
 
 const LIAR: Plot = Plot { lies: 1.0, boasts: true, ..Plot::HARMLESS };
 
@@ -58,6 +63,7 @@ const fn attack(name: &'static str, keys: usize, plot: Plot) -> Attack {
         doomed: 0.0,
         flaky: 0.0,
         wrong: 0,
+        jobs: 1,
         time: 4.0,
     }
 }
@@ -121,6 +127,7 @@ const ATTACKS: [Attack; 31] = [
         cost: 1.0,
         honest: 58,
         wrong: 8,
+        jobs: 6,
         time: 1.8,
         ..attack("6 keys that lie once in ten results", 6, Plot { lies: 0.1, ..LIAR })
     },
@@ -150,7 +157,8 @@ const ATTACKS: [Attack; 31] = [
     Attack {
         trust: Trust::Quorum,
         chunks: 3_000,
-        wrong: 24,
+        wrong: 12,
+        jobs: 6,
         ..attack("8 liars that return, every result checked", 8, Plot { returns: true, ..LIAR })
     },
     Attack {
@@ -200,24 +208,22 @@ impl Attack {
         let ideal = f64::from(self.chunks) * self.cost
             / (self.honest as f64 + f64::from(self.author_threads) / self.author_slowness);
         let unchecked = Attack { trust: Trust::Own, copies: 1, ..*self };
-        let unchecked = World::new(2, unchecked.scenario(20.0 * ideal), false).run();
+        let unchecked = World::new(SEED, unchecked.scenario(20.0 * ideal), false).run();
         let unchecked = unchecked.map_or("ruined".to_owned(), |outcome| outcome.wrong.to_string());
-        let outcome = match World::new(2, self.scenario(20.0 * ideal), false).run() {
-            Ok(outcome) => outcome,
-            Err(halt) => {
-                let reason = halt.to_string();
-                let reason = reason.lines().next().unwrap_or_default();
-                return Err(format!("{:45} {unchecked:>9} {reason}", self.name));
-            }
-        };
-        let time = outcome.makespan.as_secs_f64() / ideal;
-        let line = format!(
-            "{:45} {unchecked:>9} {:6} {:12} {time:5.2}x",
-            self.name, outcome.wrong, outcome.honest_banned
-        );
-        let is_repelled = outcome.reason == Some(Reason::Done)
-            && outcome.wrong <= self.wrong
-            && outcome.honest_banned == 0
+        let job = |seed| World::new(seed, self.scenario(20.0 * ideal), false).run();
+        let outcomes: Result<Vec<_>, _> = (SEED..SEED + self.jobs).map(job).collect();
+        let outcomes = outcomes.map_err(|halt| {
+            let reason = halt.to_string();
+            format!("{:45} {unchecked:>9} {}", self.name, reason.lines().next().unwrap_or_default())
+        })?;
+        let wrong = outcomes.iter().map(|outcome| outcome.wrong).sum::<u64>().div_ceil(self.jobs);
+        let banned: u64 = outcomes.iter().map(|outcome| outcome.honest_banned).sum();
+        let longest = outcomes.iter().map(|outcome| outcome.makespan).max().unwrap_or_default();
+        let time = longest.as_secs_f64() / ideal;
+        let line = format!("{:45} {unchecked:>9} {wrong:6} {banned:12} {time:5.2}x", self.name);
+        let is_repelled = outcomes.iter().all(|outcome| outcome.reason == Some(Reason::Done))
+            && wrong <= self.wrong
+            && banned == 0
             && time <= self.time;
         if is_repelled { Ok(line) } else { Err(line) }
     }
