@@ -275,6 +275,11 @@ impl Context {
         }
     }
 
+    /// True if this node knows of only one other node, member or not.
+    pub(crate) fn knows_only_one(&self) -> bool {
+        self.peers.len() + self.strangers.len() == 1
+    }
+
     /// Records that the last connection to `node` has closed.
     pub(crate) fn disconnected(&mut self, node: NodeId) {
         let now = self.now;

@@ -51,6 +51,8 @@ impl Inherited {
 pub(crate) struct Takeover {
     /// Recent searches for abandoned chunks, each with its time and the chunks found.
     orphans: VecDeque<(Duration, ChunkSet)>,
+    /// Orphans of the latest adoption, unless their holder has been found since.
+    adopted: ChunkSet,
     /// Time until which a dead member's chunks wait, in case the author reports them as finished.
     /// Some of the chunks may be sealed already.
     wait_until: Duration,
@@ -61,7 +63,12 @@ pub(crate) struct Takeover {
 
 impl Takeover {
     pub(crate) fn new(now: Duration) -> Takeover {
-        Takeover { orphans: VecDeque::new(), wait_until: now, suspect: false }
+        Takeover {
+            orphans: VecDeque::new(),
+            adopted: ChunkSet::new(),
+            wait_until: now,
+            suspect: false,
+        }
     }
 
     /// Returns the chunks for this member to take over from dead and stalled members. Fellows of
@@ -147,7 +154,22 @@ impl Takeover {
         let seen = self.orphans.iter();
         let ripe = seen.fold(orphans.clone(), |ripe, (_, seen)| ripe.intersection(seen));
         self.orphans.push_back((ctx.now, orphans));
-        if enough { ripe } else { ChunkSet::new() }
+        if !enough || ripe.is_empty() {
+            return ChunkSet::new();
+        }
+        self.adopted = ripe.clone();
+        ripe
+    }
+
+    /// Returns the adopted chunks that a member of another group turns out to hold. They were moving
+    /// between groups while these reported.
+    pub(crate) fn found_again(&mut self, ctx: &Context, node: NodeId) -> ChunkSet {
+        let Some(record) = ctx.record_of(&node).filter(|_| !self.adopted.is_empty()) else {
+            return ChunkSet::new();
+        };
+        let found = self.adopted.intersection(&valid_leases(ctx, &node, record));
+        self.adopted = self.adopted.difference(&found);
+        found
     }
 }
 

@@ -218,13 +218,14 @@ impl Swarm {
     }
 }
 
-/// Returns a swarm whose author leaves when the workers hold all chunks and have run none.
+/// Returns a swarm whose author leaves when each worker holds a chunk and has run none.
 fn abandoned(workers: std::ops::RangeInclusive<u8>) -> Swarm {
     let mut swarm = Swarm::new();
     swarm.rests = true;
     swarm.join(0, Resume::default());
     workers.for_each(|worker| swarm.join(worker, Resume::default()));
-    swarm.until("the workers hold all", |swarm| swarm.members[&node(0)].held().is_empty());
+    let all_hold = |swarm: &Swarm| swarm.members.values().all(|member| !member.held().is_empty());
+    swarm.until("each worker holds a chunk", all_hold);
     swarm.die(0);
     swarm.rests = false;
     swarm

@@ -1,6 +1,6 @@
-//! Upper limits on the wasted work and the messages of a simulated job.
+//! Upper limits on the wasted work, the messages and the time of a simulated job.
 //!
-//! Both are functions of the faults that occurred, and are tight if there were none. This module
+//! They are functions of the faults that occurred, and are tight if there were none. This module
 //! also checks that each counted message fault had an effect.
 
 use std::time::Duration;
@@ -55,6 +55,9 @@ const MESSAGE_BYTES: u64 = 400;
 /// takes two bytes in a seal and in both sets of a record, by a clock that may run at double speed.
 const HOLE_BYTES: u64 = 12;
 
+/// Time for which a job may wait for its last outputs to be reported and stored.
+const STORING: Duration = Duration::from_millis(500);
+
 pub fn judge(world: &mut World, needed: f64, longest: f64) {
     judge_waste(world, needed, longest);
     judge_post(world);
@@ -80,6 +83,23 @@ pub fn judge(world: &mut World, needed: f64, longest: f64) {
                  {most} and {most_bytes} are allowed"
             ));
         }
+    }
+}
+
+/// Checks that a job without faults is no slower with its peers than on the author's node alone.
+/// Peers may be slow, or join late.
+pub fn judge_time(world: &mut World, took: Duration, needed: f64, longest: f64) {
+    let (scenario, author) = (&world.scenario, &world.scenario.peers[0]);
+    let is_faultless = scenario.kinds.iter().all(|kind| ["slow", "late"].contains(kind))
+        && !world.faults.contains_key("replicas compared");
+    if !is_faultless || scenario.costs.is_some() || scenario.copies > 1 || author.threads == 0 {
+        return;
+    }
+    let alone = (needed / f64::from(author.threads) + longest) * author.slowness;
+    // The author's node waits once for the time of a chunk, and outputs take time to be stored.
+    let allowed = 1.05 * alone + longest * author.slowness + STORING.as_secs_f64();
+    if took.as_secs_f64() > allowed {
+        world.checks.fail(format!("the job took {took:.3?}, and {alone:.3} s without its peers"));
     }
 }
 

@@ -149,7 +149,7 @@ impl World {
 
     /// Returns the recently sealed (final) chunks that some members may not know about yet.
     fn sealed_lately(&self) -> ChunkSet {
-        let lately = self.sealed_at.iter().filter(|(at, _)| *at + KNOWN_AFTER >= self.now);
+        let lately = self.diary.sealed_at.iter().filter(|(at, _)| *at + KNOWN_AFTER >= self.now);
         lately.map(|(_, chunk)| *chunk).collect()
     }
 

@@ -39,6 +39,17 @@ pub struct Diary {
     pub runs: Vec<Run>,
     /// Index of the node whose output the author accepted, for each finished chunk.
     pub sealed: BTreeMap<ChunkIndex, usize>,
+    /// Chunks sealed by the author in its current term, each with the time.
+    pub sealed_at: Vec<(Duration, ChunkIndex)>,
+}
+
+impl Diary {
+    /// Returns the time at which the outputs of the first `chunks` chunks could be printed.
+    #[must_use]
+    pub fn printed(&self, chunks: u32) -> Duration {
+        let first = self.sealed_at.iter().filter(|(_, chunk)| chunk.0 < chunks);
+        first.map(|(at, _)| *at).max().unwrap_or_default()
+    }
 }
 
 impl fmt::Debug for Diary {

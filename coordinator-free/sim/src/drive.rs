@@ -279,7 +279,7 @@ impl World {
                 };
                 if let (Notice::Sealed { chunk, .. }, Some(worker)) = (&notice, worker) {
                     self.diary.sealed.insert(*chunk, worker);
-                    self.sealed_at.push((self.now, *chunk));
+                    self.diary.sealed_at.push((self.now, *chunk));
                 }
                 if let Notice::GivenUp { chunk, .. } = &notice {
                     self.count("given up");

@@ -225,7 +225,7 @@ impl World {
         let sealed = self.checks.sealed_chunks().iter().map(|chunk| self.cost(chunk));
         self.excuses.lost += sealed.sum::<f64>();
         self.checks.new_term();
-        self.sealed_at.clear();
+        self.diary.sealed_at.clear();
         let mut seed = [3; 32];
         seed[..8].copy_from_slice(&self.seed.to_le_bytes());
         seed[8..16].copy_from_slice(&self.nodes[0].starts.to_le_bytes());

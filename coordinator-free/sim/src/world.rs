@@ -181,8 +181,6 @@ pub struct World {
     pub(crate) most_held: u64,
     pub(crate) orphans: Orphans,
     pub(crate) schemers: Schemers,
-    /// Chunks sealed (made final) by the author, each with the time.
-    pub(crate) sealed_at: Vec<(Duration, ChunkIndex)>,
     /// Idle nodes that join the job when they are invited; `None` if all starts are planned.
     pub(crate) idle: Option<Idle>,
     /// Inputs and outputs on their way; `None` if they have no size.
@@ -270,7 +268,6 @@ impl World {
             most_held: 0,
             orphans: Orphans::default(),
             schemers: Schemers::default(),
-            sealed_at: Vec::new(),
             idle: None,
             transfers: None,
             history: 0,
@@ -349,6 +346,7 @@ impl World {
         // A cut that outlasts the job has kept nodes apart, too.
         self.excuses.alone += makespan.saturating_sub(self.cut_at.unwrap_or(makespan));
         bounds::judge(&mut self, needed, longest);
+        bounds::judge_time(&mut self, makespan, needed, longest);
         if let Some(violation) = self.checks.violation.take() {
             return Err(violation.into());
         }

@@ -74,10 +74,44 @@ fn the_first_known_peer_leaves_chunks_for_those_that_come_later() {
 }
 
 #[test]
-fn the_only_peer_works_at_full_speed_once_nobody_has_come_to_check_it() {
+fn the_only_peer_works_at_full_speed_although_nobody_checks_it() {
     let mut scenario = scenario(LAN, 1, Trust::Audit, (240, 0.0125));
     scenario.peers[0].threads = 0;
     let outcome = run(scenario, LAN, [0.0, 0.0]);
     let seconds = outcome.makespan.as_secs_f64();
-    assert!((10.0..15.0).contains(&seconds), "3 s of work, after a wait of 10 s: {seconds}");
+    assert!(seconds <= 1.15 * 3.0, "{seconds}");
+    assert!(outcome.diary.printed(1) >= Duration::from_secs(2), "others had no time to come");
+}
+
+/// Returns a job's duration as a multiple of `ideal` seconds, and the parts of it after which the
+/// first output and half of all outputs were printed.
+fn flow(outcome: &Outcome, ideal: f64) -> [f64; 3] {
+    let printed = |chunks| outcome.diary.printed(chunks).div_duration_f64(outcome.makespan);
+    [outcome.makespan.as_secs_f64() / ideal, printed(1), printed(outcome.chunks as u32 / 2)]
+}
+
+#[test]
+fn ordered_output_flows_while_all_hosts_are_busy() {
+    for (net, threads) in [LAN, HOME].into_iter().flat_map(|net| [(net, 0), (net, 1)]) {
+        for (peers, input) in [(4, 0.0), (16, 0.0), (4, 0.2), (16, 0.05)] {
+            let mut scenario = scenario(net, peers, Trust::Own, (250 * peers, 0.08));
+            scenario.peers[0].threads = threads;
+            let ideal = 20.0 * peers as f64 / (peers as f64 + f64::from(threads));
+            let flow @ [time, _, half] = flow(&run(scenario, net, [input, 0.0]), ideal);
+            assert!(time < 1.08 && half < 0.6, "{net:?} {threads} {peers} {input}: {flow:?}");
+        }
+    }
+}
+
+#[test]
+fn checks_cost_little_among_eight_honest_strangers_and_less_when_they_are_known() {
+    for (history, most) in [(0, 1.25), (100, 1.12)] {
+        for seed in 0..5 {
+            let mut scenario = scenario(HOME, 8, Trust::Audit, (2_000, 0.08));
+            scenario.peers[0].threads = 0;
+            let world = World::new(seed, scenario, false).with_history(history);
+            let flow @ [time, first, _] = flow(&world.run().expect("the job ends"), 20.0);
+            assert!(time < most && first < 0.25, "{history} {seed}: {flow:?}");
+        }
+    }
 }

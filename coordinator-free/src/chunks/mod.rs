@@ -52,6 +52,8 @@ pub(crate) struct Chunks {
     /// True if the number of queued chunks that only other members can run is out of date.
     blocked_stale: bool,
     pace: Pace,
+    /// Time for which a free thread has last waited for an input.
+    fetch: Duration,
     /// Amount of work sent to the worker in advance, measured as running time.
     window_time: Duration,
     window_chunks: u32,
@@ -76,6 +78,7 @@ impl Chunks {
             blocked: 0,
             blocked_stale: false,
             pace: Pace::default(),
+            fetch: Duration::ZERO,
             window_time: config.tuning.window_time,
             window_chunks: config.tuning.window_chunks,
         }

@@ -34,6 +34,8 @@ impl Pace {
 pub(super) struct InFlight {
     /// Time at which the worker received the chunk.
     handed: Duration,
+    /// True if a thread was free for the chunk at that time.
+    had_thread: bool,
     /// Time at which the chunk began to run; `None` if the chunk is still waiting.
     pub(super) started: Option<Duration>,
     /// True if this member holds the chunk; false if it only runs a copy for another member.
@@ -44,8 +46,8 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    fn new(now: Duration, owned: bool) -> InFlight {
-        InFlight { handed: now, started: None, owned, duplicates: (0, Duration::ZERO) }
+    fn new(now: Duration, owned: bool, had_thread: bool) -> InFlight {
+        InFlight { handed: now, had_thread, started: None, owned, duplicates: (0, Duration::ZERO) }
     }
 
     /// True if the chunk has not started and can still be given to another member.
@@ -58,6 +60,11 @@ impl Chunks {
     /// Returns the mean running time of one chunk in microseconds; 0 while unknown.
     pub(crate) fn chunk_micros(&self) -> u32 {
         self.pace.chunk_micros()
+    }
+
+    /// Returns the time that it takes to fetch an input, as last measured.
+    pub(crate) fn fetch_time(&self) -> Duration {
+        self.fetch
     }
 
     /// Updates the mean running time with newly finished chunks.
@@ -86,7 +93,7 @@ impl Chunks {
             self.queue.take_front(u64::from(free))
         };
         for chunk in chunks.iter() {
-            self.flight.insert(chunk, InFlight::new(now, true));
+            self.flight.insert(chunk, InFlight::new(now, true, self.has_idle_thread()));
         }
         self.waiting_owned += chunks.len() as u32;
         self.blocked_stale = true;
@@ -124,7 +131,7 @@ impl Chunks {
         let new = wanted.iter().filter(|chunk| !self.flight.contains_key(chunk));
         let taken: Vec<ChunkIndex> = new.take(most as usize).collect();
         for chunk in &taken {
-            self.flight.insert(*chunk, InFlight::new(now, false));
+            self.flight.insert(*chunk, InFlight::new(now, false, self.has_idle_thread()));
         }
         taken
     }
@@ -174,6 +181,9 @@ impl Chunks {
         let Some(flight) = self.flight.get_mut(&chunk) else { return };
         if flight.started.is_none() {
             flight.started = Some(now);
+            if flight.had_thread {
+                self.fetch = now.saturating_sub(flight.handed);
+            }
             self.running += 1;
             self.waiting_owned -= u32::from(flight.owned);
         }

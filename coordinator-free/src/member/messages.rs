@@ -181,6 +181,8 @@ impl Member {
         }
         let old = old.map_or_else(|| Record::empty(self.ctx.config.job), |signed| signed.body);
         self.detector.note_progress(&mut self.ctx, owner, &old);
+        let found = self.takeover.found_again(&self.ctx, owner);
+        self.yield_chunks(&found);
         Ok(())
     }
 

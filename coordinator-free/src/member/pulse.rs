@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use essaim_jobs::NodeId;
+use essaim_jobs::{ChunkSet, NodeId};
 
 use super::Member;
 use crate::author::Author;
@@ -162,8 +162,13 @@ impl Member {
             return;
         }
         let lost = takeover::conflicts_lost(&self.ctx, &self.chunks, other);
-        if !lost.is_empty() {
-            let (_, stop) = self.chunks.give_up(&lost);
+        self.yield_chunks(&lost);
+    }
+
+    /// Gives up those of `chunks` that this member has not started, because another one holds them.
+    pub(super) fn yield_chunks(&mut self, chunks: &ChunkSet) {
+        if !chunks.is_empty() {
+            let (_, stop) = self.chunks.give_up(chunks);
             self.ctx.stop(stop);
             self.gossip.lease_moved();
         }

@@ -67,11 +67,22 @@ impl Member {
     /// Answers a request for work with a share of the queue, or with copies of chunks that run too
     /// long. The copies are given if the queue is empty. Returns false if there is nothing to give.
     fn give(&mut self, to: NodeId, ask: u64, load: &Load) -> bool {
-        let barred = work_stealing::barred(&self.ctx, to, &self.chunks.fresh(self.ctx.now));
-        let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load);
-        let (chunks, stop) = self.chunks.split(wanted, &barred);
-        self.ctx.stop(stop);
-        if !chunks.is_empty() {
+        let fresh = self.chunks.fresh(self.ctx.now);
+        let mut barred = work_stealing::barred(&self.ctx, to, &fresh);
+        if self.ctx.is_author() && self.chunks.threads() > 0 && load.chunk_micros == 0 {
+            // The author's node has taken these chunks because their inputs travel too slowly.
+            barred.union(&fresh);
+        }
+        let (most, is_front) = work_stealing::from_front(&self.ctx, &self.chunks, to, load);
+        let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load).min(most);
+        let mut chunks = self.chunks.take_next(if is_front { wanted } else { 0 }, &barred);
+        if chunks.is_empty() {
+            let (tail, stop) = self.chunks.split(wanted, &barred);
+            self.ctx.stop(stop);
+            chunks = tail;
+        }
+        if let Some(peer) = self.ctx.peers.get_mut(&to).filter(|_| !chunks.is_empty()) {
+            peer.requests.granted += chunks.len();
             let until = self.ctx.now + self.stealing.patience(&self.ctx);
             self.chunks.grant(to, Grant { ask, chunks: chunks.clone(), until });
             self.ctx.send(to, Message::Grant { ask, chunks });
@@ -150,6 +161,10 @@ impl Member {
         let now = self.ctx.now;
         if let Some(peer) = self.ctx.peers.get_mut(&from) {
             peer.set_load(now, load);
+            if peer.requests.has_taken(ask) {
+                // The author has served the request since, and its chunks have arrived first.
+                return Ok(());
+            }
         }
         self.groups.contacts_mut().note_left(now, from, 0);
         self.stealing.note_nothing(&mut self.ctx, from);

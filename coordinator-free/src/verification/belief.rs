@@ -50,7 +50,11 @@ impl Verification {
         if member.is_quarantined {
             return self.release_checked(node);
         }
-        let Some(until) = member.believed_until(self.level.needed) else { return };
+        let until = member.believed_until(&self.level);
+        // A confirmed result is wrong only if both members are, so fewer checks suffice.
+        let is_enough =
+            self.level.is_calm && member.settled >= self.level.recent().div_ceil(2).max(PROVEN);
+        let Some(last) = is_enough.then_some(u32::MAX).or(until) else { return };
         // A confirmation counts at once, a contradiction only after further votes: as long as one
         // waits for these, the member is not believed.
         let is_disputed =
@@ -62,13 +66,14 @@ impl Verification {
         // other chunks: nothing is believed before the checks of earlier results have ended.
         let is_pending =
             |chunk: &ChunkIndex| self.ballots.get(chunk).is_some_and(Ballot::is_pending);
-        let open = member.open.range(..=until).take_while(|(_, chunk)| !is_pending(chunk));
-        let open: Vec<ChunkIndex> = open.map(|(_, chunk)| *chunk).collect();
-        for chunk in open {
+        let open = member.open.range(..=last).take_while(|(_, chunk)| !is_pending(chunk));
+        let open: Vec<(u32, ChunkIndex)> = open.map(|(index, chunk)| (*index, *chunk)).collect();
+        for (index, chunk) in open {
+            let may_skip_check = Some(index) <= until && !self.checks_all();
             let Some(ballot) = self.ballots.get(&chunk) else { continue };
             if let Some(vote) = ballot.votes.first()
                 && (ballot.is_passed
-                    || (vote.is_own_run && !self.checks_all() && !self.doubted.contains(chunk)))
+                    || (vote.is_own_run && may_skip_check && !self.doubted.contains(chunk)))
                 && !ballot.is_pending()
                 && !ballot.is_disputed
             {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use essaim_jobs::{ChunkIndex, NodeId};
 
 use super::ballot::Ballot;
-use super::credibility::PROVEN;
 use super::{DISPUTES, Rule, Verification};
 use crate::context::Context;
 
@@ -77,8 +76,8 @@ impl Verification {
             self.ask_for_thirds(ctx, node, &open);
             return self.release_checked(node);
         }
-        let needed = (self.level.needed as usize)
-            .max((PROVEN as usize).saturating_sub(member.passed as usize));
+        let earlier = member.passed.saturating_sub(member.closing_passes);
+        let needed = self.level.at_end(earlier) as usize;
         let passed = member.closing_passes as usize;
         let (mut pending, mut is_disputed, mut single) = (0, false, Vec::new());
         // A sample says nothing of results that arrive after it was drawn: each of them is checked.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use essaim_jobs::{ChunkIndex, ChunkSet};
 
+use super::level::Level;
 use super::pace::Pace;
 
 /// Number of passed checks after which a member counts as proven (reliable).
@@ -97,7 +98,7 @@ pub(super) struct Credibility {
 impl Credibility {
     /// Creates the credibility of a member that passed `past` checks in earlier jobs.
     pub(super) fn with_past(past: u32) -> Credibility {
-        let passed = past.min(20);
+        let passed = past.min(32);
         Credibility {
             passed,
             settled: passed,
@@ -184,11 +185,11 @@ impl Credibility {
         self.settled = settled;
     }
 
-    /// Returns the serial number up to which the member's results are accepted. At least `needed`
-    /// checks must have been passed at that number or later.
-    pub(super) fn believed_until(&self, needed: u32) -> Option<u32> {
-        let enough = self.passed >= needed.max(PROVEN);
-        let last = self.passes.keys().rev().nth(needed.saturating_sub(1) as usize);
+    /// Returns the serial number up to which the member's results are accepted. It must have passed
+    /// the needed checks, and the recent ones among them at that number or later.
+    pub(super) fn believed_until(&self, level: &Level) -> Option<u32> {
+        let enough = self.passed >= level.needed.max(PROVEN);
+        let last = self.passes.keys().rev().nth(level.recent().saturating_sub(1) as usize);
         last.copied().filter(|_| enough)
     }
 }

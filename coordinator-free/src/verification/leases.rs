@@ -49,13 +49,14 @@ impl Verification {
         }
         let bans = self.level.banned;
         let most = self.most_undecided(threads.min(THREADS));
-        let is_lone = self.believed_lone(ctx) == Some(node);
+        let is_lone = self.unlimited_lone(ctx) == Some(node);
         let member = self.member(node);
         if member.is_silent && ctx.now < member.rests_until {
             return 0;
         }
-        let window = if is_lone { most } else { member.window(threads, bans).min(most) };
-        let room = member.room(window);
+        // Nobody can check a lone member, so its limit doubles with its results instead.
+        let answered = if is_lone { 2 * u64::from(member.index) } else { 0 };
+        let room = member.room((member.window(threads, bans) + answered).min(most));
         if room == 0 {
             self.check_any(ctx, node);
         }
@@ -76,7 +77,7 @@ impl Verification {
     /// only these are run again.
     fn most_undecided(&self, threads: u16) -> u64 {
         let (chunks, seconds) = BUSY;
-        let until_believed = f64::from(self.level.needed) / self.level.share;
+        let until_believed = self.level.until_believed();
         let while_checked = f64::from(threads) * (chunks + seconds / self.pace.max(1e-6));
         (until_believed + while_checked) as u64
     }
@@ -95,7 +96,7 @@ impl Verification {
     /// too.
     pub(crate) fn has_passed(&self, ctx: &Context, node: &NodeId) -> bool {
         ctx.is_own(node)
-            || self.believed_lone(ctx) == Some(*node)
+            || self.unlimited_lone(ctx) == Some(*node) && self.measured_rate(node).is_some()
             || self.members.get(node).is_some_and(|member| member.settled > 0 || member.retried > 0)
     }
 

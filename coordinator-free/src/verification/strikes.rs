@@ -52,6 +52,7 @@ impl Verification {
         let open: Vec<ChunkIndex> = member.open.values().copied().collect();
         let confirmed = std::mem::take(&mut member.confirmed);
         self.checks.wrong_peers += u64::from(is_fault && member.faults == 1);
+        self.level.is_calm = false;
         self.level.proven -= u32::from(was_proven);
         self.level.caught += u32::from(is_caught);
         if is_banned {

@@ -3,7 +3,7 @@
 use essaim_jobs::{BlobId, ChunkIndex, Leaf, NodeId};
 
 use super::ballot::{Ballot, Vote};
-use super::credibility::PROVEN;
+use super::credibility::{Credibility, PROVEN};
 use super::{DISPUTES, Sealed, Step, Verification, members_here};
 use crate::context::Context;
 
@@ -33,8 +33,7 @@ impl Verification {
         member.results += 1;
         member.index += 1;
         member.open.insert(member.index, chunk);
-        let (index, results, is_quarantined) =
-            (member.index, member.results, member.is_quarantined);
+        let Credibility { index, results, passed, is_quarantined, .. } = *member;
         if let Some(ballot) = self.ballots.get_mut(&chunk) {
             (ballot.owner, ballot.index, ballot.is_passed) = (Some(worker), index, false);
         }
@@ -43,8 +42,9 @@ impl Verification {
             self.dispute(chunk);
         }
         let always = self.checks_all() || is_quarantined || !is_own_run || is_doubted;
-        let newcomer = f64::from(PROVEN) / f64::from(results);
-        if always || ctx.chance() < self.level.share.max(newcomer) {
+        // Each member's first result in a job is checked, so that the output begins soon.
+        let newcomer = if index == 1 { 1.0 } else { f64::from(PROVEN) / f64::from(results) };
+        if always || ctx.chance() < self.level.share_for(passed, index).max(newcomer) {
             (1..self.voices()).for_each(|_| self.check(ctx, chunk));
         }
     }
@@ -84,6 +84,7 @@ impl Verification {
             return;
         }
         ballot.is_disputed = true;
+        self.level.is_calm = false;
         ballot.disputed_at.get_or_insert(ctx.now);
         if let Some(own) = ballot.vote_of(&self.me) {
             let digest = own.digest;

@@ -11,6 +11,7 @@
 //! victim that has only running chunks lets an idle or faster thief run stragglers too (speculative
 //! execution).
 
+mod front;
 mod thief;
 mod victim;
 
@@ -21,6 +22,7 @@ use essaim_jobs::NodeId;
 use crate::config::Config;
 use crate::context::Context;
 
+pub(crate) use front::from_front;
 pub(crate) use victim::{barred, duplicates};
 
 /// Assumed running time of one chunk in microseconds, before the first measurement.
@@ -39,6 +41,8 @@ pub(crate) struct Requests {
     taken: Option<u64>,
     /// Identifier of the peer's latest request answered by this member.
     answered: u64,
+    /// Number of chunks that this member has granted to the peer.
+    pub(crate) granted: u64,
 }
 
 impl Requests {

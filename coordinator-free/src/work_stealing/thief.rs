@@ -37,7 +37,7 @@ impl WorkStealing {
         self.next = self.next.min(ctx.now + ctx.config.tuning.idle_gap);
     }
 
-    /// True if this member will run out of chunks within one and a half round trips.
+    /// True if this member will run out of chunks before it could begin new ones.
     pub(crate) fn is_hungry(&self, ctx: &Context, chunks: &Chunks) -> bool {
         self.hungry_at(ctx, chunks).is_some_and(|at| at <= ctx.now)
     }
@@ -45,7 +45,8 @@ impl WorkStealing {
     /// Returns the time at which this member should request work, if that can be foreseen. A member
     /// that asks long before gets chunks that another could have begun sooner.
     fn hungry_at(&self, ctx: &Context, chunks: &Chunks) -> Option<Duration> {
-        let ahead = self.round_trip.mul_f64(1.5);
+        // The first input must arrive, too. On a slow line, more inputs would only wait longer.
+        let ahead = self.round_trip.mul_f64(1.5) + chunks.fetch_time().min(3 * self.round_trip);
         if chunks.is_leaving() || chunks.threads() == 0 || chunks.own_time() >= ahead {
             return None;
         }

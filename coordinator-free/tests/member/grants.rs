@@ -16,25 +16,21 @@ fn a_grant_is_pending_until_it_is_acknowledged() {
     let mut author = member(0, 0, CHUNKS);
     drain(&mut author);
     let first = granted(&say(&mut author, MS, 1, split(5))).unwrap();
-    assert_eq!(
-        first,
-        (5, set(&[(0, 100)])),
-        "a member without threads gives all chunks to the only one that it knows"
-    );
+    assert_eq!(first, (5, set(&[(0, 1)])));
     // No granted chunk is given to another member, and a repeated request gets the same grant.
-    assert_eq!(granted(&say(&mut author, MS, 2, split(9))), None);
+    assert_eq!(granted(&say(&mut author, MS, 2, split(9))), Some((9, set(&[(1, 2)]))));
     let again = granted(&say(&mut author, MS, 1, split(5)));
     assert_eq!(again, Some(first));
     assert_eq!(author.view().members[0].held, 100);
     say(&mut author, MS, 1, Message::Taken { ask: 4 });
     assert_eq!(author.view().members[0].held, 100, "this acknowledges another request");
     say(&mut author, MS, 1, Message::Taken { ask: 5 });
-    assert_eq!(author.view().members[0].held, 0);
+    assert_eq!(author.view().members[0].held, 99);
 }
 
 #[test]
 fn the_next_request_acknowledges_a_grant() {
-    for (taken, held) in [(Some(5), 0), (None, 100)] {
+    for (taken, held) in [(Some(5), 99), (None, 100)] {
         let mut author = member(0, 0, CHUNKS);
         say(&mut author, MS, 1, split(5));
         // The acknowledgement is still on its way, or lost.
@@ -50,16 +46,27 @@ fn a_grant_that_is_not_acknowledged_is_taken_back() {
     author.tick(MS * 800);
     drain(&mut author);
     let again = granted(&say(&mut author, MS * 801, 2, split(9)));
-    assert_eq!(again, Some((9, set(&[(0, 100)]))));
+    assert_eq!(again, Some((9, set(&[(0, 1)]))));
 }
 
 #[test]
 fn a_record_that_shows_the_grant_acknowledges_it() {
     let mut author = member(0, 0, CHUNKS);
     say(&mut author, MS, 1, split(5));
-    let shown = record(1, 2_000, set(&[(0, 100)]), ChunkSet::new(), idle(1));
+    let shown = record(1, 2_000, set(&[(0, 1)]), ChunkSet::new(), idle(1));
     say(&mut author, MS, 1, Message::Record(shown));
-    assert_eq!(author.view().members[0].held, 0);
+    assert_eq!(author.view().members[0].held, 99);
+}
+
+#[test]
+fn the_author_gives_its_next_chunks_to_a_member_that_has_run_some() {
+    let mut author = member(0, 1, CHUNKS);
+    drain(&mut author);
+    let first = granted(&say(&mut author, MS, 1, split(5)));
+    assert_eq!(first, Some((5, set(&[(99, 100)]))), "its input may take long to arrive");
+    let load = Load { chunk_micros: 50_000, ..idle(1) };
+    let next = granted(&say(&mut author, MS, 1, Message::Split { ask: 6, taken: Some(5), load }));
+    assert_eq!(next, Some((6, set(&[(2, 6)]))), "chunks 0 and 1 are at the author's worker");
 }
 
 #[test]

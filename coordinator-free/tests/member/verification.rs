@@ -406,18 +406,25 @@ fn chunks_of_silent_members_are_given_to_others() {
 
 #[test]
 fn the_result_of_the_only_member_is_believed_after_a_while() {
-    let mut author = checking(Trust::Audit, 1, 0, 1);
-    let chunks = take(&mut author, 1, 1);
-    let mut outputs = say(&mut author, MS, 1, results(1, &chunks, right));
-    let mut believed_at = None;
-    for second in 1..30 {
-        let at = Duration::from_secs(second);
-        outputs.extend(say(&mut author, at, 1, split(second + 1)));
-        author.tick(at);
-        outputs.extend(drain(&mut author));
-        believed_at = believed_at.or((!collected(&outputs).is_empty()).then_some(second));
+    for (trust, is_other_connected, seconds) in
+        [(Trust::Audit, false, 2..5), (Trust::Audit, true, 10..13), (Trust::Quorum, false, 10..13)]
+    {
+        let mut author = checking(trust, 1, 0, 1);
+        if is_other_connected {
+            author.handle(MS, Input::Up(node(2)));
+        }
+        let chunks = take(&mut author, 1, 1);
+        let mut outputs = say(&mut author, MS, 1, results(1, &chunks, right));
+        let mut believed_at = None;
+        for second in 1..30 {
+            let at = Duration::from_secs(second);
+            outputs.extend(say(&mut author, at, 1, split(second + 1)));
+            author.tick(at);
+            outputs.extend(drain(&mut author));
+            believed_at = believed_at.or((!collected(&outputs).is_empty()).then_some(second));
+        }
+        assert!(believed_at.is_some_and(|second| seconds.contains(&second)), "{believed_at:?}");
     }
-    assert!(believed_at.is_some_and(|second| second >= 10), "{believed_at:?}");
 }
 
 /// Lets members 1 and 2 contradict each other in a job of one chunk, while member 3 stays and

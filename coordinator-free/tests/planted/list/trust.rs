@@ -30,7 +30,7 @@ pub fn plants() -> Vec<Plant> {
             what: "the first results of a newcomer are not checked more often than others",
             edits: &[Edit {
                 file: "coordinator-free/src/verification/votes.rs",
-                old: "let newcomer = f64::from(PROVEN) / f64::from(results);",
+                old: "let newcomer = if index == 1 { 1.0 } else { f64::from(PROVEN) / f64::from(results) };",
                 new: "let newcomer = 0.0 * f64::from(results);",
             }],
             sim: "attacks",
