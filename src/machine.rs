@@ -2,13 +2,11 @@
 //! nodes of one user share.
 
 use std::path::PathBuf;
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::{fs, io, thread};
 
 use etcetera::BaseStrategy;
-use sysinfo::{
-    CpuRefreshKind, MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, RefreshKind, System,
-};
+use sysinfo::{MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, RefreshKind, System};
 
 use crate::private_files;
 
@@ -24,16 +22,6 @@ const MAX_CPUS: usize = 1_024;
 #[must_use]
 pub fn all_cpus() -> u16 {
     thread::available_parallelism().map_or(1, |n| n.get().min(MAX_CPUS) as u16)
-}
-
-/// Returns the number of this machine's cores, including those that this process must not use.
-pub(crate) fn online_cpus() -> usize {
-    static COUNT: LazyLock<usize> = LazyLock::new(|| {
-        let cpus = RefreshKind::nothing().with_cpu(CpuRefreshKind::nothing());
-        let count = System::new_with_specifics(cpus).map_or(0, |system| system.cpus().len());
-        count.max(all_cpus().into())
-    });
-    *COUNT
 }
 
 /// Memory of this machine, in bytes. A process in a container or in another control group (cgroup)

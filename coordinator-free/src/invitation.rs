@@ -8,8 +8,7 @@
 //! if it is among the invited ones. It draws a place in the line of all peers ([`lot`]), and joins
 //! if all peers before it could join, too, for half of the job's work. Whatever joining costs each
 //! peer, all of them together spend at most this half on average. A peer that has compiled the
-//! program already joins at little cost, and therefore sooner. Of many nodes on the author's own
-//! machine, about one per core joins.
+//! program already joins at little cost, and therefore sooner.
 //!
 //! As long as chunks wait, or the job has too few members, the line advances with time. Dead and
 //! silent peers cannot hold up a job.
@@ -75,9 +74,6 @@ pub struct Candidate {
     pub lot: f64,
     /// True if the peer is connected to the author's node.
     pub is_neighbour: bool,
-    /// Number of nodes per processor core, if the peer runs on the author's machine, and otherwise
-    /// 0. It matters only above 1: further nodes add no speed, and slow the author's node down.
-    pub nodes_per_core: f64,
 }
 
 impl Invitation {
@@ -98,11 +94,10 @@ impl Invitation {
         };
         let is_useful = advanced < f64::from(most) && joining < seconds(self.left_ms);
         let is_worth_it = advanced * joining <= seconds(self.budget_ms);
-        let has_core = peer.lot * peer.nodes_per_core <= (seconds(self.open_ms) / ADVANCE).exp2();
         // An attacker can make the swarm seem huge, but cannot choose the author's neighbours.
         let line = if peer.is_neighbour { peer.swarm.min(WITNESSES as usize) } else { peer.swarm };
         let is_needed = peer.lot * (line as f64) < f64::from(self.needed);
-        is_needed || is_useful && is_worth_it && has_core
+        is_needed || is_useful && is_worth_it
     }
 
     /// Returns the invitation to a segment of an endless input, of which `earlier` chunks are in

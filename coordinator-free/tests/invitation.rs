@@ -12,13 +12,7 @@ const AUTHOR: AuthorId = AuthorId([2; 32]);
 /// Returns an idle peer of a swarm. Peers of the same swarm have different numbers.
 fn peer(swarm: usize, number: usize, joining: Duration) -> Candidate {
     let node = NodeId(BlobId::of(&number.to_le_bytes()).0);
-    Candidate {
-        swarm,
-        joining,
-        lot: lot(&PROGRAM, &AUTHOR, &node),
-        is_neighbour: false,
-        nodes_per_core: 0.0,
-    }
+    Candidate { swarm, joining, lot: lot(&PROGRAM, &AUTHOR, &node), is_neighbour: false }
 }
 
 /// Returns the numbers of the invited peers in a swarm. Each needs the time `joining` to join.
@@ -49,20 +43,6 @@ fn joining_costs_what_the_job_can_afford_in_swarms_of_all_sizes() {
         let ready = invited.iter().filter(|number| number.is_multiple_of(5)).count();
         assert!(2 * ready > invited.len(), "peers with the program come first: {ready}");
     }
-}
-
-#[test]
-fn of_many_nodes_on_the_machine_of_the_author_about_one_per_core_joins_at_first() {
-    // A machine with 20 cores runs all 400 nodes of the swarm. The program takes long to compile.
-    let joining = joining_time(30_000_000, 0);
-    let count = |invitation: Invitation| {
-        let peer = |number| Candidate { nodes_per_core: 20.0, ..peer(400, number, joining) };
-        (0..400).filter(|number| invitation.is_for(&peer(*number))).count()
-    };
-    let long = invitation(u32::MAX);
-    assert!((10..40).contains(&count(long)), "{}", count(long));
-    assert_eq!(count(Invitation { open_ms: 12_000, ..long }), 400, "the first may be paused");
-    assert_eq!(count(Invitation { needed: 400, ..long }), 400, "the job cannot end without them");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim::blob::{Blob, PieceError, Pieces};
 use essaim::control::{Request, Response};
 use essaim::net::{Advert, decoders};
-use essaim::node::wire::{ANNOUNCEMENT_BYTES, Announcement, Bundle, Collected, Direct};
+use essaim::node::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Bundle, Collected, Direct};
 use essaim::store::{SealedOutput, Written};
 use essaim_guest::codec;
 use essaim_jobs::{
@@ -98,6 +98,7 @@ fn message(bytes: &[u8]) {
 /// Fuzzes the decoder of direct messages between two nodes.
 fn direct(bytes: &[u8]) {
     let _ = Direct::other_version(bytes);
+    wire::<Added>(bytes, MESSAGE_BYTES);
     wire::<Direct>(bytes, MESSAGE_BYTES + ANNOUNCEMENT_BYTES);
 }
 

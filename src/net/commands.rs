@@ -63,7 +63,14 @@ pub(super) enum Command {
     Dial(Option<PeerId>, Vec<Multiaddr>, oneshot::Sender<Dialled>),
     /// Asks if a peer has shown that it belongs to another swarm.
     IsStranger(PeerId, oneshot::Sender<bool>),
-    Hint(PeerId, Vec<Multiaddr>),
+    /// Remembers addresses of a peer that a witness has named.
+    Hint {
+        witness: PeerId,
+        peer: PeerId,
+        addresses: Vec<Multiaddr>,
+    },
+    /// Dials addresses that may be out of date.
+    Try(Vec<Multiaddr>),
     /// Reports the addresses that the router forwards to this node.
     Forwarded(Vec<Multiaddr>),
     /// Dials a peer at an address that it has named, so that it knows if others can.

@@ -201,6 +201,7 @@ pub struct Handle {
     outboxes: direct_messages::Outboxes,
     fetcher: blob_fetch::Fetcher,
     exchanges: pieces::Exchanges,
+    upload: upload_limit::UploadLimit,
     /// Folder in which the swarm's nodes on this machine publish their addresses.
     rendezvous: Option<Arc<Path>>,
     addresses: watch::Receiver<Vec<Multiaddr>>,
@@ -502,7 +503,29 @@ impl Handle {
     /// Remembers a peer's addresses for later dials. The peer has announced the addresses, perhaps
     /// through other peers. Those that it could not know are ignored.
     pub async fn add_address(&self, node: NodeId, addresses: Vec<Multiaddr>) {
-        self.client.tell(Command::Hint(addr::peer_id(node), addresses)).await;
+        self.add_address_from(node, node, addresses).await;
+    }
+
+    /// Remembers addresses that the peer `witness` names for a peer. Those that the witness could
+    /// not know are ignored.
+    pub(crate) async fn add_address_from(
+        &self,
+        witness: NodeId,
+        node: NodeId,
+        addresses: Vec<Multiaddr>,
+    ) {
+        let [witness, peer] = [witness, node].map(addr::peer_id);
+        self.client.tell(Command::Hint { witness, peer, addresses }).await;
+    }
+
+    /// Dials addresses at which members have been. The search for members does not wait for them.
+    pub(crate) async fn try_addresses(&self, addresses: Vec<Multiaddr>) {
+        self.client.tell(Command::Try(addresses)).await;
+    }
+
+    /// Returns the number of bytes of blobs that this node has sent.
+    pub(crate) fn uploaded(&self) -> u64 {
+        self.upload.passed()
     }
 
     /// Returns the connected peers that belong to this swarm.

@@ -160,6 +160,7 @@ impl SwarmTask {
 
     /// Reports the outcome of a connection attempt. Returns true if it was made to find members.
     fn on_dialled(&mut self, connection: ConnectionId, outcome: Dialled) -> bool {
+        self.candidates.tried.remove(&connection);
         let Some(reply) = self.dials.remove(&connection) else { return false };
         let _ = reply.send(outcome);
         true
@@ -266,15 +267,15 @@ impl SwarmTask {
         }
     }
 
-    /// Remembers addresses that `id` has announced through other peers. These peers only pass on
-    /// what `id` has signed, so the place of `id` decides what it can know. While `id` is not
-    /// connected, it may be as far away as the furthest member.
-    pub(super) fn hint(&mut self, id: PeerId, claimed: &[Multiaddr]) {
+    /// Remembers addresses of `id` that `witness` has named, perhaps in a signed statement that others
+    /// have passed on. The place of the witness decides what it can know. While it is not connected,
+    /// it may be as far away as the furthest member.
+    pub(super) fn hint(&mut self, witness: PeerId, id: PeerId, claimed: &[Multiaddr]) {
         let nearest = |peer: &PeerState| {
             let ends = peer.connections.values().map(|connection| &connection.address);
             ends.min_by_key(|end| Reach::of_end(end)).cloned()
         };
-        let seen = match self.peers.get(&id) {
+        let seen = match self.peers.get(&witness) {
             Some(peer) => nearest(peer),
             None => self.members().filter_map(|(_, peer)| nearest(peer)).max_by_key(Reach::of_end),
         };

@@ -254,7 +254,8 @@ impl SwarmTask {
         match command {
             Command::Open(peer, opening) => behaviour.streams.open(peer, opening),
             Command::Dial(peer, addresses, reply) => self.dial(peer, addresses, Some(reply)),
-            Command::Hint(peer, addresses) => self.hint(peer, &addresses),
+            Command::Hint { witness, peer, addresses } => self.hint(witness, peer, &addresses),
+            Command::Try(addresses) => self.try_addresses(addresses),
             Command::Forwarded(addresses) => self.on_forwarded(addresses),
             Command::DialBack(peer, address) => self.dial_back(peer, address),
             Command::Subscribe(topic) => self.subscribe(topic),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::ConnectionId;
+use libp2p::swarm::dial_opts::DialOpts;
 use libp2p::{Multiaddr, PeerId, Stream};
 use tokio::time::Instant;
 
@@ -28,12 +29,19 @@ pub(super) struct Candidates {
     next: (Instant, Duration),
     /// Number of members that this node lacked at the latest check.
     missing: usize,
+    /// Unfinished dials of addresses that may be out of date.
+    pub(super) tried: HashSet<ConnectionId>,
 }
 
 impl Candidates {
     pub(super) fn new(now: Instant) -> Candidates {
         let (shortest, _) = limits::SEEK_PAUSE;
-        Candidates { near: VecDeque::new(), next: (now + shortest, shortest), missing: 0 }
+        Candidates {
+            near: VecDeque::new(),
+            next: (now + shortest, shortest),
+            missing: 0,
+            tried: HashSet::new(),
+        }
     }
 
     /// Adds a peer of the local network. If there are too many, forgets the one found first.
@@ -211,9 +219,22 @@ impl SwarmTask {
         }
     }
 
-    /// Returns the number of connections that this node is establishing.
+    /// Returns the number of connections that this node is establishing, and expects to get.
     fn pending_dials(&self) -> usize {
-        self.parts.swarm.network_info().connection_counters().num_pending_outgoing() as usize
+        let all = self.parts.swarm.network_info().connection_counters().num_pending_outgoing();
+        (all as usize).saturating_sub(self.candidates.tried.len())
+    }
+
+    /// Dials addresses at which members have been. No peer is named, because a dial of an old
+    /// address would hold up those of the peer's new ones.
+    pub(super) fn try_addresses(&mut self, addresses: Vec<Multiaddr>) {
+        for address in addresses {
+            let opts = DialOpts::unknown_peer_id().address(address).build();
+            let connection = opts.connection_id();
+            if self.parts.swarm.dial(opts).is_ok() {
+                self.candidates.tried.insert(connection);
+            }
+        }
     }
 
     /// Dials a peer that this node has chosen as a member.

@@ -1,5 +1,6 @@
 //! Rate limit for sending blobs to all peers together.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use blob_exchange::TokenBucket;
@@ -11,13 +12,20 @@ pub(super) struct UploadLimit {
     bucket: Arc<Mutex<TokenBucket>>,
     start: Instant,
     is_limited: bool,
+    /// Number of bytes that have passed.
+    passed: Arc<AtomicU64>,
 }
 
 impl UploadLimit {
     /// Creates a limiter that permits uploads of `rate` bytes per second. None means unlimited.
     pub(super) fn new(rate: Option<u64>) -> UploadLimit {
         let bucket = Arc::new(Mutex::new(TokenBucket::new(rate)));
-        UploadLimit { bucket, start: Instant::now(), is_limited: rate.is_some() }
+        UploadLimit {
+            bucket,
+            start: Instant::now(),
+            is_limited: rate.is_some(),
+            passed: Arc::default(),
+        }
     }
 
     /// True unless uploads are unlimited.
@@ -35,5 +43,11 @@ impl UploadLimit {
         if !wait.is_zero() {
             sleep(wait).await;
         }
+        self.passed.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Returns the number of bytes that have been uploaded.
+    pub(super) fn passed(&self) -> u64 {
+        self.passed.load(Ordering::Relaxed)
     }
 }

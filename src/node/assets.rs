@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use essaim_jobs::{Manifest, Mount, bounds};
 use essaim_worker::{Author, DataFile, Input, JobSpec, Mode, PROGRAM_BYTES, ProgramId, Stretch};
 
@@ -24,11 +25,15 @@ pub struct Assets {
 
 impl Assets {
     /// Fetches the program and the data files of a job. The data files come first, one after
-    /// another.
+    /// another. `program` is the program, if this node has it in memory.
     ///
     /// # Errors
     /// Returns an error if a blob cannot be fetched or stored, or exceeds its size limit.
-    pub async fn fetch(source: &Source, manifest: &Manifest) -> Result<Assets, Lack> {
+    pub async fn fetch(
+        source: &Source,
+        manifest: &Manifest,
+        program: Option<Bytes>,
+    ) -> Result<Assets, Lack> {
         let missing = |text: String| Lack::Missing(text);
         let mut held = Vec::new();
         let mut data = Vec::with_capacity(manifest.data.len());
@@ -51,7 +56,11 @@ impl Assets {
         }
         // The program comes last, so that it does not occupy memory while the data files are
         // fetched.
-        let program = match source.find(manifest.program).await? {
+        let found = match program {
+            Some(bytes) => (Blob::Memory(bytes), None),
+            None => source.find(manifest.program).await?,
+        };
+        let program = match found {
             (Blob::Memory(bytes), _) => bytes.into(),
             (Blob::File { file, offset, len }, partial) => {
                 held.extend(partial.clone());

@@ -45,6 +45,11 @@ impl CollectingPlaces {
         (self.by_worker.of(worker), Arc::clone(if worker == me { &self.own } else { &self.all }))
     }
 
+    /// True if more outputs are to be fetched than there are places.
+    pub fn is_congested(&self) -> bool {
+        self.fetches.len() > PLACES
+    }
+
     /// Registers a fetch of a chunk's output.
     pub fn begin(&mut self, chunk: ChunkIndex) -> AbortRegistration {
         let (stop, stopped) = AbortHandle::new_pair();

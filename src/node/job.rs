@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::assets::Assets;
+use super::bottleneck::{Bottleneck, Usage};
 use super::collecting::CollectingPlaces;
 use super::diagnosis::Evidence;
 use super::fold::Segment;
@@ -27,6 +28,7 @@ use super::wire::{AuthorLocation, VerifiedAnnouncement};
 use super::work_done::WorkDone;
 use super::{End, Progress, Traffic};
 use crate::blob::Pieces;
+use crate::machine::all_cpus;
 use crate::store::{CachedBlob, Inputs, KeptResult, KeptRun, Outputs};
 
 /// Approximate memory for the index entry of a stored blob, in bytes.
@@ -227,6 +229,10 @@ pub struct AuthorSide {
     pub observations: Observations,
     /// Work that peers have done for the job.
     pub work: WorkDone,
+    /// Use of the peers' cores and of the lines.
+    pub usage: Usage,
+    /// Members that have received the addresses of others.
+    pub acquainted: BTreeSet<NodeId>,
     /// True if the program printed nothing on a chunk that this node has run, but wrote files, none
     /// of which are output files.
     pub lost_files: bool,
@@ -256,6 +262,8 @@ impl AuthorSide {
             credible: own.credible,
             observations: Observations::default(),
             work: WorkDone::default(),
+            usage: Usage::default(),
+            acquainted: BTreeSet::new(),
             outputs: own.outputs,
             reusable: own.for_later.then(|| EngineKind::new(strict, &essaim_worker::tag())),
             notices: own.notices,
@@ -275,11 +283,21 @@ impl AuthorSide {
         self.collecting.end(chunk);
     }
 
-    /// Counts the work of the node whose output was accepted.
-    pub fn count_work(&mut self, chunk: ChunkIndex, worker: NodeId) {
-        let reported = self.outputs.get(chunk.0).and_then(|output| output.cpu).unwrap_or_default();
+    /// Counts the work of the node whose output was accepted. `me` is the author's node.
+    pub fn count_work(&mut self, chunk: ChunkIndex, worker: NodeId, me: NodeId) {
+        let output = self.outputs.get(chunk.0);
+        let fetched = output.as_ref().filter(|_| worker != me);
+        self.usage.downloaded += fetched.map_or(0, |output| output.bytes.len());
+        let reported = output.and_then(|output| output.cpu).unwrap_or_default();
         let limit = Duration::from_millis(self.manifest.body.options.limits.millis);
         self.work.add(worker, reported.min(limit));
+    }
+
+    /// Returns the job's bottleneck, if that is known. This node lends `cpus` cores.
+    pub fn bottleneck(&self, member: &Member, cpus: u16) -> Option<Bottleneck> {
+        let cores = if cpus == 0 { all_cpus() } else { cpus };
+        let (chunks, checked) = (self.manifest.body.chunks, member.view().checks.checked);
+        self.usage.bottleneck(&self.work, chunks, checked, cores)
     }
 
     /// Returns the state needed to continue a job after a restart.

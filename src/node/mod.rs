@@ -7,6 +7,7 @@
 
 mod admission;
 mod assets;
+mod bottleneck;
 mod budget;
 mod chunk_label;
 mod collecting;
@@ -47,6 +48,7 @@ mod work_done;
 
 pub use admission::{Admission, JOBS_PER_AUTHOR};
 pub use assets::{mounted, spec};
+pub use bottleneck::{Bottleneck, Limit};
 pub use chunk_label::{ChunkLabel, ChunkLabels};
 pub use config::{Config, StartError};
 pub use diagnosis::{Cause, Finding};
@@ -136,6 +138,7 @@ impl Node {
         let peers_dir = Some(config.home.peers_dir());
         let swarm = config.swarm.id();
         let filter = GossipFilter::new(swarm);
+        let seeks_peers = config.mdns || config.internet.is_some() || !config.peers.is_empty();
         let (net, events) = net::start(net::Config {
             seed,
             name: config.machine_name(),
@@ -152,6 +155,11 @@ impl Node {
             validate: Arc::new(move |topic, bytes| filter.judge(since_1970(), topic, bytes)),
         })
         .await?;
+        if seeks_peers {
+            let helpers = crate::store::read_helpers(config.home.dir(), &swarm).into_iter();
+            net.try_addresses(helpers.filter_map(|address| address.try_into().ok()).collect())
+                .await;
+        }
         let store = config.home.store();
         let named = store.own_peers()?;
         let incarnation = store.next_incarnation(since_1970())?;
@@ -307,6 +315,21 @@ impl Node {
             findings.into_iter().map(|found| found.with_names(&names)).collect()
         };
         tokio::task::spawn_blocking(complete).await.ok()
+    }
+
+    /// Returns the limit of a job's speed, and the gain from its peers. The job is open at this
+    /// node, or has recently ended there. Returns none if it has no peers, or is too young to tell.
+    pub async fn bottleneck(&self, job: JobId) -> Option<Bottleneck> {
+        let (reply, answer) = oneshot::channel();
+        self.commands.send(Command::Bottleneck(job, reply)).await.ok()?;
+        answer.await.ok().flatten()
+    }
+
+    /// Announces the later jobs of this node's user to `peers` alone, at most 64, and invites all of
+    /// them. This serves measurements. It does not keep a job secret from other peers.
+    pub async fn only_with(&self, peers: impl IntoIterator<Item = NodeId>) {
+        // A node that has ended announces nothing.
+        let _ = self.commands.send(Command::OnlyWith(peers.into_iter().collect())).await;
     }
 
     /// Returns the outcomes of recently ended jobs, newest first. The jobs were submitted from this

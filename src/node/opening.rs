@@ -176,7 +176,7 @@ impl Node {
         let chunks = row.manifest.body.chunks;
         let (data, held) = if row.remote {
             let source = self.source().await;
-            let assets = Assets::fetch(&source, &row.manifest.body).await;
+            let assets = Assets::fetch(&source, &row.manifest.body, None).await;
             let assets = assets.map_err(|lack| SubmitError::Unreachable(lack.into()))?;
             (assets.data, assets.held)
         } else {

@@ -176,6 +176,10 @@ async fn run(
         budgets: config.budgets.clone(),
         page: AsyncMutex::default(),
     });
+    if config.manifest.pages.len() == 1 {
+        // The page travels while the member asks for chunks. After a failure, it is asked for again.
+        let _ = table.page(0).await;
+    }
     let chunks = stream::unfold(incoming, |mut incoming| async {
         incoming.recv().await.map(|batch| (batch, incoming))
     })

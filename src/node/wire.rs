@@ -10,7 +10,7 @@ use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{
     AuthorId, BlobRef, JobId, Manifest, ManifestError, NodeId, Signable, Signed, Verified,
-    WireError, decode,
+    WireError, decode, encode,
 };
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,12 @@ pub const KEPT: usize = 1_024;
 pub const REASON_BYTES: usize = 32;
 /// Maximum length of the explanation for declining a job, in bytes.
 pub const STANDBY_MESSAGE_BYTES: usize = 1_024;
+/// Maximum number of members whose addresses one message contains.
+pub const FELLOWS: usize = 64;
+/// Maximum number of network addresses of one member in a message.
+pub const FELLOW_ADDRESSES: usize = 4;
+/// First byte of an [`Added`] message. No variant of [`Direct`] has this index.
+const ADDED: u8 = 6;
 /// Maximum size of an encoded job announcement, in bytes.
 pub const ANNOUNCEMENT_BYTES: usize =
     bounds::MANIFEST_BYTES + ADDRESSES * (ADDRESS_BYTES + 4) + 1_024;
@@ -261,6 +267,44 @@ pub enum Direct {
     /// Proof of the author to whom the sender belongs. A worker sends it to the author's node of a
     /// job.
     Owner(Signed<Ownership>),
+}
+
+/// Message from one node to another that the release `81c17053` lacks, and ignores.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Added {
+    /// Addresses of other members of a job, from the author's node.
+    Fellows {
+        /// Identifier of the job.
+        job: JobId,
+        /// Members that the receiver may not have met.
+        #[serde(deserialize_with = "bounds::seq::<_, _, FELLOWS>")]
+        fellows: Vec<Fellow>,
+    },
+}
+
+/// Member of a job, with its network addresses.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fellow {
+    /// Identity of the member's node.
+    pub node: NodeId,
+    /// Network addresses of the member, in the multiaddress format.
+    #[serde(deserialize_with = "bounds::seq::<_, _, FELLOW_ADDRESSES>")]
+    pub addresses: Vec<Text<ADDRESS_BYTES>>,
+}
+
+impl Added {
+    /// Encodes the message for the stream that carries [`Direct`] messages.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        encode(&(ADDED, self))
+    }
+
+    /// Decodes a message from another node. Returns `None` if it is of another kind, or malformed.
+    #[must_use]
+    pub fn read(message: &[u8]) -> Option<Added> {
+        decode(message.strip_prefix(&[ADDED])?, DIRECT_BYTES).ok()
+    }
 }
 
 /// Returns the version of an announcement's manifest, if it is not the usual one. The bytes are an

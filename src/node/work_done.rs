@@ -60,17 +60,27 @@ impl WorkDone {
         news.filter(|(_, given)| !given.is_zero()).collect()
     }
 
+    /// Returns the number of believed results.
+    pub fn chunks(&self) -> u32 {
+        self.results.values().map(|results| results.chunks).sum()
+    }
+
+    /// Returns the number of a node's believed results.
+    pub fn chunks_of(&self, node: &NodeId) -> u32 {
+        self.results.get(node).map_or(0, |results| results.chunks)
+    }
+
     /// Returns the CPU time that counts for each chunk. It is the mean at the author's own node. If
     /// that node runs nothing, it is the median of the reports about all chunks, the lower one of
     /// two. Nodes do not count, because anybody can have many.
-    fn chunk_time(&self) -> Duration {
+    pub fn chunk_time(&self) -> Duration {
         if self.measured.chunks > 0 {
             return self.measured.mean();
         }
         let mut reports: Vec<(Duration, u32)> =
             self.results.values().map(|results| (results.mean(), results.chunks)).collect();
         reports.sort_unstable();
-        let mut left = reports.iter().map(|(_, chunks)| chunks).sum::<u32>().div_ceil(2);
+        let mut left = self.chunks().div_ceil(2);
         let median = reports.into_iter().find(|(_, chunks)| {
             left = left.saturating_sub(*chunks);
             left == 0

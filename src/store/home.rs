@@ -24,7 +24,7 @@ pub(super) const KEPT: &str = "kept";
 const BLOBS: &str = "blobs";
 pub(super) const PAST: &str = "past";
 const CONTROL: &str = "control";
-const PEERS: &str = "peers";
+pub(super) const PEERS: &str = "peers";
 pub(super) const HTTP: &str = "http";
 /// Name of the folder with the compiled programs. It is in a home only if the home cannot use the
 /// folder that the user's nodes share.

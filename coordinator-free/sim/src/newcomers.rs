@@ -67,13 +67,7 @@ impl World {
             let (swarm, Newcomers { joining, is_everybody, .. }) = (self.nodes.len(), idle.terms);
             let hops = (swarm as f64).log(FANOUT).max(1.0);
             idle.lots.retain(|(node, lot)| {
-                let peer = Candidate {
-                    swarm,
-                    joining,
-                    lot: *lot,
-                    is_neighbour: false,
-                    nodes_per_core: 0.0,
-                };
+                let peer = Candidate { swarm, joining, lot: *lot, is_neighbour: false };
                 let joins = is_everybody || invitation.is_for(&peer);
                 if joins {
                     idle.joined += 1;

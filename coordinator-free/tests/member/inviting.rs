@@ -113,13 +113,7 @@ fn liars_cannot_make_a_job_look_short() {
 /// True if a peer at the end of the line is invited to the job after it has lasted for a minute.
 fn invites_the_last_peer(author: &mut Member) -> bool {
     (1..=60).for_each(|second| author.tick(second * 1_000 * MS));
-    let peer = Candidate {
-        swarm: 40,
-        joining: 200 * MS,
-        lot: 0.99,
-        is_neighbour: false,
-        nodes_per_core: 0.0,
-    };
+    let peer = Candidate { swarm: 40, joining: 200 * MS, lot: 0.99, is_neighbour: false };
     author.invitation().is_for(&peer)
 }
 
@@ -161,13 +155,7 @@ fn a_long_job_that_loses_its_members_does_not_wake_the_whole_swarm() {
     }
     assert_eq!(author.invitation().waiting, 0, "the job has enough members");
     (1_001..=1_080).for_each(|tenth| author.tick(tenth * 100 * MS));
-    let peer = |lot| Candidate {
-        swarm: 1_000,
-        joining: 200 * MS,
-        lot,
-        is_neighbour: false,
-        nodes_per_core: 0.0,
-    };
+    let peer = |lot| Candidate { swarm: 1_000, joining: 200 * MS, lot, is_neighbour: false };
     let invitation = author.invitation();
     assert!(invitation.is_for(&peer(0.001)) && !invitation.is_for(&peer(0.1)), "{invitation:?}");
 }

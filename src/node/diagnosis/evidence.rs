@@ -8,6 +8,7 @@ use essaim_jobs::{FailureNote, IntervalSet, NodeId};
 use tokio::time::Instant;
 
 use super::{Cause, FINDINGS, Finding};
+use crate::node::Bottleneck;
 use crate::node::standby::StandbyNotice;
 
 /// Maximum number of remembered standby notices (peers' reasons for not working on a job). The
@@ -41,6 +42,8 @@ pub struct Evidence {
     disagreement: Option<(u32, Vec<NodeId>)>,
     /// Error message if this node's disk is full.
     pub disk: Option<String>,
+    /// Bottleneck of the job when it ended.
+    pub bottleneck: Option<Bottleneck>,
 }
 
 impl Evidence {
@@ -133,7 +136,7 @@ impl Evidence {
     /// before another peer ran them successfully, but not those that were given up.
     fn of_success(&self, given_up: &IntervalSet, me: NodeId, now: Instant) -> Vec<Finding> {
         let end = match given_up.len() {
-            0 => Finding::of(Cause::Done),
+            0 => Finding::of(Cause::Done).limited_by(self.bottleneck),
             failed => Finding { number: Some(failed), ..Finding::of(Cause::SomeFailed) },
         };
         let passed = self

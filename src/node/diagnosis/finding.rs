@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::net::PeerNames;
+use crate::node::Bottleneck;
 use crate::node::wire::STANDBY_MESSAGE_BYTES;
 use crate::store::SealedOutput;
 
@@ -115,7 +116,8 @@ pub struct Finding {
     /// True if the first listed peer is the reporting node itself.
     pub here: bool,
     /// Name of the limit that was reached: `memory`, `output`, `time` or `fuel`. Memory and output
-    /// are counted in bytes, time in milliseconds, fuel in instructions.
+    /// are counted in bytes, time in milliseconds, fuel in instructions. For a job that goes on or
+    /// is done, the limit of its speed: `cores`, `upload`, `download`, `chunks` or `idleness`.
     pub limit: Option<String>,
     /// Numeric detail of the reason, such as the limit that was exceeded. Other examples are the
     /// bytes that a peer lends and the number of peers or chunks concerned.
@@ -174,6 +176,20 @@ impl Finding {
         let Diagnostic { message, hint } = bounded(note.diagnostic());
         let hint = Some(hint).filter(|hint| !hint.is_empty());
         Finding { limit, number, words: Some(message), hint, ..Finding::of(cause) }
+    }
+
+    /// Adds the bottleneck of a job that goes on or is done. The words then describe it.
+    #[must_use]
+    pub(crate) fn limited_by(self, bottleneck: Option<Bottleneck>) -> Finding {
+        let Some(bottleneck) = bottleneck else { return self };
+        let limit = serde_json::json!(bottleneck.limit).as_str().map(str::to_owned);
+        Finding { limit, words: Some(bottleneck.to_string()), ..self }
+    }
+
+    /// True if the words of the finding describe the bottleneck of a job.
+    #[must_use]
+    pub fn is_of_speed(&self) -> bool {
+        matches!(self.cause, Cause::GoesOn | Cause::Done) && self.limit.is_some()
     }
 
     /// True if the finding says that the outputs of a job could not be folded into one result. It

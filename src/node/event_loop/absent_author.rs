@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::EventLoop;
-use super::announcer::Announcer;
 use super::background::TaskEvent;
 use crate::node::handover::{self, Answer, Handed, Handover};
 use crate::node::job::JobState;
@@ -164,7 +163,7 @@ impl EventLoop {
         let (answer, mut answers) = mpsc::channel(ANSWERS);
         author.handing = Some(answer);
         let grace = author.grace;
-        let Some(announcement) = Announcer::announcement(&self.node, &self.jobs, job) else {
+        let Some(announcement) = self.announcer.announcement(&self.node, &self.jobs, job) else {
             return;
         };
         let last = Direct::Announce(Box::new(announcement));

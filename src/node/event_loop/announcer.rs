@@ -44,6 +44,8 @@ pub(super) struct Announcer {
     announced: Option<JobId>,
     /// Waiting job that was last offered to the members of an ended one.
     offered: Option<JobId>,
+    /// The only peers that hear of the jobs of this node's user. All of them are invited.
+    pub(super) only: Option<HashSet<NodeId>>,
 }
 
 impl Announcer {
@@ -80,12 +82,13 @@ impl Announcer {
         let next = waiting().find(|job| Some(*job) > self.offered).or_else(|| waiting().next());
         if let Some(job) = next.filter(|_| !members.is_empty()) {
             self.offered = next;
-            Announcer::announce_directly(node, jobs, &members.iter().copied().collect(), job);
+            self.announce_directly(node, jobs, &members.iter().copied().collect(), job);
         }
     }
 
     /// Creates a signed announcement of a job submitted by this node's user.
     pub(super) fn announcement(
+        &self,
         node: &LocalNode,
         jobs: &JobTable,
         job: JobId,
@@ -96,6 +99,10 @@ impl Announcer {
         let addresses = node.net.contact_addresses();
         let addresses =
             addresses.iter().filter_map(|address| Text::try_from(address.to_string()).ok());
+        let mut invitation = state.member.invitation();
+        if self.only.is_some() {
+            invitation.needed = u32::MAX;
+        }
         let location = AuthorLocation {
             job,
             node: node.me,
@@ -105,7 +112,7 @@ impl Announcer {
             until_ms: until.as_millis() as u64,
             left: author.handed.is_some(),
             collected: author.handed.and_then(|handed| handed.collected),
-            invitation: state.member.invitation(),
+            invitation,
         };
         Some(Announcement {
             manifest: author.manifest.clone(),
@@ -133,7 +140,10 @@ impl Announcer {
     /// Announces a job of this node's user to the swarm.
     pub(super) async fn announce(&mut self, node: &LocalNode, jobs: &JobTable, job: JobId) {
         self.unheard.remove(&job);
-        let Some(announcement) = Announcer::announcement(node, jobs, job) else { return };
+        if let Some(only) = &self.only {
+            return self.announce_directly(node, jobs, only, job);
+        }
+        let Some(announcement) = self.announcement(node, jobs, job) else { return };
         match node.net.publish(Topic::Jobs, encode(&announcement).into()).await {
             Ok(()) => {}
             Err(net::PublishError::NobodyListens) => {
@@ -197,19 +207,22 @@ impl Announcer {
     /// Sends the announcement of a new job directly to connected peers. Gossip would reach them
     /// later.
     pub(super) fn announce_directly(
+        &self,
         node: &LocalNode,
         jobs: &JobTable,
         connected: &HashSet<NodeId>,
         job: JobId,
     ) {
-        let Some(announcement) = Announcer::announcement(node, jobs, job) else { return };
+        let Some(announcement) = self.announcement(node, jobs, job) else { return };
         let message = Direct::Announce(Box::new(announcement));
-        connected.iter().take(DIRECT_ANNOUNCEMENTS).for_each(|peer| node.post(*peer, &message));
+        let peers = self.only.as_ref().unwrap_or(connected).iter();
+        peers.take(DIRECT_ANNOUNCEMENTS).for_each(|peer| node.post(*peer, &message));
     }
 
     /// Sets the job announcements that are sent to newly connected peers.
     pub(super) async fn greet(&self, node: &LocalNode, jobs: &JobTable) {
-        let own = jobs.own().into_iter().filter_map(|job| Announcer::announcement(node, jobs, job));
+        let own = jobs.own().into_iter().filter(|_| self.only.is_none());
+        let own = own.filter_map(|job| self.announcement(node, jobs, job));
         let others = self.passed_on.iter().filter_map(|job| jobs.get(job)?.announcement.clone());
         let others = others.map(Announcement::from);
         let all = own.chain(others).take(net::GREETINGS);

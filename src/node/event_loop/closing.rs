@@ -28,6 +28,8 @@ use crate::store::{CLOSED_KEPT, Reputation};
 
 /// Maximum number of confirmations counted for one cancelled job.
 const MAX_CONFIRMATIONS: usize = 4_096;
+/// Maximum number of ended jobs whose bottlenecks the node remembers.
+const BOTTLENECKS: usize = 64;
 
 /// Ongoing cancellation of a job submitted by the author from another node.
 pub(super) struct Revoked {
@@ -105,6 +107,10 @@ impl EventLoop {
             self.record_work(author.work.news(self.node.me)).await;
             // The outcome of a combine job is a part of the outcome of its run.
             if let Some(segment) = segment.filter(|_| manifest.role != Role::Combine) {
+                self.remember_helpers(&author).await;
+                author.evidence.bottleneck = author.bottleneck(&member, self.node.cpus);
+                self.bottlenecks.extend(author.evidence.bottleneck.map(|found| (job, found)));
+                self.bottlenecks.drain(..self.bottlenecks.len().saturating_sub(BOTTLENECKS));
                 let (node, evidence) = (&self.node, std::mem::take(&mut author.evidence));
                 let is_handed_over = reason.is_none() && author.handed.is_some();
                 let end = LocalEnd { reason, evidence, is_handed_over };

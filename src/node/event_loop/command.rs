@@ -1,17 +1,18 @@
 //! Commands that control the event loop of a node.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::Close;
-use essaim_jobs::{JobId, Signed};
+use essaim_jobs::{JobId, NodeId, Signed};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::EventLoop;
 use crate::node::diagnosis::Finding;
 use crate::node::job::OwnJob;
 use crate::node::wire::VerifiedAnnouncement;
-use crate::node::{OpenJob, Segment, Snapshot};
+use crate::node::{Bottleneck, OpenJob, Segment, Snapshot};
 
 /// Command to the event loop of a node.
 pub enum Command {
@@ -30,6 +31,10 @@ pub enum Command {
     /// Explains why a job or one of its chunks is not finished. The answer contains the job's
     /// inputs and outputs, too. It is none if there is no such job or chunk.
     Diagnose(JobId, Option<u32>, oneshot::Sender<Option<(Vec<Finding>, Segment)>>),
+    /// Asks for the bottleneck of a job.
+    Bottleneck(JobId, oneshot::Sender<Option<Bottleneck>>),
+    /// Offers later jobs to the given peers alone.
+    OnlyWith(HashSet<NodeId>),
     /// Ends a job on all its members, using a statement signed by the author. Reports the number of
     /// members that have confirmed the end.
     Revoke(Box<Signed<Close>>, watch::Sender<usize>),
@@ -56,6 +61,11 @@ impl EventLoop {
                 // The receiver may be gone.
                 let _ = reply.send(self.diagnose(job, chunk, &self.node.net.peers().await));
             }
+            Command::Bottleneck(job, reply) => {
+                // The receiver may be gone.
+                let _ = reply.send(self.bottleneck(job));
+            }
+            Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => self.revoke(*statement, told).await,
             Command::Snapshot(reply) => {
                 // The receiver may be gone.

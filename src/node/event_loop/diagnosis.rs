@@ -10,13 +10,13 @@ use tracing::info;
 
 use super::EventLoop;
 use crate::net::PeerInfo;
-use crate::node::Segment;
 use crate::node::assets::program_of;
 use crate::node::diagnosis::{Cause, Diagnosis, Finding};
 use crate::node::governor::{LendingLimit, Lent};
 use crate::node::job::JobState;
 use crate::node::source::Lack;
 use crate::node::standby::{self, StandbyNotice};
+use crate::node::{Bottleneck, Segment};
 
 /// Time after which a node tells an author that it is still preparing its work on a job. Most
 /// programs are compiled sooner.
@@ -166,6 +166,14 @@ impl EventLoop {
         }
     }
 
+    /// Returns the bottleneck of an open or recently ended job of this node's user.
+    pub(super) fn bottleneck(&self, job: JobId) -> Option<Bottleneck> {
+        match self.jobs.get(&job) {
+            Some(state) => state.author.as_ref()?.bottleneck(&state.member, self.node.cpus),
+            None => self.bottlenecks.iter().rfind(|(ended, _)| *ended == job).map(|(_, it)| *it),
+        }
+    }
+
     /// Explains why a job or one of its chunks is not finished. Also returns the job's inputs and
     /// outputs, which contain the details. Returns none if there is no such job or chunk. `chunk`
     /// is the number of the chunk in the whole run.
@@ -203,7 +211,13 @@ impl EventLoop {
             now: Instant::now(),
         };
         let findings = match chunk {
-            None => diagnosis.of_job(),
+            None => {
+                let limited = |found: Finding| match found.cause {
+                    Cause::GoesOn => found.limited_by(self.bottleneck(job)),
+                    _ => found,
+                };
+                diagnosis.of_job().into_iter().map(limited).collect()
+            }
             Some(number) => {
                 let chunk = number.checked_sub(state.manifest.first_chunk)?;
                 diagnosis.of_chunk(chunk, &state.member.chunk(ChunkIndex(chunk)).ok()?)

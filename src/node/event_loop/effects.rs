@@ -122,7 +122,7 @@ impl EventLoop {
                 *author.by.entry(*worker).or_default() += 1;
                 author.evidence.on_sealed(*worker, now);
                 author.seal(*chunk);
-                author.count_work(*chunk, *worker);
+                author.count_work(*chunk, *worker, self.node.me);
                 // The progress shows sealed chunks.
                 return;
             }

@@ -23,7 +23,7 @@ use crate::node::prefetch::LostInput;
 use crate::node::reports::PoolEvent;
 use crate::node::source::Lack;
 use crate::node::standby::StandbyNotice;
-use crate::node::wire::{ANNOUNCEMENT_BYTES, Announcement, Direct, VerifiedAnnouncement};
+use crate::node::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Direct, VerifiedAnnouncement};
 use crate::store::{KeptRun, NoRoom, WriteResult as Stored};
 
 impl EventLoop {
@@ -77,6 +77,9 @@ impl EventLoop {
     }
 
     async fn on_direct(&mut self, from: NodeId, message: &[u8]) {
+        if let Some(Added::Fellows { job, fellows }) = Added::read(message) {
+            return self.on_fellows(from, job, fellows).await;
+        }
         match Direct::read(message) {
             Ok(Direct::Announce(announcement)) => {
                 self.on_announcement(from, *announcement).await;
@@ -89,6 +92,7 @@ impl EventLoop {
                 self.on_custody_answer(job, Answer { node: from, reply });
             }
             Ok(Direct::Member { job, message: inner }) => {
+                self.acquaint(job, from).await;
                 self.on_message(job, from, *inner, message.len());
             }
             Ok(Direct::Standby { job, reason, message, hint }) => {
@@ -294,6 +298,9 @@ impl EventLoop {
                     return self.refuse_busy(&announcement);
                 }
                 self.status.on_joined();
+                if let essaim_worker::Input::Bytes(program) = &assets.program {
+                    self.recent_programs.add(announcement.manifest().program, program.clone());
+                }
                 let location = announcement.location().clone();
                 let manifest = announcement.manifest().as_signed().clone();
                 self.open(&manifest, location, Some(announcement), assets, None).await;

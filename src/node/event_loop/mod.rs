@@ -14,12 +14,14 @@ mod closing;
 mod command;
 mod diagnosis;
 mod effects;
+mod fellows;
 mod idle_programs;
 mod incoming;
 mod job_table;
 mod kept;
 mod local;
 mod opening;
+mod recent_programs;
 mod restoring;
 mod room;
 mod saving;
@@ -29,7 +31,7 @@ mod status;
 
 pub use command::Command;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,7 +45,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
 use crate::net::{self, Events, Topic};
-use crate::node::Status;
 use crate::node::failure::{Alarm, NodeFailure};
 use crate::node::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
 use crate::node::own_nodes::OwnNodes;
@@ -52,6 +53,7 @@ use crate::node::power::Power;
 use crate::node::prefetch::InputBudgets;
 use crate::node::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
 use crate::node::wire::{Ownership, VerifiedAnnouncement};
+use crate::node::{Bottleneck, Status};
 use crate::store::{Account, Blobs, ClosedJob, Given, Store};
 use announcer::Announcer;
 use background::BackgroundTasks;
@@ -59,6 +61,7 @@ use closing::{Revoked, UnknownCloses};
 use idle_programs::IdlePrograms;
 use job_table::{JobTable, MAX_JOBS};
 use local::LocalNode;
+use recent_programs::RecentPrograms;
 use restoring::DormantJobs;
 use status::StatusBoard;
 
@@ -112,6 +115,9 @@ pub struct EventLoop {
     status: StatusBoard,
     tasks: BackgroundTasks,
     idle_programs: IdlePrograms,
+    recent_programs: RecentPrograms,
+    /// Bottlenecks of the latest ended jobs of this node's user, the newest last.
+    bottlenecks: VecDeque<(JobId, Bottleneck)>,
     /// Number of cores that the node currently lends. The reason is included if the node lends
     /// fewer cores than its owner allows.
     lent: watch::Receiver<Lent>,
@@ -242,6 +248,8 @@ impl EventLoop {
             announcer: Announcer::default(),
             status: StatusBoard::new(status, disk, gauges),
             idle_programs: IdlePrograms::default(),
+            recent_programs: RecentPrograms::default(),
+            bottlenecks: VecDeque::new(),
             lent,
             advertised: None,
             is_crowded,
@@ -420,7 +428,9 @@ impl EventLoop {
     }
 
     fn report_status(&mut self) {
-        self.jobs.states_mut().for_each(|state| status::refresh(state, &self.connected));
+        self.jobs
+            .states_mut()
+            .for_each(|state| status::refresh(state, &self.node, &self.connected));
         let lent = *self.lent.borrow();
         self.status.set_announced(self.node.net.is_announced());
         self.status.report(&self.jobs, self.node.cpus, lent, self.connected.len());

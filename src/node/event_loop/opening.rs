@@ -17,11 +17,9 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use super::EventLoop;
-use super::announcer::Announcer;
 use super::background::TaskEvent;
 use super::diagnosis::PREPARING_AFTER;
 use super::restoring::Dormant;
-use crate::machine::online_cpus;
 use crate::node::admission::lacking_ability;
 use crate::node::assets::{Assets, program_of, spec};
 use crate::node::diagnosis::Cause;
@@ -29,7 +27,6 @@ use crate::node::failure::NodeFailure;
 use crate::node::governor::Lent;
 use crate::node::job::{AuthorSide, JobState, OwnJob};
 use crate::node::outcome;
-use crate::node::own_nodes;
 use crate::node::postponed::Postponed;
 use crate::node::prefetch::{Prefetch, PrefetchConfig};
 use crate::node::safekeeping::Safekeeping;
@@ -97,7 +94,7 @@ impl EventLoop {
         // A peer may have connected just before the greetings were set. It is not in `connected`
         // until its event is handled, but the network layer knows it.
         let peers = self.node.net.peers().await.into_iter().map(|peer| peer.node).collect();
-        Announcer::announce_directly(&self.node, &self.jobs, &peers, job);
+        self.announcer.announce_directly(&self.node, &self.jobs, &peers, job);
         if is_resumed {
             // Its members may be anywhere, and know only earlier addresses of this node.
             self.find_workers();
@@ -262,17 +259,13 @@ impl EventLoop {
         // The user's machines work for one another before strangers do.
         let own = self.own_nodes.count_with(&location.node);
         let swarm = own.unwrap_or(self.connected.len() + 1);
-        let mut peer = Candidate { swarm, joining, lot, is_neighbour, nodes_per_core: 0.0 };
+        let mut peer = Candidate { swarm, joining, lot, is_neighbour };
         if !invitation.is_for(&peer) {
-            // A larger swarm or a fuller machine only has more peers that come first.
+            // A larger swarm only has more peers that come first.
             return false;
         }
         if own.is_none() {
             peer.swarm = swarm.max(self.node.net.swarm_size().await);
-        }
-        if own_nodes::runs_here(&location.node) {
-            let nodes = self.node.net.nodes_on_machine().await;
-            peer.nodes_per_core = nodes as f64 / online_cpus() as f64;
         }
         invitation.is_for(&peer)
     }
@@ -294,12 +287,13 @@ impl EventLoop {
         let (blobs, net) = (Arc::clone(&self.node.blobs), self.node.net.clone());
         let payer = Some(announcement.manifest().author);
         let source = Source { blobs, net, holders, shared: true, payer };
+        let program = self.recent_programs.get(announcement.manifest().program);
         self.tasks.spawn_event(async move {
             if let Some(author) = author {
                 source.net.add_address(author, addresses).await;
             }
             let assets = tokio::select! {
-                assets = Assets::fetch(&source, announcement.manifest()) => assets,
+                assets = Assets::fetch(&source, announcement.manifest(), program) => assets,
                 () = source.ended() => return None,
             };
             Some(TaskEvent::Fetched { announcement: Box::new(announcement), assets })

@@ -194,7 +194,7 @@ impl EventLoop {
         };
         let (net, holders) = (self.node.net.clone(), watch::channel(Holders::default()).1);
         let source = Source { blobs, net, holders, shared: true, payer: Some(manifest.author) };
-        Ok(Assets::fetch(&source, &manifest).await.ok())
+        Ok(Assets::fetch(&source, &manifest, None).await.ok())
     }
 
     /// Deletes the jobs of earlier runs whose authors have been absent for too long, or have closed

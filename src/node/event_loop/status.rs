@@ -8,6 +8,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::job_table::JobTable;
+use super::local::LocalNode;
 use crate::node::governor::Lent;
 use crate::node::job::JobState;
 use crate::node::reports::ProgressGauges;
@@ -159,7 +160,7 @@ impl StatusBoard {
 }
 
 /// Updates a job's progress report, and the list of nodes that may have the job's blobs.
-pub(super) fn refresh(state: &mut JobState, connected: &HashSet<NodeId>) {
+pub(super) fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSet<NodeId>) {
     let author = state.author_node;
     let is_connected = author.is_some_and(|node| connected.contains(&node));
     if state.author.is_some() || !state.location.left && is_connected {
@@ -176,7 +177,13 @@ pub(super) fn refresh(state: &mut JobState, connected: &HashSet<NodeId>) {
         *known = holders;
         differ
     });
-    if let Some(author) = &state.author {
+    if let Some(author) = &mut state.author {
+        author.usage.sample(
+            node.now(),
+            &view.members,
+            node.net.uploaded(),
+            author.collecting.is_congested(),
+        );
         author.progress.send_replace(author.progress(&state.member, connected.len()));
     }
 }

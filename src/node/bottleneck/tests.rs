@@ -1,0 +1,107 @@
+#![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+use coordinator_free::message::Load;
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Ten seconds of a job on this node and eight peers, each with one core. A chunk takes a second.
+struct Job {
+    /// Number of chunks that each peer has finished.
+    each: u32,
+    /// Number of seconds for which the peers have chunks.
+    supplied: u32,
+    megabytes_per_second: f64,
+    is_congested: bool,
+    chunks: u32,
+    /// Number of chunks that each peer reports as running.
+    running: u32,
+}
+
+const JOB: Job = Job {
+    each: 10,
+    supplied: 10,
+    megabytes_per_second: 0.0,
+    is_congested: false,
+    chunks: 1_000,
+    running: 0,
+};
+
+impl Job {
+    fn line(&self, seconds: u32) -> Option<String> {
+        let (mut usage, mut work) = (Usage::default(), WorkDone::default());
+        let bytes = |second| (f64::from(second) * self.megabytes_per_second * 1e6) as u64;
+        for second in 0..=seconds {
+            let member = |number| MemberView {
+                node: NodeId([number; 32]),
+                load: Load {
+                    threads: 1,
+                    chunk_micros: 1_000_000,
+                    running: self.running,
+                    ..Load::default()
+                },
+                held: u64::from(second <= self.supplied),
+                done: 0,
+                alive: true,
+                silent: Duration::ZERO,
+                behind: second * SECOND,
+            };
+            let members: Vec<MemberView> = (0..=8).map(member).collect();
+            usage.sample(second * SECOND, &members, bytes(second), self.is_congested);
+        }
+        usage.downloaded = bytes(seconds);
+        for number in 0..=8 {
+            let chunks = if number == 0 { 10 } else { self.each };
+            (0..chunks).for_each(|_| work.add(NodeId([number; 32]), SECOND));
+        }
+        usage.bottleneck(&work, self.chunks, 0, 1).map(|it| it.to_string())
+    }
+}
+
+#[test]
+fn the_line_names_the_limit_and_the_gain() {
+    let slow = Job { each: 1, megabytes_per_second: 2.4, ..JOB };
+    for (job, limit, gain) in [
+        (JOB, "the cores limit this job: more machines would help", "9.0 times as"),
+        (
+            Job { each: 9, ..slow },
+            "the cores limit this job: more machines would help",
+            "8.2 times as",
+        ),
+        (
+            Job { ..slow },
+            "the upload (2.4 MB/s) limits this job: 1 of 8 peers can help",
+            "1.8 times as",
+        ),
+        (
+            Job { each: 0, ..slow },
+            "the upload (2.4 MB/s) limits this job: 0 of 8 peers can help",
+            "as",
+        ),
+        (
+            Job { is_congested: true, each: 3, ..slow },
+            "fetching outputs (2.4 MB/s) limits this job: 2 of 8 peers can help",
+            "3.4 times as",
+        ),
+        (Job { chunks: 5, each: 0, ..JOB }, "this job has fewer chunks than there are cores", "as"),
+        (
+            Job { supplied: 2, ..slow },
+            "this job is too short or too uneven to keep its peers busy",
+            "1.8 times as",
+        ),
+    ] {
+        assert_eq!(job.line(10), Some(format!("{limit}; about {gain} fast as this machine alone")));
+    }
+}
+
+#[test]
+fn nothing_is_said_of_a_young_job() {
+    assert_eq!(JOB.line(1), None);
+}
+
+#[test]
+fn chunks_that_still_run_keep_their_peers_busy() {
+    let line = Job { each: 0, running: 1, megabytes_per_second: 2.4, ..JOB }.line(10).unwrap();
+    assert!(line.starts_with("the cores limit"), "{line}");
+}

@@ -1,0 +1,64 @@
+//! Addresses of a job's members. The author's node passes them on, so that members need not search
+//! the DHT for one another. It also remembers them, and dials them when it next starts.
+
+use essaim_jobs::bounds::Text;
+use essaim_jobs::{JobId, NodeId};
+
+use super::EventLoop;
+use crate::net::PeerInfo;
+use crate::node::job::AuthorSide;
+use crate::node::wire::{Added, FELLOW_ADDRESSES, FELLOWS, Fellow};
+use crate::node::write_to_disk;
+use crate::store::write_helpers;
+
+/// Maximum number of a job's workers that the next node in this home dials at its start.
+const REMEMBERED: usize = 32;
+
+impl EventLoop {
+    /// Tells a new member of a job of this node's user where the earlier ones are, and the reverse.
+    /// This is done for the first [`FELLOWS`] members.
+    pub(super) async fn acquaint(&mut self, job: JobId, newcomer: NodeId) {
+        let Some(author) = self.jobs.author_mut(&job) else { return };
+        if author.acquainted.len() >= FELLOWS || !author.acquainted.insert(newcomer) {
+            return;
+        }
+        let mut peers = self.node.net.peers().await;
+        peers.retain(|peer| author.acquainted.contains(&peer.node));
+        let (new, earlier): (Vec<_>, Vec<_>) =
+            peers.iter().map(fellow).partition(|fellow| fellow.node == newcomer);
+        let post = |to, fellows| self.node.post_bytes(to, Added::Fellows { job, fellows }.encode());
+        earlier.iter().for_each(|fellow| post(fellow.node, new.clone()));
+        if !earlier.is_empty() {
+            post(newcomer, earlier);
+        }
+    }
+
+    /// Remembers the addresses of other members, if the author's node of their job names them.
+    pub(super) async fn on_fellows(&self, from: NodeId, job: JobId, fellows: Vec<Fellow>) {
+        if self.jobs.get(&job).is_none_or(|state| state.author_node != Some(from)) {
+            return;
+        }
+        for Fellow { node, addresses } in fellows {
+            let addresses = addresses.iter().filter_map(|text| text.as_str().parse().ok());
+            self.node.net.add_address_from(from, node, addresses.collect()).await;
+        }
+    }
+
+    /// Records where the peers are that have run chunks of an ended job.
+    pub(super) async fn remember_helpers(&self, author: &AuthorSide) {
+        let peers = self.node.net.peers().await.into_iter();
+        let helpers = peers.filter(|peer| author.by.contains_key(&peer.node) && !peer.is_relayed);
+        let addresses = helpers.filter_map(|peer| Some(peer.addresses.first()?.to_vec()));
+        let addresses: Vec<Vec<u8>> = addresses.take(REMEMBERED).collect();
+        if !addresses.is_empty() {
+            let (home, swarm) = (self.node.home.clone(), self.node.swarm);
+            let write = move || write_helpers(&home, &swarm, &addresses);
+            write_to_disk("the workers of a job were not recorded", write).await;
+        }
+    }
+}
+
+fn fellow(peer: &PeerInfo) -> Fellow {
+    let addresses = peer.addresses.iter().filter_map(|at| Text::try_from(at.to_string()).ok());
+    Fellow { node: peer.node, addresses: addresses.take(FELLOW_ADDRESSES).collect() }
+}

@@ -1,0 +1,34 @@
+//! Addresses of the peers that have last worked for this home's user, in one file per swarm.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use essaim_jobs::{decode, encode};
+
+use super::checked_file;
+use super::home::PEERS;
+use crate::private_files;
+
+/// Version of the file's format.
+const VERSION: u16 = 1;
+
+fn path(home: &Path, swarm: &[u8; 32]) -> PathBuf {
+    home.join(PEERS).join(format!("{}.helpers", &blake3::hash(swarm).to_hex()[..16]))
+}
+
+/// Records the addresses, which are in the binary multiaddress format. They only save time, so
+/// nobody waits until they are safe on the disk.
+pub(crate) fn write_helpers(
+    home: &Path,
+    swarm: &[u8; 32],
+    addresses: &[Vec<u8>],
+) -> io::Result<()> {
+    private_files::folder(&home.join(PEERS))?;
+    private_files::write(&path(home, swarm), &checked_file::frame(VERSION, &encode(&addresses)))
+}
+
+/// Returns the recorded addresses. The list is empty if the file is missing or damaged.
+pub(crate) fn read_helpers(home: &Path, swarm: &[u8; 32]) -> Vec<Vec<u8>> {
+    let content = checked_file::read(&path(home, swarm), VERSION).unwrap_or_default();
+    decode(&content, checked_file::MAX_BYTES).unwrap_or_default()
+}
