@@ -1,8 +1,11 @@
 //! Error of a command, with a message, a hint, and an exit status.
 
+use std::error::Error;
 use std::fmt::{self, Display};
+use std::iter::successors;
 
 use essaim_jobs::Diagnostic;
+use rustix::io::Errno;
 
 /// Error of a command, with a message, a hint, and an exit status.
 #[derive(Debug)]
@@ -18,8 +21,14 @@ impl Fail {
         Diagnostic::new(message, hint).into()
     }
 
-    /// Creates an error from the message of `error` and the messages of its causes.
-    pub fn of(error: &dyn std::error::Error, hint: impl Display) -> Fail {
+    /// Creates an error from the message of `error` and the messages of its causes. Any step can
+    /// meet the limit on open files, so that cause has a hint of its own.
+    pub fn of(error: &dyn Error, hint: impl Display) -> Fail {
+        let causes = successors(error.source(), |cause| (*cause).source());
+        let mut codes = causes.filter_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
+        if codes.any(|code| code == Errno::MFILE) {
+            return Diagnostic::of(error, "raise `ulimit -n`").into();
+        }
         Diagnostic::of(error, hint).into()
     }
 
@@ -54,5 +63,22 @@ impl From<Diagnostic> for Fail {
 impl Display for Fail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.diagnostic.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use essaim::store::HomeError;
+
+    use super::*;
+
+    #[test]
+    fn too_many_open_files_have_one_hint_wherever_they_occur() {
+        let hint = |code: Errno| {
+            let error = HomeError::Io { path: "author.key".into(), source: code.into() };
+            Fail::of(&error, "check the folder").parts().1.to_owned()
+        };
+        assert_eq!(hint(Errno::MFILE), "raise `ulimit -n`");
+        assert_eq!(hint(Errno::ACCESS), "check the folder");
     }
 }

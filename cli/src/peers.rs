@@ -16,7 +16,7 @@ use super::format::{coarse_duration, count, size};
 use super::node::{NodeOptions, report_unreached};
 use super::peer_label::{peer_label, peer_name};
 use essaim::net::Found;
-use essaim::node::{self, PeerReputation, Terms};
+use essaim::node::{self, Node, PeerReputation, Terms};
 use essaim::sandbox::Kind;
 use essaim::store::Home;
 
@@ -46,17 +46,7 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     }
     let node = options.start(home, Kind::Process, Terms::always(0, u64::MAX)).await?;
     report_unreached(console, &node);
-    let until = Instant::now() + peers.within;
-    let mut found: BTreeMap<_, Found> = BTreeMap::new();
-    let mut quiet = 0;
-    while Instant::now() < until && quiet < QUIET_QUERIES {
-        let before = found.len();
-        found.extend(node.net().find_spare().await.into_iter().map(|found| (found.node, found)));
-        quiet = if found.len() > before || found.is_empty() { 0 } else { quiet + 1 };
-        if quiet < QUIET_QUERIES {
-            sleep(QUERY_INTERVAL).await;
-        }
-    }
+    let found = find_lenders(&node, peers.within).await;
     let connected = node.net().peers().await.len();
     node.shutdown().await;
     if let Some(name) = &peers.mine {
@@ -67,22 +57,41 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     own.extend(found.keys().copied().filter(node::runs_here));
     report_distrusted(console, &known);
     if found.is_empty() {
-        let message = format!(
-            "no peer of the swarm `{}` lends cores ({} connected)",
-            options.swarm, connected
-        );
-        let hint = match options.internet {
-            Some(_) => {
-                "run `essaim join --internet` on another machine, and search longer: --within 1m"
-            }
-            None => {
-                "run `essaim join` on another machine or in another terminal, or name a peer with \
-                 --peer ADDR"
-            }
-        };
-        return Err(Fail::new(message, hint));
+        return Err(no_lenders(options, connected));
     }
     list(console, &found, &known, &own)
+}
+
+/// Searches for peers that lend cores until no new ones appear, for the time `within` at most.
+pub async fn find_lenders(node: &Node, within: Duration) -> BTreeMap<NodeId, Found> {
+    let until = Instant::now() + within;
+    let mut found: BTreeMap<_, Found> = BTreeMap::new();
+    let mut quiet = 0;
+    while Instant::now() < until && quiet < QUIET_QUERIES {
+        let before = found.len();
+        found.extend(node.net().find_spare().await.into_iter().map(|found| (found.node, found)));
+        quiet = if found.len() > before || found.is_empty() { 0 } else { quiet + 1 };
+        if quiet < QUIET_QUERIES {
+            sleep(QUERY_INTERVAL).await;
+        }
+    }
+    found
+}
+
+/// Returns the error for a swarm in which no peer lends cores.
+pub fn no_lenders(options: &NodeOptions, connected: usize) -> Fail {
+    let message =
+        format!("no peer of the swarm `{}` lends cores ({} connected)", options.swarm, connected);
+    let hint = match options.internet {
+        Some(_) => {
+            "run `essaim join --internet` on another machine, and search longer: --within 1m"
+        }
+        None => {
+            "run `essaim join` on another machine or in another terminal, or name a peer with \
+                 --peer ADDR"
+        }
+    };
+    Fail::new(message, hint)
 }
 
 /// Returns the peer in `nodes` whose identifier begins with `name`.

@@ -257,3 +257,16 @@ proptest! {
         prop_assert!(one == other || one == 2 * other || other == 2 * one, "{} and {}", one, other);
     }
 }
+
+#[test]
+fn each_stranger_gets_enough_chunks_to_make_its_checks_cheap() {
+    // 16 threads share ten seconds of work.
+    let mut sizer = ChunkSizer::new(InputSize::range(10_000));
+    while let Some((_, len)) = sizer.next_trial() {
+        sizer.measured(len, len * MILLI, 8);
+    }
+    let per_thread = |sizer: &ChunkSizer| 10_000 / 16 / sizer.choose(16).block.get();
+    assert!(per_thread(&sizer) < 100, "{}", per_thread(&sizer));
+    sizer.expect_checks();
+    assert!(per_thread(&sizer) >= 200, "{}", per_thread(&sizer));
+}

@@ -185,8 +185,9 @@ fn a_limit_that_is_too_low_is_named() {
         let world = World::new("low-limits");
         let text = format!(r#"{limit}; exec "$essaim" run --no-mdns "$program" ::: 1 2"#);
         let Some(ran) = as_plain_user(&world, &text) else { return };
-        let hint = ran.stderr.split_once("  hint: ").map_or("", |(_, hint)| hint);
-        assert!(ran.status == 1 && hint.contains(named), "{limit}: {}", ran.stderr);
+        // A node that has started names the limit in a warning, because any later step may fail.
+        let is_named = ran.stderr.contains(named) && ran.stderr.contains("  hint: ");
+        assert!(ran.status == 1 && is_named, "{limit}: {}", ran.stderr);
     }
 }
 

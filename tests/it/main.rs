@@ -52,6 +52,7 @@ mod replay;
 mod restarts;
 mod results;
 mod sources;
+mod speed;
 mod splitting;
 mod stranger;
 mod strangers;

@@ -8,6 +8,11 @@ from pathlib import Path
 
 from .systems import LABELS, TITLES
 
+# Greatest ratio between the calibrations before and after a run.
+STEADY = 1.1
+# Greatest efficiency that the noise of a good calibration explains.
+POSSIBLE = 1.03
+
 
 def told(line):
     if "outcome" in line:
@@ -62,6 +67,24 @@ def show(rows, args):
             for row in best_first:
                 label = LABELS[row["system"]] + (", whole command" if row["way"] else "")
                 print(f"  {label:<30}{figures_of(workload, row, rayon, rows)}")
+
+
+def doubts(runs: list[dict]) -> list[str]:
+    """Returns the reasons why the calibration of the efficiencies cannot be believed."""
+    timed = [line for line in runs if "efficiency" in line]
+    unsteady = sum(max(line["before"], line["after"]) > STEADY * min(line["before"], line["after"]) for line in timed)
+    impossible = sum(line["efficiency"] > POSSIBLE for line in timed)
+    reasons = [
+        (unsteady, f"the machine's speed changed by more than {STEADY - 1:.0%} during {unsteady} of {len(timed)} runs"),
+        (impossible, f"{impossible} of {len(timed)} runs were faster than the best possible time"),
+    ]
+    return [text for count, text in reasons if count]
+
+
+def show_doubts(runs: list[dict]) -> None:
+    if reasons := doubts(runs):
+        print(f"\nThe efficiencies cannot be believed: {'; '.join(reasons)}.")
+        print("hint: run the comparison again while the machine is idle")
 
 
 def show_losses(runs):

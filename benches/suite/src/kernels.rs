@@ -22,6 +22,10 @@ const STEPS: u32 = 1_000;
 pub fn run(name: &str, input: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
     match name {
         "spin" => each_line(input, |steps| out.extend_from_slice(&spin(steps).to_le_bytes())),
+        "length" => {
+            out.extend_from_slice(format!("{}\n", input.len()).as_bytes());
+            Ok(())
+        }
         "wordcount" => {
             wordcount(input, out);
             Ok(())

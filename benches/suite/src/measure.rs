@@ -56,6 +56,14 @@ pub enum Progress<'a> {
     Warning(&'a str, &'a str),
 }
 
+impl Progress<'_> {
+    /// Warning that the answers of two rounds differ.
+    pub const UNEQUAL: Progress<'static> = Progress::Warning(
+        "the program does not print the same in each round",
+        "if its output depends on how the input is split, --block SIZE splits it alike each time",
+    );
+}
+
 /// Measures the workloads of the benchmark suite. Native and swarm rounds alternate, so that other
 /// load on the machine slows both. `scratch` is a folder for the program and its inputs.
 ///
@@ -177,10 +185,7 @@ pub async fn measure_program<S: Swarm>(
         for _ in 0..options.rounds {
             let round = Round::of(&swarm.run(job, case.peers, Answer::Joined).await?, case.peers);
             if *answer.get_or_insert(round.answer) != round.answer {
-                progress(Progress::Warning(
-                    "the program does not print the same in each round",
-                    "if its output depends on how the input is split, --block SIZE splits it alike each time",
-                ));
+                progress(Progress::UNEQUAL);
                 answer = Some(round.answer);
             }
             measured.rounds.push(round);
@@ -200,7 +205,7 @@ pub async fn measure_program<S: Swarm>(
 
 /// Converts a workload's input to a command-line argument of `essaim run`. That is a range, or the
 /// path of a file in `scratch`, which is written.
-fn stored(input: &Input, scratch: &Path) -> Result<OsString, Error> {
+pub(crate) fn stored(input: &Input, scratch: &Path) -> Result<OsString, Error> {
     match input {
         Input::Range(end) => Ok(format!("0..{end}").into()),
         Input::Text(text) => {
@@ -211,6 +216,6 @@ fn stored(input: &Input, scratch: &Path) -> Result<OsString, Error> {
     }
 }
 
-fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     std::fs::write(path, bytes).map_err(|error| Error::Write { path: path.to_owned(), error })
 }

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use super::Run;
 use super::values::latency;
 
-/// Measure how much faster programs run on more cores.
+/// Measure how much faster programs run on more cores, or with your other machines.
 ///
 /// essaim starts one process (a peer) per core. The peers run test programs with known results, and
 /// essaim checks every result. For comparison, a single process without essaim does the same work
@@ -32,6 +32,7 @@ Examples:
   essaim bench primes wordcount --html report.html
   essaim bench --simulate 500 primes         predict the speed of 500 peers
   essaim bench --on 1,4 run my.wasm big.txt  measure your own program
+  essaim bench --peers run my.wasm big.txt   the same with your other machines
 
 With --json, the results are printed as JSON."
 )]
@@ -42,7 +43,15 @@ pub struct Bench {
     /// List the test programs, without running them
     #[arg(long)]
     pub list: bool,
-    /// Measure the speed with 1, 4 and 8 cores (for 1,4,8) [default: 1, 2, 4 … up to all cores]
+    /// Measure on this machine alone, and with 1, 2, 4 … other machines of the swarm
+    ///
+    /// Prints the speed-up, what limits the job, the speed and the link of each machine, and the
+    /// size from which on a job gains from them. The default test program is then `n-body`. As with
+    /// `essaim run`, the other machines see the program and its input.
+    #[arg(long = "peers", conflicts_with_all = ["list", "strong", "simulate", "csv", "html"])]
+    pub with_peers: bool,
+    /// Measure the speed with 1, 4 and 8 cores (for 1,4,8), or as many machines with --peers
+    /// [default: 1, 2, 4 … up to all]
     #[arg(long = "on", value_name = "CORES", value_delimiter = ',')]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=64))]
     pub on: Vec<u16>,

@@ -525,18 +525,13 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
         defaults = defaults.mut_subcommand("run", own);
     }
     let configured = config.show(&defaults, &matches);
-    let trust = matches.subcommand_matches("run").and_then(|run| run.value_source("trust"));
+    let with_run = matches.subcommand_matches("bench").unwrap_or(&matches);
+    let trust = with_run.subcommand_matches("run").and_then(|run| run.value_source("trust"));
     let peers_from = matches.value_source("peers");
     let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
     if let Some(contradiction) = mistakes::contradiction(&cli.command) {
         return Err(command.error(ErrorKind::ArgumentConflict, contradiction));
-    }
-    if let Command::Run(run) = &mut cli.command
-        && trusts_all
-        && trust == Some(ValueSource::DefaultValue)
-    {
-        run.checks.trust = TrustArg::Own;
     }
     let run = match &mut cli.command {
         Command::Run(run) => Some(run),
@@ -545,6 +540,9 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     };
     match run {
         Some(run) => {
+            if trusts_all && trust == Some(ValueSource::DefaultValue) {
+                run.checks.trust = TrustArg::Own;
+            }
             let arguments = arguments.unwrap_or_default().into_iter().map(OsString::into_string);
             run.args = arguments.collect::<Result<_, _>>().map_err(|word| {
                 command.error(ErrorKind::InvalidUtf8, format!("the argument {word:?} is not UTF-8"))

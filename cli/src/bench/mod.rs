@@ -1,7 +1,10 @@
 //! `essaim bench`: measures how much faster jobs run with more nodes on this machine. The crate
-//! `essaim_bench` measures the nodes that this module starts.
+//! `essaim_bench` measures the nodes that this module starts. The module `peers` measures the
+//! user's other machines instead.
 
 mod observe;
+mod peers;
+mod peers_report;
 mod swarm;
 
 use std::path::Path;
@@ -10,6 +13,7 @@ use essaim_bench::report::{Machine, Report, Workload};
 use essaim_bench::{Options, Progress, html, workloads};
 use essaim_jobs::{Diagnostic, printable_line};
 use indicatif::{ProgressBar, ProgressStyle};
+use serde::Serialize;
 
 use self::swarm::LocalSwarm;
 use crate::args::Run;
@@ -64,14 +68,18 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
     // If a file were refused after the measurement, the results would be lost.
     let (csv, html) = (bench.csv.as_deref(), bench.html.as_deref());
     check_reports(csv.into_iter().chain(html), own.as_ref())?;
-    let options = options(&bench);
-    let machine = Machine::current(all_cpus());
     let bar = bar(console);
     let progress = |progress: Progress<'_>| show(console, &bar, progress);
-    // Messages about each round would disturb the progress bar.
-    let quiet = Console::new(false, true, 0);
+    if bench.with_peers {
+        let report = peers::measure(console, node, &bench, own.as_ref(), &progress).await;
+        bar.finish_and_clear();
+        let report = report?;
+        return print_report(console, &report, report.text());
+    }
+    let options = options(&bench);
+    let machine = Machine::current(all_cpus());
     let mut interrupts = Interrupts::listen();
-    let mut swarm = LocalSwarm::start(quiet, node).await?;
+    let mut swarm = LocalSwarm::start(node).await?;
     let measured = tokio::select! {
         biased;
         stopped = interrupts.stopped() => Err(stopped),
@@ -86,13 +94,7 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
         Some(peers) => tokio::task::block_in_place(|| report.forecast(peers, bench.latency)),
         None => Ok(()),
     };
-    let printed = if console.is_json() {
-        let json = serde_json::to_string(&report)
-            .map_err(|error| Fail::new(error, "please report the error"))?;
-        print(&format!("{json}\n"))
-    } else {
-        print(&essaim_bench::table(&report))
-    };
+    let printed = print_report(console, &report, essaim_bench::table(&report));
     if let Some(doubts) = report.doubts() {
         console.warn(&doubts, "doubts");
     }
@@ -192,6 +194,13 @@ fn write(path: Option<&Path>, content: impl FnOnce() -> Result<Vec<u8>, Fail>) -
 
 fn unwritable(path: &Path, error: std::io::Error) -> Fail {
     essaim_bench::Error::Write { path: path.to_owned(), error }.into()
+}
+
+/// Prints a report as `text`, or as JSON if the user has asked for that.
+fn print_report(console: Console, report: &impl Serialize, text: String) -> Result<(), Fail> {
+    let json =
+        || serde_json::to_string(report).map_err(|e| Fail::new(e, "please report the error"));
+    print(&if console.is_json() { json()? } else { text })
 }
 
 /// Prints `text` to standard output.

@@ -6,6 +6,7 @@ use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
 use essaim_bench::{Answer, Arrival, Observation};
 use essaim_jobs::NodeId;
+use tokio::time::timeout;
 
 use crate::console::Console;
 use crate::fail::Fail;
@@ -13,44 +14,66 @@ use crate::format::chunk;
 use crate::options::RunOptions;
 use crate::peer_label::place;
 use crate::run::{Invocation, Plan};
-use essaim::node::{ChunkLabels, Job, Node, Segment};
+use essaim::node::{Bottleneck, ChunkLabels, Job, Node, Segment};
 
-/// Runs a job once for a measurement, and returns its result and timing. The job is deleted
-/// afterwards.
-///
-/// # Errors
-/// Returns an error if the input cannot be split, or the job fails.
-pub async fn observe(
-    console: Console,
-    author: &Node,
-    options: &RunOptions,
-    peers: u16,
-    answer: Answer,
-) -> Result<Observation, Fail> {
-    let began = Instant::now();
-    let plan = tokio::task::block_in_place(|| {
-        Plan::new(console, options, Invocation::new(options)?, author.home(), &|| peers.into())
-    })?;
-    let splitting = began.elapsed();
-    let (template, _, draft, _) = plan.into_template(options.clone());
-    let mut job = author
-        .submit(template.submission(draft, 0))
-        .await
-        .map_err(|error| Fail::of(&error, error.hint()))?;
-    let (id, leg) = (job.id, Segment::of(&job));
-    let watched = leg.clone();
-    let watch = tokio::task::spawn_blocking(move || arrivals(&watched, began + splitting));
-    let ended = (&mut job.ended).await.ok().and_then(|end| end.reason);
-    let arrivals = watch.await.unwrap_or_default();
-    if ended != Some(Reason::Done) {
-        return Err(failure(&mut job, author.net().node()));
+/// Node that runs jobs for a measurement.
+pub struct Observer<'a> {
+    pub author: &'a Node,
+    /// Number of cores for which the chunks are sized.
+    pub cores: u16,
+    /// Time after which a job is cancelled, if any.
+    pub within: Option<Duration>,
+}
+
+/// Result and timing of one job.
+pub struct Observed {
+    pub observation: Observation,
+    pub bottleneck: Option<Bottleneck>,
+}
+
+impl Observer<'_> {
+    pub fn new(author: &Node, cores: u16) -> Observer<'_> {
+        Observer { author, cores, within: None }
     }
-    let chunks = leg.manifest.chunks;
-    let outputs = (0..chunks).map(|chunk| output(&leg, chunk));
-    let answer = tokio::task::block_in_place(|| answer.of(outputs))?;
-    tokio::task::block_in_place(|| author.forget(id))
-        .map_err(|error| Fail::of(&error, error.hint()))?;
-    Ok(Observation { splitting, chunks, arrivals, answer })
+
+    /// Runs a job once, and deletes it afterwards.
+    ///
+    /// # Errors
+    /// Returns an error if the input cannot be split, or the job fails or takes too long.
+    pub async fn observe(&self, options: &RunOptions, answer: Answer) -> Result<Observed, Fail> {
+        let Observer { author, cores, within } = *self;
+        // Messages about each round would disturb the progress bar.
+        let quiet = Console::new(false, true, 0);
+        let began = Instant::now();
+        let plan = tokio::task::block_in_place(|| {
+            Plan::new(quiet, options, Invocation::new(options)?, author.home(), &|| cores.into())
+        })?;
+        let splitting = began.elapsed();
+        let (template, _, draft, _) = plan.into_template(options.clone());
+        let mut job = author
+            .submit(template.submission(draft, 0))
+            .await
+            .map_err(|error| Fail::of(&error, error.hint()))?;
+        let (id, leg) = (job.id, Segment::of(&job));
+        let watched = leg.clone();
+        let watch = tokio::task::spawn_blocking(move || arrivals(&watched, began + splitting));
+        let Ok(ended) = timeout(within.unwrap_or(Duration::MAX), &mut job.ended).await else {
+            author.cancel(id).await;
+            return Err(Fail::new("the job did not finish in time", "try again later"));
+        };
+        let ended = ended.ok().and_then(|end| end.reason);
+        let arrivals = watch.await.unwrap_or_default();
+        if ended != Some(Reason::Done) {
+            return Err(failure(&mut job, author.net().node()));
+        }
+        let chunks = leg.manifest.chunks;
+        let outputs = (0..chunks).map(|chunk| output(&leg, chunk));
+        let answer = tokio::task::block_in_place(|| answer.of(outputs))?;
+        tokio::task::block_in_place(|| author.forget(id))
+            .map_err(|error| Fail::of(&error, error.hint()))?;
+        let observation = Observation { splitting, chunks, arrivals, answer };
+        Ok(Observed { observation, bottleneck: author.bottleneck(id).await })
+    }
 }
 
 /// Returns the error of the failed chunk that ended the job. `me` is this machine's node.

@@ -13,8 +13,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use super::observe::observe;
-use crate::console::Console;
+use super::observe::Observer;
 use crate::fail::Fail;
 use crate::node::NodeOptions;
 use crate::options::{InputOptions, RunOptions};
@@ -30,7 +29,6 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Swarm on this machine: one node that submits jobs, and several single-core workers. The
 /// submitting node lends no core.
 pub struct LocalSwarm {
-    console: Console,
     options: NodeOptions,
     author: Node,
     workers: Vec<Child>,
@@ -42,15 +40,8 @@ impl LocalSwarm {
     ///
     /// # Errors
     /// Returns an error if the node does not start or its folder cannot be created.
-    pub async fn start(console: Console, options: &NodeOptions) -> Result<LocalSwarm, Fail> {
-        let dir = tempfile::tempdir().map_err(|error| {
-            Fail::new(
-                format!("cannot create a folder for the nodes: {error}"),
-                "free some space, or name another folder with TMPDIR",
-            )
-        })?;
-        let home = Home::open(&dir.path().join("author"))
-            .map_err(|error| Fail::of(&error, error.hint()))?;
+    pub async fn start(options: &NodeOptions) -> Result<LocalSwarm, Fail> {
+        let (dir, home) = scratch_home()?;
         let swarm = format!("bench-{}", std::process::id());
         let mut options = options.clone();
         options.swarm =
@@ -62,7 +53,7 @@ impl LocalSwarm {
         options.internet = None;
         let terms = Terms::always(0, essaim::machine::half_memory());
         let author = options.start(home, sandbox::Kind::Process, terms).await?;
-        Ok(LocalSwarm { console, options, author, workers: Vec::new(), dir })
+        Ok(LocalSwarm { options, author, workers: Vec::new(), dir })
     }
 
     async fn worker(&self) -> Result<Child, Fail> {
@@ -129,13 +120,7 @@ impl Swarm for LocalSwarm {
     type Error = Fail;
 
     fn job(&self, program: &Path, input: OsString, argument: &str) -> RunOptions {
-        RunOptions {
-            input: InputOptions { files: vec![input], ..InputOptions::default() },
-            args: vec![argument.to_owned()],
-            cpus: Some(0),
-            cache: false,
-            ..RunOptions::new(program.to_owned())
-        }
+        job_of(program, input, argument)
     }
 
     async fn grow(&mut self, peers: u16) -> Result<(), Fail> {
@@ -158,6 +143,33 @@ impl Swarm for LocalSwarm {
     }
 
     async fn run(&self, job: &RunOptions, peers: u16, answer: Answer) -> Result<Observation, Fail> {
-        observe(self.console, &self.author, job, peers, answer).await
+        Ok(Observer::new(&self.author, peers).observe(job, answer).await?.observation)
+    }
+}
+
+/// Creates a temporary folder, with a home for the node that submits jobs.
+///
+/// # Errors
+/// Returns an error if the folder cannot be created.
+pub fn scratch_home() -> Result<(TempDir, Home), Fail> {
+    let dir = tempfile::tempdir().map_err(|error| {
+        Fail::new(
+            format!("cannot create a folder for the nodes: {error}"),
+            "free some space, or name another folder with TMPDIR",
+        )
+    })?;
+    let home =
+        Home::open(&dir.path().join("author")).map_err(|error| Fail::of(&error, error.hint()))?;
+    Ok((dir, home))
+}
+
+/// Returns a job that runs `program` with one argument, and takes no result from the cache.
+pub fn job_of(program: &Path, input: OsString, argument: &str) -> RunOptions {
+    RunOptions {
+        input: InputOptions { files: vec![input], ..InputOptions::default() },
+        args: vec![argument.to_owned()],
+        cpus: Some(0),
+        cache: false,
+        ..RunOptions::new(program.to_owned())
     }
 }

@@ -88,6 +88,9 @@ pub fn sentence(found: &Finding) -> String {
         }
         Cause::NotFinished => format!("{chunk} was not finished when the job ended"),
     };
+    if let Some(speed) = found.words.as_ref().filter(|_| found.is_of_speed()) {
+        text += &format!("; {speed}");
+    }
     if found.passed {
         text += "; it has succeeded on another machine since";
     } else if found.given_up {

@@ -39,9 +39,11 @@ pub struct Explanation {
 impl Explanation {
     /// Puts a finding into words, and completes its hint. `job` is the short identifier of the job.
     pub fn new(finding: Finding, job: &str) -> Explanation {
+        // The sentence includes the words about the speed.
+        let words = finding.words.clone().filter(|_| !finding.is_of_speed());
         Explanation {
             line: sentence(&finding),
-            finding: Finding { hint: Some(hint(&finding, job)), ..finding },
+            finding: Finding { hint: Some(hint(&finding, job)), words, ..finding },
         }
     }
 }
@@ -139,11 +141,12 @@ impl Report {
         let (job, mut hints) = (short(&self.job), Vec::new());
         let mut text = format!("job {job} {}: {}", printable_line(&self.name), self.progress);
         for finding in &self.findings {
-            text += &format!("\n  {}: {}", finding.cause.name(), sentence(finding));
+            let Explanation { finding, line } = Explanation::new(finding.clone(), job);
+            text += &format!("\n  {}: {line}", finding.cause.name());
             for line in finding.words.iter().flat_map(|words| words.lines()) {
                 text += &format!("\n    | {line}");
             }
-            let hint = hint(finding, job);
+            let hint = finding.hint.unwrap_or_default();
             let new = if hints.contains(&hint) { "" } else { hint.as_str() };
             text = Diagnostic::new(text, new).indented(4);
             hints.push(hint);

@@ -5,7 +5,7 @@ use std::path::{PathBuf, absolute};
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim_jobs::{BlobId, Halt, Limits, encode};
+use essaim_jobs::{BlobId, Halt, Limits, Trust, encode};
 use essaim_worker::{Engine, EngineConfig, JobSpec, Mode};
 use serde_json::json;
 
@@ -18,7 +18,7 @@ use super::output::folded_in_order;
 use super::program::CheckedProgram;
 use super::remembered::Remembered;
 use super::template::JobTemplate;
-use super::trial::Trial;
+use super::trial::{Threads, Trial};
 use super::writes;
 use crate::console::Console;
 use crate::fail::Fail;
@@ -61,7 +61,7 @@ impl Plan {
         options: &RunOptions,
         invocation: Invocation,
         home: &Home,
-        threads: &(dyn Fn() -> u32 + Sync),
+        threads: &(dyn Fn() -> Threads + Sync),
     ) -> Result<Plan, Fail> {
         let Invocation { program, script, args, data, files, method, command, sources, mut used } =
             invocation;
@@ -107,6 +107,7 @@ impl Plan {
             program: &program,
             spec,
             threads,
+            is_audited: options.trust == Trust::Audit && options.copies == 1,
             sizes,
             home: Some(home),
             work,

@@ -4,8 +4,6 @@
 use std::io;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +11,7 @@ use essaim_jobs::split::{Block, ChunkSize, ChunkSizer, InputSize};
 use essaim_jobs::{ChunkInput, Diagnostic, printable_line};
 use essaim_worker::{ChunkSpec, Failure, JobSpec, Outcome, StopFlag, on_large_stack};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use super::program::CheckedProgram;
@@ -20,7 +19,7 @@ use super::remembered::Remembered;
 use crate::fail::Fail;
 use crate::format::{self, chunk, count, exact_duration, running_time, size};
 use essaim::net;
-use essaim::node::{ChunkLabel, TextPosition};
+use essaim::node::{ChunkLabel, TextPosition, reputations, runs_here};
 use essaim::store::{ChunkSizeKey, Home, SavedJob, Store, StoreError, StoredChunkSize};
 
 /// Time limit for trying the first chunk after a sample has failed, in milliseconds.
@@ -138,30 +137,45 @@ impl SizeChoice {
     }
 }
 
-/// Number of threads that may work on a job, on this machine and on its peers.
+/// Threads that may work on a job.
+#[derive(Clone, Copy, Debug)]
+pub struct Threads {
+    pub count: u32,
+    /// True if a peer on another machine is connected.
+    pub are_elsewhere: bool,
+}
+
+impl From<u16> for Threads {
+    fn from(count: u16) -> Threads {
+        Threads { count: count.into(), are_elsewhere: false }
+    }
+}
+
+/// Search for the threads that may work on a job, on this machine and on its peers.
 pub struct ThreadCount {
-    own: u16,
-    peers: Arc<AtomicU32>,
+    known: watch::Receiver<Threads>,
     search: AbortHandle,
 }
 
 impl ThreadCount {
     /// Starts counting the cores of peers in the background.
     pub fn start(net: net::Handle, own: u16) -> ThreadCount {
-        let peers = Arc::new(AtomicU32::new(0));
-        let found = Arc::clone(&peers);
+        let (found, known) = watch::channel(Threads::from(own));
         let search = tokio::spawn(async move {
             loop {
-                found.fetch_max(net.estimate_cores().await, Ordering::Relaxed);
+                let are_elsewhere = net.peers().await.iter().any(|peer| !runs_here(&peer.node));
+                found.send_modify(|known| known.are_elsewhere |= are_elsewhere);
+                let count = net.estimate_cores().await.saturating_add(own.into());
+                found.send_modify(|known| known.count = known.count.max(count));
                 tokio::time::sleep(SEARCH_INTERVAL).await;
             }
         });
-        ThreadCount { own, peers, search: search.abort_handle() }
+        ThreadCount { known, search: search.abort_handle() }
     }
 
-    /// Returns the number of threads found so far for working on the job.
-    pub fn known(&self) -> u32 {
-        u32::from(self.own).saturating_add(self.peers.load(Ordering::Relaxed))
+    /// Returns the threads found so far.
+    pub fn known(&self) -> Threads {
+        *self.known.borrow()
     }
 }
 
@@ -177,8 +191,10 @@ pub struct Trial<'a> {
     pub program: &'a CheckedProgram,
     /// Arguments, environment, data and limits of the program.
     pub spec: JobSpec,
-    /// Number of threads that may work on the job.
-    pub threads: &'a (dyn Fn() -> u32 + Sync),
+    /// Threads that may work on the job.
+    pub threads: &'a (dyn Fn() -> Threads + Sync),
+    /// True if a sample of other machines' results is checked.
+    pub is_audited: bool,
     /// Store for remembering chunk sizes; `None` if they are not remembered.
     pub sizes: Option<&'a Store>,
     /// Home with the unfinished jobs that the run might continue.
@@ -236,7 +252,13 @@ impl Trial<'_> {
         if tried.is_err() {
             sizer.trial_failed();
         }
-        let ChunkSize { block, nanos, is_measured } = sizer.choose((self.threads)());
+        let threads = (self.threads)();
+        // Distant peers connect only after the trial, but those of earlier jobs are known.
+        let has_met = |home| reputations(home).is_ok_and(|peers| !peers.is_empty());
+        if self.is_audited && (threads.are_elsewhere || self.home.is_some_and(has_met)) {
+            sizer.expect_checks();
+        }
+        let ChunkSize { block, nanos, is_measured } = sizer.choose(threads.count);
         let failure = tried.ok().flatten();
         if failure.is_some() && self.ends_at_failure {
             let is_text = unit == "bytes";

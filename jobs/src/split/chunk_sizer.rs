@@ -35,6 +35,8 @@ const ITEM_PER_START: u64 = 32;
 /// Target number of chunks per thread. With this number, differences in load between threads even
 /// out at the end.
 const CHUNKS_PER_THREAD: f64 = 240.0;
+/// Number of a stranger's chunks that are run again before its results are believed.
+const CHECKED_CHUNKS: f64 = 40.0;
 /// Minimum number of threads assumed when the chunk length is calculated. Fewer may be known, but
 /// more may join.
 const MIN_THREADS: u32 = 8;
@@ -172,6 +174,8 @@ pub struct ChunkSizer {
     is_expensive: bool,
     /// CPU time of the program for an empty input, in nanoseconds, if it was measured.
     empty_nanos: Option<u64>,
+    /// Time that each thread loses whatever the size of the chunks, as a number of chunks.
+    lost_chunks: f64,
 }
 
 impl ChunkSizer {
@@ -179,7 +183,19 @@ impl ChunkSizer {
     #[must_use]
     pub fn new(input: InputSize) -> ChunkSizer {
         let is_over = input.here <= 1;
-        ChunkSizer { input, trials: Vec::new(), is_over, is_expensive: false, empty_nanos: None }
+        ChunkSizer {
+            input,
+            trials: Vec::new(),
+            is_over,
+            is_expensive: false,
+            empty_nanos: None,
+            lost_chunks: 0.5,
+        }
+    }
+
+    /// Chooses smaller chunks, because a sample of strangers' results will be checked.
+    pub fn expect_checks(&mut self) {
+        self.lost_chunks = CHECKED_CHUNKS;
     }
 
     /// True if the program should run on an empty input before the first trial run.
@@ -407,8 +423,9 @@ impl ChunkSizer {
         };
         let a_thread = rate * total as f64 / f64::from(threads.max(MIN_THREADS));
         let even = a_thread / CHUNKS_PER_THREAD;
-        let chunk =
-            even.max((2.0 * overhead * a_thread).sqrt()).min(MAX_CHUNK_NANOS.max(50.0 * overhead));
+        let chunk = even
+            .max((overhead * a_thread / self.lost_chunks).sqrt())
+            .min(MAX_CHUNK_NANOS.max(50.0 * overhead));
         chunk.max(MIN_CHUNK_NANOS) / rate
     }
 

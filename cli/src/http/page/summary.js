@@ -1,6 +1,6 @@
 // Trust, cost and worth of a job in plain sentences. A sentence is left out if the node lacks the numbers for it.
 
-import { count, number, percent, rounded, runningTime, size } from "./format.js";
+import { capitalized, count, number, percent, rounded, runningTime, size } from "./format.js";
 import { Card } from "./parts.js";
 import { html } from "./vendor/htm-preact.js";
 
@@ -37,7 +37,7 @@ function cost({ cpu_seconds, bytes_in, bytes_out, peers }) {
   ];
 }
 
-function worth({ cpu_seconds, seconds, peers, samples }) {
+function worth({ cpu_seconds, seconds, peers, samples, bottleneck }) {
   const [all, others] = [peers, peers.filter((peer) => !peer.here)].map((some) => sum(some, "sealed"));
   const speedup = cpu_seconds / seconds;
   // After an attach, the CPU time includes work from before `seconds` began. The ratio then exceeds the number of cores.
@@ -48,6 +48,7 @@ function worth({ cpu_seconds, seconds, peers, samples }) {
   const sentences = [
     comparable && `${runningTime(cpu_seconds)} of work took ${runningTime(seconds)}. ${comparison}`,
     all > 0 && (others ? `Other machines ran ${percent(others, all)} of the finished chunks.` : "No other machine has helped."),
+    bottleneck && `${capitalized(bottleneck)}.`,
   ];
   return sentences.some(Boolean) ? sentences : ["No chunk is finished, so there is nothing to compare."];
 }

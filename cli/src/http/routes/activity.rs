@@ -71,6 +71,9 @@ pub struct Activity {
     seconds: f64,
     /// Processor time of the sealed chunks, in seconds; 0 if unknown.
     cpu_seconds: f64,
+    /// Sentence about the limit of the job's speed, and the gain from other machines. It is null
+    /// for a job without peers, and for one of less than two seconds.
+    bottleneck: Option<String>,
     checks: CheckCounts,
     /// Size of the messages received for the job, in bytes. Files are not included.
     bytes_in: u64,
@@ -179,6 +182,7 @@ pub async fn show_activity(
     Path(path): Path<JobPath>,
 ) -> Result<Json<Activity>, Problem> {
     let job = api.monitor.find(&path.job).await?.summary.job;
+    let bottleneck = api.monitor.node.bottleneck(job).await.map(|found| found.to_string());
     let record = api.monitor.record(job).await?;
     let (tally, options, me) =
         (&record.tally, &record.manifest.options, api.monitor.node.net().node());
@@ -204,6 +208,7 @@ pub async fn show_activity(
         reduces: options.reduces,
         seconds: tally.seconds(),
         cpu_seconds: tally.cpu_micros as f64 / 1e6,
+        bottleneck,
         checks: CheckCounts { checked, again, unchecked, held, wrong_peers },
         bytes_in: record.traffic.bytes_in,
         bytes_out: record.traffic.bytes_out,

@@ -140,6 +140,7 @@ pub async fn follow_to_end(
         tokio::task::block_in_place(|| segments.latest_jobs().into_iter().for_each(record));
     }
     let (total, combined) = (segments.total(), segments.combined());
+    let bottleneck = node.bottleneck(segments.latest()).await;
     let forgotten = segments.forget(&node, matches!(outcome, Err(Stop::Left(_) | Stop::Now(_))));
     match outcome {
         // A dropped node stops at once.
@@ -158,7 +159,12 @@ pub async fn follow_to_end(
         let hint = format!("{}; {remove}", error.hint());
         console.warn(&Diagnostic::new(message, hint), "remains");
     }
-    let summary = Summary { combined, trusts_all, ..summary.without(segments.failures().chunks()) };
+    let summary = Summary {
+        combined,
+        trusts_all,
+        bottleneck,
+        ..summary.without(segments.failures().chunks())
+    };
     let took = began.elapsed();
     let fields = summary.fields(&total, me, took, job_took);
     console.report(summary.text(&total, me, took), "done", fields);

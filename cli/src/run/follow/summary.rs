@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::format::count;
 use crate::peer_label::peer_label;
 use coordinator_free::Checks;
-use essaim::node::End;
+use essaim::node::{Bottleneck, End};
 
 /// Maximum number of peers named in the summary.
 const MAX_NAMED: usize = 8;
@@ -27,6 +27,8 @@ pub struct Summary {
     pub combined: u32,
     /// True if no results of other machines were to be checked.
     pub trusts_all: bool,
+    /// Limit of the speed of the run's last job, if that is known.
+    pub bottleneck: Option<Bottleneck>,
 }
 
 /// Peer that stopped responding during a run.
@@ -65,6 +67,9 @@ impl Summary {
         }
         if self.combined > 0 {
             text.push_str(&format!(", combined in {}", count(self.combined.into(), "chunk")));
+        }
+        if let Some(bottleneck) = &self.bottleneck {
+            text.push_str(&format!("\n  {bottleneck}"));
         }
         if let Some(checks) = checks(&end.progress.checks, end.progress.chunks) {
             text.push_str(&format!("\n  {checks}"));
@@ -114,6 +119,7 @@ impl Summary {
             "lost": lost,
             "retried": self.retried.len() + self.retried_combines,
             "combined": self.combined,
+            "bottleneck": self.bottleneck,
             "checked": end.progress.checks.checked,
             "run_again": end.progress.checks.again,
             "unchecked": end.progress.checks.unchecked,

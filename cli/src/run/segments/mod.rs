@@ -438,6 +438,11 @@ impl Segments {
         self.jobs().map(|job| job.id).chain([self.latest]).collect()
     }
 
+    /// Returns the job that was submitted last.
+    pub fn latest(&self) -> JobId {
+        self.latest
+    }
+
     /// Returns the next unread message about a finished job. `at` is the index of the job.
     pub fn remaining_notice(&mut self, at: usize) -> Option<Notice> {
         self.open[at].job.notices.try_recv().ok()
