@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::message::Load;
 use crate::peer::rate;
 
-/// Least running time of a share. A member's next request is answered sooner.
+/// Least running time of a share. It limits the rate of requests.
 const LEAST: Duration = Duration::from_millis(200);
 /// Maximum size of a share, as a divisor of the chunks that the member has had before. A share
 /// thus takes about this part of the job's time so far, however slow the member's line is.
@@ -35,7 +35,7 @@ pub(crate) fn from_front(ctx: &Context, own: &Chunks, thief: NodeId, load: &Load
     let rate = |load: &Load| rate(load, known.unwrap_or(UNKNOWN_MICROS));
     let peers = ctx.peers.values().filter(|peer| peer.holds()).map(|peer| rate(&peer.load));
     let part = f64::from(mine.queued) * rate(load) / (ROUNDS * (rate(&mine) + peers.sum::<f64>()));
-    let least = (rate(load) * LEAST.as_secs_f64()).min(ROUNDS * part).ceil() as u64;
+    let least = (rate(load) * LEAST.as_secs_f64()).ceil() as u64;
     let most =
         (peer.requests.granted / GROWTH).min(part as u64).max(least).max(load.threads.into());
     // Chunks from the front hold up the output if their inputs or outputs take long to travel.

@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 20] = [
+const RARE: [&str; 21] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -86,6 +86,8 @@ const RARE: [&str; 20] = [
     "18833499734",
     // The author adopts chunks that move between groups while these report.
     "744299932749",
+    // The author has few short chunks left, and a member asks for them again and again.
+    "119501637608",
 ];
 
 fn main() -> ExitCode {
