@@ -33,7 +33,7 @@ pub const STANDBY_MESSAGE_BYTES: usize = 1_024;
 /// Maximum number of members whose addresses one message contains.
 pub const FELLOWS: usize = 64;
 /// Maximum number of network addresses of one member in a message.
-pub const FELLOW_ADDRESSES: usize = 4;
+pub const FELLOW_ADDRESSES: usize = 8;
 /// First byte of an [`Added`] message. No variant of [`Direct`] has this index.
 const ADDED: u8 = 6;
 /// Maximum size of an encoded job announcement, in bytes.

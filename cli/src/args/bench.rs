@@ -47,8 +47,9 @@ pub struct Bench {
     ///
     /// Prints the speed-up, what limits the job, the speed and the link of each machine, and the
     /// size from which on a job gains from them. The default test program is then `n-body`. As with
-    /// `essaim run`, the other machines see the program and its input.
-    #[arg(long = "peers", conflicts_with_all = ["list", "strong", "simulate", "csv", "html"])]
+    /// `essaim run`, the other machines see the program and its input. Each measurement begins with
+    /// a round that is not counted. There is no report as CSV or HTML, and no simulation.
+    #[arg(long = "peers", conflicts_with_all = ["list", "strong", "simulate", "latency", "csv", "html"])]
     pub with_peers: bool,
     /// Measure the speed with 1, 4 and 8 cores (for 1,4,8), or as many machines with --peers
     /// [default: 1, 2, 4 … up to all]

@@ -59,7 +59,7 @@ impl Observer<'_> {
         let watch = tokio::task::spawn_blocking(move || arrivals(&watched, began + splitting));
         let Ok(ended) = timeout(within.unwrap_or(Duration::MAX), &mut job.ended).await else {
             author.cancel(id).await;
-            return Err(Fail::new("the job did not finish in time", "try again later"));
+            return Err(Fail::new("a test job did not finish in time", "try again later"));
         };
         let ended = ended.ok().and_then(|end| end.reason);
         let arrivals = watch.await.unwrap_or_default();

@@ -59,6 +59,10 @@ pub async fn measure(
         let message = "--peers compares with this machine alone, which runs nothing with --cpus 0";
         return Err(Fail::new(message, "leave out --cpus, or give --cpus 1").with_status(2));
     }
+    if own.is_some_and(|run| run.dry_run || run.detach) {
+        let message = "`essaim bench --peers` runs its jobs to their end";
+        return Err(Fail::new(message, "leave out --dry-run and --detach").with_status(2));
+    }
     let mut interrupts = Interrupts::listen();
     let (dir, home) = scratch_home()?;
     let node = options.start(home, Kind::Process, node::terms(cores, false)).await?;
@@ -92,6 +96,10 @@ impl Trial<'_> {
         let most = machines.len() as u16;
         let mut counts =
             if self.bench.on.is_empty() { Options::doubling(most) } else { self.bench.on.clone() };
+        if counts.iter().any(|peers| *peers > most) {
+            let message = format!("only {} can be measured", count(most.into(), "peer"));
+            (self.progress)(Progress::Warning(&message, "`essaim peers` lists the machines"));
+        }
         counts = counts.into_iter().map(|peers| peers.min(most)).chain([0]).collect();
         counts.sort_unstable();
         counts.dedup();
@@ -117,6 +125,7 @@ impl Trial<'_> {
 
     /// Finds the machines that lend cores, and measures their links. The nearest one comes first.
     async fn machines(&self) -> Result<Vec<Machine>, Fail> {
+        (self.progress)(Progress::Case("the swarm"));
         let mut found: Vec<Found> = find_lenders(self.node, SEARCH).await.into_values().collect();
         found.sort_by_key(|found| found.rtt);
         found.truncate(MACHINES);
@@ -127,7 +136,7 @@ impl Trial<'_> {
             let label = peer_label(&found.node);
             (self.progress)(Progress::Case(&format!("the link to {label}")));
             self.node.only_with([found.node]).await;
-            match self.link().await {
+            match self.link(found).await {
                 Ok((start_seconds, bytes_per_second)) => {
                     machines.push(Machine::new(found, start_seconds, bytes_per_second));
                 }
@@ -146,7 +155,10 @@ impl Trial<'_> {
 
     /// Returns the seconds of a job without work on the chosen peer, and the speed of its inputs in
     /// bytes per second.
-    async fn link(&self) -> Result<(f64, f64), Fail> {
+    async fn link(&self, peer: &Found) -> Result<(f64, f64), Fail> {
+        if peer.advert.cores_spare == 0 {
+            return Err(Fail::new("none of its cores is free", ""));
+        }
         // Not counted: the peer fetches and compiles the program.
         self.transfer(1).await?;
         let start = self.transfer(1).await?;
@@ -187,7 +199,7 @@ impl Trial<'_> {
         machines: &[Machine],
         counts: &[u16],
     ) -> Result<Workload, Fail> {
-        let (mut runs, mut first_answer, mut work) = (Vec::new(), None, BTreeMap::new());
+        let (mut runs, mut answers, mut work) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         for &peers in counts {
             let chosen = &machines[..peers.into()];
             self.node.only_with(chosen.iter().map(|machine| machine.node)).await;
@@ -204,14 +216,19 @@ impl Trial<'_> {
                 rounds.push(observer.observe(job, answer).await?);
                 (self.progress)(Progress::Round);
             }
-            let answers = rounds.iter().map(|round| round.observation.answer);
-            if answers.into_iter().any(|hash| *first_answer.get_or_insert(hash) != hash) {
+            // Outputs can be compared only if the input was split alike.
+            let mut differs = |Observation { chunks, answer, .. }: &Observation| {
+                *answers.entry(*chunks).or_insert(*answer) != *answer
+            };
+            if rounds.iter().any(|round| differs(&round.observation)) {
                 (self.progress)(Progress::UNEQUAL);
             }
             rounds.sort_by_key(|round| took(&round.observation));
             let Observed { observation, bottleneck } = rounds.swap_remove(rounds.len() / 2);
-            runs.push(Run::new(peers, took(&observation), bottleneck, runs.first()));
             work = work_of(&observation);
+            let working = chosen.iter().filter(|machine| work.contains_key(&machine.node)).count();
+            let peers = [peers, working as u16];
+            runs.push(Run::new(peers, took(&observation), bottleneck, runs.first()));
         }
         Ok(Workload::new(name, runs, &work, self.node.net().node(), machines))
     }

@@ -70,28 +70,32 @@ pub struct Workload {
 #[derive(Serialize)]
 pub struct Run {
     peers: u16,
+    /// Number of these peers whose results were used.
+    working: u16,
     seconds: f64,
     speedup: f64,
     bottleneck: Option<Bottleneck>,
 }
 
 impl Run {
-    /// Creates a run that has taken the time `took`. `alone` is the run without peers.
+    /// Creates a run that has taken the time `took`. The numbers are the peers that were invited,
+    /// and those that have worked. `alone` is the run without peers.
     pub fn new(
-        peers: u16,
+        [peers, working]: [u16; 2],
         took: Duration,
         bottleneck: Option<Bottleneck>,
         alone: Option<&Run>,
     ) -> Run {
         let seconds = took.as_secs_f64();
         let speedup = alone.map_or(1.0, |alone| alone.seconds / seconds);
-        Run { peers, seconds, speedup, bottleneck }
+        Run { peers, working, seconds, speedup, bottleneck }
     }
 }
 
 /// Work of one machine in a run.
 #[derive(Serialize)]
 struct Share {
+    peer: String,
     /// Part of all chunks that the machine has run.
     chunks: f64,
     /// Speed of one of its cores, as a multiple of a core here; `None` unless both have run chunks.
@@ -113,6 +117,7 @@ impl Workload {
             work.get(&node).filter(|(_, cpu)| !cpu.is_zero()).map(|(chunks, cpu)| *cpu / *chunks)
         };
         let share = |machine: &Machine| Share {
+            peer: machine.peer.clone(),
             chunks: work
                 .get(&machine.node)
                 .map_or(0.0, |(chunks, _)| f64::from(*chunks) / f64::from(all)),
@@ -125,6 +130,9 @@ impl Workload {
         let ends = runs.first().zip(runs.last());
         let pays_from_seconds =
             ends.and_then(|(alone, all)| pays_from(alone.seconds, all.seconds, start));
+        // A job of less than two chunks cannot be shared.
+        let least = 2.0 * each(me).unwrap_or_default().as_secs_f64();
+        let pays_from_seconds = pays_from_seconds.map(|seconds| seconds.max(least));
         Workload { name, runs, shares: machines.iter().map(share).collect(), pays_from_seconds }
     }
 }
@@ -156,14 +164,18 @@ impl Report {
 impl Workload {
     fn text(&self, machines: &[Machine]) -> String {
         let time = |seconds| running_time(Duration::from_secs_f64(seconds));
-        let mut text = "  peers       time  speed-up  limit\n".to_owned();
-        for Run { peers, seconds, speedup, bottleneck } in &self.runs {
+        let mut text = "  peers  working       time  speed-up  limit\n".to_owned();
+        for Run { peers, working, seconds, speedup, bottleneck } in &self.runs {
             let limit = bottleneck.map(|it| it.cause()).unwrap_or_default();
             text +=
-                format!("  {peers:5} {:>10} {speedup:8.2}×  {limit}", time(*seconds)).trim_end();
+                format!("  {peers:5} {working:8} {:>10} {speedup:8.2}×  {limit}", time(*seconds))
+                    .trim_end();
             text += "\n";
         }
-        text += "\n  cores  round trip        link  speed per core  chunks  peer\n";
+        if self.runs.iter().any(|run| run.peers > 0 && run.bottleneck.is_none()) {
+            text += "  A limit is named if peers work for two seconds: try a larger input or --scale.\n";
+        }
+        text += "\n  cores  round trip        link    core ÷ yours  chunks  peer\n";
         for (machine, share) in machines.iter().zip(&self.shares) {
             text += &format!(
                 "  {:5} {:>11} {:>11} {:>15} {:5.0} %  {}\n",

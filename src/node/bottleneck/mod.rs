@@ -46,7 +46,7 @@ pub struct Bottleneck {
     pub bytes_per_second: Option<u64>,
     /// Number of peers that have lent cores to the job.
     pub peers: u32,
-    /// Number of peers that the job keeps busy on average, rounded.
+    /// Number of peers that the job keeps busy on average, rounded. At least 1 if any has helped.
     pub helping: u32,
     /// CPU time of the finished chunks per core of this machine, divided by the job's time.
     pub gain: f64,
@@ -69,7 +69,9 @@ impl Bottleneck {
             Limit::Upload => line("the upload"),
             Limit::Download => line("fetching outputs"),
             Limit::Chunks => "this job has fewer chunks than there are cores".into(),
-            Limit::Idleness => "this job is too short or too uneven to keep its peers busy".into(),
+            Limit::Idleness => {
+                "peers are often idle: the job is short, or its chunks are tiny or uneven".into()
+            }
         }
     }
 }
@@ -80,6 +82,7 @@ impl fmt::Display for Bottleneck {
         let gain = self.gain;
         match (gain * 10.0).round() as u64 {
             0 => Ok(()),
+            _ if self.helping == 0 => Ok(()),
             10 => write!(f, "; about as fast as this machine alone"),
             _ => write!(f, "; about {gain:.1} times as fast as this machine alone"),
         }
@@ -182,11 +185,13 @@ impl Usage {
             (Limit::Idleness, None)
         };
         let peers = self.peers.len() as u32;
+        let helping = ((ran / self.lent).min(1.0) * f64::from(peers)).round() as u32;
+        let has_helped = self.peers.keys().any(|node| work.chunks_of(node) > 0);
         Some(Bottleneck {
             limit,
             bytes_per_second: bytes.map(|bytes| (bytes as f64 / seconds) as u64),
             peers,
-            helping: ((ran / self.lent).min(1.0) * f64::from(peers)).round() as u32,
+            helping: helping.max(has_helped.into()),
             gain: work.chunk_time().as_secs_f64() * sealed / f64::from(cores.max(1)) / seconds,
         })
     }

@@ -62,36 +62,25 @@ impl Job {
 #[test]
 fn the_line_names_the_limit_and_the_gain() {
     let slow = Job { each: 1, megabytes_per_second: 2.4, ..JOB };
-    for (job, limit, gain) in [
-        (JOB, "the cores limit this job: more machines would help", "9.0 times as"),
+    let cores = "the cores limit this job: more machines would help";
+    let idle = "peers are often idle: the job is short, or its chunks are tiny or uneven";
+    let line =
+        |name, peers| format!("{name} (2.4 MB/s) limits this job: {peers} of 8 peers can help");
+    let gain =
+        |limit: &str, times| format!("{limit}; about {times} times as fast as this machine alone");
+    for (job, expected) in [
+        (JOB, gain(cores, "9.0")),
+        (Job { each: 9, ..slow }, gain(cores, "8.2")),
+        (Job { ..slow }, gain(&line("the upload", 1), "1.8")),
+        (Job { each: 0, ..slow }, line("the upload", 0)),
+        (Job { is_congested: true, each: 3, ..slow }, gain(&line("fetching outputs", 2), "3.4")),
         (
-            Job { each: 9, ..slow },
-            "the cores limit this job: more machines would help",
-            "8.2 times as",
+            Job { chunks: 5, each: 0, ..JOB },
+            "this job has fewer chunks than there are cores".into(),
         ),
-        (
-            Job { ..slow },
-            "the upload (2.4 MB/s) limits this job: 1 of 8 peers can help",
-            "1.8 times as",
-        ),
-        (
-            Job { each: 0, ..slow },
-            "the upload (2.4 MB/s) limits this job: 0 of 8 peers can help",
-            "as",
-        ),
-        (
-            Job { is_congested: true, each: 3, ..slow },
-            "fetching outputs (2.4 MB/s) limits this job: 2 of 8 peers can help",
-            "3.4 times as",
-        ),
-        (Job { chunks: 5, each: 0, ..JOB }, "this job has fewer chunks than there are cores", "as"),
-        (
-            Job { supplied: 2, ..slow },
-            "this job is too short or too uneven to keep its peers busy",
-            "1.8 times as",
-        ),
+        (Job { supplied: 2, ..slow }, gain(idle, "1.8")),
     ] {
-        assert_eq!(job.line(10), Some(format!("{limit}; about {gain} fast as this machine alone")));
+        assert_eq!(job.line(10), Some(expected));
     }
 }
 

@@ -23,11 +23,12 @@ impl EventLoop {
             return;
         }
         let mut peers = self.node.net.peers().await;
-        peers.retain(|peer| author.acquainted.contains(&peer.node));
+        // Until a peer has described itself, nobody can dial its address.
+        peers.retain(|peer| author.acquainted.contains(&peer.node) && !peer.agent.is_empty());
         let (new, earlier): (Vec<_>, Vec<_>) =
             peers.iter().map(fellow).partition(|fellow| fellow.node == newcomer);
         let post = |to, fellows| self.node.post_bytes(to, Added::Fellows { job, fellows }.encode());
-        earlier.iter().for_each(|fellow| post(fellow.node, new.clone()));
+        earlier.iter().filter(|_| !new.is_empty()).for_each(|to| post(to.node, new.clone()));
         if !earlier.is_empty() {
             post(newcomer, earlier);
         }
