@@ -150,8 +150,8 @@ pub fn plants() -> Vec<Plant> {
             what: "orphaned chunks are not adopted",
             edits: &[Edit {
                 file: "coordinator-free/src/takeover.rs",
-                old: "if enough { ripe } else { ChunkSet::new() }",
-                new: "let _ = (enough, ripe); ChunkSet::new()",
+                old: "if !enough || ripe.is_empty() {",
+                new: "if true || !enough || ripe.is_empty() {",
             }],
             sim: "--seeds 40 --with author-restart",
         },
@@ -170,8 +170,8 @@ pub fn plants() -> Vec<Plant> {
             what: "if two members hold one chunk, neither yields",
             edits: &[Edit {
                 file: "coordinator-free/src/member/pulse.rs",
-                old: "if !lost.is_empty() { let (_, stop) = self.chunks.give_up(&lost);",
-                new: "if false { let (_, stop) = self.chunks.give_up(&lost);",
+                old: "self.yield_chunks(&lost);",
+                new: "let _ = lost;",
             }],
             sim: "--seeds 100 --with partition",
         },
