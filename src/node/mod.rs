@@ -138,6 +138,7 @@ impl Node {
         let peers_dir = Some(config.home.peers_dir());
         let swarm = config.swarm.id();
         let filter = GossipFilter::new(swarm);
+        let search = format!("{:?}", (config.mdns, config.internet.is_some(), &config.peers));
         let seeks_peers = config.mdns || config.internet.is_some() || !config.peers.is_empty();
         let (net, events) = net::start(net::Config {
             seed,
@@ -156,7 +157,8 @@ impl Node {
         })
         .await?;
         if seeks_peers {
-            let helpers = crate::store::read_helpers(config.home.dir(), &swarm).into_iter();
+            let helpers =
+                crate::store::read_helpers(config.home.dir(), &swarm, &search).into_iter();
             net.try_addresses(helpers.filter_map(|address| address.try_into().ok()).collect())
                 .await;
         }
@@ -172,6 +174,7 @@ impl Node {
             alarm: alarm.clone(),
             net: net.clone(),
             swarm,
+            search,
             incarnation,
             closed,
             keypair,

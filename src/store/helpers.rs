@@ -17,18 +17,23 @@ fn path(home: &Path, swarm: &[u8; 32]) -> PathBuf {
 }
 
 /// Records the addresses, which are in the binary multiaddress format. They only save time, so
-/// nobody waits until they are safe on the disk.
+/// nobody waits until they are safe on the disk. `search` describes how the node has found peers.
 pub(crate) fn write_helpers(
     home: &Path,
     swarm: &[u8; 32],
+    search: &str,
     addresses: &[Vec<u8>],
 ) -> io::Result<()> {
     private_files::folder(&home.join(PEERS))?;
-    private_files::write(&path(home, swarm), &checked_file::frame(VERSION, &encode(&addresses)))
+    let content = encode(&(search, addresses));
+    private_files::write(&path(home, swarm), &checked_file::frame(VERSION, &content))
 }
 
-/// Returns the recorded addresses. The list is empty if the file is missing or damaged.
-pub(crate) fn read_helpers(home: &Path, swarm: &[u8; 32]) -> Vec<Vec<u8>> {
+/// Returns the addresses that the same search has found. A user who names other peers may not want
+/// the former ones to see a job. The list is also empty if the file is missing or damaged.
+pub(crate) fn read_helpers(home: &Path, swarm: &[u8; 32], search: &str) -> Vec<Vec<u8>> {
     let content = checked_file::read(&path(home, swarm), VERSION).unwrap_or_default();
-    decode(&content, checked_file::MAX_BYTES).unwrap_or_default()
+    let (recorded, addresses): (String, _) =
+        decode(&content, checked_file::MAX_BYTES).unwrap_or_default();
+    if recorded == search { addresses } else { Vec::new() }
 }

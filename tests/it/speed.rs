@@ -12,18 +12,22 @@ use crate::bare_net::BareNode;
 use essaim_test_support::{Worker, World, guest, run, spawn, submitted};
 
 #[test]
-fn an_author_dials_the_workers_of_its_last_job() {
+fn an_author_dials_the_workers_of_its_last_job_unless_it_names_other_peers() {
     let world = World::new("recalled");
     let worker = Worker::start(world.alone("join"));
-    let chunks_by_worker = |peer: &str| {
+    let run_with = |peer: &str, values: &[&str]| {
         let mut command = world.author("run");
-        command.args(["--cpus", "0", "--no-cache", "--peer", peer]).arg(guest("nothing"));
-        run(command.args([":::", "1"]), b"").well().event("done")["by"][&worker.peer].clone()
+        command.args(["--cpus", "0", "--no-cache", "--peer", peer]).arg(guest("slow"));
+        run(command.arg(":::").args(values), b"").well().event("done")["by"].clone()
     };
-    assert_eq!(chunks_by_worker(&worker.address), 1);
-    // The only peer that the command names knows no worker.
-    let bystander = BareNode::start(&world, &[]);
-    assert_eq!(chunks_by_worker(&bystander.net.addresses()[0].to_string()), 1);
+    let mut hub = BareNode::start(&world, &[&worker.address]);
+    hub.meets();
+    let address = hub.net.addresses()[0].to_string();
+    assert_eq!(run_with(&address, &["1"])[&worker.peer], 1);
+    drop(hub);
+    assert_eq!(run_with(&address, &["2"])[&worker.peer], 1, "no other node knows the worker");
+    let other = Worker::start(world.alone("join"));
+    assert_eq!(run_with(&other.address, &["3"; 20])[&other.peer], 20);
 }
 
 #[test]

@@ -53,7 +53,8 @@ impl EventLoop {
         let addresses: Vec<Vec<u8>> = addresses.take(REMEMBERED).collect();
         if !addresses.is_empty() {
             let (home, swarm) = (self.node.home.clone(), self.node.swarm);
-            let write = move || write_helpers(&home, &swarm, &addresses);
+            let search = self.node.search.clone();
+            let write = move || write_helpers(&home, &swarm, &search, &addresses);
             write_to_disk("the workers of a job were not recorded", write).await;
         }
     }

@@ -25,6 +25,8 @@ pub(super) struct LocalNode {
     pub(super) me: NodeId,
     /// Identifier of the swarm.
     pub(super) swarm: [u8; 32],
+    /// Description of the ways in which this node finds peers.
+    pub(super) search: String,
     /// Key pair for signing this node's messages.
     pub(super) keypair: Keypair,
     /// Path of the node's home folder.

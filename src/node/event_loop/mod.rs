@@ -88,6 +88,8 @@ pub struct Parts {
     pub net: net::Handle,
     /// Identifier of the swarm.
     pub swarm: [u8; 32],
+    /// Description of the ways in which the node finds peers.
+    pub search: String,
     /// Number that increases with each restart of the node.
     pub incarnation: u64,
     /// Jobs that their authors have closed while the node ran earlier.
@@ -186,6 +188,7 @@ impl EventLoop {
             alarm,
             net,
             swarm,
+            search,
             incarnation,
             closed,
             keypair,
@@ -226,6 +229,7 @@ impl EventLoop {
                 me: net.node(),
                 net,
                 swarm,
+                search,
                 keypair,
                 home,
                 blobs,
