@@ -1,6 +1,7 @@
 //! Cases that the lab measures.
 
 use crate::lab::{HOME, LAN, Net, SLOW};
+use crate::measure::Round;
 use crate::work::Work;
 
 /// Ideal time of most jobs, in seconds.
@@ -45,6 +46,8 @@ pub struct Case {
     pub trouble: Option<Trouble>,
     /// True if HyperQueue and Dask run the job, too.
     pub has_rivals: bool,
+    /// Test of the chunks and bytes of each round.
+    pub has_right_counts: fn(&Round) -> bool,
 }
 
 impl Case {
@@ -60,6 +63,7 @@ impl Case {
             options: Vec::new(),
             trouble: None,
             has_rivals: true,
+            has_right_counts: |_| true,
         }
     }
 
@@ -72,7 +76,8 @@ impl Case {
     /// Returns the same job on the author's host alone, if that host computes.
     pub fn alone(&self) -> Option<Case> {
         let shares = self.shares[..1].to_vec();
-        (shares[0] > 0.0).then(|| Case { shares, swarm: Swarm::Private, ..self.clone() })
+        let alone = Case { swarm: Swarm::Private, has_right_counts: |_| true, ..self.clone() };
+        (shares[0] > 0.0).then_some(Case { shares, ..alone })
     }
 }
 
@@ -99,6 +104,34 @@ pub fn table() -> Vec<Case> {
         Case { trouble: Some(Trouble::Churn), ..churn },
         Case { trouble: Some(Trouble::PowerCut), ..many("power-cut", HOME, SECONDS) },
         many("short", HOME, 3.0),
+    ]
+}
+
+/// Returns small cases whose counts are tested, however long they take.
+pub fn counts() -> Vec<Case> {
+    let block = |size: &str| vec!["--block".to_owned(), size.to_owned()];
+    let strangers = |name, net, workers: &[f64], swarm| Case {
+        swarm,
+        options: block("5"),
+        has_rivals: false,
+        ..Case::items(name, net, workers, 4.0)
+    };
+    let megabytes_80 = Work::Items { count: 4_000, input: 20_000, output: 0 };
+    vec![
+        Case {
+            options: block("1MB"),
+            // At most an eighth of the input is sent in vain.
+            has_right_counts: |round| round.uploaded <= 80.0 * (round.workers_part + 0.125),
+            ..Case::shared("large-input", HOME, 1.0, 4, megabytes_80)
+        },
+        Case {
+            has_right_counts: |round| round.hosts == 4.0 && round.largest_part < 0.5,
+            ..strangers("known-strangers", HOME, &[2.0 * SHARE; 4], Swarm::Known)
+        },
+        Case {
+            has_right_counts: |round| round.hosts == 1.0,
+            ..strangers("lone-stranger", LAN, &[0.5], Swarm::Public)
+        },
     ]
 }
 

@@ -10,6 +10,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use essaim_test_support::Process;
+use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use tempfile::TempDir;
 
 use crate::cgroups::{Cgroups, Quota};
@@ -41,6 +42,8 @@ pub struct Host {
     pub share: f64,
     pub folder: PathBuf,
     pub quota: Quota,
+    /// Core that the host has for itself, if it has one.
+    core: Option<usize>,
     processes: Mutex<Vec<Process>>,
     pub namespace: Namespace,
 }
@@ -56,18 +59,23 @@ pub struct Lab {
     switch: Namespace,
     pub cgroups: Cgroups,
     folder: TempDir,
+    /// Cores that this thread could use before.
+    cores: CpuSet,
 }
 
 impl Lab {
-    /// Creates a host for each share of a core.
+    /// Creates a host for each share of a core. An author with a whole core has it for itself.
     pub fn new(net: Net, shares: &[f64]) -> Lab {
         let (cgroups, switch) = (Cgroups::enter(), Namespace::new("switch"));
         // The hosts must not wait for one another's writes to a disk.
         let folder = tempfile::tempdir_in("/dev/shm").unwrap();
         switch.ip("link add br0 up type bridge mcast_snooping 0");
-        let mut lab =
-            Lab { net, hosts: Vec::new(), changes: Mutex::default(), switch, cgroups, folder };
+        let cores = sched_getaffinity(None).unwrap();
+        let own_core = (shares[0] >= 1.0).then(|| set_aside(cores)).flatten();
+        let (hosts, changes) = (Vec::new(), Mutex::default());
+        let mut lab = Lab { net, hosts, changes, switch, cgroups, folder, cores };
         shares.iter().for_each(|share| lab.add_host(*share));
+        lab.hosts[0].core = own_core;
         // The kernel's table of neighbours is too small for all pairs of hosts, unless they are fixed.
         let neighbours = lab.hosts.iter().enumerate().map(|(number, host)| {
             format!("neighbour add {} lladdr {} dev eth0\n", host.address, mac(number))
@@ -104,7 +112,16 @@ impl Lab {
             call("tc", &words.split(' ').collect::<Vec<_>>()).unwrap();
         }
         let (quota, processes) = (self.cgroups.quota(&name, share), Mutex::default());
-        self.hosts.push(Host { name, address, share, folder, quota, processes, namespace });
+        self.hosts.push(Host {
+            name,
+            address,
+            share,
+            folder,
+            quota,
+            core: None,
+            processes,
+            namespace,
+        });
     }
 
     pub fn author(&self) -> &Host {
@@ -151,6 +168,7 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
+        sched_setaffinity(None, &self.cores).unwrap();
         // The open files of a delay line would keep its namespaces alive.
         for host in &self.hosts {
             for (namespace, device) in [(&host.namespace, "eth0"), (&self.switch, &host.name)] {
@@ -168,7 +186,11 @@ impl Host {
             exec "$@""#;
         let log = File::options().append(true).create(true).open(self.log()).unwrap();
         let mut command = self.namespace.command("unshare");
-        command.args(["--uts", "sh", "-ec", script, "sh"]).arg(program).env_clear();
+        command.args(["--uts", "sh", "-ec", script, "sh"]).env_clear();
+        if let Some(core) = self.core {
+            command.args(["taskset", "--cpu-list", &core.to_string()]);
+        }
+        command.arg(program);
         command.envs(std::env::vars().filter(|(name, _)| name == "PATH"));
         command.envs(["HOME", "XDG_RUNTIME_DIR", "TMPDIR"].map(|name| (name, &self.folder)));
         // Ctrl-C is for the benchmark, which then removes the lab.
@@ -186,6 +208,14 @@ impl Host {
     pub fn log(&self) -> PathBuf {
         self.folder.join("log")
     }
+}
+
+/// Keeps this thread, and all that it starts, off one of its cores. Returns that core.
+fn set_aside(mut cores: CpuSet) -> Option<usize> {
+    let core = (0..CpuSet::MAX_CPU).find(|core| cores.is_set(*core) && cores.count() > 1)?;
+    cores.unset(core);
+    sched_setaffinity(None, &cores).unwrap();
+    Some(core)
 }
 
 /// Returns the hardware address of a host.

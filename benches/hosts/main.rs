@@ -1,7 +1,7 @@
 //! Benchmark of one job on many hosts, with HyperQueue and Dask beside essaim. The hosts are
 //! network namespaces with CPU quotas, delays and limited links. `README.md` explains the method.
 //!
-//! `cargo bench --bench hosts -- [table|scaling|grid] [--only NAME] [--rounds N]`
+//! `cargo bench --bench hosts -- [table|scaling|grid|counts] [--only NAME] [--rounds N]`
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -38,8 +38,8 @@ use measure::{Round, measure};
 
 const SYSTEMS: [&str; 3] = ["essaim", "hyperqueue", "dask"];
 const HEADING: &str = "\
-| case | system | seconds | ÷ ideal | worst ÷ alone | first result | first line | half printed | fewest hosts | MB uploaded |
-| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |";
+| case | system | seconds | ÷ ideal | worst ÷ alone | at equal speed | first result | first line | half printed | fewest hosts | MB uploaded |
+| --- | --- | --- | --- | --- | --- | --- | --- | --- | --- | --- |";
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
@@ -52,6 +52,8 @@ enum Part {
     Scaling,
     /// Jobs that peers could slow down
     Grid,
+    /// Small jobs whose chunks per host and uploaded bytes are tested
+    Counts,
 }
 
 /// Runs jobs on many simulated hosts, as root.
@@ -97,6 +99,7 @@ fn run(options: &Options) -> Result<(), String> {
         Part::Table => cases::table(),
         Part::Scaling => cases::scaling(),
         Part::Grid => cases::grid(),
+        Part::Counts => cases::counts(),
     };
     let names: Vec<String> = cases.iter().map(|case| case.name.clone()).collect();
     cases.retain(|case| case.name.contains(&options.only));
@@ -114,14 +117,14 @@ fn run(options: &Options) -> Result<(), String> {
     let mut speed_ups = SYSTEMS.map(|name| chart::Line { name: name.into(), points: Vec::new() });
     for case in &cases {
         for system in systems.iter().filter(|name| case.has_rivals || **name == "essaim") {
-            let figures = seconds_alone(case, rounds, &mut alone)
+            let figures = rounds_alone(case, rounds, &mut alone)
                 .and_then(|alone| Ok((measure(case, system, rounds)?, alone)));
             if is_interrupted() {
                 return Err("interrupted".to_owned());
             }
             match figures {
                 Ok((rounds, alone)) => {
-                    println!("| {} | {system} | {} |", case.name, cells(&rounds, alone));
+                    println!("| {} | {system} | {} |", case.name, cells(&rounds, &alone));
                     let hosts = (case.shares.len() - 1) as f64;
                     let speed_up = median(&rounds, |round| hosts * round.ideal / round.seconds);
                     let line = speed_ups.iter_mut().find(|line| line.name == *system).unwrap();
@@ -149,20 +152,19 @@ fn installed(wanted: &[String]) -> Vec<&'static str> {
     there
 }
 
-/// Returns the median time of a job on the author's host alone, if that host computes. `known`
-/// holds the times that were measured before.
-fn seconds_alone(
+/// Returns the rounds of a job on the author's host alone, or none if that host does not compute.
+/// `known` holds those that were measured before.
+fn rounds_alone(
     case: &Case,
     rounds: usize,
-    known: &mut HashMap<String, f64>,
-) -> Result<Option<f64>, String> {
-    let Some(alone) = case.alone() else { return Ok(None) };
+    known: &mut HashMap<String, Vec<Round>>,
+) -> Result<Vec<Round>, String> {
+    let Some(alone) = case.alone() else { return Ok(Vec::new()) };
     let key = format!("{:?} {:?}", alone.work, alone.shares);
     if !known.contains_key(&key) {
-        let rounds = measure(&alone, "essaim", rounds)?;
-        known.insert(key.clone(), median(&rounds, |round| round.seconds));
+        known.insert(key.clone(), measure(&alone, "essaim", rounds)?);
     }
-    Ok(Some(known[&key]))
+    Ok(known[&key].clone())
 }
 
 fn sorted(rounds: &[Round], figure: impl Fn(&Round) -> f64) -> Vec<f64> {
@@ -176,12 +178,16 @@ fn median(rounds: &[Round], figure: impl Fn(&Round) -> f64) -> f64 {
 }
 
 /// Formats the figures of a row. They are medians, except where the heading says otherwise.
-fn cells(rounds: &[Round], alone: Option<f64>) -> String {
-    let worst = sorted(rounds, |round| round.seconds)[rounds.len() - 1];
+fn cells(rounds: &[Round], alone: &[Round]) -> String {
+    let worst = |figure: fn(&Round) -> f64| match alone {
+        [] => "–".to_owned(),
+        _ => format!("{:.2}", sorted(rounds, figure)[rounds.len() - 1] / median(alone, figure)),
+    };
     let cells = [
         format!("{:.1}", median(rounds, |round| round.seconds)),
         format!("{:.2}", median(rounds, |round| round.seconds / round.ideal)),
-        alone.map_or("–".to_owned(), |alone| format!("{:.2}", worst / alone)),
+        worst(|round| round.seconds),
+        worst(|round| round.seconds / round.work),
         format!("{:.1} s", median(rounds, |round| round.first_result)),
         format!("{:.0} %", median(rounds, |round| 100.0 * round.first_line / round.seconds)),
         format!("{:.0} %", median(rounds, |round| 100.0 * round.half_printed / round.seconds)),

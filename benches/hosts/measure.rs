@@ -1,6 +1,6 @@
 //! Runs a case in a lab of its own, and derives the figures of each round.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
@@ -24,6 +24,8 @@ const LOOK: Duration = Duration::from_millis(20);
 pub struct Round {
     pub seconds: f64,
     pub ideal: f64,
+    /// CPU time of the results that were used.
+    pub work: f64,
     /// Time of the first result, whichever it was.
     pub first_result: f64,
     /// Time of the first line of the ordered output.
@@ -32,6 +34,9 @@ pub struct Round {
     pub half_printed: f64,
     /// Number of hosts whose results were used.
     pub hosts: f64,
+    /// Largest part of the chunks that one worker has run, and the part of all workers together.
+    pub largest_part: f64,
+    pub workers_part: f64,
     /// Megabytes that the author's host has sent.
     pub uploaded: f64,
 }
@@ -39,7 +44,7 @@ pub struct Round {
 /// Runs a case with the system `name`, and returns its rounds.
 ///
 /// # Errors
-/// Returns the reason if a job fails, does not end, or has a wrong output.
+/// Returns the reason if a job fails, does not end, or has a wrong output or wrong counts.
 pub fn measure(case: &Case, name: &'static str, rounds: usize) -> Result<Vec<Round>, String> {
     let lab = Lab::new(case.net, &case.shares);
     let job = Job::new(case.work, lab.folder());
@@ -54,7 +59,9 @@ pub fn measure(case: &Case, name: &'static str, rounds: usize) -> Result<Vec<Rou
             let log = std::fs::read_to_string(lab.author().log()).unwrap_or_default();
             format!("{reason}; last message: {}", log.lines().last().unwrap_or("none"))
         });
-        Ok(all?.split_off(before))
+        let all = all?.split_off(before);
+        let wrong = all.iter().find(|round| !(case.has_right_counts)(round)).copied();
+        wrong.map_or(Ok(all), |round| Err(format!("the counts are wrong: {round:?}")))
     };
     if let (Work::Items { count, .. }, false) = (case.work, name == "essaim") {
         return run_all(&Rival::new(&lab, name, count));
@@ -101,13 +108,22 @@ fn round(
         return Err("the output is wrong".to_owned());
     }
     let since = |time: Instant| (time - start).as_secs_f64();
+    let mut parts: BTreeMap<&str, f64> = BTreeMap::new();
+    for host in &ran.hosts {
+        *parts.entry(host).or_default() += 1.0 / ran.hosts.len() as f64;
+    }
+    let of_workers = parts.iter().filter(|(host, _)| !host.ends_with(&lab.author().name));
+    let of_workers = of_workers.map(|(_, part)| *part);
     Ok(Round {
+        work: ran.work,
+        largest_part: of_workers.clone().fold(0.0, f64::max),
+        workers_part: of_workers.sum(),
         seconds: since(ran.ended),
         ideal: lab.ideal(start, ran.work),
         first_result: since(ran.first),
         first_line: since(ran.lines[0].0),
         half_printed: since(ran.lines[ran.lines.len() / 2].0),
-        hosts: ran.hosts.iter().collect::<BTreeSet<_>>().len() as f64,
+        hosts: parts.len() as f64,
         uploaded,
     })
 }

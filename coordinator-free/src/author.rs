@@ -9,6 +9,7 @@ use crate::endgame::Endgame;
 use crate::failures::Failures;
 use crate::invitation::Invitations;
 use crate::seals::Seals;
+use crate::upload::Upload;
 use crate::verification::Verification;
 
 /// State of a job at its author's node: received results, failed chunks, and final outputs.
@@ -19,6 +20,7 @@ pub(crate) struct Author {
     pub(crate) seals: Seals,
     pub(crate) invitations: Invitations,
     pub(crate) endgame: Endgame,
+    pub(crate) upload: Upload,
 }
 
 impl Author {
@@ -30,6 +32,7 @@ impl Author {
             seals: Seals::default(),
             invitations: Invitations::new(now, config.resume.sealed.len()),
             endgame: Endgame::Far { at: now, open },
+            upload: Upload::default(),
         }
     }
 

@@ -48,6 +48,7 @@ mod replication;
 mod run_reports;
 mod seals;
 mod takeover;
+mod upload;
 mod verification;
 mod work_stealing;
 

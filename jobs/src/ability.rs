@@ -5,6 +5,8 @@
 pub const LINKS: &str = "links";
 /// Ability to work on a job that began with a manifest of version 2 ([`crate::legacy`]).
 pub const MANIFEST_2: &str = "manifest-2";
+/// Ability to read pieces of blobs that are compressed with Zstandard. No job needs it.
+pub const ZSTD: &str = "zstd";
 
 /// All abilities of this version of essaim.
-pub const ALL: [&str; 2] = [LINKS, MANIFEST_2];
+pub const ALL: [&str; 3] = [LINKS, MANIFEST_2, ZSTD];

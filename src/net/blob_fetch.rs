@@ -3,6 +3,10 @@
 //! of the length (u64, big-endian; all ones if the blob is absent) and the bytes. The requesting
 //! node verifies the bytes against the hash. Further requests may follow on the same stream,
 //! because opening a stream costs more than a small blob.
+//!
+//! If the highest bit of the response's length is set, the bytes come in pieces of [`limits::PIECE`],
+//! each behind its length on the stream (u32, big-endian). A piece that is shorter there is
+//! compressed. Only nodes that advertise the ability get such a response.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -12,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobId, BlobRef, NodeId};
-use futures::io::{AsyncReadExt, AsyncWriteExt, WriteHalf};
+use futures::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, WriteHalf};
 use libp2p::Stream;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -23,11 +27,13 @@ use super::framing::{
     decode_blob_ref, encode_blob_ref, read_exact, read_head, with_stall_timeout, write_all,
 };
 use super::local_files::LocalNodes;
+use super::packing::{Packer, unpack};
 use super::quotas::PeerPlaces;
 use super::rate_floor::RateFloor;
 use super::streams::{Kind, OpenError};
 use super::upload_limit::UploadLimit;
 use super::{Serve, addr, limits};
+use crate::blob::Blob;
 use crate::keyed_semaphore::KeyedSemaphore;
 
 /// Reason why a blob was not fetched.
@@ -73,6 +79,37 @@ pub enum FetchError {
 }
 
 const NOT_THERE: u64 = u64::MAX;
+/// Bit in the length of a response whose pieces may be compressed.
+const PACKED: u64 = 1 << 63;
+
+/// Stream on which the bytes of a blob arrive.
+struct Body<S = Stream> {
+    stream: S,
+    is_packed: bool,
+    floor: RateFloor,
+}
+
+impl<S: AsyncRead + Unpin> Body<S> {
+    /// Reads the next piece. Each one but the last has [`limits::PIECE`] bytes.
+    async fn read(&mut self, piece: &mut [u8]) -> io::Result<()> {
+        let mut len = (piece.len() as u32).to_be_bytes();
+        if self.is_packed {
+            self.floor.read_exact(&mut self.stream, &mut len).await?;
+        }
+        let len = u32::from_be_bytes(len) as usize;
+        if len == piece.len() {
+            return self.floor.read_exact(&mut self.stream, piece).await;
+        }
+        if len < piece.len() {
+            let mut packed = vec![0; len];
+            self.floor.read_exact(&mut self.stream, &mut packed).await?;
+            if unpack(&packed, piece)? == piece.len() {
+                return Ok(());
+            }
+        }
+        Err(io::Error::new(io::ErrorKind::InvalidData, "a piece has the wrong length"))
+    }
+}
 
 /// Client that fetches small blobs from peers, with a limit on concurrent fetches.
 #[derive(Clone, Debug)]
@@ -127,12 +164,13 @@ impl Fetcher {
         if let Some(bytes) = self.local.fetch(from, blob).await {
             return Ok(bytes);
         }
-        let mut stream = self.ask(from, blob).await?;
+        let mut body = self.ask(from, blob).await?;
         // The length is bounded by the maximum fetch, and its memory has been reserved.
         let mut bytes = vec![0; blob.len as usize];
-        let mut floor = RateFloor::new(&self.places);
-        floor.read_exact(&mut stream, &mut bytes).await.map_err(broken(from))?;
-        self.idle.keep(from, stream);
+        for piece in bytes.chunks_mut(limits::PIECE) {
+            body.read(piece).await.map_err(broken(from))?;
+        }
+        self.idle.keep(from, body.stream);
         let bytes = Bytes::from(bytes);
         let right = if bytes.len() <= limits::PIECE {
             blob.names(&bytes)
@@ -166,16 +204,15 @@ impl Fetcher {
         let own = self.by_peer.of(from);
         let _own = own.acquire().await.map_err(io::Error::other)?;
         let _slot = self.slots.acquire().await.map_err(io::Error::other)?;
-        let mut stream = match self.ask(from, blob).await {
-            Ok(stream) => stream,
+        let mut body = match self.ask(from, blob).await {
+            Ok(body) => body,
             Err(error) => return Ok(Err(error)),
         };
         let mut hasher = blake3::Hasher::new();
-        let mut floor = RateFloor::new(&self.places);
         while hasher.count() < blob.len {
             let left = blob.len - hasher.count();
             let mut piece = vec![0; left.min(limits::PIECE as u64) as usize];
-            if let Err(error) = floor.read_exact(&mut stream, &mut piece).await {
+            if let Err(error) = body.read(&mut piece).await {
                 return Ok(Err(broken(from)(error)));
             }
             let file = Arc::clone(&file);
@@ -186,7 +223,7 @@ impl Fetcher {
             });
             hasher = written.await.map_err(io::Error::other)??;
         }
-        self.idle.keep(from, stream);
+        self.idle.keep(from, body.stream);
         Ok(if *hasher.finalize().as_bytes() == blob.id.0 {
             Ok(())
         } else {
@@ -195,7 +232,7 @@ impl Fetcher {
     }
 
     /// Requests a blob from a peer, and returns a stream with the blob's bytes.
-    async fn ask(&self, from: NodeId, blob: BlobRef) -> Result<Stream, FetchError> {
+    async fn ask(&self, from: NodeId, blob: BlobRef) -> Result<Body, FetchError> {
         while let Some(mut stream) = self.idle.take(from) {
             match request(&mut stream, blob).await {
                 // The idle stream was closed meanwhile; the peer may still be reachable.
@@ -218,9 +255,11 @@ impl Fetcher {
         blob: BlobRef,
         stream: Stream,
         len: io::Result<Option<u64>>,
-    ) -> Result<Stream, FetchError> {
+    ) -> Result<Body, FetchError> {
         match len.map_err(broken(from))? {
-            Some(len) if len == blob.len => Ok(stream),
+            Some(len) if len & !PACKED == blob.len => {
+                Ok(Body { stream, is_packed: len != blob.len, floor: RateFloor::new(&self.places) })
+            }
             // The stream cannot be used again, since the bytes of another blob follow.
             Some(_) => Err(FetchError::NotThere(from)),
             None => {
@@ -308,17 +347,19 @@ async fn request(stream: &mut Stream, blob: BlobRef) -> io::Result<Option<u64>> 
 
 /// Answers a peer's requests for blobs on `stream`. Each answer takes one of the peer's places. A
 /// peer that sends anything before it has the answer loses the stream: its bytes would wait in this
-/// node's memory.
+/// node's memory. `packer` is `None` if the peer reads no compressed pieces.
 pub(super) async fn answer(
     stream: Stream,
     serve: Serve,
     places: PeerPlaces,
     upload: UploadLimit,
+    packer: Option<Packer>,
 ) -> io::Result<()> {
     let (mut requests, mut answers) = stream.split();
     let mut early = [0];
     while let Some(request) = with_stall_timeout(read_head(&mut requests)).await? {
-        let reply = reply(&mut answers, decode_blob_ref(&request), &serve, &places, &upload);
+        let reply =
+            reply(&mut answers, decode_blob_ref(&request), &serve, &places, &upload, &packer);
         tokio::select! {
             // A peer that has the answer may send the next request at once.
             biased;
@@ -337,34 +378,43 @@ async fn reply(
     serve: &Serve,
     places: &PeerPlaces,
     upload: &UploadLimit,
+    packer: &Option<Packer>,
 ) -> io::Result<()> {
     let _permits = places.take().await?;
-    let serve = Serve::clone(serve);
+    let (serve, first) = (Serve::clone(serve), packer.clone());
     // The store may read the disk. The length is sent together with the first bytes.
     let found = spawn_blocking(move || {
         let Some(blob) = serve(id).filter(|blob| blob.len() <= max_len) else { return Ok(None) };
-        let begins = blob.read(0, limits::PIECE)?;
-        let piece = [&blob.len().to_be_bytes()[..], &begins].concat();
-        Ok::<_, io::Error>(Some((blob, begins.len() as u64, Bytes::from(piece))))
+        let len = blob.len() | first.as_ref().map_or(0, |_| PACKED);
+        let piece = [&len.to_be_bytes()[..], &piece_at(&blob, 0, first)?].concat();
+        Ok::<_, io::Error>(Some((blob, Bytes::from(piece))))
     });
-    let Some((blob, mut at, mut piece)) = found.await.map_err(io::Error::other)?? else {
+    let Some((blob, mut piece)) = found.await.map_err(io::Error::other)?? else {
         return write_all(stream, &NOT_THERE.to_be_bytes()).await;
     };
-    let mut floor = RateFloor::new(&places.all);
+    let (mut floor, mut at) = (RateFloor::new(&places.all), 0);
     loop {
         for part in piece.chunks(limits::PART) {
             upload.acquire(part.len()).await;
             floor.write_all(stream, part).await?;
         }
+        at += limits::PIECE as u64;
         if at >= blob.len() {
             return Ok(());
         }
-        let blob = blob.clone();
-        piece = spawn_blocking(move || blob.read(at, limits::PIECE))
+        let (blob, packer) = (blob.clone(), packer.clone());
+        piece = spawn_blocking(move || piece_at(&blob, at, packer))
             .await
             .map_err(io::Error::other)??;
-        at += piece.len() as u64;
     }
+}
+
+/// Returns the piece of a blob that begins at `at`, as it is sent. Blocks the thread.
+fn piece_at(blob: &Blob, at: u64, packer: Option<Packer>) -> io::Result<Bytes> {
+    let piece = blob.read(at, limits::PIECE)?;
+    let Some(packer) = packer.filter(|_| !piece.is_empty()) else { return Ok(piece) };
+    let piece = packer.pack(&piece).unwrap_or(piece);
+    Ok([&(piece.len() as u32).to_be_bytes()[..], &piece].concat().into())
 }
 
 #[cfg(test)]
@@ -372,7 +422,6 @@ mod tests {
     use futures::future::join_all;
 
     use super::*;
-    use crate::blob::Blob;
     use crate::net::Config;
     use crate::net::tests::{Node, config, eventually, serving};
 
@@ -409,6 +458,23 @@ mod tests {
         eventually("the idle streams are closed", || async { kept(fetcher) == 0 }).await;
         assert!(fetcher.fetch(one.id(), names[0]).await.is_ok());
         eventually("the next idle stream is closed", || async { kept(fetcher) == 0 }).await;
+    }
+
+    #[tokio::test]
+    async fn a_compressed_piece_must_have_the_length_that_is_expected() {
+        let read = |sent: Vec<u8>, len| async move {
+            let floor = RateFloor::new(&Arc::new(Semaphore::new(1)));
+            let mut piece = vec![0; len];
+            let mut body = Body { stream: &sent[..], is_packed: true, floor };
+            body.read(&mut piece).await.ok().map(|()| piece)
+        };
+        let blob = Blob::Memory(vec![7; 5_000].into());
+        let sent = piece_at(&blob, 0, Some(Packer::default())).unwrap().to_vec();
+        assert!(sent.len() < 100);
+        assert_eq!(read(sent.clone(), 5_000).await, Some(vec![7; 5_000]));
+        assert_eq!(read(sent.clone(), 4_999).await, None);
+        assert_eq!(read(sent, 5_001).await, None);
+        assert_eq!(read(vec![0xff; 10_000], 5_000).await, None, "it announces 4 GiB");
     }
 
     #[tokio::test]

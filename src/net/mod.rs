@@ -34,6 +34,7 @@ mod namesake;
 mod nat;
 mod neighbours;
 mod ordered;
+mod packing;
 pub mod pairing;
 mod peer_names;
 mod pieces;

@@ -20,6 +20,7 @@ use super::event_queue::Events;
 use super::local_files::{self, LocalNodes};
 use super::nat::keep_forwarded;
 use super::ordered::Heard;
+use super::packing::Packer;
 use super::pieces::Exchanges;
 use super::reach::Reach;
 use super::swarm_task::{Parts, SwarmTask};
@@ -98,7 +99,9 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
     let (other_versions, other_versions_now) = watch::channel(Vec::new());
     let outboxes = Outboxes::new(client.clone(), event_queue.clone());
     let upload = UploadLimit::new(config.upload);
-    let exchanges = Exchanges::new(node, client.clone(), upload.clone(), config.serve_pieces);
+    let packer = Packer::default();
+    let exchanges =
+        Exchanges::new(node, client.clone(), upload.clone(), packer.clone(), config.serve_pieces);
     let shared_files = config.shared_files.filter(|_| config.swarm.is_private());
     let mut task = SwarmTask::new(Parts {
         swarm,
@@ -111,6 +114,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         shared_files: shared_files.clone(),
         exchanges: exchanges.clone(),
         upload: upload.clone(),
+        packer,
         validate: config.validate,
         client: client.clone(),
         commands,

@@ -176,6 +176,7 @@ impl SwarmTask {
             return;
         }
         let Some(peer) = self.peers.remove(&id) else { return };
+        self.parts.packer.forget(&peer.node);
         if peer.member {
             self.update_members();
             self.emit(Event::Down(peer.node));
@@ -245,6 +246,7 @@ impl SwarmTask {
             peer.is_relay = true;
             self.parts.swarm.behaviour_mut().streams.dial_waiting();
         }
+        self.parts.packer.learn(peer.node, &info.agent_version);
         self.parts.names.learn(peer.node, &info.agent_version);
         peer.agent =
             printable_line(&info.agent_version).chars().take(limits::AGENT_CHARS).collect();
@@ -477,10 +479,11 @@ impl SwarmTask {
         let (serve, advert, upload) =
             (self.parts.serve.clone(), self.advert.clone(), self.parts.upload.clone());
         let (client, shared) = (self.parts.client.clone(), self.parts.shared_files.clone());
+        let packer = Some(self.parts.packer.clone()).filter(|it| it.is_reader(&peer.node));
         let places = self.serving.of(peer.node, peer.public_network());
         self.tasks.spawn(async move {
             let answered: io::Result<()> = match kind {
-                Kind::Blob => blob_fetch::answer(stream, serve, places, upload).await,
+                Kind::Blob => blob_fetch::answer(stream, serve, places, upload, packer).await,
                 Kind::DialBack => dial_back::answer(stream, id, client).await,
                 Kind::Place => match shared {
                     Some(shared) => shared.answer(stream).await,

@@ -26,6 +26,7 @@ use super::failed_announcements::FailedAnnouncements;
 use super::nat::{Nat, Upgrade};
 use super::neighbours::Neighbours;
 use super::ordered::Heard;
+use super::packing::Packer;
 use super::pieces::Exchanges;
 use super::quotas::ServingPlaces;
 use super::streams::dial_error_text;
@@ -47,6 +48,7 @@ pub(super) struct Parts {
     pub(super) shared_files: Option<SharedFiles>,
     pub(super) exchanges: Exchanges,
     pub(super) upload: UploadLimit,
+    pub(super) packer: Packer,
     pub(super) validate: Validate,
     pub(super) client: Client,
     pub(super) commands: mpsc::Receiver<Command>,

@@ -29,12 +29,17 @@ pub(crate) fn manifest_version(agent: &str) -> Option<u16> {
     word(agent, "manifest")?.parse().ok()
 }
 
+/// True if the version text of a peer lists an ability.
+pub(super) fn has_ability(agent: &str, ability: &str) -> bool {
+    word(agent, "can").is_some_and(|all| all.split(',').any(|can| can == ability))
+}
+
 /// Explains why a peer with the version text `agent` cannot work on a job of this node that needs
 /// the abilities `needs`. Returns `None` if it can, or if the text names no version.
 pub(crate) fn obstacle(agent: &str, needs: &[&str]) -> Option<Diagnostic> {
-    let (manifest, abilities) = (manifest_version(agent)?, word(agent, "can").unwrap_or_default());
+    let manifest = manifest_version(agent)?;
     let reason = if manifest == VERSION {
-        let lacking = needs.iter().find(|need| !abilities.split(',').any(|can| can == **need))?;
+        let lacking = needs.iter().find(|need| !has_ability(agent, need))?;
         format!("the job needs the ability `{lacking}`, which the peer lacks")
     } else {
         "the two cannot work together".to_owned()

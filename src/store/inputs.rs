@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use essaim_jobs::{BlobId, BlobRef, Manifest};
+use essaim_jobs::{BlobId, BlobRef, ChunkInput, Manifest, Page, decode};
 
 use super::draft::FileNumber;
 use crate::blob::Blob;
@@ -159,9 +159,23 @@ pub struct Inputs {
     positions: Option<File>,
     locations: File,
     count: u64,
+    /// Mean size of the first inputs that members must fetch, in bytes.
+    mean_bytes: u64,
     files: Mutex<Files>,
     /// Folder of the job.
     dir: PathBuf,
+}
+
+/// Returns the mean size of the blobs that the first page of a chunk table names, per chunk.
+fn mean_bytes(table: &File, page: &BlobRef) -> Option<u64> {
+    let mut bytes = vec![0; Page::MAX_BYTES.min(page.len as usize)];
+    table.read_exact_at(&mut bytes, 0).ok()?;
+    let inputs = decode::<Page>(&bytes, Page::MAX_BYTES).ok()?.0;
+    let len = |input: &ChunkInput| match input {
+        ChunkInput::Inline(_) => 0,
+        ChunkInput::Blob(blob) | ChunkInput::File { blob, .. } => blob.len,
+    };
+    inputs.iter().map(len).fold(0, u64::saturating_add).checked_div(inputs.len() as u64)
 }
 
 impl Inputs {
@@ -174,6 +188,7 @@ impl Inputs {
         let locations = File::open(dir.join(LOCATIONS))?;
         let table = Arc::new(File::open(dir.join(PAGES))?);
         Ok(Inputs {
+            mean_bytes: manifest.pages.first().and_then(|it| mean_bytes(&table, it)).unwrap_or(0),
             program: (manifest.program, Arc::new(File::open(dir.join(PROGRAM))?)),
             // The file is empty if the job was submitted from another home: its peers have the
             // pages.
@@ -189,6 +204,13 @@ impl Inputs {
             files: Mutex::new(files),
             dir: dir.to_owned(),
         })
+    }
+
+    /// Returns the mean size of the inputs that members must fetch, in bytes, as far as the first
+    /// page of the chunk table shows it.
+    #[must_use]
+    pub fn mean_bytes(&self) -> u64 {
+        self.mean_bytes
     }
 
     /// Returns the blob with the hash `id`, if it belongs to the job and can still be read.

@@ -208,7 +208,8 @@ impl World {
             let chunks = (0..self.scenario.chunks).map(ChunkIndex);
             config.bears = chunks.filter(|chunk| self.scenario.is_doomed(*chunk)).count() as u32;
         }
-        node.member = Some(Member::new(config, node.clock.local(self.now)));
+        let member = node.member.insert(Member::new(config, node.clock.local(self.now)));
+        member.set_input_bytes(self.transfers.as_ref().map_or(0, |it| it.lines.input as u64));
         (node.ended, node.leaving) = (None, false);
         self.checks.begins(number);
         self.taking_part += 1;

@@ -46,7 +46,7 @@ struct Transfer {
 /// Unfinished transfers of a simulated swarm.
 #[derive(Debug)]
 pub(crate) struct Transfers {
-    lines: Lines,
+    pub(crate) lines: Lines,
     /// The transfers, in the order of their requests.
     open: Vec<Transfer>,
     /// Time up to which the transfers' bytes are counted.

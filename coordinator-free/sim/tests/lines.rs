@@ -55,6 +55,18 @@ fn a_job_is_no_slower_with_peers_than_alone() {
 }
 
 #[test]
+fn few_inputs_are_sent_in_vain_and_a_fast_line_is_used() {
+    for trust in [Trust::Own, Trust::Audit] {
+        // 200 MB, which the author's node alone runs in 6 s.
+        let run = |net| run(scenario(net, 8, trust, (200, 0.03)), net, [33.3, 0.0]);
+        let home = run(HOME);
+        let helped = home.diary.sealed.values().filter(|worker| **worker != 0).count() as u64;
+        assert!(home.uploaded <= (helped + 8) * 1_000_000, "{trust:?}: {helped} {}", home.uploaded);
+        assert!(run(LAN).makespan < Duration::from_secs(4), "{trust:?}");
+    }
+}
+
+#[test]
 fn an_upload_limits_what_peers_can_run() {
     let mut scenario = scenario(HOME, 8, Trust::Own, (100, 0.1));
     scenario.peers[0].threads = 0;

@@ -47,7 +47,7 @@ impl PendingGrants {
     }
 
     /// Returns the chunks of all unacknowledged grants.
-    pub(super) fn chunks(&self) -> ChunkSet {
+    pub(crate) fn chunks(&self) -> ChunkSet {
         intervals::union(self.grants.values().map(|grant| &grant.chunks))
     }
 

@@ -10,7 +10,6 @@ use std::time::Duration;
 use essaim_jobs::{ChunkSet, NodeId};
 
 use super::Member;
-use crate::chunks::Grant;
 use crate::intervals;
 use crate::message::{Load, Message};
 use crate::peer::rate;
@@ -70,11 +69,12 @@ impl Member {
             return true;
         }
         let idle = u32::from(load.threads).saturating_sub(load.queued + load.running);
+        let idle = u64::from(idle).min(self.upload_room());
         let Some(author) = &mut self.author else { return false };
         if idle == 0 || self.chunks.queued() > 0 {
             return false;
         }
-        let mut chunks = author.verification.stragglers(&self.ctx, to, idle.into());
+        let mut chunks = author.verification.stragglers(&self.ctx, to, idle);
         if chunks.is_empty() {
             // Chunks that have run for long on the author's own node.
             let barred = work_stealing::barred(&self.ctx, to, &ChunkSet::new());
@@ -144,6 +144,7 @@ impl Member {
 
     /// Takes a member's share of chunks out of the author's queue.
     fn take_share(&mut self, to: NodeId, load: &Load) -> ChunkSet {
+        let upload_room = self.upload_room();
         let Some(author) = &mut self.author else { return ChunkSet::new() };
         let queued = self.chunks.queued();
         if queued == 0 {
@@ -176,6 +177,7 @@ impl Member {
         let leased = author.verification.count_leased(&self.ctx, &to);
         let queued = leased.saturating_sub(threads.into()).max(load.queued.into());
         let wanted = wanted.saturating_sub(queued).min(room).min(MOST);
+        let wanted = wanted.min(upload_room);
         // A member's own claims of what it has run are ignored: it could avoid chunks by them.
         let barred = self.ctx.exclusions.of(&to).cloned().unwrap_or_default();
         // Outputs are printed in order, so the first chunks are given away first.
@@ -197,9 +199,7 @@ impl Member {
         if let Some(author) = &mut self.author {
             author.verification.lease(self.ctx.now, to, &chunks);
         }
-        let until = self.ctx.now + self.stealing.patience(&self.ctx);
-        self.chunks.grant(to, Grant { ask, chunks, until });
-        self.gossip.load_changed();
+        self.reserve(to, ask, chunks);
     }
 
     /// Runs the chunks that the author has assigned to this member.

@@ -197,6 +197,22 @@ impl Member {
         self.outbox.limited.add(chunk);
     }
 
+    /// Tells the author's member the mean size of the inputs that other members must fetch, in
+    /// bytes. It then gives them no more chunks than its upload can deliver in time.
+    pub fn set_input_bytes(&mut self, mean: u64) {
+        if let Some(author) = &mut self.author {
+            author.upload.input_bytes = mean as f64;
+        }
+    }
+
+    /// Returns the number of further chunks whose inputs this node's upload can deliver in time.
+    #[must_use]
+    pub fn upload_room(&self) -> u64 {
+        self.author.as_ref().map_or(u64::MAX, |author| {
+            author.upload.room(&self.ctx, &self.chunks, author.verification.checks().held)
+        })
+    }
+
     /// Returns the next action for the node to carry out. Outputs are to be carried out in order.
     pub fn poll(&mut self) -> Option<Output> {
         self.ctx.next_output()

@@ -45,6 +45,7 @@ impl Member {
         peer.set_load(now, load);
         let welcome = peer.holds() && load.threads > 0 && !self.chunks.is_leaving();
         let given = welcome
+            && (self.ctx.is_supervised() || self.upload_room() > 0)
             && match self.ctx.is_supervised() {
                 true => self.assign(from, ask, &load),
                 false => self.give(from, ask, &load),
@@ -75,6 +76,7 @@ impl Member {
         }
         let (most, is_front) = work_stealing::from_front(&self.ctx, &self.chunks, to, load);
         let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load).min(most);
+        let wanted = wanted.min(self.upload_room());
         let mut chunks = self.chunks.take_next(if is_front { wanted } else { 0 }, &barred);
         if chunks.is_empty() {
             let (tail, stop) = self.chunks.split(wanted, &barred);
@@ -83,10 +85,8 @@ impl Member {
         }
         if let Some(peer) = self.ctx.peers.get_mut(&to).filter(|_| !chunks.is_empty()) {
             peer.requests.granted += chunks.len();
-            let until = self.ctx.now + self.stealing.patience(&self.ctx);
-            self.chunks.grant(to, Grant { ask, chunks: chunks.clone(), until });
+            self.reserve(to, ask, chunks.clone());
             self.ctx.send(to, Message::Grant { ask, chunks });
-            self.gossip.load_changed();
             return true;
         }
         let chunks = work_stealing::duplicates(&self.ctx, &mut self.chunks, load, &barred);
@@ -95,6 +95,16 @@ impl Member {
             return true;
         }
         false
+    }
+
+    /// Reserves granted chunks for a member until it acknowledges them.
+    pub(super) fn reserve(&mut self, to: NodeId, ask: u64, chunks: ChunkSet) {
+        let until = self.ctx.now + self.stealing.patience(&self.ctx);
+        self.chunks.grant(to, Grant { ask, chunks, until });
+        self.gossip.load_changed();
+        if let Some(author) = &mut self.author {
+            author.upload.on_grant(self.ctx.now);
+        }
     }
 
     /// Accepts chunks granted by another member, and acknowledges the grant.
@@ -181,6 +191,9 @@ impl Member {
     pub(super) fn grant_taken(&mut self, by: NodeId) {
         if self.chunks.grant_taken(&by) {
             self.gossip.lease_moved();
+        }
+        if let Some(author) = &mut self.author {
+            author.upload.on_answer(self.ctx.now, 0);
         }
     }
 

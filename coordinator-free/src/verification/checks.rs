@@ -6,12 +6,14 @@ use essaim_jobs::{ChunkIndex, NodeId};
 
 use super::ballot::{Ballot, Check};
 use super::credibility::{Credibility, PROVEN};
-use super::{DISPUTES, Rule, Step, Verification};
+use super::{DISPUTES, Rule, Step, Verification, members_here};
 use crate::context::Context;
 use crate::peer::Peer;
 
 /// Maximum number of result checks queued at the author's node, per thread.
 const OWN_CHECKS: usize = 2;
+/// Number of members up to which the author's node checks the first result of each one itself.
+const FEW: usize = 8;
 /// Probability that new members are considered for a check, once enough members are proven
 /// reliable.
 const NEWCOMERS: f64 = 0.02;
@@ -41,7 +43,10 @@ impl Verification {
             let owner = ballot.owner.and_then(|owner| self.members.get(&owner));
             ballot.drawn_at = owner.map_or(0, |owner| owner.index);
         }
-        if self.ask_author(chunk, self.queue_limit(OWN_CHECKS)) {
+        // Among few members, two keys of one liar would often check each other.
+        let is_first = self.ballots.get(&chunk).is_some_and(|ballot| ballot.index == 1);
+        let most = if is_first && members_here(ctx) <= FEW { FEW + DISPUTES } else { OWN_CHECKS };
+        if self.ask_author(chunk, self.queue_limit(most)) {
             return;
         }
         let Some(checker) = self.draw(ctx, chunk) else {

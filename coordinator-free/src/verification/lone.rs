@@ -52,7 +52,7 @@ impl Verification {
     }
 
     /// Accepts the results of a lone member that nobody contradicts.
-    pub(super) fn believe_lone(&mut self, ctx: &Context) {
+    fn believe_lone(&mut self, ctx: &Context) {
         let Some(member) = self.lone_after(ctx, ANNOUNCED).and_then(|node| self.members.get(&node))
         else {
             return;

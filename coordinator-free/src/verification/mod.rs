@@ -377,7 +377,7 @@ impl Verification {
         if is_check {
             self.check_waiting(ctx);
         }
-        self.believe_lone(ctx);
+        self.find_lone(ctx);
     }
 
     /// Drops a member's forwarded result for a chunk that the member has now run itself.

@@ -653,3 +653,15 @@ fn a_silent_member_does_not_set_its_own_deadline_after_the_authors_return() {
     }
     assert!(asked.contains(&(ChunkIndex(0), node(3))), "{asked:?}");
 }
+
+#[test]
+fn the_author_checks_the_first_result_of_each_of_a_few_members_itself() {
+    let mut author = checking(Trust::Audit, 1, 1, CHUNKS);
+    let taken: Vec<ChunkSet> = (1..=8).map(|number| take(&mut author, number, 1)).collect();
+    for (number, chunks) in (1..).zip(taken) {
+        let first = chunks.iter().next().expect("each member gets a chunk");
+        let answer = results(number, &ChunkSet::of(first), wrong);
+        let outputs = say(&mut author, MS, number, answer);
+        assert_eq!(checks(&outputs), [], "member {number} is checked by another one");
+    }
+}

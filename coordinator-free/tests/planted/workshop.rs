@@ -159,6 +159,10 @@ fn mirror(from: &Path, to: &Path) -> io::Result<()> {
     let mut names = BTreeSet::new();
     for entry in fs::read_dir(from)? {
         let entry = entry?;
+        if entry.file_name() == "venv" {
+            // `benches/peers/install` puts the rivals there.
+            continue;
+        }
         let (old, new) = (entry.path(), to.join(entry.file_name()));
         names.insert(entry.file_name());
         if entry.file_type()?.is_dir() {

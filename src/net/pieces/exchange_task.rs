@@ -19,6 +19,7 @@ use super::session::{self, Session, SessionContext};
 use crate::blob::Pieces;
 use crate::net::blob_fetch::FetchError;
 use crate::net::commands::Client;
+use crate::net::packing::Packer;
 use crate::net::streams::Kind;
 use crate::net::upload_limit::UploadLimit;
 use crate::net::{addr, limits};
@@ -53,6 +54,7 @@ pub(super) struct Parts {
     pub(super) pieces: Arc<dyn Pieces>,
     pub(super) client: Client,
     pub(super) upload: UploadLimit,
+    pub(super) packer: Packer,
     pub(super) inputs: mpsc::Sender<TaskInput>,
     pub(super) queue: mpsc::Receiver<TaskInput>,
 }
@@ -359,6 +361,7 @@ impl Task {
             layout: self.parts.layout,
             pieces: Arc::clone(&self.parts.pieces),
             upload: self.parts.upload.clone(),
+            packer: self.parts.packer.clone(),
             inputs: self.parts.inputs.clone(),
         };
         self.sessions.insert(peer, Session::start(stream, context, ours, share));

@@ -20,6 +20,7 @@ use tokio::task::{AbortHandle, spawn_blocking};
 
 use super::blob_fetch::FetchError;
 use super::commands::Client;
+use super::packing::Packer;
 use super::upload_limit::UploadLimit;
 use super::{ServePieces, limits};
 use crate::blob::Pieces;
@@ -50,6 +51,7 @@ struct Shared {
     node: NodeId,
     client: Client,
     upload: UploadLimit,
+    packer: Packer,
     serve: ServePieces,
     /// Running blob exchanges, at most [`limits::EXCHANGES`].
     running: Mutex<Running>,
@@ -67,12 +69,14 @@ impl Exchanges {
         node: NodeId,
         client: Client,
         upload: UploadLimit,
+        packer: Packer,
         serve: ServePieces,
     ) -> Exchanges {
         Exchanges(Arc::new(Shared {
             node,
             client,
             upload,
+            packer,
             serve,
             running: Mutex::default(),
             downloads: AtomicU64::new(0),
@@ -160,6 +164,7 @@ impl Exchanges {
             pieces,
             client: self.0.client.clone(),
             upload: self.0.upload.clone(),
+            packer: self.0.packer.clone(),
             inputs: inputs.clone(),
             queue,
         });

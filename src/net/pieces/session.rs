@@ -3,7 +3,8 @@
 //! closes the stream. Then both sides send frames: a kind (one byte), a length (u32, big-endian),
 //! and that many bytes. A frame contains a message of the exchange, or a part of a piece, which
 //! begins with the piece's number (u32, big-endian). The parts of a piece are sent in order, with
-//! messages between them; the last part has a kind of its own.
+//! messages between them; the last part has a kind of its own, and another one if the piece is
+//! compressed.
 
 use std::io;
 use std::sync::Arc;
@@ -24,11 +25,13 @@ use crate::net::framing::{
     with_stall_timeout, write_all,
 };
 use crate::net::limits;
+use crate::net::packing::{Packer, unpack};
 use crate::net::upload_limit::UploadLimit;
 
 const MESSAGE: u8 = 0;
 const PART: u8 = 1;
 const LAST: u8 = 2;
+const LAST_PACKED: u8 = 3;
 
 /// Sends a peer a proposal to exchange a blob. Returns an error if the peer declines.
 pub(super) async fn propose(stream: &mut Stream, name: BlobRef) -> io::Result<()> {
@@ -55,6 +58,7 @@ pub(super) struct SessionContext {
     pub(super) layout: Layout,
     pub(super) pieces: Arc<dyn Pieces>,
     pub(super) upload: UploadLimit,
+    pub(super) packer: Packer,
     pub(super) inputs: mpsc::Sender<TaskInput>,
 }
 
@@ -137,7 +141,7 @@ impl SessionContext {
                     let message: Message = decode(&bytes, MESSAGE_BYTES).map_err(invalid)?;
                     self.tell(Input::Message { from: self.peer, message }).await?;
                 }
-                PART | LAST if (5..=4 + limits::PART as u32).contains(&len) => {
+                PART | LAST | LAST_PACKED if (5..=4 + limits::PART as u32).contains(&len) => {
                     let len = len as usize - 4;
                     let mut number = [0; 4];
                     read_exact(&mut stream, &mut number).await?;
@@ -149,8 +153,8 @@ impl SessionContext {
                         ));
                     }
                     self.read_part(&mut stream, bytes, len).await?;
-                    if let Some((piece, bytes)) = arriving.take_if(|_| kind == LAST) {
-                        self.store(piece, bytes).await?;
+                    if let Some((piece, bytes)) = arriving.take_if(|_| kind != PART) {
+                        self.store(piece, bytes, kind == LAST_PACKED).await?;
                     }
                 }
                 _ => return Err(invalid("a frame of unknown kind or wrong length")),
@@ -189,10 +193,17 @@ impl SessionContext {
     }
 
     /// Verifies a received piece of a blob, and stores it.
-    async fn store(&self, piece: u32, bytes: Vec<u8>) -> io::Result<()> {
-        let pieces = Arc::clone(&self.pieces);
-        let kept =
-            spawn_blocking(move || pieces.write(piece, &bytes)).await.map_err(io::Error::other)?;
+    async fn store(&self, piece: u32, bytes: Vec<u8>, is_packed: bool) -> io::Result<()> {
+        let (pieces, most) = (Arc::clone(&self.pieces), encoded_most(&self.layout));
+        let store = move || {
+            if !is_packed {
+                return pieces.write(piece, &bytes);
+            }
+            let mut plain = vec![0; most];
+            let len = unpack(&bytes, &mut plain).map_err(|_| PieceError::Wrong(piece))?;
+            pieces.write(piece, &plain[..len])
+        };
+        let kept = spawn_blocking(store).await.map_err(io::Error::other)?;
         match kept {
             Ok(()) => self.tell(Input::PieceReceived { from: self.peer, piece, valid: true }).await,
             Err(PieceError::Wrong(_)) => {
@@ -204,6 +215,16 @@ impl SessionContext {
                 Ok(())
             }
         }
+    }
+
+    /// Returns a piece as it is to be sent, and the kind of its last part.
+    async fn pack(&self, piece: Bytes) -> io::Result<(Bytes, u8)> {
+        if !self.packer.is_reader(&self.peer) {
+            return Ok((piece, LAST));
+        }
+        let packer = self.packer.clone();
+        let pack = move || packer.pack(&piece).map_or((piece, LAST), |it| (it, LAST_PACKED));
+        spawn_blocking(pack).await.map_err(io::Error::other)
     }
 
     async fn write(
@@ -225,6 +246,7 @@ impl SessionContext {
                     None => return with_stall_timeout(stream.close()).await,
                 },
                 Some((piece, bytes)) = pieces_out.recv() => {
+                    let (bytes, last) = self.pack(bytes).await?;
                     let parts = bytes.len().div_ceil(limits::PART);
                     for (at, part) in bytes.chunks(limits::PART).enumerate() {
                         let mut permit = std::pin::pin!(self.upload.acquire(part.len()));
@@ -235,7 +257,7 @@ impl SessionContext {
                                 () = &mut permit => break,
                             }
                         }
-                        let kind = if at + 1 == parts { LAST } else { PART };
+                        let kind = if at + 1 == parts { last } else { PART };
                         write_frame(&mut stream, kind, &[&piece.to_be_bytes(), part]).await?;
                     }
                     self.tell(Input::PieceSent { to: self.peer, piece, sent: true }).await?;
@@ -251,9 +273,9 @@ impl SessionContext {
 pub(in crate::net) async fn decode_session(stream: &[u8], pieces: Arc<dyn Pieces>) -> usize {
     let Some(layout) = Layout::of(pieces.name().len) else { return 0 };
     let (inputs, mut received) = mpsc::channel(limits::EXCHANGE_INPUTS);
-    let upload = UploadLimit::new(None);
+    let (upload, packer) = (UploadLimit::new(None), Packer::default());
     let context =
-        SessionContext { peer: NodeId([0; 32]), number: 0, layout, pieces, upload, inputs };
+        SessionContext { peer: NodeId([0; 32]), number: 0, layout, pieces, upload, packer, inputs };
     let reader = async move {
         let _ = context.read(stream).await;
     };

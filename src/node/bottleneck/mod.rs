@@ -104,6 +104,8 @@ pub struct Usage {
     uploaded: u64,
     /// Size of the outputs that were fetched from peers, in bytes.
     pub downloaded: u64,
+    /// True while peers get no chunks because the upload cannot deliver their inputs in time.
+    pub is_upload_full: bool,
     /// Latest state of each peer that has lent cores. The core bounds their number.
     peers: BTreeMap<NodeId, Lender>,
 }
@@ -138,6 +140,7 @@ impl Usage {
         for member in members.iter().skip(1).filter(|it| it.alive && it.load.threads > 0) {
             let (threads, open) = (member.load.threads, member.held.saturating_sub(member.done));
             self.lent += step.as_secs_f64() * f64::from(threads);
+            let open = if self.is_upload_full { u64::MAX } else { open };
             self.supplied += step.as_secs_f64() * open.min(threads.into()) as f64;
             // A report of a short chunk may be out of date.
             let running = if member.behind >= MEASURABLE { member.load.running } else { 0 };

@@ -452,7 +452,9 @@ impl EventLoop {
             credible: author.map_or_else(Vec::new, |author| author.credible.clone()),
             tuning: Tuning { author_silence, longest_chunk, ..Tuning::default() },
         };
-        Member::new(config, self.node.now())
+        let mut member = Member::new(config, self.node.now());
+        member.set_input_bytes(author.map_or(0, |author| author.inputs.mean_bytes()));
+        member
     }
 
     fn start_prefetch(

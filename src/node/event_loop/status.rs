@@ -178,6 +178,7 @@ pub(super) fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSe
         differ
     });
     if let Some(author) = &mut state.author {
+        author.usage.is_upload_full = state.member.upload_room() == 0;
         author.usage.sample(
             node.now(),
             &view.members,
