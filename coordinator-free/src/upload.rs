@@ -6,8 +6,11 @@
 
 use std::time::Duration;
 
+use essaim_jobs::{ChunkSet, NodeId};
+
 use crate::chunks::Chunks;
 use crate::context::Context;
+use crate::message::Message;
 
 /// Number of bytes that a line is assumed to carry per round trip: a TCP window without scaling.
 const WINDOW: f64 = 65_536.0;
@@ -23,6 +26,8 @@ pub(crate) struct Upload {
     pub(crate) input_bytes: f64,
     /// Time at which a member was first given chunks.
     began: Option<Duration>,
+    /// Member whose round trip is being measured, and the time at which that began.
+    probed: Option<(NodeId, Duration)>,
     /// Size of the inputs whose results members have returned, in bytes.
     delivered: f64,
     /// Highest speed that the line has shown, in bytes per second.
@@ -35,16 +40,30 @@ impl Upload {
         self.began.get_or_insert(now);
     }
 
-    /// Records that a member has answered with the given number of results. An answer without any
-    /// shows the time of a round trip.
-    pub(crate) fn on_answer(&mut self, now: Duration, results: u64) {
+    /// Begins to measure the round trip to a member, which acknowledges even an empty assignment.
+    pub(crate) fn probe(&mut self, ctx: &mut Context, to: NodeId) {
+        if self.probed.is_none_or(|(_, since)| ctx.now >= since + ctx.config.tuning.skip) {
+            self.probed = Some((to, ctx.now));
+            ctx.send(to, Message::Assign { ask: 0, chunks: ChunkSet::new() });
+        }
+    }
+
+    /// Records that a member has acknowledged an assignment.
+    pub(crate) fn on_taken(&mut self, now: Duration, from: NodeId) {
+        if let Some((_, since)) = self.probed.take_if(|(node, at)| *node == from && *at < now) {
+            self.speed = self.speed.max(WINDOW / (now - since).as_secs_f64());
+        }
+    }
+
+    /// Records that a member has returned the given number of results.
+    pub(crate) fn on_results(&mut self, now: Duration, results: u64) {
         let Some(began) = self.began.filter(|began| *began < now) else { return };
         self.delivered += results as f64 * self.input_bytes;
-        self.speed = self.speed.max(self.delivered.max(WINDOW) / (now - began).as_secs_f64());
+        self.speed = self.speed.max(self.delivered / (now - began).as_secs_f64());
     }
 
     /// Returns the number of further chunks that members may get. `answered` results wait to be
-    /// believed. The first chunk is always given, because it measures the line.
+    /// believed.
     pub(crate) fn room(&self, ctx: &Context, own: &Chunks, answered: u64) -> u64 {
         if self.input_bytes == 0.0 || own.threads() == 0 || own.load().blocked > 0 {
             return u64::MAX;
@@ -58,6 +77,6 @@ impl Upload {
         let alone = open as f64 * chunk.as_secs_f64() / f64::from(own.threads());
         let speed = self.speed.max(WINDOW / ctx.config.tuning.rtt_start.as_secs_f64());
         let most = ((PART * alone * speed).max(FREE) / self.input_bytes) as u64;
-        most.saturating_sub(open.saturating_sub(here + answered)).max(self.began.is_none().into())
+        most.saturating_sub(open.saturating_sub(here + answered))
     }
 }

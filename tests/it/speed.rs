@@ -93,6 +93,24 @@ fn the_summary_and_explain_name_an_upload_that_limits_the_job() {
 }
 
 #[test]
+fn inputs_and_outputs_are_compressed_on_a_slow_line() {
+    let world = World::new("compressed");
+    let mut join = world.alone("join");
+    join.args(["--upload", "20kB"]);
+    let worker = Worker::start(join);
+    // Uncompressed, it would travel for over half an hour in each direction.
+    let text = "the same line again and again and again\n".repeat(1_000_000);
+    let input = world.file("in", &text);
+    // Large inputs move in pieces, and others whole.
+    for block in ["4MB", "900kB"] {
+        let mut command = world.author("run");
+        command.args(["--cpus", "0", "--no-cache", "--upload", "20kB", "--block", block]);
+        command.args(["--peer", &worker.address]).arg(guest("cat")).arg(&input);
+        assert!(run(&mut command, b"").well().stdout == text.as_bytes(), "{block}");
+    }
+}
+
+#[test]
 fn bench_measures_the_links_of_all_peers_and_runs_a_job_on_as_many_as_it_is_told() {
     let world = World::new("bench-peers");
     let workers = [(); 2].map(|()| Worker::start(world.alone("join")));

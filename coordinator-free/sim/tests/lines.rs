@@ -67,6 +67,15 @@ fn few_inputs_are_sent_in_vain_and_a_fast_line_is_used() {
 }
 
 #[test]
+fn a_chunk_that_cannot_arrive_in_time_is_sent_only_on_a_fast_line() {
+    for trust in [Trust::Own, Trust::Audit] {
+        let run = |net| run(scenario(net, 8, trust, (24, 0.25)), net, [33.3, 0.0]);
+        assert_eq!(run(HOME).uploaded, 0, "{trust:?}");
+        assert!(run(LAN).makespan < Duration::from_secs(5), "{trust:?}");
+    }
+}
+
+#[test]
 fn an_upload_limits_what_peers_can_run() {
     let mut scenario = scenario(HOME, 8, Trust::Own, (100, 0.1));
     scenario.peers[0].threads = 0;

@@ -44,11 +44,14 @@ impl Member {
         }
         peer.set_load(now, load);
         let welcome = peer.holds() && load.threads > 0 && !self.chunks.is_leaving();
+        let has_room = self.upload_room() > 0;
+        if let Some(author) = self.author.as_mut().filter(|_| welcome && !has_room) {
+            author.upload.probe(&mut self.ctx, from);
+        }
         let given = welcome
-            && (self.ctx.is_supervised() || self.upload_room() > 0)
             && match self.ctx.is_supervised() {
                 true => self.assign(from, ask, &load),
-                false => self.give(from, ask, &load),
+                false => has_room && self.give(from, ask, &load),
             };
         if given {
             return Ok(());
@@ -182,6 +185,9 @@ impl Member {
     }
 
     pub(super) fn on_taken(&mut self, from: NodeId, ask: u64) {
+        if let Some(author) = self.author.as_mut().filter(|_| ask == 0) {
+            author.upload.on_taken(self.ctx.now, from);
+        }
         if self.chunks.grants().get(&from).is_some_and(|grant| grant.ask == ask) {
             self.grant_taken(from);
         }
@@ -191,9 +197,6 @@ impl Member {
     pub(super) fn grant_taken(&mut self, by: NodeId) {
         if self.chunks.grant_taken(&by) {
             self.gossip.lease_moved();
-        }
-        if let Some(author) = &mut self.author {
-            author.upload.on_answer(self.ctx.now, 0);
         }
     }
 

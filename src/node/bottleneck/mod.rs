@@ -42,7 +42,7 @@ pub enum Limit {
 pub struct Bottleneck {
     /// Resource that limits the job.
     pub limit: Limit,
-    /// Speed of the line that limits the job; `None` if no line does.
+    /// Speed of the line that limits the job; `None` if no line does, or if nothing was sent.
     pub bytes_per_second: Option<u64>,
     /// Number of peers that have lent cores to the job.
     pub peers: u32,
@@ -58,11 +58,10 @@ impl Bottleneck {
     pub fn cause(&self) -> String {
         let Bottleneck { peers, helping, .. } = *self;
         let line = |name| {
-            let speed = ByteSize(self.bytes_per_second.unwrap_or(0)).display().si();
+            let speed = |bytes| format!(" ({}/s)", ByteSize(bytes).display().si());
+            let speed = self.bytes_per_second.map(speed).unwrap_or_default();
             let plural = if peers == 1 { "" } else { "s" };
-            format!(
-                "{name} ({speed}/s) limits this job: {helping} of {peers} peer{plural} can help"
-            )
+            format!("{name}{speed} limits this job: {helping} of {peers} peer{plural} can help")
         };
         match self.limit {
             Limit::Cores => "the cores limit this job: more machines would help".into(),
@@ -97,6 +96,8 @@ pub struct Usage {
     elapsed: Duration,
     /// Time for which outputs of peers have waited to be fetched.
     congested: Duration,
+    /// Time for which the upload has had no room for further chunks.
+    withheld: Duration,
     /// Seconds for which cores of peers were lent, had chunks, and were seen to run long ones.
     lent: f64,
     supplied: f64,
@@ -135,12 +136,12 @@ impl Usage {
         let step = now - before;
         self.elapsed += step;
         self.congested += step * u32::from(is_congested);
+        self.withheld += step * u32::from(self.is_upload_full);
         self.uploaded += uploaded - sent;
         // The first member is this node.
         for member in members.iter().skip(1).filter(|it| it.alive && it.load.threads > 0) {
             let (threads, open) = (member.load.threads, member.held.saturating_sub(member.done));
             self.lent += step.as_secs_f64() * f64::from(threads);
-            let open = if self.is_upload_full { u64::MAX } else { open };
             self.supplied += step.as_secs_f64() * open.min(threads.into()) as f64;
             // A report of a short chunk may be out of date.
             let running = if member.behind >= MEASURABLE { member.load.running } else { 0 };
@@ -176,6 +177,7 @@ impl Usage {
         let ran = if is_congested { ran } else { ran.max(self.seen_running) };
         let is_starved = self.supplied - ran > (1.0 - BUSY) * self.lent;
         let threads: u32 = self.peers.values().map(|peer| u32::from(peer.threads)).sum();
+        let has_helped = self.peers.keys().any(|node| work.chunks_of(node) > 0);
         let (limit, bytes) = if is_congested {
             (Limit::Download, Some(self.downloaded))
         } else if chunks < threads {
@@ -184,12 +186,13 @@ impl Usage {
             (Limit::Cores, None)
         } else if is_starved && self.uploaded as f64 >= SLOWEST_LINE * seconds {
             (Limit::Upload, Some(self.uploaded))
+        } else if 2 * self.withheld > self.elapsed {
+            (Limit::Upload, has_helped.then_some(self.uploaded))
         } else {
             (Limit::Idleness, None)
         };
         let peers = self.peers.len() as u32;
         let helping = ((ran / self.lent).min(1.0) * f64::from(peers)).round() as u32;
-        let has_helped = self.peers.keys().any(|node| work.chunks_of(node) > 0);
         Some(Bottleneck {
             limit,
             bytes_per_second: bytes.map(|bytes| (bytes as f64 / seconds) as u64),

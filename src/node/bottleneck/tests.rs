@@ -14,6 +14,7 @@ struct Job {
     supplied: u32,
     megabytes_per_second: f64,
     is_congested: bool,
+    is_upload_full: bool,
     chunks: u32,
     /// Number of chunks that each peer reports as running.
     running: u32,
@@ -24,6 +25,7 @@ const JOB: Job = Job {
     supplied: 10,
     megabytes_per_second: 0.0,
     is_congested: false,
+    is_upload_full: false,
     chunks: 1_000,
     running: 0,
 };
@@ -31,6 +33,7 @@ const JOB: Job = Job {
 impl Job {
     fn line(&self, seconds: u32) -> Option<String> {
         let (mut usage, mut work) = (Usage::default(), WorkDone::default());
+        usage.is_upload_full = self.is_upload_full;
         let bytes = |second| (f64::from(second) * self.megabytes_per_second * 1e6) as u64;
         for second in 0..=seconds {
             let member = |number| MemberView {
@@ -79,6 +82,10 @@ fn the_line_names_the_limit_and_the_gain() {
             "this job has fewer chunks than there are cores".into(),
         ),
         (Job { supplied: 2, ..slow }, gain(idle, "1.8")),
+        (
+            Job { supplied: 0, each: 0, is_upload_full: true, ..JOB },
+            "the upload limits this job: 0 of 8 peers can help".into(),
+        ),
     ] {
         assert_eq!(job.line(10), Some(expected));
     }
