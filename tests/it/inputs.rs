@@ -7,7 +7,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
-use essaim_test_support::{Worker, World, guest, in_shell, run, spawn, submitted, wait_for};
+use essaim_test_support::{
+    Worker, World, guest, in_shell, random_lines, run, spawn, submitted, wait_for,
+};
 
 #[test]
 fn a_job_has_more_input_files_than_may_be_open() {
@@ -109,9 +111,8 @@ fn a_message_names_the_input_file_that_has_become_shorter() {
 fn a_worker_of_the_same_user_copies_large_inputs_without_the_network() {
     let world = World::new("copied");
     let worker = Worker::start(world.near("join"));
-    let text = |lines: u32| (0..lines).map(|line| format!("{line:09}\n")).collect::<String>();
     // A worker keeps the first input in memory, and the second one in a file.
-    let texts = [text(60_000), text(300_000)];
+    let texts = [random_lines(12_000), random_lines(60_000)];
     let mut command = world.near("run");
     // At this rate, the author would send the first input for ten minutes.
     command.args(["--json", "--cpus", "0", "--upload", "1kB", "--per-file"]).arg(guest("through"));
@@ -124,10 +125,9 @@ fn a_worker_of_the_same_user_copies_large_inputs_without_the_network() {
 #[test]
 fn a_worker_reads_inputs_from_a_shared_folder_if_it_finds_the_same_bytes_there() {
     let world = crate::swarm_keys::private();
-    let text = |lines: u32| (0..lines).map(|line| format!("{line:09}\n")).collect::<String>();
     // The two machines have the folder at different paths, and one file differs.
     let [here, there] = ["here", "there"].map(|name| world.dir.path().join(name));
-    let (large, small) = (text(300_000), text(7_000));
+    let (large, small) = (random_lines(60_000), random_lines(1_100));
     for (folder, small) in [(&here, small.clone()), (&there, small.replace('1', "2"))] {
         fs::create_dir_all(folder.join("texts")).unwrap();
         fs::write(folder.join("texts/large"), &large).unwrap();

@@ -36,9 +36,9 @@ struct Scene {
 
 impl Scene {
     fn new(name: &str) -> Scene {
-        let words = (0..BYTES as u64 / 8 + 1)
-            .flat_map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
-        Scene { world: World::new(name), data: words.take(BYTES).collect() }
+        let mut noise = vec![0; BYTES];
+        blake3::Hasher::new().finalize_xof().fill(&mut noise);
+        Scene { world: World::new(name), data: noise.into() }
     }
 
     /// Starts a node that prints log lines, with the home folder `home`.

@@ -9,7 +9,7 @@ use essaim_jobs::{JobId, encode};
 use serde_json::Value;
 
 use crate::bare_net::BareNode;
-use essaim_test_support::{Worker, World, guest, run, spawn, submitted};
+use essaim_test_support::{Worker, World, guest, random_lines, run, spawn, submitted};
 
 #[test]
 fn an_author_dials_the_workers_of_its_last_job_unless_it_names_other_peers() {
@@ -36,10 +36,10 @@ fn a_worker_does_not_fetch_the_program_of_its_last_job_again() {
     let worker = Worker::start(world.alone("join"));
     let text = format!(
         r#"(module (memory (export "memory") 16) (data (i32.const 0) "{}") (func (export "_start")))"#,
-        "x".repeat(900_000)
+        random_lines(14_000).replace(['\n', '\\'], " ")
     );
     let program = world.file("large.wat", text);
-    // At the second rate, the author would send the program for a quarter of an hour.
+    // At the second rate, the author would send the program for ten minutes.
     for upload in ["1GB", "1kB"] {
         let mut command = world.alone("run");
         command.args(["--json", "--cpus", "0", "--upload", upload, "--peer", &worker.address]);
@@ -79,7 +79,7 @@ fn an_author_tells_a_new_member_where_the_others_are() {
 fn the_summary_and_explain_name_an_upload_that_limits_the_job() {
     let world = World::new("upload-limits");
     let worker = Worker::start(world.alone("join"));
-    let text: String = (0..100_000).map(|line| format!("{line:07}\n")).collect();
+    let text = random_lines(16_000);
     let mut command = world.author("run");
     command.args(["--cpus", "0", "--upload", "100kB", "--block", "16kB"]);
     command.args(["--peer", &worker.address]).arg(guest("nothing")).arg(world.file("in", text));
@@ -105,7 +105,7 @@ fn inputs_and_outputs_are_compressed_on_a_slow_line() {
     for block in ["4MB", "900kB"] {
         let mut command = world.author("run");
         command.args(["--cpus", "0", "--no-cache", "--upload", "20kB", "--block", block]);
-        command.args(["--peer", &worker.address]).arg(guest("cat")).arg(&input);
+        command.args(["--peer", &worker.address]).arg(guest("through")).arg(&input);
         assert!(run(&mut command, b"").well().stdout == text.as_bytes(), "{block}");
     }
 }

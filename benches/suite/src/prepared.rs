@@ -40,7 +40,8 @@ impl Prepared {
     /// Returns the errors of [`Prepared::workload`].
     pub fn transfer(bytes: usize, seed: u64, scratch: &Path) -> Result<Prepared, Error> {
         let mut random = SplitMix64(seed);
-        let mut letter = || b'!' + (random.unit() * 94.0) as u8;
+        // Compression must not make the line seem faster.
+        let mut letter = || b'\n' + 1 + (random.unit() * 245.0) as u8;
         let text = (1..=bytes).map(|at| if at % LINE == 0 { b'\n' } else { letter() });
         Prepared::new(&Input::Text(text.collect()), "length", Answer::Summed, scratch)
     }

@@ -110,7 +110,9 @@ impl Verification {
             return false;
         }
         let votes = ballot.votes.iter().filter(|vote| vote.is_own_run);
-        let voters = votes.map(|vote| self.members.get(&vote.worker).map_or(1, weight));
+        // A suspect's result is never believed alone, so its credibility must not keep it standing.
+        let credible = |node| self.members.get(node).filter(|member| !member.is_quarantined);
+        let voters = votes.map(|vote| credible(&vote.worker).map_or(1, weight));
         failed.map(weight).sum::<u64>() > voters.sum()
     }
 

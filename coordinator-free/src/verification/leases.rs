@@ -55,8 +55,8 @@ impl Verification {
             return 0;
         }
         // Nobody can check a lone member, so its limit doubles with its results instead.
-        let (window, answered) = (member.window(threads, bans), 2 * u64::from(member.index));
-        let room = member.room(if is_lone { window + answered } else { window.min(most) });
+        let answered = if is_lone { 2 * u64::from(member.index) } else { 0 };
+        let room = member.room(member.window(threads, bans).min(most) + answered);
         if room == 0 {
             self.check_any(ctx, node);
         }

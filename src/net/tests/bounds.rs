@@ -88,7 +88,7 @@ async fn a_peer_with_too_many_streams_loses_only_the_surplus() {
 
 #[tokio::test]
 async fn a_peer_that_sends_more_before_it_has_the_answer_loses_its_stream() {
-    let bytes = Bytes::from(vec![7; 4 << 20]);
+    let bytes = noise(4 << 20);
     let blob = BlobRef::of(&bytes);
     let serve = serving(vec![(blob.id, Blob::Memory(bytes))]);
     let one = Node::new(Config { serve, ..config() }).await;

@@ -150,7 +150,7 @@ async fn a_peer_with_the_default_limit_of_gossipsub_hears_a_busy_node() {
 
 #[tokio::test]
 async fn a_peer_can_use_the_most_streams_over_tcp_and_over_quic() {
-    let bytes = Bytes::from(vec![7; 128 << 10]);
+    let bytes = noise(128 << 10);
     let blob = BlobRef::of(&bytes);
     for listen in ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"] {
         let serve = serving(vec![(blob.id, Blob::Memory(bytes.clone()))]);

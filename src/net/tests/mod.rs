@@ -63,6 +63,13 @@ pub(super) fn serving(blobs: Vec<(BlobId, Blob)>) -> super::Serve {
     Arc::new(move |id| blobs.get(&id).cloned())
 }
 
+/// Returns bytes that compression does not shorten.
+fn noise(len: usize) -> Bytes {
+    let mut noise = vec![0; len];
+    blake3::Hasher::new().finalize_xof().fill(&mut noise);
+    noise.into()
+}
+
 impl Node {
     pub(super) async fn new(config: Config) -> Node {
         let (net, events) = start(config).await.unwrap();

@@ -114,7 +114,10 @@ fn main() -> ExitCode {
     if args.is_empty() {
         let failing = ["--seeds", FAILING, "--with", "doomed"].map(str::to_owned);
         let rare = RARE.map(|seed| simulate(&["--from", seed, "--seeds", "1"].map(str::to_owned)));
-        let parts = [attacks::run(), simulate(&failing), simulate(&args)];
+        // A suspect with many passed checks has made up results for chunks that fail everywhere.
+        let made_up = ["--from", "376", "--seeds", "1", "--with", "doomed,attack"];
+        let made_up = simulate(&made_up.map(str::to_owned));
+        let parts = [made_up, attacks::run(), simulate(&failing), simulate(&args)];
         let is_ok = rare.iter().chain(&parts).all(|part| *part == ExitCode::SUCCESS);
         return if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
