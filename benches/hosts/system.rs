@@ -10,7 +10,7 @@ use essaim_test_support::Process;
 use crate::lab::Host;
 
 /// Time after which a job is given up.
-const LONGEST: Duration = Duration::from_secs(120);
+const LONGEST: Duration = Duration::from_secs(240);
 /// Interval between looks at [`crate::is_interrupted`] during a job.
 const LOOK: Duration = Duration::from_millis(100);
 
