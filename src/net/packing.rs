@@ -81,6 +81,7 @@ pub(super) fn unpack(packed: &[u8], piece: &mut [u8]) -> io::Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::tests::noise;
 
     #[test]
     fn a_piece_is_unpacked_only_up_to_the_expected_size() {
@@ -94,9 +95,8 @@ mod tests {
 
     #[test]
     fn noise_stays_as_it_is_and_so_does_everything_once_the_time_is_used_up() {
-        let (packer, mut noise) = (Packer::default(), vec![0; 100_000]);
-        blake3::Hasher::new().finalize_xof().fill(&mut noise);
-        assert_eq!(packer.pack(&noise), None);
+        let packer = Packer::default();
+        assert_eq!(packer.pack(&noise(100_000)), None);
         packer.state().used_until = Some(Instant::now() + 1_000 * AHEAD);
         assert_eq!(packer.pack(&[7; 100_000]), None);
     }

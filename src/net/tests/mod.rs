@@ -64,7 +64,7 @@ pub(super) fn serving(blobs: Vec<(BlobId, Blob)>) -> super::Serve {
 }
 
 /// Returns bytes that compression does not shorten.
-fn noise(len: usize) -> Bytes {
+pub(super) fn noise(len: usize) -> Bytes {
     let mut noise = vec![0; len];
     blake3::Hasher::new().finalize_xof().fill(&mut noise);
     noise.into()

@@ -42,7 +42,7 @@ pub enum Limit {
 pub struct Bottleneck {
     /// Resource that limits the job.
     pub limit: Limit,
-    /// Speed of the line that limits the job; `None` if no line does, or if nothing was sent.
+    /// Speed of the line that limits the job; `None` if no line does, or if it is not known.
     pub bytes_per_second: Option<u64>,
     /// Number of peers that have lent cores to the job.
     pub peers: u32,
