@@ -58,6 +58,7 @@ pub const TARGETS: &[Target] = &[
     target("exchange_message", exchange_message, 8_000),
     target("direct_stream", direct_stream, 8_000),
     target("blob_stream", blob_stream, 8_000),
+    target("blob_piece", blob_piece, 4_000),
     target("session_stream", session_stream, 1_500),
     target("control_request", control_request, 12_000),
     target("control_response", control_response, 12_000),
@@ -216,6 +217,16 @@ fn blob_stream(bytes: &[u8]) {
     let encoded: Vec<u8> =
         requests.iter().flat_map(|name| decoders::encode_blob_request(*name)).collect();
     assert!(bytes.starts_with(&encoded) && bytes.len() - encoded.len() < 40);
+}
+
+/// Fuzzes the decoder of a small blob's piece. The first two bytes are the expected length.
+fn blob_piece(bytes: &[u8]) {
+    let Some((len, stream)) = bytes.split_first_chunk() else { return };
+    let len = u16::from_be_bytes(*len).max(1);
+    if let Some(piece) = bounded(bytes.len(), || block_on(decoders::blob_piece(stream, len))) {
+        let encoded = decoders::encode_blob_piece(piece.clone());
+        assert_eq!(block_on(decoders::blob_piece(&encoded, len)), Some(piece));
+    }
 }
 
 /// Mock blob storage that neither verifies nor stores anything.

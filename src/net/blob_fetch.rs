@@ -111,6 +111,13 @@ impl<S: AsyncRead + Unpin> Body<S> {
     }
 }
 
+/// Reads a piece of `len` bytes from a response whose pieces may be compressed.
+pub(super) async fn decode_piece(stream: &[u8], len: usize) -> Option<Vec<u8>> {
+    let floor = RateFloor::new(&Arc::new(Semaphore::new(1)));
+    let mut piece = vec![0; len];
+    Body { stream, is_packed: true, floor }.read(&mut piece).await.ok().map(|()| piece)
+}
+
 /// Client that fetches small blobs from peers, with a limit on concurrent fetches.
 #[derive(Clone, Debug)]
 pub(super) struct Fetcher {
@@ -410,7 +417,7 @@ async fn reply(
 }
 
 /// Returns the piece of a blob that begins at `at`, as it is sent. Blocks the thread.
-fn piece_at(blob: &Blob, at: u64, packer: Option<Packer>) -> io::Result<Bytes> {
+pub(super) fn piece_at(blob: &Blob, at: u64, packer: Option<Packer>) -> io::Result<Bytes> {
     let piece = blob.read(at, limits::PIECE)?;
     let Some(packer) = packer.filter(|_| !piece.is_empty()) else { return Ok(piece) };
     let piece = packer.pack(&piece).unwrap_or(piece);
@@ -462,19 +469,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_compressed_piece_must_have_the_length_that_is_expected() {
-        let read = |sent: Vec<u8>, len| async move {
-            let floor = RateFloor::new(&Arc::new(Semaphore::new(1)));
-            let mut piece = vec![0; len];
-            let mut body = Body { stream: &sent[..], is_packed: true, floor };
-            body.read(&mut piece).await.ok().map(|()| piece)
-        };
         let blob = Blob::Memory(vec![7; 5_000].into());
-        let sent = piece_at(&blob, 0, Some(Packer::default())).unwrap().to_vec();
+        let sent = piece_at(&blob, 0, Some(Packer::default())).unwrap();
         assert!(sent.len() < 100);
-        assert_eq!(read(sent.clone(), 5_000).await, Some(vec![7; 5_000]));
-        assert_eq!(read(sent.clone(), 4_999).await, None);
-        assert_eq!(read(sent, 5_001).await, None);
-        assert_eq!(read(vec![0xff; 10_000], 5_000).await, None, "it announces 4 GiB");
+        assert_eq!(decode_piece(&sent, 5_000).await, Some(vec![7; 5_000]));
+        assert_eq!(decode_piece(&sent, 4_999).await, None);
+        assert_eq!(decode_piece(&sent, 5_001).await, None);
+        assert_eq!(decode_piece(&[0xff; 10_000], 5_000).await, None, "it announces 4 GiB");
     }
 
     #[tokio::test]

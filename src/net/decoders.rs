@@ -7,8 +7,9 @@ use essaim_jobs::BlobRef;
 use super::direct_messages::next_message;
 use super::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_head};
 use super::nat::router_answers;
-use super::{event_queue, limits, pieces};
-use crate::blob::Pieces;
+use super::packing::Packer;
+use super::{blob_fetch, event_queue, limits, pieces};
+use crate::blob::{Blob, Pieces};
 
 /// Maximum length of an encoded [`super::Advert`], in bytes.
 pub const ADVERT_BYTES: usize = limits::ADVERT_BYTES;
@@ -36,6 +37,18 @@ pub async fn blob_requests(mut stream: &[u8]) -> Vec<BlobRef> {
 #[must_use]
 pub fn encode_blob_request(name: BlobRef) -> Vec<u8> {
     encode_blob_ref(name).to_vec()
+}
+
+/// Decodes a piece of a small blob that may be compressed, and must have `len` bytes.
+pub async fn blob_piece(stream: &[u8], len: u16) -> Option<Vec<u8>> {
+    blob_fetch::decode_piece(stream, len.into()).await
+}
+
+/// Encodes a piece of a small blob, compressed if that shortens it.
+#[must_use]
+pub fn encode_blob_piece(piece: Vec<u8>) -> Vec<u8> {
+    let blob = Blob::Memory(piece.into());
+    blob_fetch::piece_at(&blob, 0, Some(Packer::default())).map(Vec::from).unwrap_or_default()
 }
 
 /// Decodes the frames exchanged by two peers to transfer a blob in pieces. Stops at the end of the

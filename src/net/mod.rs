@@ -27,6 +27,7 @@ mod direct_messages;
 mod event_queue;
 mod failed_announcements;
 mod framing;
+mod hints;
 mod internet;
 mod limits;
 mod local_files;

@@ -7,7 +7,7 @@
 //! that negotiates the hello is a member, and one that refuses it is a stranger. The swarm task
 //! disconnects peers that do neither.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
 use std::future::{Ready, ready};
 use std::io;
@@ -29,6 +29,7 @@ use libp2p::swarm::{
 };
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
 
+use super::hints::Hints;
 use super::{SwarmName, addr, limits, reach};
 
 /// Purpose of a stream between two nodes.
@@ -237,7 +238,7 @@ impl NetworkBehaviour for Behaviour {
         _: Endpoint,
     ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
         let Some(peer) = peer else { return Ok(Vec::new()) };
-        self.hints.untried.remove(&peer);
+        self.hints.take_untried(&peer);
         let mut known = self.hints.of(&peer);
         // libp2p dials a relay only once, at the first of its addresses. That one uses UDP, which
         // this network may block.
@@ -283,7 +284,7 @@ impl NetworkBehaviour for Behaviour {
                     return;
                 }
                 let Some(peer) = failure.peer_id else { return };
-                if self.waiting.contains_key(&peer) && self.hints.untried.remove(&peer) {
+                if self.waiting.contains_key(&peer) && self.hints.take_untried(&peer) {
                     return self.dial(peer);
                 }
                 let error = match failure.error {
@@ -480,54 +481,12 @@ impl OutboundUpgrade<Stream> for Outbound {
     }
 }
 
-/// Remembered addresses of peers, for later dials. Only the newest addresses of the latest peers
-/// are kept.
-#[derive(Default)]
-struct Hints {
-    known: HashMap<PeerId, VecDeque<Multiaddr>>,
-    /// Peers in insertion order, so that the oldest can be forgotten.
-    order: VecDeque<PeerId>,
-    /// Peers with an address that is newer than their latest dial.
-    untried: HashSet<PeerId>,
-}
-
-impl Hints {
-    fn add(&mut self, peer: PeerId, addresses: impl IntoIterator<Item = Multiaddr>) {
-        if !self.known.contains_key(&peer) {
-            if self.order.len() >= limits::HINTED_PEERS
-                && let Some(oldest) = self.order.pop_front()
-            {
-                self.known.remove(&oldest);
-                self.untried.remove(&oldest);
-            }
-            self.order.push_back(peer);
-        }
-        let known = self.known.entry(peer).or_default();
-        let short = |address: &Multiaddr| address.len() <= limits::ADDRESS_BYTES;
-        for address in addresses.into_iter().filter(short).take(limits::HINTS_PER_PEER) {
-            if !known.contains(&address) {
-                self.untried.insert(peer);
-            }
-            known.retain(|other| *other != address);
-            known.push_front(address);
-        }
-        known.truncate(limits::HINTS_PER_PEER);
-    }
-
-    fn of(&self, peer: &PeerId) -> Vec<Multiaddr> {
-        self.known.get(peer).map(|known| known.iter().cloned().collect()).unwrap_or_default()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use libp2p::swarm::DialFailure;
 
     use super::*;
-
-    fn port(n: usize) -> Multiaddr {
-        format!("/ip4/127.0.0.1/tcp/{n}").parse().expect("a multiaddr")
-    }
+    use crate::net::hints::tests::port;
 
     #[test]
     fn streams_use_the_latest_direct_connection() {
@@ -602,26 +561,5 @@ mod tests {
             |to| streams.handle_pending_outbound_connection(id, Some(to), &[], Endpoint::Dialer);
         dial(peer).expect("no denial");
         assert_eq!(dial(relay).expect("no denial"), [port(1)]);
-    }
-
-    #[test]
-    fn hints_are_bounded_both_ways_and_newest_come_first() {
-        let mut hints = Hints::default();
-        let first = PeerId::random();
-        for n in 1..=2 * limits::HINTS_PER_PEER {
-            hints.add(first, [port(n)]);
-        }
-        let newest: Vec<_> =
-            (limits::HINTS_PER_PEER + 1..=2 * limits::HINTS_PER_PEER).rev().map(port).collect();
-        assert_eq!(hints.of(&first), newest);
-        for _ in 0..limits::HINTED_PEERS {
-            hints.add(PeerId::random(), [port(1)]);
-        }
-        assert_eq!(hints.of(&first), []);
-        assert_eq!(hints.known.len(), limits::HINTED_PEERS);
-        assert_eq!(hints.order.len(), limits::HINTED_PEERS);
-        let long = format!("/dns4/{}/tcp/1", "x".repeat(limits::ADDRESS_BYTES));
-        hints.add(first, [long.parse().expect("a multiaddr"), port(1)]);
-        assert_eq!(hints.of(&first), [port(1)]);
     }
 }

@@ -159,8 +159,6 @@ pub struct Inputs {
     positions: Option<File>,
     locations: File,
     count: u64,
-    /// Mean size of the first inputs that members must fetch, in bytes.
-    mean_bytes: u64,
     files: Mutex<Files>,
     /// Folder of the job.
     dir: PathBuf,
@@ -188,7 +186,6 @@ impl Inputs {
         let locations = File::open(dir.join(LOCATIONS))?;
         let table = Arc::new(File::open(dir.join(PAGES))?);
         Ok(Inputs {
-            mean_bytes: manifest.pages.first().and_then(|it| mean_bytes(&table, it)).unwrap_or(0),
             program: (manifest.program, Arc::new(File::open(dir.join(PROGRAM))?)),
             // The file is empty if the job was submitted from another home: its peers have the
             // pages.
@@ -210,7 +207,7 @@ impl Inputs {
     /// page of the chunk table shows it.
     #[must_use]
     pub fn mean_bytes(&self) -> u64 {
-        self.mean_bytes
+        self.pages.first().and_then(|(page, _)| mean_bytes(&self.table, page)).unwrap_or(0)
     }
 
     /// Returns the blob with the hash `id`, if it belongs to the job and can still be read.

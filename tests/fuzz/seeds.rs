@@ -47,6 +47,7 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "exchange_message" => exchange_messages().iter().map(encode).collect(),
         "direct_stream" => direct_streams(),
         "blob_stream" => blob_streams(),
+        "blob_piece" => blob_pieces(),
         "session_stream" => session_streams(),
         "control_request" => requests(),
         "control_response" => responses(),
@@ -284,6 +285,15 @@ fn direct_streams() -> Vec<Vec<u8>> {
 fn blob_streams() -> Vec<Vec<u8>> {
     let request = |name: &[u8]| decoders::encode_blob_request(BlobRef::of(name));
     vec![request(b"one"), [request(b"one"), request(b"two")].concat(), request(b"")]
+}
+
+fn blob_pieces() -> Vec<Vec<u8>> {
+    let numbers: String = (0..400).map(|number| format!("{number}\n")).collect();
+    let pieces = [b"short".to_vec(), vec![7; 1_024], vec![0; 65_535], numbers.into()];
+    let seed = |piece: Vec<u8>| {
+        [(piece.len() as u16).to_be_bytes().to_vec(), decoders::encode_blob_piece(piece)].concat()
+    };
+    pieces.map(seed).into()
 }
 
 fn session_streams() -> Vec<Vec<u8>> {

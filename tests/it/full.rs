@@ -145,20 +145,27 @@ fn an_author_whose_disk_fills_with_outputs_continues_once_there_is_space() {
     let mut command = world.bare("run");
     job(&mut command, &worker, &home);
     let ran = run(&mut command, b"");
-    let where_ = format!("the disk of {} is full", home.join("jobs").display());
-    says(&ran, &["cannot keep an output", &where_, "make room, then `essaim attach"]);
+    // The write that fails first is that of the database, or that of the outputs in `jobs`.
+    let where_ = format!("the disk of {}", home.display());
+    says(&ran, &["cannot keep an output", &where_, " is full", "make room, then `essaim attach"]);
     assert!(
         !ran.stdout.is_empty() && whole().starts_with(&ran.stdout),
         "{} bytes",
         ran.stdout.len()
     );
 
-    // The disk is still full: jobs can be listed, and a further attempt loses nothing.
+    // The disk is still full: jobs can be listed, and further attempts lose nothing.
+    disk.fill(0);
     let there = world.jobs(&home);
     let (name, here) = (there[0]["job"].as_str().unwrap(), there[0]["sealed"].as_u64().unwrap());
     assert!(here > 0 && here < CHUNKS, "{there:?}");
+    let refused = run(&mut attach(&world, &worker, &home, name), b"");
+    says(&refused, &[&where_, " is full", "make room"]);
+    assert!(whole().starts_with(&refused.stdout));
+    // The database has room now, but the remaining outputs have none.
+    disk.fill(512);
     let again = run(&mut attach(&world, &worker, &home, name), b"");
-    says(&again, &[&where_]);
+    says(&again, &["cannot keep an output", &where_, " is full"]);
     assert!(whole().starts_with(&again.stdout) && again.stdout.len() >= ran.stdout.len());
 
     disk.make_room();

@@ -21,7 +21,7 @@ use essaim_jobs::{BlobRef, IntervalSet};
 
 use crate::bare_net::{BareNode, bare_net};
 use crate::owner::tell;
-use essaim_test_support::{Ran, Worker, World, guest, run, spawn, submitted, until};
+use essaim_test_support::{Ran, Worker, World, guest, noise, run, spawn, submitted, until};
 
 /// Size of the job's data, in bytes. It has 16 pieces, the last one shorter than the others.
 const BYTES: usize = (4 << 20) - 12_345;
@@ -36,9 +36,7 @@ struct Scene {
 
 impl Scene {
     fn new(name: &str) -> Scene {
-        let mut noise = vec![0; BYTES];
-        blake3::Hasher::new().finalize_xof().fill(&mut noise);
-        Scene { world: World::new(name), data: noise.into() }
+        Scene { world: World::new(name), data: noise(BYTES).into() }
     }
 
     /// Starts a node that prints log lines, with the home folder `home`.

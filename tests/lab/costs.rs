@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use essaim_test_support::process::{cpu_seconds, proportional_bytes};
-use essaim_test_support::{Streamed, Worker, until_every};
+use essaim_test_support::{Streamed, Worker, noise, until_every};
 
 use crate::internet::{Internet, Machine};
 use crate::nat::Nat;
@@ -121,11 +121,4 @@ fn program() -> Vec<u8> {
     program[NOTHING.len() + 5] &= 0x7f;
     program.extend(noise(len - 1));
     program
-}
-
-/// Returns bytes that cannot be compressed.
-fn noise(len: usize) -> Vec<u8> {
-    let mut bytes = vec![0; len];
-    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
-    bytes
 }

@@ -50,8 +50,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use essaim_test_support::Process;
 use essaim_test_support::process::cpu_seconds;
+use essaim_test_support::{Process, noise};
 use links::Links;
 use tempfile::TempDir;
 
@@ -181,8 +181,7 @@ fn plan() -> Plan {
         Err(_) => default,
     };
     let takers = std::env::var("ESSAIM_LAB_PEERS").unwrap_or_else(|_| "1,4,16".into());
-    let mut content = vec![0; (number("ESSAIM_LAB_MIB", 64) as usize) << 20];
-    blake3::Hasher::new().finalize_xof().fill(&mut content);
+    let content = noise((number("ESSAIM_LAB_MIB", 64) as usize) << 20);
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("blob");
     fs::write(&file, &content).unwrap();

@@ -105,8 +105,6 @@ pub struct Usage {
     uploaded: u64,
     /// Size of the outputs that were fetched from peers, in bytes.
     pub downloaded: u64,
-    /// True while peers get no chunks because the upload cannot deliver their inputs in time.
-    pub is_upload_full: bool,
     /// Latest state of each peer that has lent cores. The core bounds their number.
     peers: BTreeMap<NodeId, Lender>,
 }
@@ -121,13 +119,15 @@ struct Lender {
 
 impl Usage {
     /// Records the state of the members at the time `now`. The node has uploaded `uploaded` bytes
-    /// since its start. `is_congested` is true if outputs wait to be fetched.
+    /// since its start. `is_congested` is true if outputs wait to be fetched, and `is_upload_full`
+    /// if peers get no chunks because their inputs would not arrive in time.
     pub fn sample(
         &mut self,
         now: Duration,
         members: &[MemberView],
         uploaded: u64,
         is_congested: bool,
+        is_upload_full: bool,
     ) {
         if self.sampled.is_none() && members.iter().all(|member| member.load.threads == 0) {
             return;
@@ -136,7 +136,7 @@ impl Usage {
         let step = now - before;
         self.elapsed += step;
         self.congested += step * u32::from(is_congested);
-        self.withheld += step * u32::from(self.is_upload_full);
+        self.withheld += step * u32::from(is_upload_full);
         self.uploaded += uploaded - sent;
         // The first member is this node.
         for member in members.iter().skip(1).filter(|it| it.alive && it.load.threads > 0) {

@@ -33,7 +33,6 @@ const JOB: Job = Job {
 impl Job {
     fn line(&self, seconds: u32) -> Option<String> {
         let (mut usage, mut work) = (Usage::default(), WorkDone::default());
-        usage.is_upload_full = self.is_upload_full;
         let bytes = |second| (f64::from(second) * self.megabytes_per_second * 1e6) as u64;
         for second in 0..=seconds {
             let member = |number| MemberView {
@@ -51,7 +50,13 @@ impl Job {
                 behind: second * SECOND,
             };
             let members: Vec<MemberView> = (0..=8).map(member).collect();
-            usage.sample(second * SECOND, &members, bytes(second), self.is_congested);
+            usage.sample(
+                second * SECOND,
+                &members,
+                bytes(second),
+                self.is_congested,
+                self.is_upload_full,
+            );
         }
         usage.downloaded = bytes(seconds);
         for number in 0..=8 {

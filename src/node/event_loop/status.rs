@@ -178,12 +178,12 @@ pub(super) fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSe
         differ
     });
     if let Some(author) = &mut state.author {
-        author.usage.is_upload_full = state.member.upload_room() == 0;
         author.usage.sample(
             node.now(),
             &view.members,
             node.net.uploaded(),
             author.collecting.is_congested(),
+            state.member.upload_room() == 0,
         );
         author.progress.send_replace(author.progress(&state.member, connected.len()));
     }

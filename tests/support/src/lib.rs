@@ -22,14 +22,18 @@ pub use streamed::Streamed;
 pub use worker::Worker;
 pub use world::World;
 
+/// Returns `len` bytes that cannot be compressed.
+#[must_use]
+pub fn noise(len: usize) -> Vec<u8> {
+    let mut bytes = vec![0; len];
+    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+    bytes
+}
+
 /// Returns `lines` lines of 64 bytes with random letters, which compression shortens by only a
 /// quarter.
 #[must_use]
 pub fn random_lines(lines: usize) -> String {
-    let mut state = 1_u64;
-    let mut letter = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        char::from(b'0' + (state >> 58) as u8)
-    };
-    (1..=64 * lines).map(|at| if at % 64 == 0 { '\n' } else { letter() }).collect()
+    let letter = |(at, byte)| if at % 64 == 0 { '\n' } else { char::from(b'0' + byte % 64) };
+    (1_usize..).zip(noise(64 * lines)).map(letter).collect()
 }
