@@ -122,7 +122,11 @@ fn the_output_of_an_ended_job_is_printed_again() {
     }
     // Outputs that were not kept can be computed again.
     let ran = run(&mut author.job(&["--no-cache"], "picky", &["a", "it's"]), b"").well();
-    let command = ["`essaim run ", " --no-cache ", " ::: a \"it's\"` prints the output again"];
+    let command = [
+        "without --no-cache, `essaim run ",
+        " --no-cache ",
+        " ::: a \"it's\"` prints the output again",
+    ];
     for verb in ["attach", "results"] {
         refused(&author.ask(verb, &[&job_of(&ran)]), &["2 of 2 chunks done"], &command);
     }

@@ -191,6 +191,16 @@ impl Trial<'_> {
         Ok(observation.arrivals.last().map_or(0.0, |last| last.at.as_secs_f64()))
     }
 
+    /// Warns of each machine that is no longer connected.
+    async fn warn_of_lost(&self, machines: &[Machine]) {
+        let connected = self.node.net().peers().await;
+        for lost in machines.iter().filter(|it| connected.iter().all(|peer| peer.node != it.node)) {
+            let message =
+                format!("peer {} has left, so its figures are too low", peer_label(&lost.node));
+            (self.progress)(Progress::Warning(&message, "measure again when it is back"));
+        }
+    }
+
     /// Measures one job with each number of machines in `counts`.
     async fn workload(
         &self,
@@ -216,6 +226,7 @@ impl Trial<'_> {
                 rounds.push(observer.observe(job, answer).await?);
                 (self.progress)(Progress::Round);
             }
+            self.warn_of_lost(chosen).await;
             // Outputs can be compared only if the input was split alike.
             let mut differs = |Observation { chunks, answer, .. }: &Observation| {
                 *answers.entry(*chunks).or_insert(*answer) != *answer

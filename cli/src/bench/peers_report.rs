@@ -127,7 +127,8 @@ impl Workload {
         };
         let start = machines.iter().map(|machine| machine.start_seconds).sum::<f64>()
             / machines.len() as f64;
-        let ends = runs.first().zip(runs.last());
+        // Without work of a peer, a shorter time is noise.
+        let ends = runs.first().zip(runs.last().filter(|run| run.working > 0));
         let pays_from_seconds =
             ends.and_then(|(alone, all)| pays_from(alone.seconds, all.seconds, start));
         // A job of less than two chunks cannot be shared.
@@ -208,5 +209,26 @@ mod tests {
         assert!((1.0 + (from - 1.0) / 4.0 - 0.8 * from).abs() < 1e-9, "{from}");
         assert_eq!(pays_from(21.0, 19.0, 1.0), None, "the link is too slow");
         assert_eq!(pays_from(0.5, 0.6, 1.0), None, "the job ends before the peers begin");
+    }
+
+    #[test]
+    fn peers_that_have_run_nothing_do_not_pay() {
+        let (me, node) = (NodeId([0; 32]), NodeId([1; 32]));
+        let machines = [Machine {
+            node,
+            peer: String::new(),
+            cores: 1,
+            round_trip_seconds: 0.0,
+            start_seconds: 0.1,
+            bytes_per_second: 1,
+        }];
+        let pays = |working| {
+            let alone = Run::new([0, 0], Duration::from_secs(2), None, None);
+            let together = Run::new([1, working], Duration::from_secs(1), None, Some(&alone));
+            let runs = vec![alone, together];
+            Workload::new(String::new(), runs, &BTreeMap::new(), me, &machines).pays_from_seconds
+        };
+        assert!(pays(1).is_some());
+        assert_eq!(pays(0), None);
     }
 }

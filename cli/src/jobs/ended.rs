@@ -80,7 +80,11 @@ pub fn counts(chunks: u64, sealed: u64, failed: u64, state: &str) -> String {
 /// Returns what can still be done about a job that has ended for the given reason. `command` is the
 /// command line that submitted the job, if it is known.
 pub fn remedy(cause: Cause, command: Option<&str>) -> String {
+    let has_no_cache = |command: &str| command.split(' ').any(|word| word == "--no-cache");
     let command = match command {
+        Some(command) if has_no_cache(command) => {
+            format!("without --no-cache, `{}`", in_this_folder(command))
+        }
         Some(command) => format!("`{}`", in_this_folder(command)),
         None => "the same `essaim run` command".to_owned(),
     };

@@ -136,3 +136,68 @@ fn checks_cost_little_among_eight_honest_strangers_and_less_when_they_are_known(
         }
     }
 }
+
+/// Returns the time in which the nodes that are switched on can do the work of a job. The faults
+/// must be in the order of their times.
+fn ideal(scenario: &Scenario) -> f64 {
+    let mut work: f64 = scenario.costs.iter().flatten().sum();
+    let mut is_on = vec![true; scenario.peers.len()];
+    let mut faults = scenario.faults.iter().peekable();
+    let done = (1..).map(Duration::from_millis).find(|now| {
+        while let Some((_, fault)) = faults.next_if(|(at, _)| at <= now) {
+            if let Fault::Join(node) | Fault::Crash { node, .. } = fault {
+                is_on[*node] = matches!(fault, Fault::Join(_));
+            }
+        }
+        let on = scenario.peers.iter().zip(&is_on).filter(|(_, is_on)| **is_on);
+        work -= on.map(|(peer, _)| f64::from(peer.threads) / peer.slowness).sum::<f64>() / 1e3;
+        work <= 1e-9
+    });
+    done.expect("the search has no end").as_secs_f64()
+}
+
+/// The cases of `benches/hosts`. With `--nocapture`, it prints the figures that `docs/measurements.md`
+/// sets beside those of the lab.
+#[test]
+fn the_cases_of_the_lab_are_near_their_ideal() {
+    let workers = |net, peers, trust, work| {
+        let mut scenario = scenario(net, peers, trust, work);
+        scenario.peers[0].threads = 0;
+        scenario
+    };
+    let many = |net, chunks| workers(net, 16, Trust::Own, (chunks, 0.08));
+    let crash = |node| Fault::Crash { node, disk: true };
+    let mut power_cut = many(HOME, 4_000);
+    (2..6).for_each(|node| power_cut.fault(Duration::from_secs(10), crash(node)));
+    let mut churn = workers(HOME, 8, Trust::Own, (2_000, 0.08));
+    for (peer, speed) in churn.peers[1..].iter_mut().zip([1.0, 0.4, 2.0, 0.6].repeat(2)) {
+        peer.slowness = 1.0 / speed;
+    }
+    for (turn, node) in (1..12).zip((2..=8).cycle()) {
+        churn.fault(Duration::from_secs(3 * turn), crash(node));
+        churn.fault(Duration::from_secs(3 * turn + 6), Fault::Join(node));
+    }
+    churn.faults.sort_by_key(|(at, _)| *at);
+    let audit = || workers(HOME, 8, Trust::Audit, (2_000, 0.08));
+    let ratio = |scenario: Scenario, net, input| {
+        let ideal = ideal(&scenario);
+        run(scenario, net, [input, 0.0]).makespan.as_secs_f64() / ideal
+    };
+    let again = World::new(1, audit(), false).with_history(100).run().expect("the job ends");
+    // The word count is compared with the author's node alone, which is one of nine.
+    let words_home = ratio(scenario(HOME, 8, Trust::Own, (12, 0.3)), HOME, 55.0) / 9.0;
+    let rows = [
+        ("words-home", words_home, 1.05),
+        ("words-lan", ratio(scenario(LAN, 4, Trust::Own, (12, 4.8)), LAN, 3.5), 1.35),
+        ("cpu-home", ratio(many(HOME, 4_000), HOME, 0.0), 1.08),
+        ("cpu-lan", ratio(many(LAN, 4_000), LAN, 0.0), 1.08),
+        ("short", ratio(many(HOME, 600), HOME, 0.0), 1.45),
+        ("audit-first", ratio(audit(), HOME, 0.0), 1.25),
+        ("audit-again", again.makespan.as_secs_f64() / 20.0, 1.12),
+        ("one-stranger", ratio(workers(LAN, 1, Trust::Audit, (240, 0.0125)), LAN, 0.0), 1.15),
+        ("churn", ratio(churn, HOME, 0.0), 1.25),
+        ("power-cut", ratio(power_cut, HOME, 0.0), 1.11),
+    ];
+    rows.iter().for_each(|(name, ratio, _)| eprintln!("{name}: {ratio:.2}"));
+    assert!(rows.iter().all(|(_, ratio, most)| ratio <= most), "{rows:?}");
+}

@@ -188,6 +188,9 @@ impl Usage {
             (Limit::Upload, Some(self.uploaded))
         } else if 2 * self.withheld > self.elapsed {
             (Limit::Upload, has_helped.then_some(self.uploaded))
+        } else if chunks == threads {
+            // This machine has taken some.
+            (Limit::Chunks, None)
         } else {
             (Limit::Idleness, None)
         };

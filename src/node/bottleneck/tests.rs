@@ -86,6 +86,10 @@ fn the_line_names_the_limit_and_the_gain() {
             Job { chunks: 5, each: 0, ..JOB },
             "this job has fewer chunks than there are cores".into(),
         ),
+        (
+            Job { chunks: 8, supplied: 0, each: 0, ..JOB },
+            "this job has fewer chunks than there are cores".into(),
+        ),
         (Job { supplied: 2, ..slow }, gain(idle, "1.8")),
         (
             Job { supplied: 0, each: 0, is_upload_full: true, ..JOB },
