@@ -46,6 +46,8 @@ pub struct Case {
     pub trouble: Option<Trouble>,
     /// True if HyperQueue and Dask run the job, too.
     pub has_rivals: bool,
+    /// True if a twin of the author's host runs the job alone at the same time, on the same core.
+    pub has_twin: bool,
     /// Test of the chunks and bytes of each round.
     pub has_right_counts: fn(&Round) -> bool,
 }
@@ -63,6 +65,7 @@ impl Case {
             options: Vec::new(),
             trouble: None,
             has_rivals: true,
+            has_twin: false,
             has_right_counts: |_| true,
         }
     }
@@ -73,11 +76,11 @@ impl Case {
         Case { shares, work, has_rivals: false, ..Case::items(name, net, &[], 0.0) }
     }
 
-    /// Returns the same job on the author's host alone, if that host computes.
+    /// Returns the same job on the author's host alone, if that host computes and has no twin.
     pub fn alone(&self) -> Option<Case> {
         let shares = self.shares[..1].to_vec();
         let alone = Case { swarm: Swarm::Private, has_right_counts: |_| true, ..self.clone() };
-        (shares[0] > 0.0).then_some(Case { shares, ..alone })
+        (shares[0] > 0.0 && !self.has_twin).then_some(Case { shares, ..alone })
     }
 }
 
@@ -90,11 +93,13 @@ pub fn table() -> Vec<Case> {
         let options = vec!["--block".to_owned(), "5".to_owned()];
         Case { swarm, options, has_rivals: false, ..Case::items(name, HOME, &[SHARE; 8], SECONDS) }
     };
+    let mut words_home = Case::shared("words-home", HOME, 1.0, 8, words);
+    words_home.shares[0] = 0.5;
     let lone = Case::items("one-stranger", LAN, &[1.0], 3.0);
     let mixed = [1.0, 0.4, 2.0, 0.6].repeat(2).into_iter().map(|speed| speed * SHARE);
     let churn = Case::items("churn", HOME, &mixed.collect::<Vec<_>>(), SECONDS);
     vec![
-        Case::shared("words-home", HOME, 1.0, 8, words),
+        Case { has_twin: true, ..words_home },
         Case::shared("words-lan", LAN, SHARE, 4, words),
         many("cpu-home", HOME, SECONDS),
         many("cpu-lan", LAN, SECONDS),

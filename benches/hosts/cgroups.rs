@@ -100,7 +100,12 @@ impl Cgroups {
 impl Quota {
     /// Moves a thread under the quota. Returns false if the thread has ended.
     pub fn add(&self, thread: u32) -> bool {
-        fs::write(self.0.join(threads_file()), thread.to_string()).is_ok()
+        fs::write(self.threads(), thread.to_string()).is_ok()
+    }
+
+    /// Returns the file that lists the threads under the quota.
+    pub fn threads(&self) -> PathBuf {
+        self.0.join(threads_file())
     }
 }
 

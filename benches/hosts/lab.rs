@@ -42,7 +42,7 @@ pub struct Host {
     pub share: f64,
     pub folder: PathBuf,
     pub quota: Quota,
-    /// Core that the host has for itself, if it has one.
+    /// Core of an author and its twin. All their threads run there, under their quotas.
     core: Option<usize>,
     processes: Mutex<Vec<Process>>,
     pub namespace: Namespace,
@@ -54,6 +54,9 @@ pub struct Lab {
     pub net: Net,
     /// The author's host, followed by the workers.
     pub hosts: Vec<Host>,
+    /// Copy of the author's host without peers. Both use one core at the same time, so a change of
+    /// the machine's speed affects them alike.
+    pub twin: Option<Host>,
     /// Changes of the hosts' total speed, each with its time.
     changes: Mutex<Vec<(Instant, f64)>>,
     switch: Namespace,
@@ -64,18 +67,22 @@ pub struct Lab {
 }
 
 impl Lab {
-    /// Creates a host for each share of a core. An author with a whole core has it for itself.
-    pub fn new(net: Net, shares: &[f64]) -> Lab {
+    /// Creates a host for each share of a core.
+    pub fn new(net: Net, shares: &[f64], has_twin: bool) -> Lab {
         let (cgroups, switch) = (Cgroups::enter(), Namespace::new("switch"));
         // The hosts must not wait for one another's writes to a disk.
         let folder = tempfile::tempdir_in("/dev/shm").unwrap();
         switch.ip("link add br0 up type bridge mcast_snooping 0");
         let cores = sched_getaffinity(None).unwrap();
-        let own_core = (shares[0] >= 1.0).then(|| set_aside(cores)).flatten();
+        let core = has_twin.then(|| set_aside(cores));
         let (hosts, changes) = (Vec::new(), Mutex::default());
-        let mut lab = Lab { net, hosts, changes, switch, cgroups, folder, cores };
+        let mut lab = Lab { net, hosts, twin: None, changes, switch, cgroups, folder, cores };
         shares.iter().for_each(|share| lab.add_host(*share));
-        lab.hosts[0].core = own_core;
+        if has_twin {
+            lab.add_host(shares[0]);
+            lab.twin = lab.hosts.pop();
+            lab.twin.iter_mut().chain(&mut lab.hosts[..1]).for_each(|host| host.core = core);
+        }
         // The kernel's table of neighbours is too small for all pairs of hosts, unless they are fixed.
         let neighbours = lab.hosts.iter().enumerate().map(|(number, host)| {
             format!("neighbour add {} lladdr {} dev eth0\n", host.address, mac(number))
@@ -170,7 +177,7 @@ impl Drop for Lab {
     fn drop(&mut self) {
         sched_setaffinity(None, &self.cores).unwrap();
         // The open files of a delay line would keep its namespaces alive.
-        for host in &self.hosts {
+        for host in self.hosts.iter().chain(&self.twin) {
             for (namespace, device) in [(&host.namespace, "eth0"), (&self.switch, &host.name)] {
                 let _ = call("ip", &["-n", namespace.name(), "link", "delete", device]);
             }
@@ -186,11 +193,13 @@ impl Host {
             exec "$@""#;
         let log = File::options().append(true).create(true).open(self.log()).unwrap();
         let mut command = self.namespace.command("unshare");
-        command.args(["--uts", "sh", "-ec", script, "sh"]).env_clear();
         if let Some(core) = self.core {
+            let inner = std::mem::replace(&mut command, Command::new("sh"));
+            command.args(["-ec", r#"echo $$ >"$0"; exec "$@""#]).arg(self.quota.threads());
             command.args(["taskset", "--cpu-list", &core.to_string()]);
+            command.arg(inner.get_program()).args(inner.get_args());
         }
-        command.arg(program);
+        command.args(["--uts", "sh", "-ec", script, "sh"]).arg(program).env_clear();
         command.envs(std::env::vars().filter(|(name, _)| name == "PATH"));
         command.envs(["HOME", "XDG_RUNTIME_DIR", "TMPDIR"].map(|name| (name, &self.folder)));
         // Ctrl-C is for the benchmark, which then removes the lab.
@@ -210,12 +219,14 @@ impl Host {
     }
 }
 
-/// Keeps this thread, and all that it starts, off one of its cores. Returns that core.
-fn set_aside(mut cores: CpuSet) -> Option<usize> {
-    let core = (0..CpuSet::MAX_CPU).find(|core| cores.is_set(*core) && cores.count() > 1)?;
+/// Returns a core. Keeps this thread, and all that it starts, off that core if there is another.
+fn set_aside(mut cores: CpuSet) -> usize {
+    let core = (0..CpuSet::MAX_CPU).find(|core| cores.is_set(*core)).unwrap();
     cores.unset(core);
-    sched_setaffinity(None, &cores).unwrap();
-    Some(core)
+    if cores.count() > 0 {
+        sched_setaffinity(None, &cores).unwrap();
+    }
+    core
 }
 
 /// Returns the hardware address of a host.

@@ -183,10 +183,13 @@ fn cells(rounds: &[Round], alone: &[Round]) -> String {
         [] => "–".to_owned(),
         _ => format!("{:.2}", sorted(rounds, figure)[rounds.len() - 1] / median(alone, figure)),
     };
+    let twins = rounds.iter().filter_map(|round| Some(round.seconds / round.twin_seconds?));
     let cells = [
         format!("{:.1}", median(rounds, |round| round.seconds)),
         format!("{:.2}", median(rounds, |round| round.seconds / round.ideal)),
-        worst(|round| round.seconds),
+        twins
+            .reduce(f64::max)
+            .map_or_else(|| worst(|round| round.seconds), |it| format!("{it:.2}")),
         worst(|round| round.seconds / round.work),
         format!("{:.1} s", median(rounds, |round| round.first_result)),
         format!("{:.0} %", median(rounds, |round| 100.0 * round.first_line / round.seconds)),

@@ -24,6 +24,8 @@ const LOOK: Duration = Duration::from_millis(20);
 pub struct Round {
     pub seconds: f64,
     pub ideal: f64,
+    /// Duration of the same job on the twin of the author's host, if there is one.
+    pub twin_seconds: Option<f64>,
     /// CPU time of the results that were used.
     pub work: f64,
     /// Time of the first result, whichever it was.
@@ -46,7 +48,7 @@ pub struct Round {
 /// # Errors
 /// Returns the reason if a job fails, does not end, or has a wrong output or wrong counts.
 pub fn measure(case: &Case, name: &'static str, rounds: usize) -> Result<Vec<Round>, String> {
-    let lab = Lab::new(case.net, &case.shares);
+    let lab = Lab::new(case.net, &case.shares, case.has_twin);
     let job = Job::new(case.work, lab.folder());
     let run_all = |system: &dyn System| {
         for host in lab.workers() {
@@ -119,6 +121,7 @@ fn round(
         largest_part: of_workers.clone().fold(0.0, f64::max),
         workers_part: of_workers.sum(),
         seconds: since(ran.ended),
+        twin_seconds: ran.twin_ended.map(since),
         ideal: lab.ideal(start, ran.work),
         first_result: since(ran.first),
         first_line: since(ran.lines[0].0),

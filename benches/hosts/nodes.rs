@@ -7,6 +7,7 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::process::Command;
 use std::sync::Mutex;
+use std::thread::scope;
 use std::time::{Duration, Instant, SystemTime};
 
 use essaim_test_support::{essaim, process};
@@ -47,7 +48,7 @@ impl<'a> Nodes<'a> {
             new.args(["swarm", "new", "lab"]).stdout(key.unwrap());
             assert!(new.status().unwrap().success());
         }
-        for host in &lab.hosts {
+        for host in lab.hosts.iter().chain(&lab.twin) {
             let mut run = host.command(essaim());
             run.args(["run", "--no-mdns", "--swarm", &host.name, "--home"]);
             run.arg(host.folder.join("warm")).arg(&job.words[0]).arg("0..1").args(&job.words[2..]);
@@ -67,6 +68,14 @@ impl<'a> Nodes<'a> {
             node.args(["--no-mdns", option, &format!("{}:{PORT}", first.address)]);
         }
         node
+    }
+
+    /// Runs the job on a host without peers, and returns the time of its end.
+    fn run_alone(&self, host: &Host) -> Result<Instant, String> {
+        let mut run = host.command(essaim());
+        run.args(["run", "--no-mdns", "--no-cache", "--cpus", "1", "--swarm"]).arg(&self.name);
+        run.arg("--joblog").arg(host.folder.join("joblog")).args(self.options);
+        follow(run.args(&self.job.words), drop).map(|()| Instant::now())
     }
 
     /// Moves the computing threads of new sandboxes under the quotas of their hosts.
@@ -111,8 +120,11 @@ impl System for Nodes<'_> {
         let mut lines = Vec::new();
         begin();
         let (began, since_1970) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap());
-        follow(run.args(&self.job.words), |line| lines.push((Instant::now(), line)))?;
-        let ended = Instant::now();
+        let (ended, twin_ended) = scope(|scope| {
+            let twin = self.lab.twin.as_ref().map(|twin| scope.spawn(|| self.run_alone(twin)));
+            follow(run.args(&self.job.words), |line| lines.push((Instant::now(), line)))?;
+            Ok::<_, String>((Instant::now(), twin.map(|twin| twin.join().unwrap()).transpose()?))
+        })?;
         let (mut hosts, mut work, mut first) = (Vec::new(), 0.0, f64::MAX);
         for row in fs::read_to_string(log).unwrap().lines().skip(1) {
             let fields: Vec<&str> = row.split('\t').map(str::trim).collect();
@@ -122,6 +134,13 @@ impl System for Nodes<'_> {
             first = first.min(start + runtime - since_1970.as_secs_f64());
         }
         let first = began + Duration::from_secs_f64(first.max(0.0));
-        Ok(Ran { ended, lines, first, hosts, work: work - *self.leaked.lock().unwrap() })
+        Ok(Ran {
+            ended,
+            twin_ended,
+            lines,
+            first,
+            hosts,
+            work: work - *self.leaked.lock().unwrap(),
+        })
     }
 }

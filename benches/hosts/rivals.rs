@@ -75,8 +75,14 @@ impl System for Rival<'_> {
 
     fn run(&self, begin: &mut dyn FnMut()) -> Result<Ran, String> {
         let now = Instant::now();
-        let mut ran =
-            Ran { ended: now, lines: Vec::new(), first: now, hosts: Vec::new(), work: 0.0 };
+        let mut ran = Ran {
+            ended: now,
+            twin_ended: None,
+            lines: Vec::new(),
+            first: now,
+            hosts: Vec::new(),
+            work: 0.0,
+        };
         follow(&mut self.command(self.lab.author(), "job"), |line| {
             match line.split(' ').collect::<Vec<_>>()[..] {
                 ["ready"] => begin(),

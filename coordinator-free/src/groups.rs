@@ -30,6 +30,8 @@ pub(crate) struct Groups {
     contacts: Contacts,
     look_at: Duration,
     looked: Duration,
+    /// Earliest time at which this member asks the author for other groups, if there seem to be none.
+    lone_look_at: Duration,
     /// Time of this member's latest report to the author.
     reported: Duration,
     /// Time at which the author expects the next report, by the work that the latest one showed.
@@ -45,6 +47,7 @@ impl Groups {
             contacts: Contacts::default(),
             look_at: now + LOOK.1,
             looked: now,
+            lone_look_at: now,
             reported: now,
             report_by: None,
             misfits: 0,
@@ -91,12 +94,18 @@ impl Groups {
     }
 
     /// Asks a random member of another group which members it knows. A member that has nothing to
-    /// do may also ask the author.
-    pub(crate) fn ask_contact(&self, ctx: &mut Context, idle: bool) {
+    /// do may also ask the author. It does so seldom if there seems to be no other group, because
+    /// the answers take time from the author's chunks.
+    pub(crate) fn ask_contact(&mut self, ctx: &mut Context, idle: bool) {
         let author = ctx.config.author_node;
         let mut known = self.contacts.nodes();
+        let has_room = ctx.group == FIRST_GROUP && ctx.group_size() < ctx.config.tuning.group.full;
+        if known.is_empty() && has_room && ctx.now < self.lone_look_at {
+            return;
+        }
         if idle && !ctx.author_was_here() && !self.contacts.contains(&author) {
             known.push(author);
+            self.lone_look_at = ctx.now + LOOK.1;
         }
         if !known.is_empty() {
             let chosen = known[(ctx.chance() * known.len() as f64) as usize];

@@ -76,6 +76,16 @@ fn a_chunk_that_cannot_arrive_in_time_is_sent_only_on_a_fast_line() {
 }
 
 #[test]
+fn members_that_cannot_help_seldom_disturb_the_author() {
+    for trust in [Trust::Own, Trust::Audit] {
+        let outcome = run(scenario(HOME, 8, trust, (12, 0.8)), HOME, [20.0, 0.0]);
+        let requests = outcome.kinds["split"] + outcome.kinds["look"];
+        let per_second = requests as f64 / 8.0 / outcome.makespan.as_secs_f64();
+        assert!(outcome.uploaded == 0 && per_second < 1.2, "{trust:?}: {:?}", outcome.kinds);
+    }
+}
+
+#[test]
 fn an_upload_limits_what_peers_can_run() {
     let mut scenario = scenario(HOME, 8, Trust::Own, (100, 0.1));
     scenario.peers[0].threads = 0;

@@ -35,6 +35,8 @@ const FASTER: f64 = 1.5;
 pub(crate) struct Requests {
     /// Earliest time at which this member may request work from the peer again.
     skip_until: Duration,
+    /// Number of consecutive requests that the peer has refused although it has queued chunks.
+    refusals: u32,
     /// Identifier and time of the unanswered request for work sent to the peer.
     sent: Option<(u64, Duration)>,
     /// Identifier of the latest request to the peer that was answered with a grant of chunks.
@@ -60,6 +62,7 @@ impl Requests {
     /// grant for an older request changes nothing.
     pub(crate) fn take(&mut self, ask: u64) {
         self.taken = self.taken.max(Some(ask));
+        self.refusals = 0;
     }
 
     /// True if the request `ask` is newer than all earlier requests from the peer. The request then

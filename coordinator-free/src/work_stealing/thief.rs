@@ -12,6 +12,9 @@ use crate::groups::Groups;
 use crate::ledger::Rejection;
 use crate::message::{Load, Message};
 
+/// Number of times that the pause after a refusal of the author doubles.
+const MOST_DOUBLINGS: u32 = 2;
+
 impl WorkStealing {
     /// Returns the time at which the current request for work expires or the next one is due.
     pub(crate) fn deadline(&self, ctx: &Context, chunks: &Chunks) -> Option<Duration> {
@@ -226,12 +229,20 @@ impl WorkStealing {
     }
 
     /// Records that the member `from` has no chunks to give. Other groups have many members, so
-    /// they are asked one after the other.
+    /// they are asked one after the other. An author that keeps its chunks for its own threads is
+    /// asked less and less often.
     pub(crate) fn note_nothing(&mut self, ctx: &mut Context, from: NodeId) {
         if !ctx.is_fellow(&from) {
             self.next = self.next.max(ctx.now + ctx.config.tuning.idle_gap);
         }
         self.skip(ctx, from);
+        let (now, skip) = (ctx.now, ctx.config.tuning.skip);
+        let author = ctx.peers.get_mut(&from).filter(|_| from == ctx.config.author_node);
+        if let Some(author) = author.filter(|it| it.load.queued > 0 && it.load.threads > 0) {
+            let requests = &mut author.requests;
+            requests.skip_until = now + skip * (1 << requests.refusals);
+            requests.refusals = MOST_DOUBLINGS.min(requests.refusals + 1);
+        }
     }
 }
 
