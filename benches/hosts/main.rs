@@ -179,18 +179,19 @@ fn median(rounds: &[Round], figure: impl Fn(&Round) -> f64) -> f64 {
 
 /// Formats the figures of a row. They are medians, except where the heading says otherwise.
 fn cells(rounds: &[Round], alone: &[Round]) -> String {
-    let worst = |figure: fn(&Round) -> f64| match alone {
-        [] => "–".to_owned(),
-        _ => format!("{:.2}", sorted(rounds, figure)[rounds.len() - 1] / median(alone, figure)),
+    // The figure is derived from a job's duration and the CPU time of its results.
+    let worst = |figure: fn(f64, f64) -> f64| {
+        let of = |round: &Round| figure(round.seconds, round.work);
+        let usual = (!alone.is_empty()).then(|| median(alone, of));
+        let twin = |round: &Round| round.twin.map(|(seconds, work)| figure(seconds, work));
+        let ratios = rounds.iter().filter_map(|round| Some(of(round) / twin(round).or(usual)?));
+        ratios.reduce(f64::max).map_or("–".to_owned(), |ratio| format!("{ratio:.2}"))
     };
-    let twins = rounds.iter().filter_map(|round| Some(round.seconds / round.twin_seconds?));
     let cells = [
         format!("{:.1}", median(rounds, |round| round.seconds)),
         format!("{:.2}", median(rounds, |round| round.seconds / round.ideal)),
-        twins
-            .reduce(f64::max)
-            .map_or_else(|| worst(|round| round.seconds), |it| format!("{it:.2}")),
-        worst(|round| round.seconds / round.work),
+        worst(|seconds, _| seconds),
+        worst(|seconds, work| seconds / work),
         format!("{:.1} s", median(rounds, |round| round.first_result)),
         format!("{:.0} %", median(rounds, |round| 100.0 * round.first_line / round.seconds)),
         format!("{:.0} %", median(rounds, |round| 100.0 * round.half_printed / round.seconds)),

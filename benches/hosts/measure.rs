@@ -24,8 +24,8 @@ const LOOK: Duration = Duration::from_millis(20);
 pub struct Round {
     pub seconds: f64,
     pub ideal: f64,
-    /// Duration of the same job on the twin of the author's host, if there is one.
-    pub twin_seconds: Option<f64>,
+    /// Duration and CPU time of the same job on the twin of the author's host, if there is one.
+    pub twin: Option<(f64, f64)>,
     /// CPU time of the results that were used.
     pub work: f64,
     /// Time of the first result, whichever it was.
@@ -121,7 +121,7 @@ fn round(
         largest_part: of_workers.clone().fold(0.0, f64::max),
         workers_part: of_workers.sum(),
         seconds: since(ran.ended),
-        twin_seconds: ran.twin_ended.map(since),
+        twin: ran.twin.map(|(ended, work)| (since(ended), work)),
         ideal: lab.ideal(start, ran.work),
         first_result: since(ran.first),
         first_line: since(ran.lines[0].0),

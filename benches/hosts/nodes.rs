@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
 use std::thread::scope;
@@ -70,12 +71,13 @@ impl<'a> Nodes<'a> {
         node
     }
 
-    /// Runs the job on a host without peers, and returns the time of its end.
-    fn run_alone(&self, host: &Host) -> Result<Instant, String> {
-        let mut run = host.command(essaim());
+    /// Runs the job on a host without peers, and returns its end and the CPU time of its results.
+    fn run_alone(&self, host: &Host) -> Result<(Instant, f64), String> {
+        let (mut run, log) = (host.command(essaim()), host.folder.join("joblog"));
         run.args(["run", "--no-mdns", "--no-cache", "--cpus", "1", "--swarm"]).arg(&self.name);
-        run.arg("--joblog").arg(host.folder.join("joblog")).args(self.options);
-        follow(run.args(&self.job.words), drop).map(|()| Instant::now())
+        run.arg("--joblog").arg(&log).args(self.options);
+        follow(run.args(&self.job.words), drop)?;
+        Ok((Instant::now(), rows(&log).iter().map(|(_, _, runtime)| runtime).sum()))
     }
 
     /// Moves the computing threads of new sandboxes under the quotas of their hosts.
@@ -120,27 +122,27 @@ impl System for Nodes<'_> {
         let mut lines = Vec::new();
         begin();
         let (began, since_1970) = (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap());
-        let (ended, twin_ended) = scope(|scope| {
+        let (ended, twin) = scope(|scope| {
             let twin = self.lab.twin.as_ref().map(|twin| scope.spawn(|| self.run_alone(twin)));
             follow(run.args(&self.job.words), |line| lines.push((Instant::now(), line)))?;
             Ok::<_, String>((Instant::now(), twin.map(|twin| twin.join().unwrap()).transpose()?))
         })?;
         let (mut hosts, mut work, mut first) = (Vec::new(), 0.0, f64::MAX);
-        for row in fs::read_to_string(log).unwrap().lines().skip(1) {
-            let fields: Vec<&str> = row.split('\t').map(str::trim).collect();
-            let [start, runtime] = [2, 3].map(|column| fields[column].parse::<f64>().unwrap());
-            hosts.push(fields[1].to_owned());
+        for (host, start, runtime) in rows(&log) {
+            hosts.push(host);
             work += runtime;
             first = first.min(start + runtime - since_1970.as_secs_f64());
         }
         let first = began + Duration::from_secs_f64(first.max(0.0));
-        Ok(Ran {
-            ended,
-            twin_ended,
-            lines,
-            first,
-            hosts,
-            work: work - *self.leaked.lock().unwrap(),
-        })
+        Ok(Ran { ended, twin, lines, first, hosts, work: work - *self.leaked.lock().unwrap() })
     }
+}
+
+/// Returns the host, the start and the CPU time of each chunk in the file of `--joblog`.
+fn rows(log: &Path) -> Vec<(String, f64, f64)> {
+    let row = |row: &str| {
+        let fields: Vec<&str> = row.split('\t').map(str::trim).collect();
+        (fields[1].to_owned(), fields[2].parse().unwrap(), fields[3].parse().unwrap())
+    };
+    fs::read_to_string(log).unwrap().lines().skip(1).map(row).collect()
 }

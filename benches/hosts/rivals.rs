@@ -77,7 +77,7 @@ impl System for Rival<'_> {
         let now = Instant::now();
         let mut ran = Ran {
             ended: now,
-            twin_ended: None,
+            twin: None,
             lines: Vec::new(),
             first: now,
             hosts: Vec::new(),

@@ -30,8 +30,8 @@ pub trait System: Sync {
 #[derive(Debug)]
 pub struct Ran {
     pub ended: Instant,
-    /// End of the same job on the twin of the author's host, if there is one.
-    pub twin_ended: Option<Instant>,
+    /// End and CPU time of the same job on the twin of the author's host, if there is one.
+    pub twin: Option<(Instant, f64)>,
     /// Lines of the output, each with the time of its arrival.
     pub lines: Vec<(Instant, String)>,
     /// Time at which the author had the first result, whichever it was.

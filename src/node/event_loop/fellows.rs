@@ -11,7 +11,7 @@ use crate::node::wire::{Added, FELLOW_ADDRESSES, FELLOWS, Fellow};
 use crate::node::write_to_disk;
 use crate::store::write_helpers;
 
-/// Maximum number of a job's workers that the next node in this home dials at its start.
+/// Maximum number of a job's members that the next node in this home dials at its start.
 const REMEMBERED: usize = 32;
 
 impl EventLoop {
@@ -45,11 +45,13 @@ impl EventLoop {
         }
     }
 
-    /// Records where the peers are that have run chunks of an ended job.
+    /// Records where the members of an ended job are, first of all those that have run chunks.
     pub(super) async fn remember_helpers(&self, author: &AuthorSide) {
-        let peers = self.node.net.peers().await.into_iter();
-        let helpers = peers.filter(|peer| author.by.contains_key(&peer.node) && !peer.is_relayed);
-        let addresses = helpers.filter_map(|peer| Some(peer.addresses.first()?.to_vec()));
+        let has_run = |peer: &PeerInfo| author.by.contains_key(&peer.node);
+        let mut peers = self.node.net.peers().await;
+        peers.retain(|it| !it.is_relayed && (has_run(it) || author.acquainted.contains(&it.node)));
+        peers.sort_by_key(|peer| !has_run(peer));
+        let addresses = peers.iter().filter_map(|peer| Some(peer.addresses.first()?.to_vec()));
         let addresses: Vec<Vec<u8>> = addresses.take(REMEMBERED).collect();
         if !addresses.is_empty() {
             let (home, swarm) = (self.node.home.clone(), self.node.swarm);
