@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use essaim_jobs::Trust;
-use essaim_sim::event::Fault;
+use essaim_sim::event::{Cut, Fault};
 use essaim_sim::net::Weather;
 use essaim_sim::scenario::{Peer, Scenario};
 use essaim_sim::transfers::Lines;
@@ -166,6 +166,30 @@ fn ideal(scenario: &Scenario) -> f64 {
     done.expect("the search has no end").as_secs_f64()
 }
 
+/// Turns crashes into power cuts. Nobody hears of one for six seconds, and a node that is back needs
+/// 1.5 s to find the job again.
+fn with_power_cuts(mut scenario: Scenario) -> Scenario {
+    let (nodes, mut off) = (scenario.peers.len(), Vec::new());
+    for (at, fault) in std::mem::take(&mut scenario.faults) {
+        match fault {
+            Fault::Crash { node, .. } => {
+                let (from, to) = ([node].into(), (0..nodes).filter(|it| *it != node).collect());
+                let cut =
+                    Cut { number: node, name: "partition", from, to, both: true, noticed: false };
+                scenario.fault(at, Fault::Cut(cut));
+                scenario.fault(at + Duration::from_secs(6), fault);
+                scenario.fault(at + Duration::from_secs(6), Fault::Mend(node));
+                off.push(node);
+            }
+            Fault::Join(node) if off.contains(&node) => {
+                scenario.fault(at + Duration::from_millis(1_500), fault);
+            }
+            _ => scenario.fault(at, fault),
+        }
+    }
+    scenario
+}
+
 /// The cases of `benches/hosts`. With `--nocapture`, it prints the figures that `docs/measurements.md`
 /// sets beside those of the lab.
 #[test]
@@ -191,7 +215,7 @@ fn the_cases_of_the_lab_are_near_their_ideal() {
     let audit = || workers(HOME, 8, Trust::Audit, (2_000, 0.08));
     let ratio = |scenario: Scenario, net, input| {
         let ideal = ideal(&scenario);
-        run(scenario, net, [input, 0.0]).makespan.as_secs_f64() / ideal
+        run(with_power_cuts(scenario), net, [input, 0.0]).makespan.as_secs_f64() / ideal
     };
     let again = World::new(1, audit(), false).with_history(100).run().expect("the job ends");
     // The word count is compared with the author's node alone, which is one of nine.
