@@ -9,6 +9,7 @@ mod gossip;
 mod grants;
 mod groups;
 mod inviting;
+mod own_runs;
 mod rounds;
 mod statements;
 mod support;

@@ -17,13 +17,13 @@ use super::support::{
 };
 
 /// Returns the member on the author's node, for a job whose results are checked.
-fn checking(trust: Trust, copies: u8, threads: u16, chunks: u32) -> Member {
+pub fn checking(trust: Trust, copies: u8, threads: u16, chunks: u32) -> Member {
     Member::new(Config { trust, copies, ..config(0, threads, chunks) }, Duration::ZERO)
 }
 
 /// Lets member `number` request work from the author and accept the granted chunks. Returns these
 /// chunks.
-fn take(author: &mut Member, number: u8, ask: u64) -> ChunkSet {
+pub fn take(author: &mut Member, number: u8, ask: u64) -> ChunkSet {
     take_by(author, number, split(ask))
 }
 
@@ -41,7 +41,7 @@ fn fast_split(ask: u64) -> Message {
     Message::Split { ask, taken: None, load: Load { chunk_micros: 100, ..idle(1) } }
 }
 
-fn collected(outputs: &[Output]) -> Vec<(ChunkIndex, NodeId)> {
+pub fn collected(outputs: &[Output]) -> Vec<(ChunkIndex, NodeId)> {
     let collects = outputs.iter().filter_map(|output| match output {
         Output::Collect { chunk, worker, .. } => Some((*chunk, *worker)),
         _ => None,
@@ -50,7 +50,7 @@ fn collected(outputs: &[Output]) -> Vec<(ChunkIndex, NodeId)> {
 }
 
 /// Returns the chunks that the author assigns as checks of a result, each with the chosen member.
-fn checks(outputs: &[Output]) -> Vec<(ChunkIndex, NodeId)> {
+pub fn checks(outputs: &[Output]) -> Vec<(ChunkIndex, NodeId)> {
     let checks = outputs.iter().flat_map(|output| match output {
         Output::Send { to, message: Message::Assign { ask: 0, chunks } } => {
             chunks.iter().map(|chunk| (chunk, *to)).collect()
@@ -61,7 +61,7 @@ fn checks(outputs: &[Output]) -> Vec<(ChunkIndex, NodeId)> {
 }
 
 /// Returns the chunks that the author's own node is to run.
-fn own_runs(outputs: &[Output]) -> Vec<ChunkIndex> {
+pub fn own_runs(outputs: &[Output]) -> Vec<ChunkIndex> {
     outputs
         .iter()
         .flat_map(
@@ -70,12 +70,12 @@ fn own_runs(outputs: &[Output]) -> Vec<ChunkIndex> {
         .collect()
 }
 
-fn number_of(node_id: NodeId) -> u8 {
+pub fn number_of(node_id: NodeId) -> u8 {
     (0..100).find(|number| node(*number) == node_id).expect("one of the test's nodes")
 }
 
 /// Lets the author's own node finish a chunk at the given time.
-fn finish(author: &mut Member, at: Duration, chunk: ChunkIndex, leaf: Leaf) -> Vec<Output> {
+pub fn finish(author: &mut Member, at: Duration, chunk: ChunkIndex, leaf: Leaf) -> Vec<Output> {
     let results = vec![(chunk, leaf)];
     author.handle(at, Input::Finished { results, cpu_micros: 1, wall_micros: 1 });
     author.tick(at + 100 * MS);
@@ -142,28 +142,6 @@ fn a_result_that_is_only_being_stored_is_not_held_back() {
     let outputs = finish(&mut author, MS, first, right(first));
     assert_eq!(collected(&outputs), [(first, node(0))]);
     assert_eq!(author.view().checks.held, 0);
-}
-
-#[test]
-fn the_authors_own_run_decides() {
-    for (theirs, is_liar) in [(right as fn(ChunkIndex) -> Leaf, false), (wrong, true)] {
-        let mut author = checking(Trust::Audit, 1, 1, CHUNKS);
-        drain(&mut author);
-        let chunks = take(&mut author, 1, 5);
-        let mut outputs = say(&mut author, MS, 1, results(1, &chunks, theirs));
-        let first = chunks.first().unwrap();
-        // The first run of the author's own node makes room for others.
-        outputs.extend(finish(&mut author, 2 * MS, ChunkIndex(0), right(ChunkIndex(0))));
-        assert!(own_runs(&outputs).contains(&first), "{outputs:?}");
-        outputs.extend(finish(&mut author, 200 * MS, first, right(first)));
-        let settled = collected(&outputs).into_iter().find(|(chunk, _)| *chunk == first);
-        let worker = if is_liar { node(0) } else { node(1) };
-        assert_eq!(settled, Some((first, worker)));
-        let told = Notice::Outvoted { chunk: first, workers: vec![node(1)] };
-        let is_told =
-            outputs.iter().any(|o| matches!(o, Output::Notice(notice) if *notice == told));
-        assert_eq!(is_told, is_liar);
-    }
 }
 
 #[test]
@@ -571,46 +549,6 @@ fn only_a_failure_on_every_machine_outweighs_a_result() {
     }
 }
 
-/// Lets the author's own node finish its first two chunks. Returns the chunks that it runs next.
-fn finish_own(author: &mut Member) -> Vec<ChunkIndex> {
-    let own = [0, 1].map(ChunkIndex);
-    own.into_iter()
-        .flat_map(|chunk| own_runs(&finish(author, 3 * MS, chunk, right(chunk))))
-        .collect()
-}
-
-#[test]
-fn a_chunk_that_the_authors_node_cannot_run_is_given_to_others() {
-    let mut author = checking(Trust::Audit, 1, 1, 3);
-    drain(&mut author);
-    let note = FailureNote::new(FailureKind::Worker, "no", "");
-    let excuse = |_| Leaf::Failed(note.clone());
-    let chunks = take(&mut author, 1, 5);
-    let chunk = chunks.first().expect("a chunk");
-    say(&mut author, 2 * MS, 1, results(1, &chunks, excuse));
-    assert!(finish_own(&mut author).contains(&chunk), "the author's node tries it next");
-    finish(&mut author, 3 * MS, chunk, excuse(chunk));
-    // The second stranger gives an excuse, too. The author's node would fail again.
-    assert_eq!(take(&mut author, 2, 5), chunks);
-    let outputs = say(&mut author, 200 * MS, 2, results(2, &chunks, excuse));
-    assert!(!own_runs(&outputs).contains(&chunk), "{outputs:?}");
-    assert_eq!(take(&mut author, 3, 5), chunks);
-}
-
-#[test]
-fn a_result_that_the_authors_node_cannot_check_is_checked_by_another_member() {
-    let mut author = checking(Trust::Audit, 1, 1, 3);
-    drain(&mut author);
-    let chunks = take(&mut author, 1, 5);
-    let chunk = chunks.first().expect("a chunk");
-    take(&mut author, 2, 5);
-    say(&mut author, 2 * MS, 1, results(1, &chunks, right));
-    assert!(finish_own(&mut author).contains(&chunk), "the author's node checks it");
-    let excuse = Leaf::Failed(FailureNote::new(FailureKind::Worker, "no", ""));
-    let outputs = finish(&mut author, 3 * MS, chunk, excuse);
-    assert_eq!(checks(&outputs), [(chunk, node(2))], "{outputs:?}");
-}
-
 #[test]
 fn checks_that_were_answered_do_not_extend_the_deadline_of_the_next_one() {
     let tuning = Tuning { longest_chunk: Duration::from_secs(1), ..Tuning::default() };
@@ -652,16 +590,4 @@ fn a_silent_member_does_not_set_its_own_deadline_after_the_authors_return() {
         asked.extend(checks(&drain(&mut author)));
     }
     assert!(asked.contains(&(ChunkIndex(0), node(3))), "{asked:?}");
-}
-
-#[test]
-fn the_author_checks_the_first_result_of_each_of_a_few_members_itself() {
-    let mut author = checking(Trust::Audit, 1, 1, CHUNKS);
-    let taken: Vec<ChunkSet> = (1..=8).map(|number| take(&mut author, number, 1)).collect();
-    for (number, chunks) in (1..).zip(taken) {
-        let first = chunks.iter().next().expect("each member gets a chunk");
-        let answer = results(number, &ChunkSet::of(first), wrong);
-        let outputs = say(&mut author, MS, number, answer);
-        assert_eq!(checks(&outputs), [], "member {number} is checked by another one");
-    }
 }

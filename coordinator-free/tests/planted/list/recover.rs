@@ -11,7 +11,7 @@ pub fn plants() -> Vec<Plant> {
             edits: &[Edit {
                 file: "coordinator-free/src/member/results.rs",
                 old: "author.failures.give_up(chunk, worker, &note); self.write_off(chunk, worker, note);",
-                new: "author.failures.give_up(chunk, worker, &note); self.seal(chunk, Notice::GivenUp { chunk, worker, note });",
+                new: "author.failures.give_up(chunk, worker, &note); self.seal(chunk, Notice::GivenUp { chunk, worker, note }, &[]);",
             }],
             sim: "--seeds 100 --with doomed",
         },

@@ -1,0 +1,131 @@
+//! Tests of the runs by which the author's own node checks the results of strangers.
+
+use std::time::Duration;
+
+use coordinator_free::{Config, Member, Message, Notice, Output};
+use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, Trust};
+
+use super::support::{
+    CHUNKS, MS, config, drain, granted, node, results, right, say, split, trap, wrong,
+};
+use super::verification::{checking, checks, collected, finish, number_of, own_runs, take};
+
+/// Lets the author's own node finish its first two chunks. Returns the chunks that it runs next.
+fn finish_own(author: &mut Member) -> Vec<ChunkIndex> {
+    let own = [0, 1].map(ChunkIndex);
+    own.into_iter()
+        .flat_map(|chunk| own_runs(&finish(author, 3 * MS, chunk, right(chunk))))
+        .collect()
+}
+
+#[test]
+fn the_authors_own_run_decides() {
+    for (theirs, is_liar) in [(right as fn(ChunkIndex) -> Leaf, false), (wrong, true)] {
+        let mut author = checking(Trust::Audit, 1, 1, CHUNKS);
+        drain(&mut author);
+        let chunks = take(&mut author, 1, 5);
+        let mut outputs = say(&mut author, MS, 1, results(1, &chunks, theirs));
+        let first = chunks.first().unwrap();
+        // The first run of the author's own node makes room for others.
+        outputs.extend(finish(&mut author, 2 * MS, ChunkIndex(0), right(ChunkIndex(0))));
+        assert!(own_runs(&outputs).contains(&first), "{outputs:?}");
+        outputs.extend(finish(&mut author, 200 * MS, first, right(first)));
+        let settled = collected(&outputs).into_iter().find(|(chunk, _)| *chunk == first);
+        let worker = if is_liar { node(0) } else { node(1) };
+        assert_eq!(settled, Some((first, worker)));
+        let told = Notice::Outvoted { chunk: first, workers: vec![node(1)] };
+        let is_told =
+            outputs.iter().any(|o| matches!(o, Output::Notice(notice) if *notice == told));
+        assert_eq!(is_told, is_liar);
+    }
+}
+
+#[test]
+fn a_chunk_that_the_authors_node_cannot_run_is_given_to_others() {
+    let mut author = checking(Trust::Audit, 1, 1, 3);
+    drain(&mut author);
+    let note = FailureNote::new(FailureKind::Worker, "no", "");
+    let excuse = |_| Leaf::Failed(note.clone());
+    let chunks = take(&mut author, 1, 5);
+    let chunk = chunks.first().expect("a chunk");
+    say(&mut author, 2 * MS, 1, results(1, &chunks, excuse));
+    assert!(finish_own(&mut author).contains(&chunk), "the author's node tries it next");
+    finish(&mut author, 3 * MS, chunk, excuse(chunk));
+    // The second stranger gives an excuse, too. The author's node would fail again.
+    assert_eq!(take(&mut author, 2, 5), chunks);
+    let outputs = say(&mut author, 200 * MS, 2, results(2, &chunks, excuse));
+    assert!(!own_runs(&outputs).contains(&chunk), "{outputs:?}");
+    assert_eq!(take(&mut author, 3, 5), chunks);
+}
+
+#[test]
+fn a_result_that_the_authors_node_cannot_check_is_checked_by_another_member() {
+    let mut author = checking(Trust::Audit, 1, 1, 3);
+    drain(&mut author);
+    let chunks = take(&mut author, 1, 5);
+    let chunk = chunks.first().expect("a chunk");
+    take(&mut author, 2, 5);
+    say(&mut author, 2 * MS, 1, results(1, &chunks, right));
+    assert!(finish_own(&mut author).contains(&chunk), "the author's node checks it");
+    let excuse = Leaf::Failed(FailureNote::new(FailureKind::Worker, "no", ""));
+    let outputs = finish(&mut author, 3 * MS, chunk, excuse);
+    assert_eq!(checks(&outputs), [(chunk, node(2))], "{outputs:?}");
+}
+
+#[test]
+fn the_author_checks_the_first_result_of_each_of_a_few_members_itself() {
+    let mut author = checking(Trust::Audit, 1, 1, CHUNKS);
+    let taken: Vec<ChunkSet> = (1..=8).map(|number| take(&mut author, number, 1)).collect();
+    for (number, chunks) in (1..).zip(taken) {
+        let first = chunks.iter().next().expect("each member gets a chunk");
+        let answer = results(number, &ChunkSet::of(first), wrong);
+        let outputs = say(&mut author, MS, number, answer);
+        assert_eq!(checks(&outputs), [], "member {number} is checked by another one");
+    }
+}
+
+#[test]
+fn a_chunk_that_fails_at_a_stranger_is_run_by_the_authors_node_before_the_job_ends() {
+    let config = Config { trust: Trust::Audit, retries: 0, ..config(0, 1, CHUNKS) };
+    let mut author = Member::new(config, Duration::ZERO);
+    drain(&mut author);
+    let chunk = take(&mut author, 1, 5).first().expect("a chunk");
+    let outputs = say(&mut author, MS, 1, results(1, &[chunk].into_iter().collect(), trap));
+    assert!(!outputs.iter().any(|it| matches!(it, Output::Ended { .. })), "{outputs:?}");
+    assert!(!take(&mut author, 2, 5).contains(chunk), "another stranger would prove nothing");
+    assert!(finish_own(&mut author).contains(&chunk));
+}
+
+#[test]
+fn disputes_wait_for_the_authors_node_however_many_there_are() {
+    let mut author = checking(Trust::Audit, 1, 1, CHUNKS);
+    drain(&mut author);
+    let mut given: Vec<(u8, ChunkSet)> = Vec::new();
+    let mut honest = ChunkSet::new();
+    // The author's node finishes nothing. One member is honest, and all others agree on a lie.
+    for step in 2..500 {
+        let (now, mut outputs) = (10 * step * MS, Vec::new());
+        for (number, chunks) in std::mem::take(&mut given) {
+            if number == 1 {
+                honest.union(&chunks);
+            }
+            let leaf = if number == 1 { right } else { wrong };
+            outputs.extend(say(&mut author, now, number, results(number, &chunks, leaf)));
+        }
+        for number in 1..=7 {
+            let answer = say(&mut author, now, number, split(step.into()));
+            if let Some((ask, chunks)) = granted(&answer) {
+                outputs.extend(say(&mut author, now, number, Message::Taken { ask }));
+                given.push((number, chunks));
+            }
+            outputs.extend(answer);
+        }
+        author.tick(now);
+        outputs.extend(drain(&mut author));
+        let is_decided = |it: &Output| matches!(it, Output::Notice(Notice::Outvoted { .. }));
+        assert!(!outputs.iter().any(is_decided), "{outputs:?}");
+        let checks = checks(&outputs).into_iter();
+        given.extend(checks.map(|(chunk, by)| (number_of(by), [chunk].into_iter().collect())));
+    }
+    assert!(honest.len() > 4, "more disputes than the author's node queues: {honest:?}");
+}
