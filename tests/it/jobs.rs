@@ -7,8 +7,10 @@ use std::process::{ChildStdout, Command, Stdio};
 
 use serde_json::Value;
 
+use crate::owner::tell;
+use essaim_test_support::process::signal;
 use essaim_test_support::{
-    Events, Process, Worker, World, example, guest, root, run, spawn, wait_for,
+    Events, Process, Worker, World, example, guest, root, run, spawn, until, wait_for,
 };
 
 /// Returns at least `bytes` bytes of Rust source code, as test input. It is the code of the
@@ -96,14 +98,13 @@ impl HalfDone {
         join.args(["--peer", &one.address]);
         let two = Worker::start(join);
         let values: Vec<String> = (0..chunks).map(|i| format!("value {i}")).collect();
-        let mut command = world.alone("run");
+        let mut command = world.author("run");
         command
-            .args(["--json", "--cpus", "0", "--peer", &one.address, "--peer", &two.address])
+            .args(["--cpus", "0", "--peer", &one.address, "--peer", &two.address])
             .arg(guest("slow"));
         let (mut child, events) = spawn(command.arg(":::").args(&values).stdout(Stdio::piped()));
         let mut stdout = BufReader::new(child.stdout.take().unwrap());
         let mut out = String::new();
-        // Outputs come in order, so both workers have run chunks when ten outputs have come.
         for _ in 0..10 {
             stdout.read_line(&mut out).unwrap();
         }
@@ -125,8 +126,21 @@ impl HalfDone {
 fn a_job_survives_a_worker_killed_half_way() {
     let world = World::new("killed");
     let mut job = HalfDone::start(&world, 120);
-    job.one.kill();
     let killed = job.one.peer.clone();
+    // Shares are small, so the author may know of none just now. It does once the worker is stuck.
+    let mut stuck_at = None;
+    until("the worker holds a chunk that it cannot finish", || {
+        let top = tell(&world, "top", &world.dir.path().join("author"));
+        let mut members = top["jobs"][0]["members"].as_array().into_iter().flatten();
+        let member = members.find(|member| member["peer"] == killed);
+        let Some(member) = member.filter(|it| it["sealed"] != 0) else { return false };
+        for (sandbox, _) in job.one.sandboxes() {
+            signal(sandbox, "STOP");
+        }
+        let state = Some([member["sealed"].clone(), member["held"].clone()]);
+        member["held"] != 0 && std::mem::replace(&mut stuck_at, state.clone()) == state
+    });
+    job.one.kill();
     let done = job.finish();
     assert_eq!(done["lost"][0]["peer"], killed);
     let again =
