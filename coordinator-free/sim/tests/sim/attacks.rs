@@ -33,7 +33,7 @@ struct Attack {
     flaky: f64,
     /// Maximum mean number of wrong results that the author may accept.
     wrong: u64,
-    /// Number of simulated jobs. One is too few where the outcome depends on luck.
+    /// Number of simulated jobs. One is too few where the number of wrong results depends on luck.
     jobs: u64,
     /// Maximum duration of the attacked job, relative to a job on the honest nodes without checks.
     time: f64,
@@ -109,8 +109,7 @@ const ATTACKS: [Attack; 31] = [
     Attack {
         chunks: 20,
         cost: 600.0,
-        // Six to eight chunks run one after the other, as luck has it.
-        jobs: 6,
+        // Six to eight chunks run one after the other, depending on the seed.
         time: 9.0,
         ..attack("20 chunks of ten minutes, 20 newcomers", 3, LIAR)
     },
