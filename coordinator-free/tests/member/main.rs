@@ -4,6 +4,7 @@
 
 mod absent;
 mod blame;
+mod deadlines;
 mod failures;
 mod gossip;
 mod grants;

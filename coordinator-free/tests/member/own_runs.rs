@@ -6,9 +6,11 @@ use coordinator_free::{Config, Member, Message, Notice, Output};
 use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, Trust};
 
 use super::support::{
-    CHUNKS, MS, config, drain, granted, node, results, right, say, split, trap, wrong,
+    CHUNKS, MS, config, drain, granted, idle, node, results, right, say, set, split, trap, wrong,
 };
-use super::verification::{checking, checks, collected, finish, number_of, own_runs, take};
+use super::verification::{
+    checking, checks, collected, finish, number_of, own_runs, take, take_by,
+};
 
 /// Lets the author's own node finish its first two chunks. Returns the chunks that it runs next.
 fn finish_own(author: &mut Member) -> Vec<ChunkIndex> {
@@ -128,4 +130,22 @@ fn disputes_wait_for_the_authors_node_however_many_there_are() {
         given.extend(checks.map(|(chunk, by)| (number_of(by), [chunk].into_iter().collect())));
     }
     assert!(honest.len() > 4, "more disputes than the author's node queues: {honest:?}");
+}
+
+#[test]
+fn chunks_behind_the_lie_that_bans_a_member_are_given_to_others_at_once() {
+    let mut author = checking(Trust::Own, 2, 1, 5);
+    drain(&mut author);
+    let taken = take_by(&mut author, 1, Message::Split { ask: 5, taken: None, load: idle(4) });
+    finish_own(&mut author);
+    author.tick(500 * MS);
+    drain(&mut author);
+    // The member checks the two chunks of the author's node, and lies about both.
+    let mut answered = taken.clone();
+    answered.union(&set(&[(0, 2)]));
+    let outputs = say(&mut author, 500 * MS, 1, results(1, &answered, wrong));
+    assert!(outputs.iter().any(|it| matches!(it, Output::Gossip(Message::Ban(_)))), "{outputs:?}");
+    let given = granted(&say(&mut author, 500 * MS, 2, split(5))).map(|(_, chunks)| chunks);
+    let mut again = own_runs(&outputs).into_iter().chain(given.iter().flat_map(ChunkSet::iter));
+    assert!(again.any(|chunk| taken.contains(chunk)), "{taken:?} {outputs:?}");
 }

@@ -28,7 +28,7 @@ pub fn take(author: &mut Member, number: u8, ask: u64) -> ChunkSet {
 }
 
 /// Does the same as [`take`], with the given request.
-fn take_by(author: &mut Member, number: u8, request: Message) -> ChunkSet {
+pub fn take_by(author: &mut Member, number: u8, request: Message) -> ChunkSet {
     let Some((ask, chunks)) = granted(&say(author, MS, number, request)) else {
         return ChunkSet::new();
     };
@@ -238,6 +238,17 @@ fn a_member_that_lies_again_and_again_is_banned_and_its_chunks_are_run_again() {
     let forged = Signed::sign(Ban { job: JOB, node: node(3) }, &key(3));
     say(&mut worker, MS, 3, Message::Ban(forged));
     assert_eq!(worker.view().rejected, before + 2);
+}
+
+#[test]
+fn a_reported_failure_is_not_blamed_if_only_strangers_have_run_the_chunk() {
+    let mut author = checking(Trust::Quorum, 1, 0, 40);
+    let outputs = run_with_liar(&mut author, trap, None);
+    let blames = |output: &Output| {
+        matches!(output, Output::Notice(Notice::Outvoted { .. }) | Output::Gossip(Message::Ban(_)))
+    };
+    assert!(!outputs.iter().any(blames), "{outputs:?}");
+    assert!(collected(&outputs).len() > 20, "the other members run the chunks");
 }
 
 #[test]

@@ -53,7 +53,7 @@ pub fn plants() -> Vec<Plant> {
                 old: "if self.can_decide(chunk) || (early && may_wait) {",
                 new: "if early && may_wait {",
             }],
-            sim: "--seeds 1000 --only attack",
+            sim: SIM,
         },
         Plant {
             name: "worker-checks-itself",
@@ -73,7 +73,7 @@ pub fn plants() -> Vec<Plant> {
                 old: "!is_own && author.verification.can_decide(chunk);",
                 new: "false;",
             }],
-            sim: "attacks",
+            sim: SIM,
         },
         Plant {
             name: "liar-keeps-its-results",
@@ -234,7 +234,7 @@ pub fn plants() -> Vec<Plant> {
                 old: "paces.get(paces.len() / FASTER).copied()",
                 new: "paces.first().copied()",
             }],
-            sim: "attacks",
+            sim: SIM,
         },
         Plant {
             name: "majority-at-once",
@@ -274,7 +274,7 @@ pub fn plants() -> Vec<Plant> {
                 old: "self.end_answers(&receipt.chunks);",
                 new: "",
             }],
-            sim: "--seeds 600 --only liar",
+            sim: SIM,
         },
         Plant {
             name: "unacknowledged-grants",
@@ -321,7 +321,7 @@ pub fn plants() -> Vec<Plant> {
                 old: "if !provers.is_empty() {",
                 new: "if !matches!(notice, Notice::GivenUp { .. }) {",
             }],
-            sim: "--seeds 400 --with doomed,attack",
+            sim: SIM,
         },
         Plant {
             name: "lone-lie-stands",
@@ -351,7 +351,7 @@ pub fn plants() -> Vec<Plant> {
                 old: "if own > 0.0 { longest.min(SLOWER * own) } else { longest }",
                 new: "longest",
             }],
-            sim: "--from 215 --seeds 10 --with reordering",
+            sim: SIM,
         },
         Plant {
             name: "banned-word-counts",
