@@ -26,6 +26,13 @@ fn scenario(net: Net, peers: usize, trust: Trust, (chunks, seconds): (usize, f64
     scenario
 }
 
+/// Returns the same as [`scenario`], with an author's node that runs no chunks.
+fn workers(net: Net, peers: usize, trust: Trust, work: (usize, f64)) -> Scenario {
+    let mut scenario = scenario(net, peers, trust, work);
+    scenario.peers[0].threads = 0;
+    scenario
+}
+
 /// Runs a job with megabytes of input and of output per second of work.
 fn run(mut scenario: Scenario, (_, up, down): Net, [input, output]: [f64; 2]) -> Outcome {
     let bytes = |megabytes| megabytes * 1e6 * scenario.costs.as_ref().expect("it is calm")[0];
@@ -87,8 +94,7 @@ fn members_that_cannot_help_seldom_disturb_the_author() {
 
 #[test]
 fn an_upload_limits_what_peers_can_run() {
-    let mut scenario = scenario(HOME, 8, Trust::Own, (100, 0.1));
-    scenario.peers[0].threads = 0;
+    let scenario = workers(HOME, 8, Trust::Own, (100, 0.1));
     let outcome = run(scenario, HOME, [10.0, 0.0]);
     assert!(outcome.makespan >= Duration::from_secs(40), "100 MB at 2.5 MB/s: {outcome:?}");
     assert!((100_000_000..120_000_000).contains(&outcome.uploaded), "{}", outcome.uploaded);
@@ -96,8 +102,7 @@ fn an_upload_limits_what_peers_can_run() {
 
 #[test]
 fn the_first_known_peer_leaves_chunks_for_those_that_come_later() {
-    let mut scenario = scenario(HOME, 8, Trust::Audit, (2_000, 0.08));
-    scenario.peers[0].threads = 0;
+    let scenario = workers(HOME, 8, Trust::Audit, (2_000, 0.08));
     let outcome = World::new(1, scenario, false).with_history(100).run().expect("the job ends");
     let chunks = |node| outcome.diary.sealed.values().filter(|worker| **worker == node).count();
     let shares: Vec<usize> = (1..=8).map(chunks).collect();
@@ -106,8 +111,7 @@ fn the_first_known_peer_leaves_chunks_for_those_that_come_later() {
 
 #[test]
 fn the_only_peer_works_at_full_speed_although_nobody_checks_it() {
-    let mut scenario = scenario(LAN, 1, Trust::Audit, (240, 0.0125));
-    scenario.peers[0].threads = 0;
+    let scenario = workers(LAN, 1, Trust::Audit, (240, 0.0125));
     let outcome = run(scenario, LAN, [0.0, 0.0]);
     let seconds = outcome.makespan.as_secs_f64();
     assert!(seconds <= 1.15 * 3.0, "{seconds}");
@@ -138,8 +142,7 @@ fn ordered_output_flows_while_all_hosts_are_busy() {
 fn checks_cost_little_among_eight_honest_strangers_and_less_when_they_are_known() {
     for (history, most) in [(0, 1.25), (100, 1.12)] {
         for seed in 0..5 {
-            let mut scenario = scenario(HOME, 8, Trust::Audit, (2_000, 0.08));
-            scenario.peers[0].threads = 0;
+            let scenario = workers(HOME, 8, Trust::Audit, (2_000, 0.08));
             let world = World::new(seed, scenario, false).with_history(history);
             let flow @ [time, first, _] = flow(&world.run().expect("the job ends"), 20.0);
             assert!(time < most && first < 0.25, "{history} {seed}: {flow:?}");
@@ -194,11 +197,6 @@ fn with_power_cuts(mut scenario: Scenario) -> Scenario {
 /// sets beside those of the lab.
 #[test]
 fn the_cases_of_the_lab_are_near_their_ideal() {
-    let workers = |net, peers, trust, work| {
-        let mut scenario = scenario(net, peers, trust, work);
-        scenario.peers[0].threads = 0;
-        scenario
-    };
     let many = |net, chunks| workers(net, 16, Trust::Own, (chunks, 0.08));
     let crash = |node| Fault::Crash { node, disk: true };
     let mut power_cut = many(HOME, 4_000);

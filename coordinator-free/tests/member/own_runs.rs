@@ -92,7 +92,7 @@ fn a_chunk_that_fails_at_a_stranger_is_run_by_the_authors_node_before_the_job_en
     let mut author = Member::new(config, Duration::ZERO);
     drain(&mut author);
     let chunk = take(&mut author, 1, 5).first().expect("a chunk");
-    let outputs = say(&mut author, MS, 1, results(1, &[chunk].into_iter().collect(), trap));
+    let outputs = say(&mut author, MS, 1, results(1, &ChunkSet::of(chunk), trap));
     assert!(!outputs.iter().any(|it| matches!(it, Output::Ended { .. })), "{outputs:?}");
     assert!(!take(&mut author, 2, 5).contains(chunk), "another stranger would prove nothing");
     assert!(finish_own(&mut author).contains(&chunk));
@@ -127,7 +127,7 @@ fn disputes_wait_for_the_authors_node_however_many_there_are() {
         let is_decided = |it: &Output| matches!(it, Output::Notice(Notice::Outvoted { .. }));
         assert!(!outputs.iter().any(is_decided), "{outputs:?}");
         let checks = checks(&outputs).into_iter();
-        given.extend(checks.map(|(chunk, by)| (number_of(by), [chunk].into_iter().collect())));
+        given.extend(checks.map(|(chunk, by)| (number_of(by), ChunkSet::of(chunk))));
     }
     assert!(honest.len() > 4, "more disputes than the author's node queues: {honest:?}");
 }

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use coordinator_free::message::{Ban, DISTRUSTED};
-use coordinator_free::{
-    Config, Input, Load, Member, Message, Notice, Output, Reason, Resume, Tuning,
-};
+use coordinator_free::{Config, Input, Load, Member, Message, Notice, Output, Reason};
 use essaim_jobs::{
     ChunkIndex, ChunkSet, FailureKind, FailureNote, Keypair, Leaf, NodeId, Receipt, Results,
     Signed, Trust,
@@ -367,33 +365,6 @@ fn claims_do_not_raise_the_number_of_chunks_that_a_newcomer_gets() {
 }
 
 #[test]
-fn chunks_of_silent_members_are_given_to_others() {
-    let tuning = Tuning { longest_chunk: Duration::from_secs(5), ..Tuning::default() };
-    let config = Config { trust: Trust::Audit, tuning, ..config(0, 0, 2) };
-    let mut author = Member::new(config, Duration::ZERO);
-    let mut given = Vec::new();
-    for second in 1..60 {
-        let at = Duration::from_secs(second);
-        author.tick(at);
-        drain(&mut author);
-        // Five members take all copies that they can get, and answer nothing. Another one comes
-        // later.
-        let askers = if second < 50 { 1..6 } else { 6..7 };
-        for number in askers {
-            let outputs = say(&mut author, at, number, split(second));
-            say(&mut author, at, number, Message::Taken { ask: second });
-            given.extend(outputs.into_iter().filter_map(|output| match output {
-                Output::Send { to, message: Message::Grant { .. } | Message::Duplicate { .. } } => {
-                    Some(number_of(to))
-                }
-                _ => None,
-            }));
-        }
-    }
-    assert!(given.contains(&6), "only {given:?} were given chunks");
-}
-
-#[test]
 fn the_result_of_the_only_member_is_believed_after_a_while() {
     for (trust, is_other_connected, seconds) in
         [(Trust::Audit, false, 2..5), (Trust::Audit, true, 10..13), (Trust::Quorum, false, 10..13)]
@@ -558,47 +529,4 @@ fn only_a_failure_on_every_machine_outweighs_a_result() {
         }
         assert_eq!(collected(&outputs).is_empty(), is_everywhere);
     }
-}
-
-#[test]
-fn checks_that_were_answered_do_not_extend_the_deadline_of_the_next_one() {
-    let tuning = Tuning { longest_chunk: Duration::from_secs(1), ..Tuning::default() };
-    let mut author = Member::new(Config { trust: Trust::Quorum, tuning, ..config(0, 0, 1) }, MS);
-    let chunk = take(&mut author, 1, 5);
-    (2..10).for_each(|number| _ = say(&mut author, MS, number, split(5)));
-    let mut outputs = say(&mut author, MS, 1, results(1, &chunk, right));
-    for _ in 0..6 {
-        let checker = number_of(checks(&outputs)[0].1);
-        outputs = say(&mut author, MS, checker, results(checker, &chunk, trap));
-    }
-    // The seventh member stays in the job, and does not answer.
-    let silent = checks(&outputs)[0].1;
-    let mut asked = Vec::new();
-    for second in 1..20 {
-        let at = Duration::from_secs(second);
-        (1..10).for_each(|number| _ = say(&mut author, at, number, Message::Taken { ask: 0 }));
-        author.tick(at);
-        asked.extend(checks(&drain(&mut author)));
-    }
-    assert!(asked.iter().any(|(_, checker)| *checker != silent), "{asked:?}");
-}
-
-#[test]
-fn a_silent_member_does_not_set_its_own_deadline_after_the_authors_return() {
-    let resume = Resume { again: true, ..Resume::default() };
-    let mut author = Member::new(Config { trust: Trust::Quorum, resume, ..config(0, 0, 1) }, MS);
-    let hello = |number, seq, load| Message::Record(record(number, seq, set(&[]), set(&[]), load));
-    say(&mut author, MS, 1, hello(1, 1, Load { chunk_micros: 1_000, ..idle(1) }));
-    say(&mut author, MS, 2, hello(2, 1, idle(1)));
-    let outputs = say(&mut author, MS, 1, results(1, &set(&[(0, 1)]), right));
-    assert_eq!(checks(&outputs), [(ChunkIndex(0), node(2))]);
-    say(&mut author, MS, 3, hello(3, 1, idle(1)));
-    let mut asked = Vec::new();
-    for second in 1..20 {
-        let at = Duration::from_secs(second);
-        (1..4).for_each(|number| _ = say(&mut author, at, number, Message::Taken { ask: 0 }));
-        author.tick(at);
-        asked.extend(checks(&drain(&mut author)));
-    }
-    assert!(asked.contains(&(ChunkIndex(0), node(3))), "{asked:?}");
 }

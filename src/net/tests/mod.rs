@@ -65,9 +65,7 @@ pub(super) fn serving(blobs: Vec<(BlobId, Blob)>) -> super::Serve {
 
 /// Returns bytes that compression does not shorten.
 pub(super) fn noise(len: usize) -> Bytes {
-    let mut noise = vec![0; len];
-    blake3::Hasher::new().finalize_xof().fill(&mut noise);
-    noise.into()
+    essaim_test_support::noise(len).into()
 }
 
 impl Node {
