@@ -7,7 +7,7 @@
 //! use essaim::swarm::{Config, Error, Swarm};
 //!
 //! # async fn example() -> Result<(), Error> {
-//! let swarm = Swarm::join(Config::default()).await?;
+//! let swarm = Swarm::join(Config::from_env()?).await?;
 //! let program = swarm.program("count.wasm").await?;
 //! let counts: Vec<u64> = swarm.map(&program, ["the bee", "the whole swarm"]).await?;
 //! swarm.shutdown().await;
@@ -15,22 +15,14 @@
 //! # }
 //! ```
 //!
-//! The other modules are the layers beneath it:
-//!
 //! | module | contents |
 //! | --- | --- |
-//! | [`swarm`] | the interface for host programs: join a swarm, run a program, read the results |
-//! | [`node`] | a node of the swarm, which runs the jobs of its peers and submits jobs of its own |
-//! | [`net`] | connections to peers over libp2p |
-//! | [`store`] | the node's home folder on the disk: keys, jobs, inputs, outputs |
-//! | [`control`] | requests of a machine's owner to the node that runs there |
+//! | [`swarm`] | join a swarm, map a program over values, and read typed results |
+//! | [`run`] | jobs as the command `essaim run` has them: files, splitting, output files, events |
 //! | [`sandbox`] | processes that contain the programs of others |
-//! | [`build`] | compilation of Rust folders to WebAssembly |
-//! | [`blob`], [`machine`] | bytes in memory or in a file; defaults for this machine |
 //!
-//! The crate `essaim-jobs` defines what a job is, `coordinator-free` decides which peer runs which
-//! chunk, and `essaim-worker` runs the chunks. Only [`node`] joins these three to the network and
-//! the disk. The command `essaim` is a command line on top of this library.
+//! The other public modules are the layers beneath these. They are hidden from this documentation,
+//! and what a release has exported from them keeps working.
 
 pub mod blob;
 pub mod build;
@@ -40,7 +32,10 @@ pub mod machine;
 pub mod net;
 pub mod node;
 mod private_files;
+pub mod report;
+pub mod run;
 pub mod sandbox;
+pub mod service;
 pub mod store;
 pub mod swarm;
 

@@ -3,19 +3,12 @@
 
 use std::env;
 
-/// Returns the command that repeats this one in any folder. If `reads_stdin`, an ellipsis stands
-/// for the file that was standard input.
-pub fn command_line(reads_stdin: bool) -> String {
+/// Returns the command that repeats this one in any folder.
+pub fn command_line() -> String {
     let words: Vec<String> =
         env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
     let words = ["essaim"].into_iter().chain(words.iter().map(String::as_str));
-    let input = if reads_stdin { " < …" } else { "" };
-    format!("{}{}{input}", change_folder(), quoted(words))
-}
-
-/// True if the command of a job was made by [`command_line`], and does not describe a request.
-pub fn is_command_line(command: &str) -> bool {
-    command.starts_with("cd ") || command.starts_with("essaim ")
+    format!("{}{}", change_folder(), quoted(words))
 }
 
 /// Shortens a command made by [`command_line`] if it was given in the current folder.
@@ -43,8 +36,8 @@ mod tests {
 
     #[test]
     fn a_command_names_its_folder_only_elsewhere() {
-        let (here, there) = (command_line(true), "cd /else/where && essaim run x.wasm");
-        assert!(here.starts_with("cd ") && here.ends_with(" < …"), "{here}");
+        let (here, there) = (command_line(), "cd /else/where && essaim run x.wasm");
+        assert!(here.starts_with("cd "), "{here}");
         assert!(in_this_folder(&here).starts_with("essaim"), "{here}");
         assert_eq!(in_this_folder(there), there);
         assert_eq!(quoted(["run", "a b.wasm", ":::", "$1"]), "run 'a b.wasm' ::: '$1'");

@@ -6,21 +6,17 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fmt::Write as _;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::builder::OsStr as ClapStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use essaim::net::SwarmName;
+use essaim::run::{Settings, words};
 use essaim_jobs::Diagnostic;
-use toml::{Table, Value};
+use toml::Value;
 
-/// Name of the settings file.
-const FILE: &str = "essaim.toml";
-/// Environment variable that sets the path of the settings file.
-const VARIABLE: &str = "ESSAIM_CONFIG";
 /// Commands that can have their own section (TOML table) in the settings file.
 const VERBS: [&str; 3] = ["join", "run", "peers"];
 
@@ -34,30 +30,14 @@ pub struct Config {
 }
 
 impl Config {
-    /// Reads the settings file. The variable `ESSAIM_CONFIG` can contain its path. Otherwise the
-    /// file is in the user's folder for settings, and may be missing.
+    /// Reads the settings file.
     ///
     /// # Errors
     /// Returns a message if the file cannot be read, is not TOML, or has a key that is no option
     /// of `command`.
     pub fn read(command: &Command) -> Result<Config, String> {
-        use etcetera::BaseStrategy;
-        let named = std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from);
-        let own =
-            || Some(etcetera::choose_base_strategy().ok()?.config_dir().join("essaim").join(FILE));
-        let Some(path) = named.clone().or_else(own) else { return Ok(Config::default()) };
-        match std::fs::read_to_string(&path) {
-            Ok(text) => Config::parse(command, &path, &text),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && named.is_none() => {
-                Ok(Config { path: Some(path), ..Config::default() })
-            }
-            Err(error) => Err(format!("cannot read {}: {error}", path.display())),
-        }
-    }
-
-    fn parse(command: &Command, path: &Path, text: &str) -> Result<Config, String> {
-        let table: Table =
-            text.parse().map_err(|error| format!("{} is not TOML: {error}", path.display()))?;
+        let Settings { path, table } = Settings::read().map_err(|error| error.to_string())?;
+        let Some(path) = path else { return Ok(Config::default()) };
         let mut values = BTreeMap::new();
         let mut insert = |verb: Option<&'static str>, of: &Command, key: String, value: Value| {
             let place = verb.map_or_else(String::new, |verb| format!("[{verb}] "));
@@ -89,7 +69,7 @@ impl Config {
                 (_, value) => insert(None, command, key, value)?,
             }
         }
-        Ok(Config { path: Some(path.to_owned()), values })
+        Ok(Config { path: Some(path), values })
     }
 
     /// True if the settings file sets the option `name` of the command `verb`.
@@ -183,7 +163,7 @@ impl Config {
             let (words, origin) = match (source, in_file) {
                 (Some(ValueSource::CommandLine), _) => (given, "the command line"),
                 (Some(ValueSource::EnvVariable), _) => (given, "the environment"),
-                (_, Some(words)) => (words.clone(), FILE),
+                (_, Some(words)) => (words.clone(), "essaim.toml"),
                 _ => (defaults, "the default"),
             };
             if name == "swarm" && words.iter().any(|word| SwarmName::is_secret(word)) {
@@ -210,21 +190,6 @@ fn options(command: &Command) -> impl Iterator<Item = &Arg> {
         !matches!(option.get_action(), ArgAction::Help | ArgAction::Version | ArgAction::HelpShort)
     };
     command.get_arguments().filter(|option| option.get_long().is_some()).filter(is_setting)
-}
-
-/// Converts a value from the settings file into command-line arguments.
-fn words(value: Value) -> Option<Vec<String>> {
-    match value {
-        Value::String(text) => Some(vec![text]),
-        Value::Integer(number) => Some(vec![number.to_string()]),
-        Value::Float(number) => Some(vec![number.to_string()]),
-        Value::Boolean(is) => Some(vec![is.to_string()]),
-        Value::Array(all) => {
-            let all: Option<Vec<Vec<String>>> = all.into_iter().map(words).collect();
-            Some(all?.into_iter().flatten().collect())
-        }
-        Value::Datetime(_) | Value::Table(_) => None,
-    }
 }
 
 /// Converts command-line arguments into a value for the settings file. Returns `None` if there is

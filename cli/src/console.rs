@@ -5,15 +5,17 @@
 //! where each message is composed.
 
 use std::fmt::Display;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
+use std::sync::Arc;
 
+use essaim::report::{Event, Observer, Reporter, Wants, Writer};
 use essaim_jobs::{Diagnostic, printable};
 use serde_json::{Value, json};
 
-use crate::fail::Fail;
+use crate::fail::{self, Fail};
 use crate::stdio;
-use crate::terminal::{can_show_bar, print_message, remove_bar};
+use crate::terminal::{OutputWriter, can_show_bar, print_message, remove_bar};
 
 /// Settings for the amount and the format of a command's messages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,6 +31,11 @@ impl Console {
     /// is the number of `--verbose` options.
     pub fn new(json: bool, quiet: bool, verbose: u8) -> Console {
         Console { json, quiet, verbose, can_show_bar: can_show_bar() }
+    }
+
+    /// Returns the reporter that prints the events and the output of a job.
+    pub fn reporter(self) -> Reporter {
+        Reporter(Arc::new(self))
     }
 
     /// Starts logging to standard error if `--verbose` was given.
@@ -76,7 +83,7 @@ impl Console {
         } else {
             print_message(&format!("essaim: {error}"));
         }
-        ExitCode::from(error.status())
+        ExitCode::from(fail::status(error.kind()))
     }
 
     /// True if messages are printed as JSON.
@@ -89,15 +96,30 @@ impl Console {
         self.verbose > 0
     }
 
-    /// True if the option `--quiet` was given.
-    pub fn is_quiet(self) -> bool {
-        self.quiet
-    }
-
     /// True if a progress bar can be shown: standard error is a terminal, and messages are plain
     /// text.
     pub fn shows_bar(self) -> bool {
         self.can_show_bar && !self.quiet && !self.json
+    }
+}
+
+impl Observer for Console {
+    fn event(&self, Event { name, text, fields, .. }: Event) {
+        if text.is_some() || self.json {
+            self.report(text.unwrap_or_default(), name, fields);
+        }
+    }
+
+    fn output(&self) -> Result<(Writer, bool), Fail> {
+        Ok((Box::new(stdio::stdout().map_err(stdio::unwritten)?), io::stdout().is_terminal()))
+    }
+
+    fn share(&self, terminal: Writer) -> Writer {
+        Box::new(OutputWriter(terminal))
+    }
+
+    fn wants(&self) -> Wants {
+        Wants { stderr: self.is_verbose(), build_progress: !self.quiet, build_as_text: !self.json }
     }
 }
 

@@ -1,22 +1,45 @@
-//! Finds the home folders of this user's nodes.
+//! Access to a home folder, in which another process may be running a node.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::sync::Arc;
 
 use super::fail::Fail;
-use super::node::NodeOptions;
-use essaim::store::Home;
+use essaim::service::{Service, Storage};
+use essaim::store::{Home, HomeError};
 
-/// Returns the home folders of this user's nodes, or only the folder given with `--home`.
+/// Opens a home, or connects to its node. Returns none if the process that uses the home accepts
+/// no clients.
 ///
 /// # Errors
-/// Returns an error if the parent folder of the homes is not known or cannot be read.
-pub fn homes(options: &NodeOptions) -> Result<Vec<PathBuf>, Fail> {
-    match &options.home {
-        Some(dir) if dir.is_dir() => Ok(vec![dir.clone()]),
-        Some(_) => Ok(Vec::new()),
-        None => Home::defaults().map_err(|e| Fail::of(&e, e.hint())),
+/// Returns an error if the home cannot be read.
+pub async fn storage(dir: &Path) -> Result<Option<Storage>, Fail> {
+    match Home::open(dir) {
+        Ok(home) => Ok(Some(Storage::Open(Arc::new(home)))),
+        Err(HomeError::InUse(_)) => Ok(Service::connect(dir).await.map(|service| service.home())),
+        Err(error) => Err(Fail::of(&error, error.hint())),
     }
+}
+
+/// Way to work on the jobs of a home.
+pub enum Access {
+    /// The command can start a node in the home.
+    Free(Home),
+    /// A node runs there.
+    Node(Service),
+}
+
+/// Returns the way to work on the jobs of a home that [`storage`] has returned.
+///
+/// # Errors
+/// Returns an error if the home's node has ended since.
+pub async fn access(home: Storage) -> Result<Access, Fail> {
+    let dir = home.dir().to_owned();
+    let access = match home {
+        Storage::Open(home) => Arc::into_inner(home).map(Access::Free),
+        Storage::InUse(_) => Service::connect(&dir).await.map(Access::Node),
+    };
+    access.ok_or_else(|| no_answer(&dir, &io::ErrorKind::NotConnected.into()))
 }
 
 /// Returns the error for a job whose home is used by another process. `job` is the short identifier

@@ -1,15 +1,14 @@
 //! Signals that ask a command to end: Ctrl-C, SIGTERM, and SIGHUP, which reports that the terminal
 //! is gone.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use essaim::node::Node;
+use essaim::run::ErrorKind;
+use essaim::service::Service;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::fail::Fail;
-
-/// Exit status after Ctrl-C: 128 + SIGINT. Other signals that end a command have the same.
-pub const INTERRUPTED: u8 = 130;
+use crate::fail::{self, Fail};
 
 /// False after [`Interrupts::release`], until the command listens again.
 static IS_LISTENING: AtomicBool = AtomicBool::new(false);
@@ -56,7 +55,7 @@ impl Interrupts {
         tokio::spawn(async move {
             self.next().await;
             if !IS_LISTENING.load(Ordering::Relaxed) {
-                std::process::exit(INTERRUPTED.into());
+                std::process::exit(fail::status(ErrorKind::Interrupted).into());
             }
         });
     }
@@ -74,7 +73,7 @@ impl Interrupts {
     /// command has a result.
     pub async fn stopped(&mut self) -> Fail {
         self.next().await;
-        Fail::new("stopped", "").with_status(INTERRUPTED)
+        Fail::new("stopped", "").of_kind(ErrorKind::Interrupted)
     }
 
     /// Waits until the user insists on the end of a command that is ending already.
@@ -84,12 +83,34 @@ impl Interrupts {
     }
 
     /// Stops a node. Waits until the node has left the swarm, or until the user insists on the end.
-    pub async fn shut_down(&mut self, node: Node) {
+    pub async fn shut_down(&mut self, node: Service) {
         tokio::select! {
             () = node.shutdown() => {}
             () = self.insisted() => {}
         }
     }
+}
+
+/// Waits until a program is ready. If it is a folder, a signal also ends the cargo that builds it.
+///
+/// # Errors
+/// Returns the error of `build`, or that of a stopped command.
+pub async fn while_building<T>(
+    program: &Path,
+    build: impl Future<Output = Result<T, Fail>>,
+) -> Result<T, Fail> {
+    if !program.is_dir() {
+        return build.await;
+    }
+    let mut interrupts = Interrupts::listen();
+    let built = tokio::select! {
+        // A terminal also sends the signal to cargo, whose failure is then no news.
+        biased;
+        stopped = interrupts.stopped() => return Err(stopped),
+        built = build => built,
+    };
+    interrupts.release();
+    built
 }
 
 async fn received(signal: &mut Option<Signal>) {

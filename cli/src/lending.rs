@@ -9,15 +9,12 @@ use super::console::{Console, print};
 use super::fail::Fail;
 use super::format::coarse_duration;
 use super::format::count;
-use super::homes::{homes, no_answer};
+use super::homes::no_answer;
 use super::node::NodeOptions;
 use super::peer_label::label_of;
 use super::reachability;
 use essaim::control::{self, JobLending, LendingRequest, NodeStatus};
-use essaim::node::{LendingLimit, Node};
-
-/// Maximum time to wait for a request such as `essaim pause` to take effect.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+use essaim::node::LendingLimit;
 
 /// Sends a request to the nodes of this user, and prints their status. With `--home`, only the node
 /// in that folder gets the request.
@@ -30,7 +27,7 @@ pub async fn send(
     request: LendingRequest,
 ) -> Result<(), Fail> {
     let mut nodes = Vec::new();
-    for home in homes(options)? {
+    for home in options.homes()? {
         let status = control::lending(&home, request).await;
         nodes.extend(status.map_err(|error| no_answer(&home, &error))?);
     }
@@ -44,19 +41,6 @@ pub async fn send(
         print(text)?;
     }
     Ok(())
-}
-
-/// Pauses or resumes the node of this process, and waits for its status to change.
-pub async fn apply(node: &Node, request: LendingRequest) {
-    let paused = match request {
-        LendingRequest::Pause => true,
-        LendingRequest::Resume => false,
-        LendingRequest::Status | LendingRequest::Finish => return,
-    };
-    node.pause(paused);
-    let mut status = node.status();
-    let changed = status.wait_for(|status| (status.why == Some(LendingLimit::Paused)) == paused);
-    let _ = tokio::time::timeout(CHANGE_TIMEOUT, changed).await;
 }
 
 /// Formats the status of a node as several lines of text.

@@ -9,7 +9,6 @@ mod console;
 mod doctor;
 mod explain;
 mod fail;
-mod format;
 mod homes;
 mod http;
 mod interrupts;
@@ -21,12 +20,12 @@ mod module_graph;
 mod new;
 mod node;
 mod node_failure;
-mod options;
 mod pair;
-mod peer_label;
 mod peers;
 mod programs;
+mod python;
 mod reachability;
+mod resident;
 mod run;
 mod serve;
 mod shell;
@@ -36,14 +35,14 @@ mod swarm;
 mod terminal;
 mod top;
 mod ulimits;
-mod used_files;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use essaim::control::LendingRequest;
 use essaim::machine::{all_cpus, check_threads};
-use essaim::node::Node;
+use essaim::report::{format, labels as peer_label};
+use essaim::service::Service;
 use essaim_jobs::{TerminalFilter, printable};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
@@ -146,8 +145,8 @@ async fn run(
     match command {
         Command::Join(join) => join::join(console, options, &join).await,
         Command::Run(run) => run_job(console, options, *run).await,
-        Command::Serve(serve) if serve.stdio => serve::serve(console, options, &serve).await,
-        Command::Serve(serve) => join::serve(console, options, &serve).await,
+        Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
+        Command::Serve(serve) => serve::serve(console, options, &serve).await,
         Command::Open(open) => http::open(console, options, &open).await,
         Command::New { path } => new::new(console, &path),
         Command::Install(install) => programs::install(console, options, &install).await,
@@ -176,13 +175,14 @@ async fn run(
 /// Runs the job of `essaim run`, perhaps with a page on which the user can watch it.
 async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Result<(), Fail> {
     let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
-    let mut run = run.options();
+    let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
+    let mut run = run.options(&options.swarm)?;
     run.program = programs::locate(console, options, run.program)?;
-    let show = async |node: &Node| {
-        server = http::show(console, listener, node, options, Owner::Command).await?;
+    let show = async |service: &Service| {
+        server = http::show(console, listener, service, options, Owner::Command).await?;
         Ok(())
     };
-    let done = run::run(console, options, run, show).await;
+    let done = run::run(console, options, machine, run, has_page.then_some(show)).await;
     if let Some(server) = server {
         server.close().await;
     }

@@ -89,7 +89,7 @@ fn check(name: &str, path: &Path) -> Result<(), Fail> {
     let hint = "use a name that begins with a letter and consists of letters, digits, - and _: \
                 essaim new my-job";
     Err(Fail::new(format!("{} cannot be the name of a Rust program", path.display()), hint)
-        .with_status(2))
+        .wrong_use())
 }
 
 /// Returns the paths and contents of all files in a new job.

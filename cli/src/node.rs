@@ -1,15 +1,16 @@
 //! Options for the node started by a command, and functions to start it.
 
-use std::path::{Path, PathBuf};
+use std::path::{PathBuf, absolute};
 
-use essaim::control::{self, Requests};
 use essaim::machine::{Memory, all_cpus, half_memory, loopback_place};
-use essaim::net::{Internet, MachineName, PeerAddr, SwarmName, Unreached, shared_address};
+use essaim::net::{
+    Internet, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached, shared_address,
+};
 use essaim::node::{Config, Node, Terms, Whose};
 use essaim::sandbox;
+use essaim::service::Service;
 use essaim::store::Home;
 use essaim_jobs::Diagnostic;
-use libp2p::Multiaddr;
 use serde_json::json;
 
 use crate::console::Console;
@@ -44,7 +45,92 @@ pub struct NodeOptions {
     pub disk_bytes: u64,
 }
 
+/// Part of this machine that works on the jobs of a command.
+#[derive(Clone, Copy, Debug)]
+pub struct Machine {
+    pub cpus: u16,
+    /// True if the cores work on other people's jobs, too.
+    pub lends: bool,
+    pub sandbox: sandbox::Kind,
+}
+
+impl Machine {
+    /// Returns the terms of a node that is started for the command.
+    pub fn terms(self) -> Terms {
+        let whose = if self.lends { Whose::Anyones } else { Whose::Own };
+        Terms { whose, ..Terms::always(self.cpus, half_memory()) }
+    }
+}
+
 impl NodeOptions {
+    /// Returns the home folders of this user's nodes, or only the folder given with `--home`.
+    ///
+    /// # Errors
+    /// Returns an error if the parent folder of the homes is not known or cannot be read.
+    pub fn homes(&self) -> Result<Vec<PathBuf>, Fail> {
+        match &self.home {
+            Some(dir) if dir.is_dir() => Ok(vec![dir.clone()]),
+            Some(_) => Ok(Vec::new()),
+            None => Home::defaults().map_err(|e| Fail::of(&e, e.hint())),
+        }
+    }
+
+    /// Describes how the node finds and serves peers. A command can use a running node that has all
+    /// of its words: that node may know more peers and addresses, but has no other limits.
+    pub fn network(&self) -> Vec<String> {
+        let mut words = vec![format!("mdns {}", self.mdns), format!("upload {:?}", self.upload)];
+        // In a public swarm, strangers on the internet would get the job.
+        if self.internet.is_some() || !self.swarm.is_private() {
+            words.push(format!("internet {:?}", self.internet));
+        }
+        let shared = self.shared_files.iter().map(|dir| format!("shared {:?}", absolute(dir).ok()));
+        words.extend(shared.chain(self.name.iter().map(|name| format!("name {name}"))));
+        words.extend(self.listen.iter().map(|address| format!("listen {address}")));
+        words.extend(self.peers.iter().map(|peer| format!("peer {peer}")));
+        words
+    }
+
+    /// Connects to a running node of this user that can do all that a new one with these options
+    /// could, for chunks of `memory_bytes`.
+    pub async fn running(&self, machine: Machine, memory_bytes: u64) -> Option<Service> {
+        let wanted = self.network();
+        let homes = self.homes().ok().filter(|_| machine.sandbox == sandbox::Kind::Process)?;
+        for home in homes {
+            let Some(service) = Service::connect(&home).await else { continue };
+            let about = service.about();
+            let has = |word| about.network.iter().flatten().any(|other| other == word);
+            let has_room = about.cpus > 0 && about.memory_bytes >= memory_bytes.min(half_memory());
+            // Cores that a node lends would work on the job in any case, as those of a peer.
+            let is_modest = about.cpus <= machine.cpus || (about.lends && machine.cpus > 0);
+            if about.swarm == self.swarm.id()
+                && wanted.iter().all(has)
+                && (about.lends || !machine.lends)
+                && is_modest
+                && (has_room || machine.cpus == 0)
+            {
+                return Some(service.with_cores(machine.cpus));
+            }
+        }
+        None
+    }
+
+    /// Starts a node for the jobs of this command alone.
+    ///
+    /// # Errors
+    /// Returns an error if the node cannot listen or the home cannot be used.
+    pub async fn embed(
+        &self,
+        console: Console,
+        home: Home,
+        machine: Machine,
+    ) -> Result<Service, Fail> {
+        let node = self.start(home, machine.sandbox, machine.terms()).await?;
+        let service = Service::start(node.clone(), &self.swarm, None)?;
+        report_gaps(console, &node);
+        report_unreached(console, &node);
+        Ok(service)
+    }
+
     /// Checks that the peers named on the command line have addresses. Peers in the settings file
     /// are not checked, because this machine may be offline.
     ///
@@ -100,13 +186,6 @@ impl NodeOptions {
         peer_label::learn_from(&node);
         Ok(node)
     }
-}
-
-/// Returns the terms of a node that works on a job of its own with `cpus` cores. If `lends` is
-/// true, the cores work on other people's jobs, too.
-pub fn terms(cpus: u16, lends: bool) -> Terms {
-    let whose = if lends { Whose::Anyones } else { Whose::Own };
-    Terms { whose, ..Terms::always(cpus, half_memory()) }
 }
 
 /// Returns the option `--peer` that lets other machines connect to a node at `addresses`.
@@ -236,27 +315,4 @@ pub fn memory(console: Console, requested: u64) -> u64 {
         console.report(message, "less-memory", fields);
     }
     requested.min(all)
-}
-
-/// Opens the socket through which other commands control a node.
-///
-/// # Errors
-/// Returns an error if the socket cannot be created.
-pub fn listen(dir: &Path) -> Result<Requests, Fail> {
-    let hint = "make room there, or name another folder with --home DIR";
-    control::listen(dir)
-        .map_err(|e| Fail::new(format!("no socket for its owner in {}: {e}", dir.display()), hint))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::options::RunOptions;
-
-    #[test]
-    fn a_run_lends_its_cores_only_on_request() {
-        let options = RunOptions::new("program.wasm".into());
-        assert_eq!(terms(2, options.lend).whose, Whose::Own);
-        assert_eq!(terms(2, true).whose, Whose::Anyones);
-    }
 }

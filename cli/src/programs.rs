@@ -12,9 +12,9 @@ use crate::args::programs::Install;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::format::size;
-use crate::homes::homes;
+use crate::interrupts::while_building;
 use crate::node::NodeOptions;
-use crate::run::{find_program, read_program};
+use essaim::run::{find_program, read_program};
 use essaim::store::{ProgramName, Programs, ProgramsError};
 use essaim::{build, sandbox};
 
@@ -41,7 +41,8 @@ pub async fn install(
     options: &NodeOptions,
     install: &Install,
 ) -> Result<(), Fail> {
-    let path = find_program(console, &install.program, true).await?;
+    let (given, reporter) = (&install.program, console.reporter());
+    let path = while_building(given, find_program(&reporter, given, true)).await?;
     let name = match &install.name {
         Some(name) => name.clone(),
         None => build::name(&path)
@@ -93,7 +94,7 @@ pub fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
         }
         return Ok(());
     }
-    let (engine, homes) = (engine()?, homes(options)?);
+    let (engine, homes) = (engine()?, options.homes()?);
     let mut listed = Vec::new();
     for name in names {
         match ListedProgram::read(&programs, name, &engine, &homes) {

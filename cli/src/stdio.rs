@@ -14,9 +14,6 @@ use rustix::io::{Errno, fcntl_getfd};
 
 use crate::fail::Fail;
 
-/// Exit status if the reader of standard output has closed the pipe: 128 + SIGPIPE.
-const CLOSED_PIPE: u8 = 141;
-
 /// True if standard output was closed when this process started.
 static IS_CLOSED: AtomicBool = AtomicBool::new(false);
 
@@ -89,7 +86,7 @@ pub fn print(text: &[u8]) -> Result<(), Fail> {
 /// has closed the pipe: the command then ends as if the signal SIGPIPE had ended it.
 pub fn unwritten(error: io::Error) -> Fail {
     if error.kind() == ErrorKind::BrokenPipe {
-        return Fail::new("", "").with_status(CLOSED_PIPE);
+        return Fail::new("", "").of_kind(essaim::run::ErrorKind::OutputClosed);
     }
     let hint = "check the file or program that receives standard output";
     Fail::new(format!("cannot write to standard output: {error}"), hint)

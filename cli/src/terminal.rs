@@ -73,28 +73,14 @@ pub fn print_message(message: &str) {
     });
 }
 
-/// Writer for a program's output. If it is a terminal, it may also show messages and the progress
-/// bar.
+/// Writer for a program's output to a terminal that may also show messages and the progress bar.
 #[derive(Debug)]
-pub struct OutputWriter<W> {
-    to: W,
-    is_terminal: bool,
-}
-
-impl<W: Write> OutputWriter<W> {
-    /// Creates a writer that passes the output to `to`.
-    pub fn new(to: W, is_terminal: bool) -> OutputWriter<W> {
-        OutputWriter { to, is_terminal }
-    }
-}
+pub struct OutputWriter<W>(pub W);
 
 impl<W: Write> Write for OutputWriter<W> {
     fn write(&mut self, output: &[u8]) -> io::Result<usize> {
-        if !self.is_terminal {
-            return self.to.write(output);
-        }
         without_bar(|| {
-            self.to.write_all(output)?;
+            self.0.write_all(output)?;
             if let Some(is_open) = leaves_line_open(output) {
                 IS_LINE_OPEN.store(is_open, Relaxed);
             }
@@ -103,7 +89,7 @@ impl<W: Write> Write for OutputWriter<W> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.to.flush()
+        self.0.flush()
     }
 }
 

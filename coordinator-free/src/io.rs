@@ -155,7 +155,7 @@ pub struct RunReport {
 }
 
 /// News about a job for the user who submitted it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Notice {
     /// The output of a chunk is final and stored: the chunk is sealed.
     Sealed {
@@ -216,7 +216,7 @@ pub enum Notice {
 }
 
 /// Summary of a member's state, for display and tests.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct View {
     /// Number of chunks whose outputs are final and stored.
     pub sealed: u64,
@@ -235,7 +235,7 @@ pub struct View {
 }
 
 /// State of one member, as seen by another member.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
 pub struct MemberView {
     /// Identity of the member's node.
     pub node: NodeId,

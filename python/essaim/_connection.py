@@ -1,7 +1,7 @@
 """Connection to the node, which is the process `essaim serve --stdio`.
 
 The node is a process of its own so that its crash leaves Python alive, and so that it can hand the jobs over to its peers
-after a crash of Python. `cli/src/serve/frames.rs` describes the messages.
+after a crash of Python. `cli/src/python/frames.rs` describes the messages.
 """
 
 from __future__ import annotations

@@ -17,6 +17,9 @@ _MOST_SECONDS = 7 * 24 * 3_600
 class Options:
     """Options of calls. `Swarm`, `Swarm.options` and `Swarm.map` take them as keyword arguments.
 
+    The table ``[run]`` of the settings file `essaim.toml` replaces the defaults of `timeout`, `memory`, `retries`, `trust`
+    and `copies`.
+
     Parameters
     ----------
     timeout : float, default 3600

@@ -138,7 +138,8 @@ class Swarm(Executor):
         arguments += [f"--{name}={value}" for name, value in [("swarm", swarm), ("cpus", cpus)] if value is not None]
         session = Session(arguments, home and os.fspath(home), known)
         try:
-            super().__init__(session, checked)
+            # The user's settings, and the kind of the swarm, decide what the caller leaves open.
+            super().__init__(session, Options().changed({**session.dispatcher.node["options"], **options}))
             call = initializer and session.packer.pack((b"%d" % (checked.seed or 0), functools.partial(initializer, *initargs)))
             images = Images(known, session.store, self._settings.options.memory, session.dispatcher.node["engine"])
             images.having({*sent, *preload, *(call.modules if call else ())}, call, self._settings.files)

@@ -88,7 +88,9 @@ def worker(start, tmp_path_factory):
 
     def worker(stranger=False):
         environment = os.environ | ({"XDG_RUNTIME_DIR": str(tmp_path_factory.mktemp("run"))} if stranger else {})
-        process = start(command(), "join", "--json", "--cpus", "1", "--on-battery", "--nice", "0", env=environment)
+        # A node in a default home would be the `Swarm`'s own.
+        options = ["--cpus", "1", "--on-battery", "--nice", "0", "--home", tmp_path_factory.mktemp("home", numbered=True)]
+        process = start(command(), "join", "--json", *options, env=environment)
         joined = json.loads(process.stderr.readline())
         process.peer, process.home, process.address = joined["peer"][:8], joined["home"], joined["addresses"][0]
         return process

@@ -312,6 +312,16 @@ def test_the_default_of_a_private_swarm_is_to_allow_pickles(start, tmp_path):
         assert swarm.submit(lambda: abs).result() is abs
 
 
+def test_the_settings_bind_calls_and_forbid_pickles_unless_the_caller_decides(start, tmp_path, monkeypatch):
+    (tmp_path / "key").write_text(start(command(), "swarm", "new", "lab").communicate()[0])
+    (tmp_path / "settings").write_text('listen = ["127.0.0.1:0"]\n[run]\ntrust = "quorum"\ntimeout = "2s"')
+    monkeypatch.setenv("ESSAIM_CONFIG", str(tmp_path / "settings"))
+    with Swarm(tmp_path / "key", cpus=1, retries=0) as swarm:
+        assert type(swarm.submit(lambda: abs).exception()) is essaim.BadResult
+        assert swarm.submit(forever).exception().limit == "time"
+        assert swarm.options(trust="own").submit(lambda: abs).result() is abs
+
+
 def test_joblib_runs_on_the_swarm(swarm):
     with joblib.parallel_config("essaim", swarm=swarm):
         assert set(joblib.Parallel()(joblib.delayed(lambda: os.sys.platform)() for _ in range(50))) == {"wasi"}

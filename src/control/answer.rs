@@ -1,9 +1,27 @@
 //! Answers the control-socket requests that every node supports.
 
+use std::time::Duration;
+
 use essaim_jobs::{JobId, Manifest};
 
-use super::{JobSummary, Request, Response};
-use crate::node::{Node, Progress};
+use super::{JobSummary, LendingRequest, Request, Response};
+use crate::node::{LendingLimit, Node, Progress};
+
+/// Maximum time to wait for a request such as `essaim pause` to take effect.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Pauses or resumes the node of this process, and waits for its status to change.
+pub async fn apply(node: &Node, request: LendingRequest) {
+    let paused = match request {
+        LendingRequest::Pause => true,
+        LendingRequest::Resume => false,
+        LendingRequest::Status | LendingRequest::Finish => return,
+    };
+    node.pause(paused);
+    let mut status = node.status();
+    let changed = status.wait_for(|status| (status.why == Some(LendingLimit::Paused)) == paused);
+    let _ = tokio::time::timeout(CHANGE_TIMEOUT, changed).await;
+}
 
 /// Answers a request received through the node's control socket. Only the requests that every node
 /// supports are answered here. The others depend on the command that runs the node, and get the

@@ -6,11 +6,13 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use essaim_jobs::JobId;
+use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 use super::{
-    JobSummary, LendingRequest, NodeStatus, RESPONSE_BYTES, Request, Response, SocketPath,
+    Connection, JobSummary, LendingRequest, NodeStatus, RESPONSE_BYTES, Request, Response,
+    SocketPath,
 };
 use crate::node::{Finding, JobOutcome, Snapshot};
 
@@ -101,14 +103,22 @@ fn none<T>(response: Option<Response>) -> io::Result<Option<T>> {
     }
 }
 
+/// Connects to the node in a home folder, and sends it a request as a line of JSON.
+///
+/// # Errors
+/// Returns an error if no node runs in that home.
+pub async fn connect(home: &Path, request: &impl Serialize) -> io::Result<Connection> {
+    let mut line = serde_json::to_vec(request)?;
+    line.push(b'\n');
+    let mut stream = UnixStream::connect(&SocketPath::new(home)?.path).await?;
+    stream.write_all(&line).await?;
+    Ok(BufReader::new(stream))
+}
+
 /// Sends `request` to the node whose home folder is `home`, and returns the response. Returns
 /// `None` if no node runs in that home.
 pub(super) async fn ask(home: &Path, request: Request) -> io::Result<Option<Response>> {
-    let connected = match SocketPath::new(home) {
-        Ok(socket) => UnixStream::connect(&socket.path).await,
-        Err(error) => Err(error),
-    };
-    let stream = match connected {
+    let connection = match connect(home, &request).await {
         Err(error)
             if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
         {
@@ -116,12 +126,8 @@ pub(super) async fn ask(home: &Path, request: Request) -> io::Result<Option<Resp
         }
         other => other?,
     };
-    let (read, mut write) = stream.into_split();
-    let mut line = serde_json::to_vec(&request)?;
-    line.push(b'\n');
-    write.write_all(&line).await?;
     let mut line = String::new();
-    if BufReader::new(read.take(RESPONSE_BYTES)).read_line(&mut line).await? == 0 {
+    if connection.take(RESPONSE_BYTES).read_line(&mut line).await? == 0 {
         return Err(io::Error::new(ErrorKind::UnexpectedEof, "the node is leaving"));
     }
     Ok(Some(serde_json::from_str(&line)?))

@@ -15,10 +15,14 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-pub use answer::answer;
-pub use client::{cancel, explain, jobs, lending, outcomes, snapshot};
+pub use answer::{answer, apply};
+pub use client::{cancel, connect, explain, jobs, lending, outcomes, snapshot};
 pub use message::{JobLending, JobSummary, Lending, LendingRequest, NodeStatus, Request, Response};
+pub(crate) use server::listen_also;
 pub use server::{Call, Requests, listen};
+
+/// Connection to the control socket, at either end.
+pub type Connection = tokio::io::BufReader<tokio::net::UnixStream>;
 
 /// File name of the control socket in a node's home folder.
 const SOCKET: &str = "control";

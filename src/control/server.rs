@@ -4,13 +4,16 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
+use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::{REQUEST_BYTES, Request, Response, SOCKET, SocketPath};
+use super::{Connection, REQUEST_BYTES, Request, Response, SOCKET, SocketPath};
 
+/// Keys of the requests whose connections last longer: a client, a job, and a page.
+const OTHERS: [&str; 3] = ["client", "run", "page"];
 /// Maximum duration of a connection to the control socket.
 pub(super) const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before the control socket accepts connections again after an error. No file descriptor may
@@ -55,6 +58,14 @@ impl Requests {
 /// # Errors
 /// Returns an error if the socket cannot be created.
 pub fn listen(home: &Path) -> io::Result<Requests> {
+    listen_also(home, None)
+}
+
+/// Receiver of the connections whose first line is no [`Request`], but one of [`OTHERS`].
+type Others = Option<mpsc::Sender<(Value, Connection)>>;
+
+/// Serves the control socket as [`listen`] does, and passes other connections on.
+pub(crate) fn listen_also(home: &Path, others: Others) -> io::Result<Requests> {
     use std::os::unix::fs::PermissionsExt;
     let path = home.join(SOCKET);
     match std::fs::remove_file(&path) {
@@ -77,10 +88,10 @@ pub fn listen(home: &Path) -> io::Result<Requests> {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            let sender = sender.clone();
+            let (sender, others) = (sender.clone(), others.clone());
             // The timeout keeps a silent client from delaying the node's shutdown.
             connections.spawn(async move {
-                tokio::time::timeout(CONNECTION_TIMEOUT, serve(stream, &sender)).await
+                tokio::time::timeout(CONNECTION_TIMEOUT, serve(stream, &sender, others)).await
             });
         }
         while connections.join_next().await.is_some() {}
@@ -91,14 +102,13 @@ pub fn listen(home: &Path) -> io::Result<Requests> {
 }
 
 /// Reads one request from a connection and writes the response.
-async fn serve(stream: UnixStream, calls: &mpsc::Sender<Call>) -> io::Result<()> {
+async fn serve(stream: UnixStream, calls: &mpsc::Sender<Call>, others: Others) -> io::Result<()> {
     let this_user = rustix::process::geteuid().as_raw();
     if ![0, this_user].contains(&stream.peer_cred()?.uid()) {
         return Ok(());
     }
-    let (read, mut write) = stream.into_split();
-    let mut line = String::new();
-    let mut reader = BufReader::new(read.take(REQUEST_BYTES));
+    let (mut connection, mut line) = (BufReader::new(stream), String::new());
+    let mut reader = (&mut connection).take(REQUEST_BYTES);
     tokio::select! {
         () = calls.closed() => return Err(ErrorKind::BrokenPipe.into()),
         read = reader.read_line(&mut line) => read?,
@@ -110,9 +120,18 @@ async fn serve(stream: UnixStream, calls: &mpsc::Sender<Call>) -> io::Result<()>
             sent.map_err(|_| ErrorKind::BrokenPipe)?;
             response.await.map_err(|_| ErrorKind::BrokenPipe)?
         }
-        Err(error) => Response::Malformed { message: error.to_string() },
+        Err(error) => match (serde_json::from_str::<Value>(&line), others) {
+            (Ok(request), _) if OTHERS.iter().all(|key| request.get(key).is_none()) => {
+                Response::Malformed { message: error.to_string() }
+            }
+            (Ok(request), Some(others)) => {
+                return others.send((request, connection)).await.map_err(io::Error::other);
+            }
+            (Ok(_), None) => Response::NotApplicable,
+            (Err(_), _) => Response::Malformed { message: error.to_string() },
+        },
     };
     let mut line = serde_json::to_vec(&response)?;
     line.push(b'\n');
-    write.write_all(&line).await
+    connection.write_all(&line).await
 }

@@ -79,6 +79,7 @@ pub use direct_messages::SendError;
 pub use event_queue::{Event, Events};
 pub use internet::Internet;
 pub use libp2p::Multiaddr;
+pub use libp2p::multiaddr::Protocol as AddrPart;
 pub(crate) use limits::PORTABLE_TOPICS;
 pub use limits::{
     BLOBS_PROVIDED, DIRECT_BYTES, GOSSIP_BYTES, GREETING_BYTES, GREETINGS, MEMBERS_HIGH,

@@ -106,7 +106,7 @@ impl PeerNames {
     }
 
     /// Remembers the name of a peer. Forgets the peer that was met first if there are too many.
-    fn insert(&self, node: NodeId, name: MachineName) {
+    pub(crate) fn insert(&self, node: NodeId, name: MachineName) {
         let known = &mut *self.lock();
         if known.names.insert(node, name).is_none() {
             known.order.push_back(node);

@@ -69,7 +69,7 @@ pub struct CustodyReply {
 }
 
 /// Result of handing a job over to its peers.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Handed {
     /// Number of blobs offered to peers.
     pub blobs: u64,

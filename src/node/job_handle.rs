@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use coordinator_free::Checks;
 use coordinator_free::io::{Notice, View};
 use coordinator_free::message::Reason;
+use coordinator_free::{Checks, MemberView};
 use essaim_jobs::{JobId, Manifest, NodeId};
 use essaim_worker::{DataFile, JobSpec};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ pub struct Job {
     /// Manifest that describes the job.
     pub manifest: Arc<Manifest>,
     /// Data files that the program may read.
-    pub(super) data: Arc<[DataFile]>,
+    pub(crate) data: Arc<[DataFile]>,
     /// Number of nodes banned from the job because of wrong results in earlier jobs.
     pub distrusted: usize,
     /// Inputs of the job's chunks.
@@ -67,7 +67,7 @@ pub struct OpenJob {
 }
 
 /// Progress of a job.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Progress {
     /// Number of chunks whose results are final (sealed).
     pub sealed: u32,
@@ -96,8 +96,16 @@ pub struct Progress {
     pub lost_files: bool,
 }
 
+impl Progress {
+    /// Returns the peers that take part in the job and respond. `me` is this node.
+    pub(crate) fn live_peers(&self, me: NodeId) -> impl Iterator<Item = &MemberView> {
+        let members = self.view.iter().flat_map(|view| &view.members);
+        members.filter(move |member| member.node != me && member.alive)
+    }
+}
+
 /// Final report on a job that has ended, or that was left by its author's node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct End {
     /// Reason why the job has ended. `None` if only this node has left the job.
     pub reason: Option<Reason>,

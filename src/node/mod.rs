@@ -58,6 +58,7 @@ pub use governor::{LendingLimit, Terms, When, Whose};
 pub use handover::Handed;
 pub use hours::{HourRange, Hours, HoursError};
 pub use job_handle::{End, Job, OpenJob, Progress, Traffic};
+pub(crate) use opening::NOTICES;
 pub use opening::saved_progress;
 pub use outcome::{JobOutcome, outcomes, record_fold};
 pub use own_nodes::{StartedNode, runs_here, started_here};
@@ -85,6 +86,8 @@ pub use crate::net::Reachability;
 use crate::sandbox::Protection;
 use crate::store::{BlobCache, Blobs, Home, SavedJob, StoreError};
 use crate::{machine, net};
+pub use coordinator_free::Checks;
+pub use coordinator_free::message::Reason;
 use event_loop::{Command, EventLoop, Parts};
 use failure::Alarm;
 use gossip::GossipFilter;
@@ -218,6 +221,10 @@ impl Node {
     #[must_use]
     pub fn home(&self) -> &Home {
         &self.home
+    }
+
+    pub(crate) fn shared_home(&self) -> Arc<Home> {
+        Arc::clone(&self.home)
     }
 
     /// Returns the conditions under which the node lends its cores.

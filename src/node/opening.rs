@@ -7,6 +7,7 @@ use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{AuthorId, Keypair, Limits, Manifest, Role, Signed, ability, encode};
 use essaim_worker::{Input, Stretch};
+use futures::future::Either;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
@@ -20,7 +21,7 @@ use crate::net;
 use crate::store::{CacheKey, Code, Draft, JobRow, SavedJob, StoreError};
 
 /// Maximum number of queued notices to the user about one job.
-const NOTICES: usize = 1_024;
+pub(crate) const NOTICES: usize = 1_024;
 /// Interval after which new peers are asked for blobs, too.
 const PEERS_EVERY: Duration = Duration::from_secs(1);
 
@@ -52,6 +53,18 @@ impl Node {
         work: Submission,
         is_wanted: impl Fn(&SavedJob) -> bool,
     ) -> Result<Job, SubmitError> {
+        match self.submit_or_find(work, is_wanted).await? {
+            Either::Left(job) => Ok(job),
+            Either::Right(saved) => self.attach(saved).await,
+        }
+    }
+
+    /// Works as [`Node::submit_or_continue`] does, but returns the saved job without continuing it.
+    pub(crate) async fn submit_or_find(
+        &self,
+        work: Submission,
+        is_wanted: impl Fn(&SavedJob) -> bool,
+    ) -> Result<Either<Job, SavedJob>, SubmitError> {
         let Submission { mut draft, program, .. } = work;
         let author = self.home.keypair("author")?;
         let chunks = draft.chunks() as u32;
@@ -89,7 +102,7 @@ impl Node {
         if work.resume
             && let Some(saved) = self.same_job(&manifest, is_wanted)?
         {
-            return self.attach(saved).await;
+            return Ok(Either::Right(saved));
         }
         let key = work.reuse.then(|| cache_key(&manifest));
         let row = JobRow::new(Signed::sign(manifest, &author));
@@ -101,7 +114,7 @@ impl Node {
             tracing::warn!(%error, "some results of earlier jobs cannot be read");
             0
         });
-        self.open(saved, author, false).await.map(|job| Job { reused, ..job })
+        self.open(saved, author, false).await.map(|job| Either::Left(Job { reused, ..job }))
     }
 
     /// Returns the unfinished jobs that are saved in this node's home, with their progress. Jobs

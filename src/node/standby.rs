@@ -28,7 +28,7 @@ const CROWDED: &str = "the machine is busy with other things";
 const PERCENT_STEP: u8 = 10;
 
 /// Reason why a node does not work on a job, or works slowly.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct StandbyNotice {
     /// Machine-readable reason why the node does not work on the job, or works slowly.
     pub cause: Cause,

@@ -1,6 +1,8 @@
 //! Draft of a job, with inputs written to a folder as they arrive. So a large input needs no
 //! memory. A complete draft becomes the job's folder in one atomic step.
 
+mod parcel;
+
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::FileExt;
@@ -9,20 +11,24 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, ChunkInput, FileName, Page, bounds, encode};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::Home;
+use super::home::JOBS;
 use super::http_files::HttpFiles;
 use super::inputs::{BlobLocation, Files};
 use super::saved_job::{self, JobRow, SavedJob};
 use super::{CacheKey, StoreError, inputs};
 use crate::private_files;
 
+pub(crate) use self::parcel::DraftParcel;
+
 /// Maximum length of the command line that is stored with a job, in bytes.
 const COMMAND_BYTES: usize = 1_000;
 
 /// Index of a file in the list of a job's files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileNumber(pub(super) u32);
 
 /// WebAssembly code of a job's program.
@@ -111,13 +117,21 @@ impl Draft {
     /// # Errors
     /// Returns the system's error if the folder cannot be created.
     pub fn new(home: &Home) -> io::Result<Draft> {
-        let dir = private_files::temporary_folder(&home.jobs_dir(), saved_job::DRAFT)?;
-        let pages = dir.path().join(inputs::PAGES);
+        Draft::in_home(home.dir())
+    }
+
+    /// Creates an empty draft in a home folder that another process may be using.
+    pub(crate) fn in_home(home: &Path) -> io::Result<Draft> {
+        let dir = private_files::temporary_folder(&home.join(JOBS), saved_job::DRAFT)?;
+        let pages =
+            private_files::options().create_new(true).open(dir.path().join(inputs::PAGES))?;
+        // See `Draft::sweep`. A disk without locks cannot have a home.
+        let _ = pages.try_lock();
         Ok(Draft {
-            pages: BufWriter::new(private_files::options().create_new(true).open(pages)?),
+            pages: BufWriter::new(pages),
             files: Files::new(dir.path().to_owned()),
             dir,
-            http: HttpFiles::of(home.dir()),
+            http: HttpFiles::of(home),
             page: Vec::new(),
             page_refs: Vec::new(),
             locations: Vec::new(),

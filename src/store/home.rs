@@ -371,9 +371,7 @@ impl Home {
     /// user needs the file to continue the job on another machine.
     #[must_use]
     pub fn author_key_file(&self, job: JobId) -> PathBuf {
-        // A job that was submitted with another key has a file of its own.
-        let own = self.job_dir(job).join(saved_job::AUTHOR_KEY);
-        if own.exists() { own } else { self.dir.join(saved_job::AUTHOR_KEY) }
+        author_key_file(&self.dir, job)
     }
 
     /// Returns the key pair of the node or the author. The key pair is made from [`Home::seed`].
@@ -383,6 +381,13 @@ impl Home {
     pub fn keypair(&self, name: &str) -> Result<Keypair, HomeError> {
         self.seed(name).map(|seed| Keypair::from_seed(&seed))
     }
+}
+
+/// Works as [`Home::author_key_file`] does, for a home that may be in use.
+pub(crate) fn author_key_file(home: &Path, job: JobId) -> PathBuf {
+    // A job that was submitted with another key has a file of its own.
+    let own = home.join(JOBS).join(job.to_string()).join(saved_job::AUTHOR_KEY);
+    if own.exists() { own } else { home.join(saved_job::AUTHOR_KEY) }
 }
 
 /// Returns the error for a home whose database cannot be used.

@@ -36,7 +36,7 @@ const LOCATION_BYTES: usize = 32 + 8 + 4 + 8;
 const POSITION_BYTES: usize = 4 + 8;
 
 /// Location of a blob in one of the job's files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) struct BlobLocation {
     pub blob: BlobRef,
     pub file: FileNumber,

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use essaim_jobs::NodeId;
+use serde::{Deserialize, Serialize};
 
 use super::outputs::Output;
 
@@ -28,7 +29,7 @@ pub(super) struct OutputIndex {
 }
 
 /// Location and state of one output in the job's output file.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OutputEntry {
     pub offset: u64,
     pub len: u32,
@@ -43,7 +44,7 @@ pub(super) struct OutputEntry {
     pub failed: bool,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum OutputState {
     #[default]
     Missing,
@@ -51,7 +52,52 @@ pub(super) enum OutputState {
     Sealed,
 }
 
+/// Final outputs of a job from some point on, for the index of another process.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct IndexPart {
+    entries: Vec<(u32, OutputEntry)>,
+    workers: Vec<NodeId>,
+    closed: bool,
+    skip_missing: bool,
+}
+
+impl IndexPart {
+    /// Returns the number of outputs in this part.
+    pub fn outputs(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns the workers of all outputs so far.
+    pub fn workers(&self) -> &[NodeId] {
+        &self.workers
+    }
+
+    /// True if no other part follows.
+    pub fn is_last(&self) -> bool {
+        self.closed
+    }
+}
+
 impl OutputIndex {
+    /// Returns the outputs that became final after the first `skipped` ones.
+    pub fn part_after(&self, skipped: usize) -> IndexPart {
+        let chunks = self.order.get(skipped..).unwrap_or_default().iter();
+        let entries = chunks.map(|chunk| (*chunk, self.entries[*chunk as usize])).collect();
+        let (closed, skip_missing) = (self.closed, self.skip_missing);
+        IndexPart { entries, workers: self.workers.all.clone(), closed, skip_missing }
+    }
+
+    /// Adds the next part of the same job's index in another process.
+    pub fn add_part(&mut self, part: IndexPart) {
+        for (chunk, entry) in part.entries {
+            self.entries[chunk as usize] = entry;
+            self.order.push(chunk);
+        }
+        self.workers.all = part.workers;
+        self.closed |= part.closed;
+        self.skip_missing = part.skip_missing;
+    }
+
     /// Returns the index entry for the output of `chunk`, if the output is final (sealed).
     pub fn sealed(&self, chunk: u32) -> Option<&OutputEntry> {
         self.entries.get(chunk as usize).filter(|entry| entry.state == OutputState::Sealed)

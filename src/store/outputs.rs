@@ -13,7 +13,7 @@ use essaim_jobs::{IntervalSet, JobId, NodeId};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::database::Batch;
-use super::output_index::{OutputEntry, OutputIndex, OutputState, Workers};
+use super::output_index::{IndexPart, OutputEntry, OutputIndex, OutputState, Workers};
 use super::result_cache::{self, BatchDigest};
 use super::{Runs, SealedOutput, Store, StoreError};
 use crate::blob::Blob;
@@ -85,7 +85,8 @@ pub struct Outputs {
     file: Arc<File>,
     /// Output file of the job, for writing.
     disk: Box<dyn Disk>,
-    store: Arc<Store>,
+    /// Database of the home; `None` if another process holds it, and stores the outputs.
+    store: Option<Arc<Store>>,
     job: JobId,
     /// True if later jobs may reuse the outputs.
     cacheable: bool,
@@ -188,19 +189,41 @@ impl Outputs {
         }
         let mut index = OutputIndex { entries, workers, end, next, ..OutputIndex::default() };
         index.order = index.all_sealed().map(|(chunk, _)| chunk).collect();
-        let dir = PathBuf::new();
         let cacheable = store.cache_key(job)?.is_some();
-        Ok(Outputs {
-            dir,
+        Ok(Outputs { disk, store: Some(store), cacheable, ..Outputs::of(file, job, index) })
+    }
+
+    fn of(file: Arc<File>, job: JobId, index: OutputIndex) -> Outputs {
+        Outputs {
+            dir: PathBuf::new(),
+            disk: Box::new(Arc::clone(&file)),
             file,
-            disk,
-            store,
+            store: None,
             job,
-            cacheable,
+            cacheable: false,
             runs: Runs::default(),
             index: Mutex::new(index),
             changed: Condvar::new(),
-        })
+        }
+    }
+
+    /// Returns the outputs in the folder `dir`, of which none is known before
+    /// [`Outputs::add_part`].
+    pub(super) fn mirror(dir: &Path, file: File, job: JobId, chunks: u32) -> Outputs {
+        let entries = vec![OutputEntry::default(); chunks as usize];
+        let index = OutputIndex { entries, ..OutputIndex::default() };
+        Outputs { runs: Runs::open(dir), ..Outputs::of(Arc::new(file), job, index) }
+    }
+
+    /// Returns the outputs that became final after the first `skipped` ones.
+    pub(crate) fn part_after(&self, skipped: usize) -> IndexPart {
+        self.index().part_after(skipped)
+    }
+
+    /// Adds outputs that another process has stored and sealed.
+    pub(crate) fn add_part(&self, part: IndexPart) {
+        self.index().add_part(part);
+        self.changed.notify_all();
     }
 
     /// Returns the facts about the runs that gave the outputs.
@@ -337,12 +360,12 @@ impl Outputs {
 
     /// Empties the result cache to free disk space. Returns true if anything was removed.
     fn clear_result_cache(&self) -> bool {
-        self.dir
-            .parent()
-            .is_some_and(|home| result_cache::forget_all(&self.store, home).unwrap_or(false))
+        let stored = self.store.as_ref().zip(self.dir.parent());
+        stored.is_some_and(|(store, home)| result_cache::forget_all(store, home).unwrap_or(false))
     }
 
     fn write(&self, offset: u64, number: u32, outputs: &[Output]) -> Result<(), StoreError> {
+        let store = self.store.as_ref().ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
         let mut batch =
             Batch { offset, outputs: Vec::with_capacity(outputs.len()), ..Batch::default() };
         let mut workers = BTreeMap::new();
@@ -387,7 +410,7 @@ impl Outputs {
             excluded,
             from_cache: false,
         });
-        self.store.put_outputs(self.job, number, &batch, sum.as_ref())?;
+        store.put_outputs(self.job, number, &batch, sum.as_ref())?;
         let mut index = self.index();
         let mut at = offset;
         for (output, (chunk, len, worker)) in outputs.iter().zip(batch.outputs) {

@@ -215,7 +215,12 @@ impl SavedJob {
     /// # Errors
     /// Returns the system's error if the file cannot be written.
     pub fn replace_notes(home: &Home, job: JobId, notes: &[u8]) -> io::Result<()> {
-        private_files::replace(&home.job_dir(job).join(NOTES), notes)
+        SavedJob::replace_notes_in(home.dir(), job, notes)
+    }
+
+    /// Replaces the notes of an unfinished job in a home that may be in use.
+    pub(crate) fn replace_notes_in(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
+        private_files::replace(&home.join(JOBS).join(job.to_string()).join(NOTES), notes)
     }
 
     /// Returns the folder of the job.
@@ -310,10 +315,13 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the database cannot be read, or if a file of the job is missing.
     pub fn read(self) -> Result<(JobRow, Inputs, Outputs), StoreError> {
-        let manifest = &self.row.manifest.body;
-        let outputs = Outputs::read(&self.dir, self.store, self.id, manifest.chunks)?;
-        let inputs = Inputs::open(&self.dir, manifest, self.files)?;
+        let outputs = self.read_outputs()?;
+        let inputs = Inputs::open(&self.dir, &self.row.manifest.body, self.files)?;
         Ok((self.row, inputs, outputs))
+    }
+
+    pub(super) fn read_outputs(&self) -> Result<Outputs, StoreError> {
+        Outputs::read(&self.dir, Arc::clone(&self.store), self.id, self.row.manifest.body.chunks)
     }
 
     /// Deletes a stored job with all its files. Outputs that later jobs may reuse move to the

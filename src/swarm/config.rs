@@ -6,7 +6,7 @@ use libp2p::Multiaddr;
 
 use super::Error;
 use crate::machine::{all_cpus, half_memory, loopback_place};
-use crate::net::{Internet, MachineName, PeerAddr, SwarmName};
+use crate::net::{AddrError, Internet, MachineName, PeerAddr, SwarmName};
 use crate::node::{self, Node, StartError, Terms, Whose};
 use crate::sandbox::{self, Kind};
 use crate::store::Home;
@@ -66,13 +66,15 @@ pub struct Config {
 }
 
 impl Default for Config {
-    /// Returns the default configuration. The node joins the swarm `public`, and uses all cores and
-    /// half of the memory, for its own jobs only.
+    /// Returns the default configuration. The node joins the user's own private swarm if `essaim
+    /// pair` has set one, and otherwise the swarm `public`. It uses all cores and half of the
+    /// memory, for its own jobs only.
     fn default() -> Config {
         Config {
             home: None,
             name: None,
-            swarm: SwarmName::default(),
+            // `Config::start` reports a key file that cannot be read.
+            swarm: own_swarm().unwrap_or_default(),
             peers: Vec::new(),
             listen: Vec::new(),
             mdns: true,
@@ -88,21 +90,21 @@ impl Default for Config {
     }
 }
 
+/// Returns the swarm that `essaim pair` has set, or else the swarm `public`.
+fn own_swarm() -> Result<SwarmName, AddrError> {
+    let file = Home::swarm_file().ok().filter(|file| file.is_file());
+    file.map_or_else(|| Ok(SwarmName::default()), |file| SwarmName::read(&file))
+}
+
 impl Config {
     /// Returns the default configuration, with overrides from environment variables. `ESSAIM_HOME`
-    /// sets the home folder and `ESSAIM_SWARM` the swarm, by its name or its key file. Without
-    /// `ESSAIM_SWARM`, the node joins the user's own private swarm, if `essaim pair` has set one.
+    /// sets the home folder and `ESSAIM_SWARM` the swarm, by its name or its key file.
     ///
     /// # Errors
     /// Returns [`Error::Address`] if `ESSAIM_SWARM` is neither a valid swarm name nor a key file.
     pub fn from_env() -> Result<Config, Error> {
         let swarm = std::env::var_os("ESSAIM_SWARM").filter(|name| !name.is_empty());
-        let own = Home::swarm_file().ok().filter(|file| file.is_file());
-        let swarm = match (swarm, own) {
-            (Some(name), _) => SwarmName::open(&name)?,
-            (None, Some(file)) => SwarmName::read(&file)?,
-            (None, None) => SwarmName::default(),
-        };
+        let swarm = swarm.map_or_else(own_swarm, |name| SwarmName::open(&name))?;
         let home =
             std::env::var_os("ESSAIM_HOME").filter(|home| !home.is_empty()).map(PathBuf::from);
         Ok(Config { home, swarm, ..Config::default() })
@@ -131,6 +133,10 @@ impl Config {
     /// the node cannot start.
     pub(super) async fn start(self) -> Result<Node, Error> {
         let kind = self.kind(sandbox::is_ready())?;
+        if self.swarm == SwarmName::default() {
+            // The user may not mean this swarm at all.
+            own_swarm()?;
+        }
         let home = self
             .home
             .as_deref()

@@ -11,6 +11,7 @@ use essaim_worker::{Failure, ProgramError};
 use crate::build::BuildError;
 use crate::net::AddrError;
 use crate::node::{StartError, SubmitError};
+use crate::run;
 use crate::store::StoreError;
 
 /// Error from an operation on a swarm, such as joining the swarm or running a job. [`Error::hint`]
@@ -76,6 +77,9 @@ pub enum Error {
         /// Length of the data file that is too large, in bytes.
         bytes: u64,
     },
+    /// The user's settings are wrong, or a job of [`Swarm::run`](super::Swarm::run) has failed.
+    #[error("{}", .0.parts().0)]
+    Run(run::Error),
     /// The node does not accept the job.
     #[error(transparent)]
     Submit(#[from] SubmitError),
@@ -157,6 +161,12 @@ pub enum Error {
     Gone,
 }
 
+impl From<run::Error> for Error {
+    fn from(error: run::Error) -> Error {
+        Error::Run(error)
+    }
+}
+
 impl Error {
     /// Returns advice on how to resolve the error.
     #[must_use]
@@ -186,6 +196,7 @@ impl Error {
                  once, of at most 255 bytes"
             }
             Error::DataTooLarge { .. } => "split the file into several files",
+            Error::Run(e) => e.parts().1,
             Error::Submit(e) => return e.hint(),
             Error::Store(e) => e.hint(),
             Error::Chunk { hint, .. } if hint.is_empty() => {

@@ -20,6 +20,7 @@ use super::read::{self, Read};
 use super::results::Sender;
 use super::{Error, Program, Reduced, Results, Shared, SwarmRef, job};
 use crate::node::Submission;
+use crate::run::RunOptions;
 use crate::store::Draft;
 
 /// Number of seconds that peers keep a job after its host program has disappeared. Only
@@ -30,8 +31,9 @@ const KEEP_SECONDS: u32 = 60;
 ///
 /// Awaiting a `Map` returns all outputs in the order of the inputs. [`in_order`](Map::in_order) and
 /// [`as_completed`](Map::as_completed) return a stream of outputs instead, and
-/// [`reduce`](Map::reduce) a single result. Options that are not set have the defaults of the
-/// command `essaim run`.
+/// [`reduce`](Map::reduce) a single result. Limits, checks, retries and the cache are as for the
+/// command `essaim run`, with the user's settings, unless they are set here. A failed chunk always
+/// ends the job, and peers keep the job for a minute after its host program has disappeared.
 ///
 /// ```no_run
 /// # use std::time::Duration;
@@ -68,7 +70,7 @@ pub(super) struct Options {
 }
 
 impl<O> Map<O> {
-    /// Sets the rule for checking results from other people's machines. The default is
+    /// Sets the rule for checking results from other people's machines. Without a setting, it is
     /// [`Trust::Audit`], and [`Trust::Own`] in a private swarm.
     pub fn trust(mut self, trust: Trust) -> Self {
         self.options.job.trust = trust;
@@ -175,13 +177,18 @@ impl<O> Map<O> {
         runtime: Handle,
         program: Program,
         inputs: Result<Draft, Error>,
+        defaults: &RunOptions,
     ) -> Map<O> {
         let options = Options {
             argv: Vec::new(),
             env: Vec::new(),
             data: Vec::new(),
-            job: JobOptions { keep_seconds: KEEP_SECONDS, ..JobOptions::default() },
-            reuse: true,
+            job: JobOptions {
+                keep_seconds: KEEP_SECONDS,
+                halt: Halt::default(),
+                ..defaults.of_job()
+            },
+            reuse: defaults.cache,
         };
         Map { shared, runtime, program, inputs, options, output: PhantomData }
     }

@@ -6,7 +6,7 @@
 //! use essaim::swarm::{Config, Swarm};
 //!
 //! # async fn primes() -> Result<(), essaim::swarm::Error> {
-//! let swarm = Swarm::join(Config::default()).await?;
+//! let swarm = Swarm::join(Config::from_env()?).await?;
 //! let program = swarm.program("primes.wasm").await?;
 //! let counts: Vec<u64> = swarm.map(&program, [0..1_000, 1_000..2_000]).await?;
 //! swarm.shutdown().await;
@@ -39,9 +39,9 @@
 //! process is killed, its job remains on the disk: `essaim jobs` lists the job, and `essaim attach`
 //! continues it. Peers drop such a job after a minute.
 //!
-//! # Beyond this module
-//! The underlying [`Node`], which [`Swarm::node`] returns, offers more: for example, to detach from
-//! a job and to attach to it again.
+//! # Files and long inputs
+//! [`Swarm::run`] does all that the command `essaim run` does: it splits files and ranges, writes
+//! output files, limits the job's time, and detaches.
 
 mod config;
 mod error;
@@ -77,7 +77,10 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use crate::net::SwarmName;
 use crate::node::{Node, StartError};
+use crate::run::{self, JobSpec, Run, RunOptions, Settings};
+use crate::service::Service;
 
 /// A node that gives a host program access to a swarm. The node remains in the swarm while this
 /// value, or a stream of results from it, exists.
@@ -93,8 +96,12 @@ pub struct Swarm {
 #[derive(Debug)]
 struct Shared {
     node: Node,
-    /// Default rule for checking the results of other machines.
-    trust: Trust,
+    service: Service,
+    swarm: SwarmName,
+    /// The user's settings, as they were when the node started.
+    settings: Settings,
+    /// Options of a job whose host program sets none.
+    defaults: RunOptions,
     /// True if the node is leaving the swarm.
     leaving: watch::Sender<bool>,
 }
@@ -125,17 +132,21 @@ impl Swarm {
     /// found in the background.
     ///
     /// # Errors
-    /// Returns [`Error::Start`] if the node cannot start, and [`Error::NoSandbox`] if `config`
-    /// requires sandbox processes that this program cannot start.
+    /// Returns [`Error::Start`] if the node cannot start, [`Error::Run`] if the user's settings
+    /// are wrong, and [`Error::NoSandbox`] if `config` requires sandbox processes that this program
+    /// cannot start.
     ///
     /// # Panics
     /// Panics if called outside of a tokio runtime.
     pub async fn join(config: Config) -> Result<Swarm, Error> {
         let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() })
             .map_err(StartError::from)?;
-        let trust = if config.swarm.is_private() { Trust::Own } else { Trust::default() };
+        let (settings, swarm) = (Settings::read()?, config.swarm.clone());
+        let defaults = settings.complete(JobSpec::default(), &swarm)?;
         let node = config.start().await?;
-        let shared = Arc::new(Shared { node, trust, leaving: watch::Sender::new(false) });
+        let (service, leaving) =
+            (Service::start(node.clone(), &swarm, None)?, watch::Sender::default());
+        let shared = Arc::new(Shared { node, service, swarm, settings, defaults, leaving });
         Ok(Swarm { shared, engine, runtime: Handle::current() })
     }
 
@@ -160,8 +171,35 @@ impl Swarm {
     {
         let encode = |(chunk, input)| inputs::encoded(chunk, &input, program.has_split());
         let inputs = inputs::write(&self.shared.node, inputs.into_iter().enumerate().map(encode));
-        Map::new(Arc::downgrade(&self.shared), self.runtime.clone(), program.clone(), inputs)
-            .trust(self.shared.trust)
+        Map::new(
+            Arc::downgrade(&self.shared),
+            self.runtime.clone(),
+            program.clone(),
+            inputs,
+            &self.shared.defaults,
+        )
+    }
+
+    /// Starts a job as `essaim run` does: files and ranges are split into chunks, the outputs are
+    /// folded if the program can do so, and output files are written. Returns when the job is
+    /// submitted.
+    ///
+    /// # Errors
+    /// Returns an error if an option is wrong, if the program or the input cannot be used, or if the
+    /// job cannot be stored.
+    pub async fn run(&self, spec: JobSpec) -> Result<Run, run::Error> {
+        let options = self.shared.settings.complete(spec, &self.shared.swarm)?;
+        let mut swarm = SwarmRef::new(Arc::clone(&self.shared));
+        let run = run::start(&self.shared.service, options).await?;
+        let orders = run.orders().clone();
+        self.runtime.spawn(async move {
+            tokio::select! {
+                () = swarm.leaving() => orders.abandon(),
+                () = orders.closed() => {}
+            }
+            orders.closed().await;
+        });
+        Ok(run)
     }
 
     /// Returns the node that runs in this process.
@@ -185,8 +223,8 @@ impl Swarm {
         self.shared.leaving.closed().await;
         // A job that starts at this moment still holds a reference; the job sees `leaving`, and
         // drops the node.
-        if let Some(Shared { node, .. }) = Arc::into_inner(self.shared) {
-            node.shutdown().await;
+        if let Some(Shared { service, .. }) = Arc::into_inner(self.shared) {
+            service.shutdown().await;
         }
     }
 }

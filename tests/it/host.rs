@@ -17,7 +17,7 @@ fn home(world: &World) -> PathBuf {
 }
 
 /// Joins the swarm with a node in this process, which has `cpus` threads and knows `workers`.
-async fn join(world: &World, cpus: u16, workers: &[&Worker]) -> Swarm {
+pub async fn join(world: &World, cpus: u16, workers: &[&Worker]) -> Swarm {
     let config = Config {
         home: Some(home(world)),
         swarm: world.swarm().parse().unwrap(),

@@ -12,11 +12,13 @@ mod compiled;
 mod config;
 mod continued;
 mod new;
+mod one_node;
 mod own_past;
 mod owner;
 
 mod damaged;
 mod doctor;
+mod doors;
 mod engines;
 mod explain;
 mod failures;

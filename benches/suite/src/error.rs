@@ -69,3 +69,9 @@ impl Error {
         }
     }
 }
+
+impl From<Error> for essaim_jobs::Diagnostic {
+    fn from(error: Error) -> essaim_jobs::Diagnostic {
+        essaim_jobs::Diagnostic::of(&error, error.hint())
+    }
+}

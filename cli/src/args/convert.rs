@@ -1,18 +1,22 @@
 //! Conversion of parsed command-line arguments into options that do not depend on clap.
 
 use std::ffi::OsStr;
-use std::num::NonZeroU64;
 use std::os::unix::ffi::OsStrExt;
 
-use super::{Global, Join, Out, Reduce, Run, SandboxArg, TrustArg, WhenArg};
+use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg};
+use crate::command_line::command_line;
 use crate::console::Console;
-use crate::node::NodeOptions;
-use crate::options::{InputOptions, OutputOptions, ReducePlace, RunOptions};
+use crate::fail::Fail;
+use crate::node::{self, Machine, NodeOptions};
+use clap::ArgMatches;
+use clap::parser::ValueSource;
 use essaim::machine::{all_cpus, half_memory};
-use essaim::net::Internet;
+use essaim::net::{Internet, SwarmName};
 use essaim::node::{Admission, Hours, Terms, When, Whose};
+use essaim::run::{
+    InputOptions, JobSpec, Options, OutputOptions, ReducePlace, RunOptions, Settings,
+};
 use essaim::sandbox::Kind as Sandbox;
-use essaim_jobs::{Limits, Trust};
 
 impl Global {
     /// Returns the settings for a command's messages.
@@ -64,58 +68,57 @@ impl Join {
 }
 
 impl Run {
-    /// Converts the arguments of `essaim run` into `RunOptions`.
-    pub fn options(self) -> RunOptions {
-        let Run { input, chunks, program_options: setup, limits, checks, files, job, .. } = self;
-        RunOptions {
-            program: self.program,
+    /// Returns the options of the run in a swarm.
+    ///
+    /// # Errors
+    /// Returns an error if the settings cannot be read.
+    pub fn options(self, swarm: &SwarmName) -> Result<RunOptions, Fail> {
+        let Run { input, program_options: setup, job, .. } = self;
+        let mut spec = JobSpec::new(self.program).args(self.args);
+        spec.options = self.given;
+        let run = Settings::read()?.complete(spec, swarm)?;
+        Ok(RunOptions {
             python: setup.python,
             simd: !setup.no_simd,
-            arg0: setup.arg0,
-            args: self.args,
-            invoke: setup.invoke,
-            env: setup.env,
             data: setup.data,
-            out_files: files.out_files.into_iter().chain(files.collect).collect(),
             input: InputOptions {
                 files: self.inputs,
                 files_from: input.files_from,
                 null: input.null,
                 values: self.parameters,
-                column_separator: input.colsep,
-                values_per_chunk: input.max_args,
                 range: input.range,
-                per_file: input.per_file,
-                block: chunks.block,
-                lines: chunks.lines,
-                record_bytes: chunks.records,
-                delimiter: chunks.delimiter.map(|delimiter| delimiter.0),
+                ..run.input
             },
-            limits: Limits {
-                memory_bytes: limits.memory,
-                output_bytes: limits.output,
-                millis: limits.timeout.as_millis().try_into().unwrap_or(u64::MAX),
-                fuel: limits.fuel.map(NonZeroU64::get),
-            },
-            wall: limits.wall,
-            strict: setup.strict,
-            ok: checks.ok,
-            trust: checks.trust.into(),
-            copies: checks.copies,
-            retries: checks.retries,
-            halt: checks.halt,
             reduce: self.combine.reduce.map(Into::into),
-            no_reduce: self.combine.no_reduce,
             resume: job.resume,
             detach: job.detach,
-            keep: job.keep,
-            cache: !job.no_cache,
             dry_run: job.dry_run,
-            cpus: self.machine.cpus,
-            lend: self.machine.lend,
-            sandbox: self.machine.sandbox.into(),
             output: self.out.options(),
+            command: command_line(),
+            ..run
+        })
+    }
+}
+
+/// Returns the options of a job that were typed. `run` is the verb that `matches` belong to.
+pub fn given(run: &clap::Command, matches: &ArgMatches) -> Options {
+    let mut given = Options::default();
+    for option in run.get_arguments() {
+        let id = option.get_id().as_str();
+        if let Some(name) = option.get_long().filter(|name| Options::has(name))
+            && matches.value_source(id) == Some(ValueSource::CommandLine)
+        {
+            matches.get_raw(id).into_iter().flatten().for_each(|it| given.add(name, it.display()));
         }
+    }
+    given
+}
+
+impl ThisMachine {
+    /// Returns the part of this machine that works on the jobs. Reports if it has fewer cores.
+    pub fn resolved(&self, console: Console) -> Machine {
+        let cpus = node::cores(console, self.cpus.unwrap_or_else(all_cpus));
+        Machine { cpus, lends: self.lend, sandbox: self.sandbox.into() }
     }
 }
 
@@ -135,6 +138,7 @@ impl Out {
                 .map(|log| OsStr::from_bytes(log).into())
                 .or_else(|| self.joblog.clone()),
             appends_log: appended.is_some(),
+            is_kept: false,
         }
     }
 }
@@ -145,16 +149,6 @@ impl From<Reduce> for ReducePlace {
             Reduce::Auto => ReducePlace::Auto,
             Reduce::Tree => ReducePlace::Swarm,
             Reduce::Here => ReducePlace::Here,
-        }
-    }
-}
-
-impl From<TrustArg> for Trust {
-    fn from(trust: TrustArg) -> Trust {
-        match trust {
-            TrustArg::Own => Trust::Own,
-            TrustArg::Audit => Trust::Audit,
-            TrustArg::Quorum => Trust::Quorum,
         }
     }
 }
@@ -179,18 +173,21 @@ impl From<SandboxArg> for Sandbox {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
-    use super::super::{Cli, Command};
     use super::*;
 
     #[test]
-    fn the_options_of_a_run_have_the_defaults_of_the_command_line() {
-        // The environment may name a Python, too; the argument takes precedence.
-        let cli = Cli::try_parse_from(["essaim", "run", "--python", "p.wasm", "x.wasm"]).unwrap();
-        let Command::Run(run) = cli.command else { panic!("{:?}", cli.command) };
-        let options =
-            RunOptions { python: Some("p.wasm".into()), ..RunOptions::new("x.wasm".into()) };
-        assert_eq!(format!("{:?}", run.options()), format!("{options:?}"));
+    fn the_defaults_in_the_help_are_those_of_the_library() {
+        let (command, mut spec) = (super::super::command(), JobSpec::new("p"));
+        let options = command.find_subcommand("run").unwrap().get_arguments();
+        let mut known = 0;
+        for option in options.filter(|option| option.get_long().is_some_and(Options::has)) {
+            known += 1;
+            for value in option.get_default_values() {
+                spec.options.add(option.get_long().unwrap(), value.display());
+            }
+        }
+        let options = Settings::default().complete(spec, &SwarmName::default()).unwrap();
+        assert_eq!(format!("{options:?}"), format!("{:?}", RunOptions::new("p".into())));
+        assert_eq!(known, essaim::run::OPTIONS.len());
     }
 }

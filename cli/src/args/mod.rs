@@ -25,7 +25,7 @@ use self::global::GENERAL;
 pub use self::global::Global;
 use self::http::{HttpArgs, Open};
 use self::programs::{Install, ListPrograms, Uninstall};
-pub use self::run::{Reduce, Run, TrustArg};
+pub use self::run::{Reduce, Run};
 use self::swarm::{Pair, SwarmKeys};
 use self::values::{author, chunk_time, hours, keep, memory, search_time};
 use crate::config::Config;
@@ -519,14 +519,14 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
         }
     };
     let is_private = matches.get_one("swarm").is_some_and(SwarmName::is_private);
-    let trusts_all = trusts_all_by_default(is_private, &config);
-    if trusts_all {
+    if is_private && !config.has("run", "trust") {
         let own = |run: clap::Command| run.mut_arg("trust", |trust| trust.default_value("own"));
         defaults = defaults.mut_subcommand("run", own);
     }
     let configured = config.show(&defaults, &matches);
     let with_run = matches.subcommand_matches("bench").unwrap_or(&matches);
-    let trust = with_run.subcommand_matches("run").and_then(|run| run.value_source("trust"));
+    let typed = command.find_subcommand("run").zip(with_run.subcommand_matches("run"));
+    let given = typed.map(|(run, matches)| convert::given(run, matches));
     let peers_from = matches.value_source("peers");
     let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
@@ -540,9 +540,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     };
     match run {
         Some(run) => {
-            if trusts_all && trust == Some(ValueSource::DefaultValue) {
-                run.checks.trust = TrustArg::Own;
-            }
+            run.given = given.unwrap_or_default();
             let arguments = arguments.unwrap_or_default().into_iter().map(OsString::into_string);
             run.args = arguments.collect::<Result<_, _>>().map_err(|word| {
                 command.error(ErrorKind::InvalidUtf8, format!("the argument {word:?} is not UTF-8"))
@@ -558,9 +556,4 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
         None => {}
     }
     Ok(Parsed { global: cli.global, command: cli.command, configured })
-}
-
-/// True if `--trust own` is the default. It is in a private swarm, unless the settings say otherwise.
-fn trusts_all_by_default(is_private: bool, config: &Config) -> bool {
-    is_private && !config.has("run", "trust")
 }

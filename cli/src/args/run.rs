@@ -1,4 +1,5 @@
 //! Arguments of the command `essaim run`.
+#![allow(dead_code, reason = "clap checks and explains the options of a job; see `Run::given`")]
 
 use std::ffi::OsString;
 use std::num::NonZeroU64;
@@ -17,7 +18,7 @@ use super::values::{
     wall_time,
 };
 use super::{Out, ThisMachine};
-use crate::options::DataOption;
+use essaim::run::DataOption;
 
 /// Examples of the command, for the short help and the long one.
 const EXAMPLES: &str = "\
@@ -177,6 +178,9 @@ pub struct Run {
     /// Arguments for the program, given after `--` on the command line.
     #[arg(skip)]
     pub args: Vec<String>,
+    /// Options of the job that were typed. The library reads them, and not the fields above.
+    #[arg(skip)]
+    pub given: essaim::run::Options,
 }
 
 /// Options for inputs other than text files.

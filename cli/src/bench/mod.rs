@@ -20,20 +20,14 @@ use crate::args::Run;
 use crate::args::bench::{Bench, Own};
 use crate::console::{self, Console};
 use crate::fail::Fail;
-use crate::interrupts::Interrupts;
+use crate::interrupts::{Interrupts, while_building};
 use crate::node::NodeOptions;
-use crate::options::RunOptions;
 use crate::programs;
-use crate::run::{Invocation, find_program, read_files};
 use crate::terminal::start_bar;
-use crate::used_files::{Purpose, check_writable};
 use essaim::machine::all_cpus;
-
-impl From<essaim_bench::Error> for Fail {
-    fn from(error: essaim_bench::Error) -> Fail {
-        Fail::of(&error, error.hint())
-    }
-}
+use essaim::run::RunOptions;
+use essaim::run::{Invocation, find_program, read_files};
+use essaim::run::{Purpose, check_writable};
 
 /// Measures the built-in workloads or a given program, and reports the results.
 ///
@@ -55,12 +49,12 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
         Some(Own::Run(_)) if !bench.suite.is_empty() => {
             let message = "workloads of the suite and a program cannot be measured together";
             let hint = "name workloads, or write `run` and a program of your own";
-            return Err(Fail::new(message, hint).with_status(2));
+            return Err(Fail::new(message, hint).wrong_use());
         }
         Some(Own::Run(_)) if bench.scale != 1.0 => {
             let message = "--scale changes only the work of the built-in test programs";
             let hint = "leave it out, and give your program a smaller or larger input";
-            return Err(Fail::new(message, hint).with_status(2));
+            return Err(Fail::new(message, hint).wrong_use());
         }
         Some(Own::Run(run)) => Some(prepared(console, node, run).await?),
         None => None,
@@ -102,7 +96,7 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
         essaim_bench::csv(&report).map_err(|error| Fail::of(&error, "please report the error"))
     })?;
     write(html, || Ok(html::page(&report).into_bytes()))?;
-    printed.and(forecast.map_err(Fail::from))
+    printed.and(forecast.map_err(failed))
 }
 
 /// Measures the user's own program or, without one, the built-in workloads.
@@ -114,10 +108,14 @@ async fn measure(
 ) -> Result<Vec<Workload>, Fail> {
     if let Some(run) = own {
         let name = essaim::build::name(&run.program);
-        return essaim_bench::measure_program(swarm, options, name, run, progress).await;
+        return Ok(essaim_bench::measure_program(swarm, options, name, run, progress).await?);
     }
     let scratch = swarm.dir().to_owned();
-    essaim_bench::measure_suite(swarm, options, &scratch, progress).await
+    Ok(essaim_bench::measure_suite(swarm, options, &scratch, progress).await?)
+}
+
+fn failed(error: essaim_bench::Error) -> Fail {
+    Diagnostic::from(error).into()
 }
 
 fn options(bench: &Bench) -> Options {
@@ -138,11 +136,12 @@ fn options(bench: &Bench) -> Options {
 async fn prepared(console: Console, node: &NodeOptions, run: &Run) -> Result<RunOptions, Fail> {
     if run.http.address.is_some() {
         let hint = "leave it out; --html FILE writes a report";
-        return Err(Fail::new("`essaim bench` has no page for --http", hint).with_status(2));
+        return Err(Fail::new("`essaim bench` has no page for --http", hint).wrong_use());
     }
     let program = programs::locate(console, node, run.program.clone())?;
-    let options = run.clone().options();
-    let program = find_program(console, &program, options.simd).await?;
+    let options = run.clone().options(&node.swarm)?;
+    let reporter = console.reporter();
+    let program = while_building(&program, find_program(&reporter, &program, options.simd)).await?;
     Ok(RunOptions { program, cache: false, ..options })
 }
 
@@ -177,7 +176,8 @@ fn check_reports<'a>(
     reports: impl Iterator<Item = &'a Path>,
     own: Option<&RunOptions>,
 ) -> Result<(), Fail> {
-    let sources = own.map(Invocation::new).transpose()?.map(|run| run.sources);
+    let sources = own.map(|run| Invocation::new(run.clone(), Default::default())).transpose()?;
+    let sources = sources.map(|run| run.sources);
     let mut used = read_files(&sources.unwrap_or_default());
     used.add_stream(rustix::stdio::stdout(), Purpose::Stdout);
     for path in reports {
@@ -193,7 +193,7 @@ fn write(path: Option<&Path>, content: impl FnOnce() -> Result<Vec<u8>, Fail>) -
 }
 
 fn unwritable(path: &Path, error: std::io::Error) -> Fail {
-    essaim_bench::Error::Write { path: path.to_owned(), error }.into()
+    failed(essaim_bench::Error::Write { path: path.to_owned(), error })
 }
 
 /// Prints a report as `text`, or as JSON if the user has asked for that.

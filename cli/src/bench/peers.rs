@@ -14,19 +14,20 @@ use tokio::task::block_in_place;
 use super::observe::{Observed, Observer};
 use super::peers_report::{Machine, Report, Run, Workload};
 use super::swarm::{job_of, scratch_home};
-use crate::args::bench::Bench;
+use crate::args::bench::{Bench, Own};
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::count;
 use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
-use crate::options::RunOptions;
 use crate::peer_label::peer_label;
 use crate::peers::{find_lenders, no_lenders};
 use essaim::machine::all_cpus;
 use essaim::net::Found;
 use essaim::node::Node;
+use essaim::run::RunOptions;
 use essaim::sandbox::Kind;
+use essaim::service::Service;
 
 /// Maximum time for the search for peers.
 const SEARCH: Duration = Duration::from_secs(15);
@@ -54,26 +55,42 @@ pub async fn measure(
     own: Option<&RunOptions>,
     progress: &dyn Fn(Progress<'_>),
 ) -> Result<Report, Fail> {
-    let cores = own.and_then(|run| run.cpus).unwrap_or_else(all_cpus);
+    let cores =
+        bench.own.as_ref().and_then(|Own::Run(run)| run.machine.cpus).unwrap_or_else(all_cpus);
     if cores == 0 {
         let message = "--peers compares with this machine alone, which runs nothing with --cpus 0";
-        return Err(Fail::new(message, "leave out --cpus, or give --cpus 1").with_status(2));
+        return Err(Fail::new(message, "leave out --cpus, or give --cpus 1").wrong_use());
     }
     if own.is_some_and(|run| run.dry_run || run.detach) {
         let message = "`essaim bench --peers` runs its jobs to their end";
-        return Err(Fail::new(message, "leave out --dry-run and --detach").with_status(2));
+        return Err(Fail::new(message, "leave out --dry-run and --detach").wrong_use());
     }
     let mut interrupts = Interrupts::listen();
     let (dir, home) = scratch_home()?;
-    let node = options.start(home, Kind::Process, node::terms(cores, false)).await?;
+    let node = options
+        .start(
+            home,
+            Kind::Process,
+            node::Machine { cpus: cores, lends: false, sandbox: Kind::Process }.terms(),
+        )
+        .await?;
+    let service = Service::start(node.clone(), &options.swarm, None)?;
     node::report_unreached(console, &node);
-    let trial = Trial { node: &node, options, bench, scratch: dir.path(), cores, progress };
+    let trial = Trial {
+        node: &node,
+        service: &service,
+        options,
+        bench,
+        scratch: dir.path(),
+        cores,
+        progress,
+    };
     let measured = tokio::select! {
         biased;
         stopped = interrupts.stopped() => Err(stopped),
         measured = trial.all(own) => measured,
     };
-    node.shutdown().await;
+    service.shutdown().await;
     interrupts.release();
     measured
 }
@@ -81,6 +98,7 @@ pub async fn measure(
 /// Measurement on the real swarm.
 struct Trial<'a> {
     node: &'a Node,
+    service: &'a Service,
     options: &'a NodeOptions,
     bench: &'a Bench,
     /// Folder for the built-in program and its inputs.
@@ -115,7 +133,8 @@ impl Trial<'_> {
         }
         for workload in ALL.iter().filter(|it| own.is_none() && names.contains(&it.name)) {
             let times = TIMES * self.bench.scale;
-            let prepared = block_in_place(|| Prepared::workload(workload, times, self.scratch))?;
+            let prepared = block_in_place(|| Prepared::workload(workload, times, self.scratch))
+                .map_err(super::failed)?;
             let trust = if self.options.swarm.is_private() { Trust::Own } else { Trust::default() };
             let job = (&options_of(&prepared, trust), prepared.answer);
             workloads.push(self.workload(workload.name.to_owned(), job, &machines, &counts).await?);
@@ -183,10 +202,11 @@ impl Trial<'_> {
             .0
             .iter()
             .fold(bytes as u64, |sum, byte| sum.rotate_left(7) ^ u64::from(*byte));
-        let prepared = block_in_place(|| Prepared::transfer(bytes, seed, self.scratch))?;
+        let prepared = block_in_place(|| Prepared::transfer(bytes, seed, self.scratch))
+            .map_err(super::failed)?;
         let mut job = options_of(&prepared, Trust::Own);
         job.input.block = NonZeroU64::new(2 * bytes as u64);
-        let observer = Observer { within: Some(ANSWER), ..Observer::new(self.node, 1) };
+        let observer = Observer { within: Some(ANSWER), ..Observer::new(self.service, 1) };
         let Observed { observation, .. } = observer.observe(&job, prepared.answer).await?;
         Ok(observation.arrivals.last().map_or(0.0, |last| last.at.as_secs_f64()))
     }
@@ -218,7 +238,7 @@ impl Trial<'_> {
                 count(peers.into(), "peer")
             )));
             let cores = chosen.iter().fold(self.cores, |sum, it| sum.saturating_add(it.cores));
-            let observer = Observer::new(self.node, cores);
+            let observer = Observer::new(self.service, cores);
             // Not counted: the machines fetch and compile the program.
             observer.observe(job, answer).await?;
             let mut rounds = Vec::new();

@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use essaim_bench::{Answer, Observation, Swarm};
+use essaim_jobs::Diagnostic;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -16,10 +17,11 @@ use tokio::process::{Child, Command};
 use super::observe::Observer;
 use crate::fail::Fail;
 use crate::node::NodeOptions;
-use crate::options::{InputOptions, RunOptions};
 use essaim::net::{self, parse_listen};
 use essaim::node::{Node, Terms};
+use essaim::run::{InputOptions, RunOptions};
 use essaim::sandbox;
+use essaim::service::Service;
 use essaim::store::Home;
 
 /// Timeout for starting a worker process. The same timeout applies to connecting the workers to the
@@ -31,6 +33,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct LocalSwarm {
     options: NodeOptions,
     author: Node,
+    service: Service,
     workers: Vec<Child>,
     dir: TempDir,
 }
@@ -53,7 +56,8 @@ impl LocalSwarm {
         options.internet = None;
         let terms = Terms::always(0, essaim::machine::half_memory());
         let author = options.start(home, sandbox::Kind::Process, terms).await?;
-        Ok(LocalSwarm { options, author, workers: Vec::new(), dir })
+        let service = Service::start(author.clone(), &options.swarm, None)?;
+        Ok(LocalSwarm { options, author, service, workers: Vec::new(), dir })
     }
 
     async fn worker(&self) -> Result<Child, Fail> {
@@ -105,25 +109,25 @@ impl LocalSwarm {
 
     /// Stops all nodes of the swarm, and deletes their files.
     pub async fn stop(self) {
-        let LocalSwarm { author, workers, dir, .. } = self;
+        let LocalSwarm { service, workers, dir, .. } = self;
         for mut worker in workers {
             // An idle worker has nothing to hand over, so it can be killed.
             let _ = worker.kill().await;
         }
-        author.shutdown().await;
+        service.shutdown().await;
         drop(dir);
     }
 }
 
 impl Swarm for LocalSwarm {
     type Job = RunOptions;
-    type Error = Fail;
+    type Error = Diagnostic;
 
     fn job(&self, program: &Path, input: OsString, argument: &str) -> RunOptions {
         job_of(program, input, argument)
     }
 
-    async fn grow(&mut self, peers: u16) -> Result<(), Fail> {
+    async fn grow(&mut self, peers: u16) -> Result<(), Diagnostic> {
         while self.workers.len() < usize::from(peers) {
             let worker = self.worker().await?;
             self.workers.push(worker);
@@ -135,15 +139,20 @@ impl Swarm for LocalSwarm {
         let connected = status.wait_for(|status| status.connected >= wanted);
         match tokio::time::timeout(START_TIMEOUT, connected).await {
             Ok(Ok(_)) => Ok(()),
-            _ => Err(Fail::new(
+            _ => Err(Diagnostic::new(
                 "the author does not find the workers on this machine",
                 "`essaim doctor` checks the network",
             )),
         }
     }
 
-    async fn run(&self, job: &RunOptions, peers: u16, answer: Answer) -> Result<Observation, Fail> {
-        Ok(Observer::new(&self.author, peers).observe(job, answer).await?.observation)
+    async fn run(
+        &self,
+        job: &RunOptions,
+        peers: u16,
+        answer: Answer,
+    ) -> Result<Observation, Diagnostic> {
+        Ok(Observer::new(&self.service, peers).observe(job, answer).await?.observation)
     }
 }
 
@@ -168,7 +177,6 @@ pub fn job_of(program: &Path, input: OsString, argument: &str) -> RunOptions {
     RunOptions {
         input: InputOptions { files: vec![input], ..InputOptions::default() },
         args: vec![argument.to_owned()],
-        cpus: Some(0),
         cache: false,
         ..RunOptions::new(program.to_owned())
     }

@@ -9,7 +9,6 @@ use essaim_jobs::Diagnostic;
 use super::Check;
 use crate::fail::Fail;
 use crate::format::{count, size};
-use crate::homes::homes;
 use crate::node::{self, NodeOptions};
 use essaim::store::{Home, HomeError, Repair, SavedJob, free_bytes};
 
@@ -83,7 +82,7 @@ pub fn repair(options: &NodeOptions) -> Result<Vec<Check>, Fail> {
             }
         }
     };
-    Ok(homes(options)?.into_iter().map(repair).collect())
+    Ok(options.homes()?.into_iter().map(repair).collect())
 }
 
 /// Checks the home folder `dir`, the keys in it, and the free space on its disk. `limit` is the

@@ -8,7 +8,7 @@ use rustix::process::Resource;
 
 use super::Check;
 use crate::format::{count, size};
-use crate::join::reason;
+use crate::resident::reason;
 use crate::ulimits::{self, LowLimit};
 use essaim::control::{self, LendingRequest};
 use essaim::machine::{Memory, all_cpus, check_node_threads, half_memory};

@@ -4,8 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use libp2p::Multiaddr;
-use libp2p::multiaddr::Protocol;
+use essaim::net::{AddrPart as Protocol, Multiaddr};
 use tokio::time::{Instant, sleep};
 
 use super::Check;

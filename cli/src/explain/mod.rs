@@ -14,9 +14,10 @@ use utoipa::ToSchema;
 use super::args::Explain;
 use super::console::{Console, print};
 use super::fail::Fail;
+use super::format::counts;
 use super::format::short;
-use super::homes::{homes, no_answer};
-use super::jobs::{JobSource, KnownJob, counts, ending, job_prefix, over, remedy, result};
+use super::homes::no_answer;
+use super::jobs::{JobSource, KnownJob, ending, job_prefix, over, remedy, result};
 use super::node::NodeOptions;
 use essaim::control;
 use essaim::node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
@@ -80,7 +81,7 @@ pub async fn explain(
     let prefix = wanted.job.as_deref().map(job_prefix).transpose()?;
     let is_wanted = |job: &str| prefix.as_ref().is_none_or(|prefix| job.starts_with(prefix));
     let (mut reports, mut ended) = (Vec::new(), Vec::new());
-    for home in homes(options)? {
+    for home in options.homes()? {
         let source = JobSource::open(&home)?;
         let (jobs, outcomes) = (source.unfinished().await?, source.outcomes().await?);
         // A report may have to open the home again.
@@ -129,7 +130,7 @@ pub fn check_chunk(job: &str, chunk: Option<u32>, first: u32, chunks: u64) -> Re
                 last if last <= u64::from(first) => format!("its only chunk is chunk {first}"),
                 last => format!("its chunks have the numbers {first} to {last}"),
             };
-            Err(Fail::new(format!("job {job} has no chunk {chunk}"), hint).with_status(2))
+            Err(Fail::new(format!("job {job} has no chunk {chunk}"), hint).wrong_use())
         }
         _ => Ok(()),
     }

@@ -6,14 +6,13 @@
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use coordinator_free::message::Reason;
-use essaim::node::{Job, Segment, SubmitError};
+use axum::http::StatusCode;
+use essaim::run::{ErrorKind, Run};
 use essaim::store::HttpFiles;
 use essaim_jobs::JobId;
-use tokio::sync::{Mutex, Notify, Semaphore, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 
 use super::guard::Guard;
 use super::monitor::Monitor;
@@ -33,8 +32,6 @@ pub struct Api {
     pub files: HttpFiles,
     /// Folder given with `--home`, which has installed programs of its own.
     pub named_home: Option<PathBuf>,
-    /// Signal that a client wants the node to leave.
-    pub finish: Notify,
     /// Permits for planning a job.
     pub plans: Arc<Semaphore>,
     /// Permits for folding the outputs of a job.
@@ -54,7 +51,6 @@ impl Api {
             monitor,
             guard,
             named_home,
-            finish: Notify::new(),
             plans: Arc::new(Semaphore::new(PROGRAMS)),
             folds: Arc::new(Semaphore::new(PROGRAMS)),
             peers: Mutex::default(),
@@ -71,51 +67,38 @@ impl Api {
         let hint = "`essaim serve` starts a node that accepts jobs";
         if !self.monitor.accepts_jobs {
             Err(Problem::conflict("this node belongs to a command with jobs of its own", hint))
-        } else if self.monitor.is_leaving.load(Ordering::Relaxed) {
+        } else if self.monitor.service.is_leaving() {
             Err(Problem::conflict("this node is leaving", hint))
         } else {
             Ok(())
         }
     }
 
-    /// Follows a job that has just been opened to its end, in the background. The job is cancelled
-    /// after the time `limit`. The caller holds [`Api::opening`].
+    /// Waits in the background for the end of a job that has just been opened. The caller holds
+    /// [`Api::opening`].
     ///
     /// # Errors
     /// Returns an error if the job could not be opened.
-    pub async fn follow(
-        self: &Arc<Api>,
-        opened: Result<Job, SubmitError>,
-        limit: Option<Duration>,
-    ) -> Result<JobInfo, Problem> {
-        let job = opened.map_err(|error| match &error {
-            SubmitError::Store(_) | SubmitError::Home(_) => Problem::of_disk(&error),
-            _ => Problem::invalid(Fail::of(&error, "").parts().0, error.hint()),
+    pub async fn keep(self: &Arc<Api>, opened: Result<Run, Fail>) -> Result<JobInfo, Problem> {
+        let mut run = opened.map_err(|fail| match fail.kind() {
+            ErrorKind::NotStored => Problem::of(StatusCode::INSUFFICIENT_STORAGE, &fail),
+            _ => Problem::of(StatusCode::UNPROCESSABLE_ENTITY, &fail),
         })?;
-        let id = job.id;
-        self.followed.send_if_modified(|jobs| jobs.insert(id));
-        self.monitor.add(Segment::of(&job), job.progress.clone()).await;
-        tokio::spawn(Arc::clone(self).wait_for_end(job, limit));
-        self.monitor.find(&id.to_string()).await
-    }
-
-    async fn wait_for_end(self: Arc<Api>, mut job: Job, limit: Option<Duration>) {
-        let node = &self.monitor.node;
-        let is_cancelled =
-            match tokio::time::timeout(limit.unwrap_or(Duration::MAX), &mut job.ended).await {
-                Ok(end) => end.is_ok_and(|end| end.reason == Some(Reason::Cancelled)),
-                Err(_) => {
-                    node.cancel(job.id).await;
-                    // The outputs that have arrived in time are still wanted.
-                    let _ = (&mut job.ended).await;
-                    false
-                }
-            };
-        if is_cancelled && let Err(error) = tokio::task::block_in_place(|| node.forget(job.id)) {
-            tracing::warn!(%error, "a job remains on the disk");
+        let (job, api) = (run.job(), Arc::clone(self));
+        self.followed.send_if_modified(|jobs| jobs.insert(job));
+        if let Some((segment, progress)) = run.take_files() {
+            self.monitor.add(segment, progress).await;
         }
-        self.monitor.refresh().await;
-        self.followed.send_if_modified(|jobs| jobs.remove(&job.id));
+        tokio::spawn(async move {
+            if run.ended().await.is_cancelled
+                && let Err(error) = api.monitor.service.home().forget(job)
+            {
+                tracing::warn!(%error, "a job remains on the disk");
+            }
+            api.monitor.refresh().await;
+            api.followed.send_if_modified(|jobs| jobs.remove(&job));
+        });
+        self.monitor.find(&job.to_string()).await
     }
 
     /// Waits until the node has left a job of the API. Returns at once for any other job.
@@ -124,17 +107,11 @@ impl Api {
         let _ = self.followed.subscribe().wait_for(|jobs| !jobs.contains(&job)).await;
     }
 
-    /// Accepts no more jobs, and hands the unfinished ones over to their peers.
-    pub async fn leave(&self) {
-        self.monitor.is_leaving.store(true, Ordering::Relaxed);
+    /// Waits until the node has left all jobs of the API.
+    pub async fn left_all(&self) {
         let _opening = self.opening.lock().await;
-        let jobs = self.followed.borrow().clone();
-        for job in &jobs {
-            self.monitor.node.detach(*job, Duration::ZERO).await;
-        }
-        for job in jobs {
-            self.left(job).await;
-        }
+        // The sender lives as long as `self`.
+        let _ = self.followed.subscribe().wait_for(HashSet::is_empty).await;
     }
 }
 

@@ -15,6 +15,7 @@ mod routes;
 mod state;
 mod stored;
 mod tally;
+mod visits;
 
 use std::io::IsTerminal;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -23,9 +24,10 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
-use essaim::node::Node;
+use essaim::service::Service;
 use essaim::store::HttpFiles;
 use essaim_jobs::Diagnostic;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -40,6 +42,7 @@ use crate::fail::Fail;
 use crate::node::NodeOptions;
 
 pub use self::open::open;
+pub use self::visits::{Visits, visit};
 
 /// Interval at which old uploads are deleted.
 const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
@@ -86,19 +89,21 @@ impl Listener {
         if args.address.is_some() { Listener::bind(args).await.map(Some) } else { Ok(None) }
     }
 
-    /// Starts to answer requests about `node`.
+    /// Starts to answer requests about the node of this process.
     ///
     /// # Errors
     /// Returns an error if the token cannot be written to the node's home.
     pub async fn serve(
         self,
-        node: &Node,
+        service: &Service,
         options: &NodeOptions,
         owner: Owner,
     ) -> Result<Server, Fail> {
+        let node = service.node().ok_or_else(|| Fail::new("no node has started", "report it"))?;
         let Listener { socket, address, hosts } = self;
         let guard = Arc::new(Guard::new(address.port(), hosts));
-        let monitor = Monitor::new(node.clone(), options.swarm.clone(), owner == Owner::Api);
+        let monitor =
+            Monitor::new(node.clone(), service.clone(), options.swarm.clone(), owner == Owner::Api);
         let api = Arc::new(Api::new(monitor, Arc::clone(&guard), options.home.clone()));
         let mut server = Server {
             api: Arc::clone(&api),
@@ -106,8 +111,8 @@ impl Listener {
             closing: watch::Sender::new(()),
             tasks: JoinSet::new(),
         };
-        let redirect = open::redirect(&server.page());
-        api.files.publish(&server.url(), guard.token(), &redirect).map_err(|error| {
+        let Page { url, link, .. } = server.page();
+        api.files.publish(&url, guard.token(), &open::redirect(&link)).map_err(|error| {
             let message = format!("cannot write {}: {error}", api.files.token_file().display());
             Fail::new(message, "make room there, or name another folder with --home DIR")
         })?;
@@ -142,36 +147,50 @@ pub struct Server {
 }
 
 impl Server {
-    /// Returns the address of the server for a client on this machine.
-    fn url(&self) -> String {
+    /// Returns the addresses of the server and its page.
+    pub fn page(&self) -> Page {
         let ip = match self.address.ip() {
             IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
             IpAddr::V6(ip) if ip.is_unspecified() => std::net::Ipv6Addr::LOCALHOST.into(),
             ip => ip,
         };
-        format!("http://{}", SocketAddr::new(ip, self.address.port()))
+        let url = format!("http://{}", SocketAddr::new(ip, self.address.port()));
+        let (link, file) = (open::page(&url, self.api.guard.token()), self.api.files.token_file());
+        Page { address: self.address, url, link, token_file: file.to_string_lossy().into() }
     }
 
-    /// Returns the address of the page. It contains the token.
-    pub fn page(&self) -> String {
-        open::page(&self.url(), self.api.guard.token())
+    /// Ends the server of a node that has left its jobs.
+    pub async fn close(mut self) {
+        self.api.left_all().await;
+        // An open page shows how the jobs have ended.
+        self.api.monitor.refresh().await;
+        self.closing.send_replace(());
+        self.tasks.join_next().await;
     }
+}
 
+/// Addresses of a running server.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Page {
+    address: SocketAddr,
+    /// Address of the server for a client on this machine.
+    url: String,
+    /// Address of the page. It contains the token.
+    pub link: String,
+    token_file: String,
+}
+
+impl Page {
     /// Tells the user where the page is, and warns if other machines can connect to it.
-    fn report(&self, console: Console) {
-        let (page, file) = (self.page(), self.api.files.token_file());
+    pub fn report(&self, console: Console) {
+        let Page { url, link, token_file, .. } = self;
         // Other users may be able to read a log.
-        let shown = if std::io::stderr().is_terminal() { page.clone() } else { self.url() };
+        let shown = if std::io::stderr().is_terminal() { link } else { url };
         let message = format!(
             "essaim: `essaim open` opens the page of this node:\n  {shown}\n  the token for the API \
-             is in {}",
-            file.display()
+             is in {token_file}"
         );
-        console.report(
-            message,
-            "page",
-            json!({ "url": page, "token_file": file.to_string_lossy() }),
-        );
+        console.report(message, "page", json!({ "url": link, "token_file": token_file }));
         if !self.address.ip().is_loopback() {
             let message = format!(
                 "other machines can connect to {}, and the token travels unencrypted",
@@ -181,20 +200,6 @@ impl Server {
                         `ssh -L PORT:127.0.0.1:PORT`";
             console.warn(&Diagnostic::new(message, hint), "open-http");
         }
-    }
-
-    /// Waits until a client asks the node to leave the swarm.
-    pub async fn finish_requested(&self) {
-        self.api.finish.notified().await;
-    }
-
-    /// Hands the unfinished jobs of the API over to their peers, and ends the server.
-    pub async fn close(mut self) {
-        self.api.leave().await;
-        // An open page shows how the jobs have ended.
-        self.api.monitor.refresh().await;
-        self.closing.send_replace(());
-        self.tasks.join_next().await;
     }
 }
 
@@ -211,12 +216,12 @@ impl Drop for Server {
 pub async fn show(
     console: Console,
     listener: Option<Listener>,
-    node: &Node,
+    service: &Service,
     options: &NodeOptions,
     owner: Owner,
 ) -> Result<Option<Server>, Fail> {
     let Some(listener) = listener else { return Ok(None) };
-    let server = listener.serve(node, options, owner).await?;
-    server.report(console);
+    let server = listener.serve(service, options, owner).await?;
+    server.page().report(console);
     Ok(Some(server))
 }

@@ -5,13 +5,13 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
 use essaim::control::{JobSummary, NodeStatus};
 use essaim::net::SwarmName;
 use essaim::node::{Cause, JobOutcome, JobSnapshot, Node, OpenJob, Progress, Segment, Traffic};
+use essaim::service::Service;
 use essaim::store::SavedJob;
 use essaim_jobs::{JobId, Manifest, printable_line};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard, watch};
@@ -98,22 +98,21 @@ struct Jobs {
 /// Observer of a node and its jobs.
 pub struct Monitor {
     pub node: Node,
+    pub service: Service,
     pub swarm: SwarmName,
     /// True if the jobs belong to the API, and not to a command such as `essaim run`.
     pub accepts_jobs: bool,
-    /// True if the node is leaving the swarm.
-    pub is_leaving: AtomicBool,
     jobs: Mutex<Jobs>,
     state: watch::Sender<State>,
 }
 
 impl Monitor {
     /// Creates a monitor that has seen no job yet.
-    pub fn new(node: Node, swarm: SwarmName, accepts_jobs: bool) -> Monitor {
+    pub fn new(node: Node, service: Service, swarm: SwarmName, accepts_jobs: bool) -> Monitor {
         let state = watch::Sender::new(State::new(describe(&node, &swarm, accepts_jobs, false)));
         let jobs =
             Mutex::new(Jobs { records: HashMap::new(), stored: Stored::default(), read: None });
-        Monitor { node, swarm, accepts_jobs, is_leaving: AtomicBool::new(false), jobs, state }
+        Monitor { node, service, swarm, accepts_jobs, jobs, state }
     }
 
     /// Returns the channel with the state of the node and its jobs.
@@ -167,7 +166,7 @@ impl Monitor {
             read.unwrap_or_else(|error| tracing::warn!(%error, "the stored jobs cannot be read"));
             jobs.read = Some(Instant::now());
         }
-        let is_leaving = self.is_leaving.load(Ordering::Relaxed);
+        let is_leaving = self.service.is_leaving();
         let (node, all) =
             (describe(&self.node, &self.swarm, self.accepts_jobs, is_leaving), jobs.list());
         self.state.send_if_modified(|state| state.update(node, all));

@@ -7,7 +7,6 @@ use serde_json::json;
 use crate::args::http::Open;
 use crate::console::{Console, print};
 use crate::fail::Fail;
-use crate::homes::homes;
 use crate::node::NodeOptions;
 
 /// Returns the address of the page of the server at `url`. Browsers do not send the part behind
@@ -31,7 +30,7 @@ pub(super) fn redirect(page: &str) -> String {
 /// Returns an error if no node serves a page, or if no browser can be started.
 pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Result<(), Fail> {
     let mut found = Vec::new();
-    for home in homes(options)? {
+    for home in options.homes()? {
         let files = HttpFiles::of(&home);
         // The port of a node that was killed may be another user's by now.
         if let Some((url, token)) = files.published()

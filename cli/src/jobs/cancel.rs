@@ -1,9 +1,8 @@
 //! `essaim cancel`: cancels a job on all machines, and deletes its files on this machine.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use essaim_jobs::{JobId, NodeId};
+use essaim_jobs::JobId;
 use serde_json::json;
 
 use super::find::{self, Unavailable, author_key};
@@ -11,22 +10,14 @@ use crate::args::Cancel;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::count;
-use crate::homes::no_answer;
+use crate::homes::{Access, access, no_answer};
 use crate::node::NodeOptions;
-use crate::run::live_peers;
 use essaim::control;
 use essaim::machine::half_memory;
-use essaim::node::{Job, Node, SubmitError, Terms};
+use essaim::node::{Node, Terms};
 use essaim::sandbox;
-use essaim::store::{Home, SavedJob};
-
-/// Timeout for connecting to the peers that work on a cancelled job. The same timeout applies to
-/// the job's end after its cancellation.
-const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval between checks for connected peers, until the first peer is connected.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Factor for lengthening the interval between checks once a peer is connected.
-const LATER_POLLS: u32 = 10;
+use essaim::service::{Service, Storage};
+use essaim::store::Home;
 
 /// Cancels a job on all machines.
 ///
@@ -35,8 +26,12 @@ const LATER_POLLS: u32 = 10;
 /// start.
 pub async fn cancel(console: Console, options: &NodeOptions, cancel: &Cancel) -> Result<(), Fail> {
     match find::open(options, &cancel.job).await {
-        Ok((home, saved)) => cancel_stored(console, options, home, saved).await,
-        Err(Unavailable::Followed { home, id }) => cancel_followed(console, &home, id).await,
+        Ok((home, job)) => cancel_stored(console, options, home, job.id()).await,
+        Err(Unavailable::Followed { home, id }) => {
+            let message = format!("job {} has just finished", id.short());
+            let hint = "`essaim jobs` lists the remaining jobs";
+            cancel_followed(console, &home, id).await?.ok_or_else(|| Fail::new(message, hint))
+        }
         Err(Unavailable::HomeInUse(fail)) if cancel.key.is_none() => Err(fail),
         Err(Unavailable::Unknown(_) | Unavailable::HomeInUse(_)) => {
             let Some(file) = &cancel.key else {
@@ -51,48 +46,30 @@ pub async fn cancel(console: Console, options: &NodeOptions, cancel: &Cancel) ->
     }
 }
 
-/// Cancels a job by notifying the process that is waiting for its results.
-async fn cancel_followed(console: Console, home: &Path, id: JobId) -> Result<(), Fail> {
+/// Cancels a job through the node that works on it. Returns none if no node does.
+async fn cancel_followed(console: Console, home: &Path, id: JobId) -> Result<Option<()>, Fail> {
     let cancelled = control::cancel(home, id).await.map_err(|error| no_answer(home, &error))?;
-    if cancelled.is_none() {
-        let message = format!("job {} has just finished", id.short());
-        return Err(Fail::new(message, "`essaim jobs` lists the remaining jobs"));
-    }
     let message = format!("essaim: cancelled job {}", id.short());
-    console.report(message, "cancelled", json!({ "job": id.to_string() }));
-    Ok(())
+    Ok(cancelled.map(|()| console.report(message, "cancelled", json!({ "job": id.to_string() }))))
 }
 
 /// Cancels a job that is stored on this machine.
 async fn cancel_stored(
     console: Console,
     options: &NodeOptions,
-    home: Home,
-    saved: SavedJob,
+    home: Storage,
+    id: JobId,
 ) -> Result<(), Fail> {
-    let id = saved.id();
-    let node = start(options, home).await?;
-    let informed = inform_workers(&node, saved).await.map_err(|e| Fail::of(&e, e.hint()))?;
-    let forgotten = node.forget(id);
-    node.shutdown().await;
-    forgotten.map_err(|e| Fail::of(&e, e.hint()))?;
-    report(console, id, informed);
-    Ok(())
-}
-
-/// Tells the peers that work on a stored job that it is cancelled. Returns their number.
-async fn inform_workers(node: &Node, saved: SavedJob) -> Result<usize, SubmitError> {
-    let (id, key) = (saved.id(), saved.author_key()?);
-    let mut job = match node.attach(saved).await {
-        // Without its data files, a job cannot be opened.
-        Err(SubmitError::Changed(_)) => return node.revoke_known(id, key).await,
-        job => job?,
+    if cancel_followed(console, home.dir(), id).await?.is_some() {
+        return Ok(());
+    }
+    let service = match access(home).await? {
+        Access::Node(service) => service,
+        Access::Free(home) => Service::start(start(options, home).await?, &options.swarm, None)?,
     };
-    let informed = wait_for_workers(&mut job, node.net().node()).await;
-    node.cancel(id).await;
-    // The job may have finished already.
-    let _ = tokio::time::timeout(PEERS_TIMEOUT, job.ended).await;
-    Ok(informed)
+    let informed = service.discard(id).await;
+    service.shutdown().await;
+    informed.map(|informed| report(console, id, informed))
 }
 
 /// Cancels a job that was submitted on another machine.
@@ -132,21 +109,4 @@ fn report(console: Console, id: JobId, informed: usize) {
     let peers = count(informed as u64, "peer");
     let message = format!("essaim: cancelled job {}; informed {peers}", id.short());
     console.report(message, "cancelled", json!({ "job": id.to_string(), "peers": informed }));
-}
-
-/// Waits until this node is connected to the peers that work on a job, and returns their number.
-/// Returns when the number is stable.
-async fn wait_for_workers(job: &mut Job, me: NodeId) -> usize {
-    let workers = |job: &Job| live_peers(&job.progress.borrow(), me).count();
-    let deadline = Instant::now() + PEERS_TIMEOUT;
-    let mut before = 0;
-    while Instant::now() < deadline {
-        tokio::time::sleep(POLL_INTERVAL * if before == 0 { 1 } else { LATER_POLLS }).await;
-        let now = workers(job);
-        if now > 0 && now == before {
-            break;
-        }
-        before = now;
-    }
-    workers(job)
 }

@@ -3,16 +3,15 @@
 
 use std::path::PathBuf;
 
-use essaim_jobs::{JobId, printable_line};
+use essaim_jobs::printable_line;
 
 use crate::command_line::in_this_folder;
 use crate::fail::Fail;
-use crate::format::{age, count, short};
-use crate::homes::in_use;
+use crate::format::{age, counts, short};
 use essaim::node::{Cause, Finding, JobOutcome};
-use essaim::store::{Home, HomeError, SavedJob};
 
 /// Job that has ended.
+#[derive(Debug)]
 pub struct EndedJob {
     /// Home folder from which the job was submitted.
     pub home: PathBuf,
@@ -24,21 +23,6 @@ impl EndedJob {
     /// True if the job has a complete output, perhaps except for some chunks that failed.
     pub fn has_output(&self) -> bool {
         matches!(self.outcome.cause(), Cause::Done | Cause::SomeFailed)
-    }
-
-    /// Opens the outputs of the job, and its home.
-    ///
-    /// # Errors
-    /// Returns an error if the outputs are not on this machine any more, or if another process uses
-    /// the home.
-    pub fn open(&self) -> Result<(Home, SavedJob), Fail> {
-        let home = Home::open(&self.home).map_err(|error| match error {
-            HomeError::InUse(_) => in_use(short(&self.outcome.job), &self.home),
-            error => Fail::of(&error, error.hint()),
-        })?;
-        let saved = JobId::parse(&self.outcome.job).and_then(|id| SavedJob::ended(&home, id));
-        let saved = saved.ok_or_else(|| is_over(&self.outcome))?;
-        Ok((home, saved))
     }
 }
 
@@ -67,14 +51,6 @@ pub fn result(outcome: &JobOutcome) -> &'static str {
 /// Returns the reason why the outputs of a job could not be folded, if that has ended the job.
 pub fn failed_fold(outcome: &JobOutcome) -> Option<&Finding> {
     outcome.findings.first().filter(|found| found.is_of_fold())
-}
-
-/// Describes how many chunks of a job have a result, such as `4 of 7 chunks here, 3 failed`.
-/// `sealed` includes the failed chunks, and `state` describes the others.
-pub fn counts(chunks: u64, sealed: u64, failed: u64, state: &str) -> String {
-    let good = sealed.saturating_sub(failed);
-    let failed = if failed > 0 { format!(", {failed} failed") } else { String::new() };
-    format!("{good} of {} {state}{failed}", count(chunks, "chunk"))
 }
 
 /// Returns what can still be done about a job that has ended for the given reason. `command` is the

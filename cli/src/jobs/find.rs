@@ -7,11 +7,12 @@ use essaim_jobs::{JobId, printable_line};
 
 use super::ended::{EndedJob, is_over};
 use crate::fail::Fail;
-use crate::homes::{homes, in_use, no_answer};
+use crate::homes::{in_use, no_answer, storage};
 use crate::node::NodeOptions;
 use essaim::control::{self, JobSummary};
 use essaim::node::{JobOutcome, saved_progress};
-use essaim::store::{Home, HomeError, SavedJob};
+use essaim::service::Storage;
+use essaim::store::{Home, HomeError, JobFiles, SavedJob};
 
 /// Minimum and maximum number of digits in a job identifier on the command line.
 const PREFIX_DIGITS: std::ops::RangeInclusive<usize> = 4..=64;
@@ -162,12 +163,13 @@ pub fn job_prefix(text: &str) -> Result<String, Fail> {
         let hint = "give the identifier that `essaim jobs` prints in the first column, or at least \
                     its first four digits";
         let message = format!("{prefix:?} is not the identifier of a job");
-        return Err(Fail::new(message, hint).with_status(2));
+        return Err(Fail::new(message, hint).wrong_use());
     }
     Ok(prefix)
 }
 
 /// Reason why a stored job cannot be opened.
+#[derive(Debug)]
 pub enum Unavailable {
     /// Another process is already waiting for the job's results.
     Followed {
@@ -215,12 +217,12 @@ impl From<Unavailable> for Fail {
 /// contains the job.
 ///
 /// # Errors
-/// Returns an error if there is no such job, if the job is over, if several jobs match, if another
-/// process follows the job or uses its home, or if a home cannot be read.
-pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Home, SavedJob), Unavailable> {
+/// Returns an error if there is no such job, if the job is over, if several jobs match, if a
+/// process that accepts no clients uses its home, or if a home cannot be read.
+pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Storage, JobFiles), Unavailable> {
     let prefix = job_prefix(prefix)?;
     let mut matching = Vec::new();
-    let homes = homes(options)?;
+    let homes = options.homes()?;
     for home in &homes {
         let jobs = JobSource::open(home)?.unfinished().await?.into_iter();
         matching.extend(jobs.filter(|job| job.id.to_string().starts_with(&prefix)));
@@ -241,19 +243,17 @@ pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Home, SavedJob
             return Err(Fail::new(message, "give more digits").into());
         }
     };
-    if job.followed {
-        return Err(Unavailable::Followed { home: job.home.clone(), id: job.id });
-    }
-    let home = Home::open(&job.home).map_err(|error| match error {
-        HomeError::InUse(_) => Unavailable::HomeInUse(in_use(&job.id.short(), &job.home)),
-        error => Fail::of(&error, error.hint()).into(),
-    })?;
-    let saved = SavedJob::find(&home, job.id).map_err(|e| Fail::of(&e, e.hint()))?;
-    let saved = saved.ok_or_else(|| {
+    let Some(home) = storage(&job.home).await? else {
+        return Err(match job.followed {
+            true => Unavailable::Followed { home: job.home.clone(), id: job.id },
+            false => Unavailable::HomeInUse(in_use(&job.id.short(), &job.home)),
+        });
+    };
+    let files = home.job(job.id)?.ok_or_else(|| {
         let message = format!("job {prefix} has just finished");
         Fail::new(message, "`essaim jobs` lists the remaining jobs")
     })?;
-    Ok((home, saved))
+    Ok((home, files))
 }
 
 /// Returns the job that ended last among those whose identifiers begin with `prefix`.

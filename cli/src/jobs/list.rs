@@ -7,13 +7,12 @@ use essaim::store::SavedJob;
 use essaim_jobs::{ChunkSet, printable_line};
 use serde_json::json;
 
-use super::ended::{EndedJob, counts, ending};
+use super::ended::{EndedJob, ending};
 use super::find::{JobSource, KnownJob, over};
 use crate::at_peers::ask;
 use crate::console::{Console, print};
 use crate::fail::Fail;
-use crate::format::{age, count, short};
-use crate::homes::homes;
+use crate::format::{age, count, counts, short};
 use crate::node::NodeOptions;
 
 /// Maximum number of ended jobs in a list for people. A program gets all that the homes remember.
@@ -75,7 +74,7 @@ async fn add_progress(options: &NodeOptions, jobs: &mut [Listed]) {
 /// Returns an error if a home cannot be read, or its node does not answer.
 pub async fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     let (mut jobs, mut ended) = (Vec::new(), Vec::new());
-    for home in homes(options)? {
+    for home in options.homes()? {
         let source = JobSource::open(&home)?;
         let (known, outcomes) = (source.unfinished().await?, source.outcomes().await?);
         let over = over(&outcomes, &known).cloned();

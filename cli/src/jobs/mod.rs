@@ -5,13 +5,11 @@ mod cancel;
 mod ended;
 mod find;
 mod list;
-mod reducer;
 mod results;
 
 pub use attach::attach;
 pub use cancel::cancel;
-pub use ended::{counts, ending, remedy, result};
+pub use ended::{ending, remedy, result};
 pub use find::{JobSource, KnownJob, job_prefix, over};
 pub use list::list;
-pub use reducer::stored_fold;
 pub use results::results;

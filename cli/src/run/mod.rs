@@ -1,172 +1,127 @@
-//! `essaim run`: runs a program on an input, and prints the output.
+//! `essaim run`: starts a job, shows its progress, and turns signals into orders.
 
-mod archive;
-mod combine;
-mod data;
-mod delays;
 mod earlier;
-mod failures;
-mod files;
-pub mod follow;
-mod input;
-mod invocation;
-pub mod output;
-mod plan;
-mod program;
 mod progress;
-mod remembered;
-mod segments;
-mod template;
-mod trial;
-mod writes;
 
-use std::path::PathBuf;
+use std::io::{self, IsTerminal};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::Duration;
 
-use coordinator_free::MemberView;
-use essaim_jobs::NodeId;
-use serde_json::json;
+use essaim::run::{Invocation, Plan, Run, RunOptions};
+use essaim::service::{Service, Storage};
 
-use self::combine::CombineSetup;
-use self::follow::{CompileFold, Followed, TimeLimit};
-use self::output::Destination;
-use self::segments::StreamInput;
-use self::template::JobTemplate;
-use crate::console::Console;
+use self::progress::ProgressView;
+use crate::console::{Console, print};
 use crate::fail::Fail;
-use crate::format::count;
-use crate::node::{self, NodeOptions};
-use crate::options::RunOptions;
-use essaim::machine::all_cpus;
-use essaim::node::{Job, Node, Progress};
+use crate::interrupts::{Interrupt, Interrupts, while_building};
+use crate::node::{Machine, NodeOptions};
 
-pub use self::failures::Failures;
-pub use self::invocation::Invocation;
-pub use self::plan::Plan;
-pub use self::program::{find as find_program, read as read_program};
-pub use self::remembered::Remembered;
-pub use self::trial::ThreadCount;
-pub use self::writes::{check_stored, read_files};
+/// Time after a job was left in which a second Ctrl-C still cancels it.
+const CANCEL_WITHIN: Duration = Duration::from_secs(3);
 
-/// Runs a program on the machines of the swarm, and prints its output. Calls `on_start` when the
-/// node has started.
+/// Runs a program on the machines of the swarm, and prints its output. With `on_start`, the command
+/// has a node of its own in any case, and calls the function when that has started.
 ///
 /// # Errors
 /// Returns an error if the options contradict one another, if the program or the input cannot be
 /// used, if the job failed, or if the user interrupted it.
 pub async fn run(
     console: Console,
-    node_options: &NodeOptions,
-    options: RunOptions,
-    on_start: impl AsyncFnOnce(&Node) -> Result<(), Fail>,
+    options: &NodeOptions,
+    machine: Machine,
+    run: RunOptions,
+    on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
-    let began = Instant::now();
-    let cpus = node::cores(console, options.cpus.unwrap_or_else(all_cpus));
-    let invocation = Invocation::new(&options)?.build(console, options.simd).await?;
-    let built = Instant::now();
-    let home = earlier::open_home(node_options, &invocation.command)?;
-    if options.dry_run {
-        let plan = tokio::task::block_in_place(|| {
-            Plan::new(console, &options, invocation, &home, &|| cpus.into())
-        })?;
-        plan.report(console);
+    let invocation = Invocation::new(run, console.reporter())?;
+    let invocation = while_building(&invocation.program.clone(), invocation.build()).await?;
+    let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();
+    let earlier = earlier::home(options, &command);
+    // A detached job must survive this machine, and the copies of a chunk need several nodes.
+    let may_share = earlier.is_none() && on_start.is_none() && !detach && copies == 1;
+    let running = match may_share {
+        true => options.running(machine, limits.memory_bytes).await,
+        false => None,
+    };
+    let (service, kept) = match (running, earlier) {
+        (Some(service), _) => (service, None),
+        (None, earlier) => {
+            let home = earlier.map_or_else(|| options.open_home(), Ok)?;
+            if dry_run {
+                let (home, cpus) = (Storage::Open(Arc::new(home)), machine.cpus.into());
+                let plan = tokio::task::block_in_place(|| Plan::new(invocation, &home, &|| cpus));
+                return plan.map(|plan| plan.report());
+            }
+            let kept = earlier::kept_results(options, &home, &command).await;
+            (options.embed(console, home, machine).await?, kept)
+        }
+    };
+    if let Some(on_start) = on_start {
+        on_start(&service).await?;
+    }
+    let plan = Plan::on(&service, invocation).await?;
+    if dry_run {
+        plan.report();
         return Ok(());
     }
-    let to = Destination::new(console, &options.output)?.with_out_files(&options.out_files)?;
-    let kept = earlier::kept_results(node_options, &home, &invocation.command).await;
-    let requests = node::listen(home.dir())?;
-    let terms = node::terms(cpus, options.lend);
-    let node = node_options.start(home, options.sandbox, terms).await?;
-    node::report_gaps(console, &node);
-    node::report_unreached(console, &node);
-    on_start(&node).await?;
-    // The node finds peers while the program is compiled and tried.
-    let threads =
-        invocation.method.may_need_trial().then(|| ThreadCount::start(node.net().clone(), cpus));
-    let known = || threads.as_ref().map_or(cpus.into(), ThreadCount::known);
-    let plan = tokio::task::block_in_place(|| {
-        Plan::new(console, &options, invocation, node.home(), &known)
-    })?;
-    drop(threads);
-    let (text, folds, combine) = (plan.text(), plan.folds(), plan.combine());
-    let (detach, resume) = (options.detach, options.resume);
-    if folds && resume {
-        // A stored job is not touched if its outputs could not be folded.
-        plan.compile()?;
+    let (reason, interrupts) = (plan.needs_own_job(), Interrupts::listen());
+    let run = plan.submit(&service, None).await?;
+    let job = run.job();
+    if !run.is_continued() {
+        earlier::report_other(console, options, &service, &command, job, reason);
     }
-    let (notes, used) = (plan.notes(&options.output), plan.used());
-    let (template, program, draft, cut) = plan.into_template(options);
-    let template = JobTemplate { notes: Some(notes.encode()), ..template };
-    let time_limit = template.options.wall.map(|limit| TimeLimit {
-        began,
-        limit,
-        keeps_results: template.reuse,
-    });
-    let fold = folds.then(|| -> CompileFold { Box::new(move || program.compiled().cloned()) });
-    let (chunks, bytes) = (draft.chunks(), draft.bytes());
-    let job = earlier::submit(&node, &template, template.submission(draft, 0)).await?;
-    if job.again {
-        notes.store(console, node.home(), job.id);
-    }
-    let fields = json!({
-        "job": job.id.to_string(),
-        "name": template.name,
-        "chunks": chunks,
-        "bytes": bytes,
-        "cut": cut.size.fields(),
-    });
-    console.report(format!("essaim: {text}"), "submitted", fields);
-    earlier::report(console, node_options, &node, &template, &job);
-    if let Some(kept) = kept.filter(|kept| kept.job == job.id) {
+    if let Some(kept) = kept.filter(|kept| kept.job == job) {
         kept.report(console);
     }
-    let to = to.beside(used, PathBuf::new());
-    let to = if job.again { to.continuing(0) } else { to };
-    report_reused(console, &job, chunks);
-    report_distrusted(console, &job);
-    let source = cut.rest.map(input::Reader::start).transpose().map_err(|error| {
-        Fail::new(format!("cannot start a thread for standard input: {error}"), "raise `ulimit -u`")
-    })?;
-    let template = Arc::new(template);
-    let combine = combine.map(|policy| CombineSetup { template: Arc::clone(&template), policy });
-    let stream = source.map(|source| StreamInput { source, template, first_bytes: bytes });
-    let lends = cpus > 0;
-    let followed = Followed { job, to, fold, lends, began: built, time_limit, stream, combine };
-    if detach {
-        follow::detach(console, node, requests, followed.job).await
-    } else {
-        follow::follow_to_end(console, node, requests, followed).await
+    if !detach {
+        return watch(console, service, run, interrupts, Some(copies)).await;
     }
+    let ended = watch(console, service, run, interrupts, None).await;
+    // For a script. The message on standard error has the identifier, too.
+    ended.and(print(job))
 }
 
-/// Reports the number of results reused from earlier jobs, if any.
-fn report_reused(console: Console, job: &Job, chunks: u64) {
-    if job.reused > 0 {
-        let message = format!(
-            "essaim: {} of {} were run before; their results are taken from this machine \
-             (--no-cache runs them again)",
-            job.reused,
-            count(chunks, "chunk")
-        );
-        console.report(message, "reused", json!({ "reused": job.reused, "chunks": chunks }));
+/// Shows the progress of a run until it ends, and stops the node if it is this command's. `copies`
+/// is the number of machines that run each chunk, and `None` for a job that is only handed over.
+///
+/// The first signal leaves the job. Later, Ctrl-C cancels it, and SIGTERM ends the command without
+/// further delay.
+///
+/// # Errors
+/// Returns an error if the job is incomplete, or if its output could not be written.
+pub async fn watch(
+    console: Console,
+    service: Service,
+    mut run: Run,
+    mut interrupts: Interrupts,
+    copies: Option<u8>,
+) -> Result<(), Fail> {
+    let mut shown = copies.map(|copies| ProgressView::new(console, service.cores() > 0, copies));
+    let (mut view, orders, mut is_leaving) = (run.view(), run.orders().clone(), shown.is_none());
+    let ended = loop {
+        tokio::select! {
+            ended = run.ended() => break ended,
+            Ok(()) = view.changed() => {
+                let view = view.borrow_and_update().clone();
+                shown.iter_mut().for_each(|shown| shown.update(&view));
+            }
+            interrupt = interrupts.next() => match (interrupt, is_leaving) {
+                (_, false) => {
+                    is_leaving = true;
+                    // Without a terminal, nobody presses Ctrl-C again.
+                    let is_typed = interrupt == Interrupt::CtrlC && io::stderr().is_terminal();
+                    orders.leave(if is_typed { CANCEL_WITHIN } else { Duration::ZERO });
+                }
+                // The shell and the system may both report the end of the same terminal.
+                (Interrupt::HangUp, true) => {}
+                (Interrupt::CtrlC, true) if shown.is_some() => orders.cancel(),
+                (_, true) => orders.abort(),
+            },
+        }
+    };
+    shown.iter().for_each(ProgressView::finish);
+    // A dropped node stops at once.
+    if !ended.is_aborted() || shown.is_none() {
+        interrupts.shut_down(service).await;
     }
-}
-
-/// Returns the peers that take part in a job and respond. `me` is this node.
-pub fn live_peers(progress: &Progress, me: NodeId) -> impl Iterator<Item = &MemberView> {
-    let members = progress.view.iter().flat_map(|view| &view.members);
-    members.filter(move |member| member.node != me && member.alive)
-}
-
-/// Reports the number of peers excluded from a job because of wrong results, if any.
-pub fn report_distrusted(console: Console, job: &Job) {
-    if job.distrusted > 0 {
-        let peers = count(job.distrusted as u64, "peer");
-        let are = if job.distrusted == 1 { "is" } else { "are" };
-        let message = format!(
-            "essaim: {peers} whose results were wrong before {are} not trusted with this job"
-        );
-        console.report(message, "distrusted", json!({ "peers": job.distrusted }));
-    }
+    ended.report().map(drop)
 }

@@ -1,46 +1,21 @@
 //! Display of a run's progress: a bar on a terminal, otherwise plain lines or JSON events.
 
-use std::fmt::{Display, Write};
+use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Diagnostic;
 use indicatif::{ProgressBar, ProgressState, ProgressStyle};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::delays::{Delays, summary};
 use crate::console::Console;
 use crate::format::{count, duration, rate, size};
 use crate::terminal::start_bar;
+use essaim::run::{JobView, summary};
 
 /// Interval between two progress reports if there is no progress bar.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// Time to wait for peers before a run reports that there are none.
 const ALONE_AFTER: Duration = Duration::from_secs(2);
-
-/// Progress of a run at one moment.
-#[derive(Clone, Debug, Default)]
-pub struct RunState {
-    /// Number of finished chunks with results stored on this machine.
-    pub sealed: u32,
-    /// Total number of chunks in the run so far.
-    pub chunks: u32,
-    /// Number of failed chunks that are not tried again. They are included in `sealed`.
-    pub failed: u32,
-    /// Number of chunks whose results have arrived, but are not trusted yet.
-    pub held_back: u64,
-    /// True if results were believed because nobody could check them.
-    pub is_unchecked: bool,
-    /// Number of bytes read from standard input, if the input has not ended yet.
-    pub read: Option<u64>,
-    /// Number of peers that work on the job.
-    pub workers: usize,
-    /// Number of peers connected to this node.
-    pub connected: usize,
-    /// Number of finished chunks and total number of chunks that combine outputs.
-    pub combined: Option<(u32, u32)>,
-    /// Reasons why some nodes do not work yet, or work slowly.
-    pub delays: Delays,
-}
 
 /// Layout of the progress bar.
 const BAR: &str = "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed}{speed} · {msg}";
@@ -92,7 +67,7 @@ impl ProgressView {
     }
 
     /// Updates the progress display.
-    pub fn update(&mut self, state: &RunState) {
+    pub fn update(&mut self, state: &JobView) {
         self.update_bar(state);
         self.has_had_peers |= state.workers > 0;
         let is_alone =
@@ -105,7 +80,11 @@ impl ProgressView {
             let message = "no other machine can check the results of a peer, so they are believed";
             let hint = "with --cpus 1, this machine checks; --trust own does not wait for a check";
             let fields = json!({ "message": message, "hint": hint });
-            self.report(format!("essaim: {}", Diagnostic::new(message, hint)), "unchecked", fields);
+            self.console.report(
+                format!("essaim: {}", Diagnostic::new(message, hint)),
+                "unchecked",
+                fields,
+            );
         }
         if !self.has_bar && self.last_line.elapsed() > LINE_INTERVAL {
             self.last_line = Instant::now();
@@ -113,7 +92,7 @@ impl ProgressView {
         }
     }
 
-    fn update_bar(&mut self, state: &RunState) {
+    fn update_bar(&mut self, state: &JobView) {
         let template = if state.read.is_some() { SPINNER } else { BAR };
         if template != self.template {
             self.template = template;
@@ -147,7 +126,7 @@ impl ProgressView {
     }
 
     /// Names the machines that work on the job. If there are none yet, names the reason.
-    fn describe_workers(&self, state: &RunState) -> String {
+    fn describe_workers(&self, state: &JobView) -> String {
         let delays = &state.delays;
         let mut text = match (state.workers, self.lends, &delays.here) {
             (0, _, Some(here)) => return summary(here).to_owned(),
@@ -171,7 +150,7 @@ impl ProgressView {
 
     /// Names the machines that work on the job, such as `2 peers + this machine`. A peer is always
     /// another machine.
-    fn name_workers(&self, state: &RunState) -> String {
+    fn name_workers(&self, state: &JobView) -> String {
         let peers = count(state.workers as u64, "peer");
         match (state.workers, self.working(state) > state.workers) {
             (0, true) => "this machine".to_owned(),
@@ -181,14 +160,14 @@ impl ProgressView {
     }
 
     /// Returns the number of machines that work on the job, including this one.
-    fn working(&self, state: &RunState) -> usize {
+    fn working(&self, state: &JobView) -> usize {
         state.workers + usize::from(self.lends && state.delays.here.is_none())
     }
 
     /// Reports the progress of the run in one line, without a bar. Further lines name the nodes
     /// that do not work yet.
-    fn report_line(&self, state: &RunState) {
-        let RunState {
+    fn report_line(&self, state: &JobView) {
+        let JobView {
             sealed, chunks, failed, held_back, read, workers, combined, ref delays, ..
         } = *state;
         let seconds = self.began.elapsed().as_secs_f64();
@@ -233,7 +212,7 @@ impl ProgressView {
         format!("{} read, {}/s", size(bytes), size(per_second))
     }
 
-    fn report_alone(&self, state: &RunState) {
+    fn report_alone(&self, state: &JobView) {
         let (connected, delays) = (state.connected, state.delays.as_rest());
         let fields = json!({
             "connected": connected,
@@ -270,20 +249,7 @@ impl ProgressView {
                 "run `essaim peers` to see which peers lend cores",
             ),
         };
-        self.report(message, "alone", fields);
-    }
-
-    /// Reports an event, as [`Console::report`] does.
-    pub fn report(&self, message: impl Display, name: &str, fields: Value) {
-        self.console.report(message, name, fields);
-    }
-
-    /// Prints an event as JSON. If messages are plain text, prints nothing, and does not call
-    /// `fields`.
-    pub fn report_json(&self, name: &str, fields: impl FnOnce() -> Value) {
-        if self.console.is_json() {
-            self.console.report("", name, fields());
-        }
+        self.console.report(message, "alone", fields);
     }
 
     /// Removes the progress bar from the terminal.

@@ -18,7 +18,6 @@ use tokio::time::{sleep, timeout};
 
 use super::console::{Console, print};
 use super::fail::Fail;
-use super::homes::homes;
 use super::interrupts::Interrupts;
 use super::node::NodeOptions;
 use essaim::control;
@@ -129,7 +128,7 @@ fn events() -> mpsc::Receiver<Event> {
 /// asked.
 async fn observe(options: &NodeOptions) -> Vec<Observation> {
     // A user without a home folder has no nodes.
-    let homes = homes(options).unwrap_or_default();
+    let homes = options.homes().unwrap_or_default();
     join_all(homes.into_iter().map(ask)).await.into_iter().flatten().collect()
 }
 

@@ -88,7 +88,7 @@ pub(crate) struct Sealed {
 }
 
 /// Statistics about result checks in a job, for the job's summary.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Checks {
     /// Number of chunk runs that checked another member's result.
     pub checked: u64,

@@ -20,7 +20,7 @@ const BUSY: f64 = 0.7;
 const SLOWEST_LINE: f64 = 20e3;
 
 /// Resource that keeps a job from ending sooner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Limit {
@@ -37,7 +37,7 @@ pub enum Limit {
 }
 
 /// Limit of a job's speed, and the gain from its peers. It is displayed as one line.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Bottleneck {
     /// Resource that limits the job.

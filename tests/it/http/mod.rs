@@ -13,7 +13,7 @@ use essaim_test_support::{Events, PATIENCE, Process, World, guest, spawn, wait_f
 use serde_json::{Value, json};
 
 /// Command with an HTTP server. It is killed when dropped.
-struct Server {
+pub struct Server {
     process: Process,
     events: Events,
     /// Address of the server, such as `127.0.0.1:8000`.
@@ -28,7 +28,7 @@ impl Server {
         Server::start(world.author("serve").args(["--cpus", "1"]))
     }
 
-    fn start(command: &mut Command) -> Server {
+    pub fn start(command: &mut Command) -> Server {
         let (process, events) = spawn(command);
         let page = wait_for(&events, "page");
         let url = page["url"].as_str().unwrap().strip_prefix("http://").unwrap();
@@ -63,13 +63,13 @@ impl Server {
     }
 
     /// Sends a request with the token. `path` follows `/api/v1`.
-    fn call(&self, method: &str, path: &str, body: &[u8]) -> Response {
+    pub fn call(&self, method: &str, path: &str, body: &[u8]) -> Response {
         let headers = [&self.bearer(), "Content-Type: application/json"];
         self.raw(&format!("{method} /api/v1{path}"), &headers, body)
     }
 
     #[track_caller]
-    fn get(&self, path: &str) -> Value {
+    pub fn get(&self, path: &str) -> Value {
         self.call("GET", path, b"").json(200)
     }
 
@@ -78,12 +78,12 @@ impl Server {
         self.call("POST", path, b"").json(200)
     }
 
-    fn upload(&self, name: &str, content: &[u8]) -> Value {
+    pub fn upload(&self, name: &str, content: &[u8]) -> Value {
         json!({ "name": name, "hash": self.call("POST", "/files", content).json(201)["hash"] })
     }
 
     /// Submits a job with one of the programs in `tests/it/guests`.
-    fn try_submit(&self, program: &str, mut job: Value) -> Response {
+    pub fn try_submit(&self, program: &str, mut job: Value) -> Response {
         job["program"] =
             self.upload(&format!("{program}.wat"), &std::fs::read(guest(program)).unwrap());
         self.call("POST", "/jobs", job.to_string().as_bytes())
@@ -91,11 +91,11 @@ impl Server {
 
     /// Submits a job, and returns its path, such as `/jobs/1a2b…`.
     #[track_caller]
-    fn submit(&self, program: &str, job: Value) -> String {
+    pub fn submit(&self, program: &str, job: Value) -> String {
         format!("/jobs/{}", self.try_submit(program, job).json(201)["job"].as_str().unwrap())
     }
 
-    fn ended(&self, job: &str) -> Value {
+    pub fn ended(&self, job: &str) -> Value {
         self.get(&format!("{job}?wait={}", PATIENCE.as_secs() - 1))
     }
 
@@ -108,7 +108,7 @@ impl Server {
 }
 
 /// Response whose body has not been read yet.
-struct Response {
+pub struct Response {
     status: u16,
     /// Headers in lower case, one per line.
     headers: String,
@@ -141,7 +141,7 @@ impl Response {
     }
 
     /// Reads the rest of the body. Returns `None` if the connection was cut.
-    fn body(mut self) -> Option<Vec<u8>> {
+    pub fn body(mut self) -> Option<Vec<u8>> {
         let mut body = Vec::new();
         if self.header("transfer-encoding").is_none() {
             return self.from.read_to_end(&mut body).ok().map(|_| body);
@@ -155,7 +155,7 @@ impl Response {
     }
 
     #[track_caller]
-    fn json(self, status: u16) -> Value {
+    pub fn json(self, status: u16) -> Value {
         let (found, body) = (self.status, String::from_utf8(self.body().unwrap()).unwrap());
         assert_eq!(found, status, "{body}");
         serde_json::from_str(&body).unwrap()

@@ -3,7 +3,7 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use coordinator_free::Checks;
+use essaim::node::Checks;
 use essaim::node::{CellSnapshot, MemberSnapshot};
 use essaim_jobs::{NodeId, Trust};
 use serde::Serialize;

@@ -16,8 +16,7 @@ use crate::fail::Fail;
 use crate::http::api::Api;
 use crate::http::monitor::gone;
 use crate::http::problem::Problem;
-use crate::jobs::stored_fold;
-use crate::run::output::{fold_failure, not_folded};
+use essaim::run::{fold_failure, not_folded, stored};
 
 /// Returns the result of the program's function `reduce`, for a job that does not run any more. The
 /// fold stops if the future is dropped.
@@ -44,7 +43,7 @@ pub async fn fold(api: Arc<Api>, segment: Segment) -> Result<Blob, Problem> {
             Problem::of(StatusCode::CONFLICT, &fail.in_context("folding the outputs failed"))
         };
         let of_disk = |error| Problem::of_disk(&error);
-        let fold = stored_fold(&api.monitor.saved(job)?, &segment.inputs);
+        let fold = stored::fold(&api.monitor.saved(job)?.files(), &segment.inputs);
         // The result cache keeps no data files.
         let fold = fold.map_err(|fail| if is_stored { failed(fail) } else { gone(job) })?;
         let file = Arc::new(api.files.scratch().map_err(of_disk)?);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
+use essaim::run;
 use essaim_jobs::JobId;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -96,8 +97,9 @@ pub async fn attach_job(
         api.check_open()?;
         let job = in_state(&api, &path, JobState::Detached).await?;
         api.left(job).await;
-        let saved = tokio::task::block_in_place(|| api.monitor.saved(job))?;
-        api.follow(api.monitor.node.attach(saved).await, None).await.map(Json)
+        let service = &api.monitor.service;
+        let opened = service.attach(job).await.map(|job| run::follow(service, job, None));
+        api.keep(opened).await.map(Json)
     })
     .await
 }

@@ -1,20 +1,18 @@
 //! Requests about this node and its peers.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use essaim::control::LendingRequest;
+use essaim::control::{self, LendingRequest};
 use essaim::node::{own_peers, reputations, runs_here};
 
 use super::Shared;
 use crate::http::api::Api;
 use crate::http::problem::Problem;
 use crate::http::state::NodeInfo;
-use crate::lending;
 use crate::peers::PeerReport;
 
 /// Time for which the result of a search for peers is shown again.
@@ -38,7 +36,7 @@ pub async fn show_node(State(api): Shared) -> Json<NodeInfo> {
     Json(api.monitor.state().borrow().node.clone())
 }
 
-/// Suspends all chunks that run on this machine, also those of the user's own jobs.
+/// Suspends all chunks that run on this machine, except those of the user's other commands.
 #[utoipa::path(
     post, path = "/node/pause", tag = "node",
     responses((status = 200, description = "New state of the node.", body = NodeInfo))
@@ -65,14 +63,12 @@ pub async fn resume_node(State(api): Shared) -> Json<NodeInfo> {
 )]
 pub async fn finish_node(State(api): Shared) -> Result<Json<NodeInfo>, Problem> {
     api.check_open()?;
-    api.monitor.is_leaving.store(true, Ordering::Relaxed);
-    let last = apply(&api, LendingRequest::Finish).await;
-    api.finish.notify_one();
-    Ok(last)
+    api.monitor.service.finish();
+    Ok(apply(&api, LendingRequest::Finish).await)
 }
 
 async fn apply(api: &Api, request: LendingRequest) -> Json<NodeInfo> {
-    lending::apply(&api.monitor.node, request).await;
+    control::apply(&api.monitor.node, request).await;
     api.monitor.refresh().await;
     Json(api.monitor.state().borrow().node.clone())
 }

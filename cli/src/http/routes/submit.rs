@@ -1,33 +1,31 @@
 //! Request that submits a job. The job is planned by the code of `essaim run`, but it can name only
 //! uploaded files and installed programs, and never a path on this machine.
 
-use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{FromRequest, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use essaim::node::Submission;
+use essaim::report::Reporter;
+use essaim::run::{Invocation, JobSpec, OPTIONS, OptionKind, Options, Plan, Settings};
 use essaim::store::{ProgramName, Programs, UploadNames};
 use essaim_jobs::{BlobId, printable_line, split};
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::block_in_place;
 use utoipa::ToSchema;
+use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, SchemaType, Type};
 
 use super::Shared;
 use super::uploads::{BODY_TIMEOUT, too_slow};
 use crate::args::http::job_options;
-use crate::console::Console;
 use crate::fail::Fail;
 use crate::http::api::{Api, to_the_end};
 use crate::http::problem::Problem;
 use crate::http::state::JobInfo;
-use crate::options::{DataOption, OutputOptions, RunOptions};
-use crate::run::{Invocation, Plan, ThreadCount};
 
 /// Description of a new job. It has exactly one of `inputs`, `range` and `values`.
 #[derive(Deserialize, ToSchema)]
@@ -54,6 +52,9 @@ pub struct NewJob {
     #[serde(default)]
     #[schema(examples(json!(["--trust", "quorum"])))]
     options: Vec<String>,
+    #[serde(default)]
+    #[schema(schema_with = settings_schema)]
+    settings: Options,
 }
 
 /// Program of a job.
@@ -104,39 +105,24 @@ async fn submit(
     job: NewJob,
     permit: Option<OwnedSemaphorePermit>,
 ) -> Result<JobInfo, Problem> {
-    let node = &api.monitor.node;
-    let threads = ThreadCount::start(node.net().clone(), node.terms().cpus);
-    let (submission, limit) = tokio::task::block_in_place(|| plan(&api, &job, &threads))?;
-    drop((permit, threads));
+    let folder = api.files.names().map_err(|error| Problem::of_disk(&error))?;
+    let mut names = Names { folder, given: Vec::new() };
+    let spec = block_in_place(|| spec(&api, job, &mut names))?;
+    let (service, swarm) = (&api.monitor.service, &api.monitor.swarm);
+    let plan = async {
+        let mut options = Settings::read()?.complete(spec, swarm)?;
+        (options.output.is_kept, options.command) = (true, "POST /api/v1/jobs".to_owned());
+        Plan::on(service, block_in_place(|| Invocation::new(options, Reporter::default()))?).await
+    };
+    let plan = plan.await.map_err(|fail| names.problem(&fail))?;
+    drop(permit);
     let _opening = api.opening.lock().await;
     api.check_open()?;
-    api.follow(node.submit(submission).await, limit).await
+    api.keep(plan.submit(service, None).await).await
 }
 
-/// Checks the program, and splits the input. Returns the job and its limit of real time. Blocks.
-fn plan(
-    api: &Api,
-    job: &NewJob,
-    threads: &ThreadCount,
-) -> Result<(Submission, Option<Duration>), Problem> {
-    let mut names = Names {
-        folder: api.files.names().map_err(|error| Problem::of_disk(&error))?,
-        given: Vec::new(),
-    };
-    let options = options(api, job, &mut names)?;
-    let (home, quiet) = (api.monitor.node.home(), Console::new(false, true, 0));
-    // Output files need no place on this machine: they stay with their chunks, as with --results.
-    let output = OutputOptions { folder: Some(home.dir().to_owned()), ..OutputOptions::default() };
-    let plan = Invocation::new(&RunOptions { output, ..options.clone() })
-        .and_then(|it| Plan::new(quiet, &options, it, home, &|| threads.known()));
-    let (template, _, mut draft, _) =
-        plan.map_err(|fail| names.problem(&fail))?.into_template(options);
-    draft.set_command("POST /api/v1/jobs");
-    Ok((template.submission(draft, 0), template.options.wall))
-}
-
-/// Converts a request into the options of `essaim run`.
-fn options(api: &Api, job: &NewJob, names: &mut Names) -> Result<RunOptions, Problem> {
+/// Converts a request into the description of a job.
+fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<JobSpec, Problem> {
     if job
         .args
         .iter()
@@ -149,41 +135,44 @@ fn options(api: &Api, job: &NewJob, names: &mut Names) -> Result<RunOptions, Pro
             "pass such bytes in a file",
         ));
     }
-    let parsed = job_options(&job.options, api.monitor.swarm.is_private());
-    let mut options =
-        parsed.map_err(|fail| Problem::of(StatusCode::UNPROCESSABLE_ENTITY, &fail))?;
-    options.program = match &job.program.hash {
+    let kinds = [!job.inputs.is_empty(), job.range.is_some(), !job.values.is_empty()];
+    let options = job_options(&job.options);
+    let options = options.map_err(|fail| Problem::of(StatusCode::UNPROCESSABLE_ENTITY, &fail))?;
+    let program = match &job.program.hash {
         Some(hash) => names.add(&job.program.name, hash)?,
         None => installed(api, &job.program.name)?,
     };
-    options.args.clone_from(&job.args);
+    if kinds.into_iter().filter(|is_given| *is_given).count() != 1 {
+        let hint = "give exactly one of `inputs`, `range` and `values`";
+        return Err(Problem::invalid("the job has no input, or several kinds of input", hint));
+    }
+    let mut spec = JobSpec::new(program).args(job.args);
+    (spec.options, spec.values) = (job.settings, job.values);
+    spec.options.extend(options);
     for File { name, hash } in &job.data {
-        options.data.push(DataOption { name: Some(name.clone()), file: names.add(name, hash)? });
+        spec.data.push((name.clone(), names.add(name, hash)?));
     }
-    match (&job.inputs[..], &job.range, &job.values[..]) {
-        ([_, ..], None, []) => {
-            let files =
-                job.inputs.iter().map(|file| names.add(&file.name, &file.hash).map(OsString::from));
-            options.input.files = files.collect::<Result<_, _>>()?;
-        }
-        ([], Some(range), []) => {
-            let range = split::parse_range(range)
-                .map_err(|error| Problem::invalid(&error, error.hint()))?;
-            // As an INPUT, the program's own `split` applies to it, unless a file is meant.
-            let word = format!("{}..{}", range.start, range.end);
-            if options.input.per_file || std::path::Path::new(&word).exists() {
-                options.input.range = Some(range);
-            } else {
-                options.input.files = vec![word.into()];
-            }
-        }
-        ([], None, [_, ..]) => options.input.values = Some(value_words(&job.values)?),
-        _ => {
-            let hint = "give exactly one of `inputs`, `range` and `values`";
-            return Err(Problem::invalid("the job has no input, or several kinds of input", hint));
-        }
+    for File { name, hash } in &job.inputs {
+        spec.inputs.push(names.add(name, hash)?);
     }
-    Ok(options)
+    let range = job.range.as_deref().map(split::parse_range).transpose();
+    spec.range = range.map_err(|error| Problem::invalid(&error, error.hint()))?;
+    Ok(spec)
+}
+
+/// Describes the field `settings` for the OpenAPI file.
+fn settings_schema() -> ObjectBuilder {
+    let of = |kind| ObjectBuilder::new().schema_type(kind);
+    let all = OPTIONS.into_iter().fold(ObjectBuilder::new(), |all, (name, kind)| match kind {
+        OptionKind::Text => all.property(name, of(Type::String.into())),
+        OptionKind::Texts => all.property(name, ArrayBuilder::new().items(of(Type::String.into()))),
+        OptionKind::Size => {
+            all.property(name, of(SchemaType::from_iter([Type::Integer, Type::String])))
+        }
+        OptionKind::Number => all.property(name, of(Type::Integer.into())),
+        OptionKind::Switch => all.property(name, of(Type::Boolean.into())),
+    });
+    all.description(Some("Options of `essaim run` by name, as in its settings file."))
 }
 
 fn installed(api: &Api, name: &str) -> Result<PathBuf, Problem> {
@@ -194,22 +183,6 @@ fn installed(api: &Api, name: &str) -> Result<PathBuf, Problem> {
     found.ok_or_else(|| {
         Problem::invalid(format!("no program {} is installed", printable_line(name)), hint)
     })
-}
-
-/// Writes lists of values as on the command line.
-fn value_words(lists: &[Vec<String>]) -> Result<Vec<OsString>, Problem> {
-    // Behind `::::`, the next value would be the path of a file.
-    if let Some(value) = lists.iter().flatten().find(|value| split::begins_list(value.as_bytes())) {
-        return Err(Problem::invalid(
-            format!("`{value}` cannot be a value"),
-            "each list in `values` stands for one `:::`",
-        ));
-    }
-    Ok(lists
-        .iter()
-        .flat_map(|list| [":::"].into_iter().chain(list.iter().map(String::as_str)))
-        .map(Into::into)
-        .collect())
 }
 
 /// Uploaded files of one job, under the names that the client has chosen.

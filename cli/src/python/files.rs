@@ -1,0 +1,118 @@
+//! Conversion of a client's request into a job. A client submits many short jobs with the same
+//! large files, so each file is read only once.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use essaim::node::Submission;
+use essaim::service::Storage;
+use essaim::store::{Code, Draft, StoreError};
+use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, Role, bounds};
+use essaim_worker::{Engine, EngineConfig};
+
+use super::frames::JobRequest;
+use crate::fail::Fail;
+use crate::format::size;
+
+/// Number of seconds after which peers drop a job without `keep` if this node disappears.
+pub const UNKEPT_SECONDS: u32 = 60;
+/// Maximum number of files whose hashes are remembered.
+const REMEMBERED: usize = 1_024;
+
+/// Hashes of the files that the client has named.
+#[derive(Debug, Default)]
+pub struct KnownFiles {
+    /// Hash of each data file, by its path, its length, and the time of its last change.
+    data: HashMap<(PathBuf, u64, SystemTime), BlobRef>,
+    /// Hash of each checked program.
+    programs: HashMap<PathBuf, BlobRef>,
+}
+
+impl KnownFiles {
+    /// Writes the inputs of a job to the disk, and returns the job. Blocks. The job continues after
+    /// failed chunks.
+    ///
+    /// # Errors
+    /// Returns an error if a file cannot be used, or if the disk is full.
+    pub fn submission(
+        &mut self,
+        home: &Storage,
+        job: JobRequest,
+        inputs: &[Vec<u8>],
+    ) -> Result<Submission, Fail> {
+        let unwritten = |error: io::Error| {
+            let error = StoreError::from(error);
+            Fail::of(&error, error.hint())
+        };
+        let mut draft = home.draft().map_err(unwritten)?;
+        inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
+        let data = job.data.into_iter().map(|(name, path)| self.mount(name, &path, &mut draft));
+        let data = data.collect::<Result<_, _>>()?;
+        let JobRequest { memory, millis, retries, copies, trust, .. } = job;
+        let output_bytes = bounds::BLOB_BYTES;
+        let limits = Limits { memory_bytes: memory, millis, output_bytes, fuel: None };
+        let usual = JobOptions { halt: Halt::Never, ..JobOptions::default() };
+        let keep_seconds = if job.keep { usual.keep_seconds } else { UNKEPT_SECONDS };
+        let blob = self.program(&job.program)?;
+        Ok(Submission {
+            name: job.name,
+            program: Code::File(job.program, blob),
+            role: Role::Map,
+            first_chunk: 0,
+            argv: job.argv,
+            values: 0,
+            invoke: job.invoke,
+            env: Vec::new(),
+            draft,
+            data,
+            out_files: Vec::new(),
+            options: JobOptions { limits, retries, copies, trust, keep_seconds, ..usual },
+            resume: false,
+            reuse: job.cache,
+        })
+    }
+
+    /// Returns the hash of a program. Checks the program when it is named for the first time.
+    fn program(&mut self, path: &Path) -> Result<BlobRef, Fail> {
+        if let Some(blob) = self.programs.get(path) {
+            return Ok(*blob);
+        }
+        let bytes = std::fs::read(path).map_err(|error| unread(path, &error))?;
+        let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() });
+        let checked = engine.map_err(|e| Fail::of(&e, e.hint()))?.inspect(&bytes);
+        checked.map_err(|e| Fail::of(&e, e.hint()).in_context(path.display()))?;
+        Ok(*self.programs.entry(path.to_owned()).or_insert(BlobRef::of(&bytes)))
+    }
+
+    /// Adds a data file to the draft of a job.
+    fn mount(&mut self, name: String, path: &Path, draft: &mut Draft) -> Result<Mount, Fail> {
+        let unread = |error| unread(path, &error);
+        let file = Arc::new(File::open(path).map_err(unread)?);
+        let about = file.metadata().map_err(unread)?;
+        if about.len() > bounds::BLOB_BYTES {
+            let (len, most) = (size(about.len()), size(bounds::BLOB_BYTES));
+            let message = format!("the data file {name} has {len}; the maximum is {most}");
+            return Err(Fail::new(message, "split it into several files"));
+        }
+        if self.data.len() == REMEMBERED {
+            self.data.clear();
+        }
+        let key = (path.to_owned(), about.len(), about.modified().map_err(unread)?);
+        let known = self.data.get(&key).copied();
+        let blob = known.map_or_else(|| BlobRef::of_reader(&*file), Ok).map_err(unread)?;
+        self.data.insert(key, blob);
+        let number = draft.file(path, file).map_err(unread)?;
+        draft.data(blob, number);
+        let name = name.try_into().map_err(|error| Fail::of(&error, "choose a shorter name"))?;
+        Ok(Mount { name, blob })
+    }
+}
+
+fn unread(path: &Path, error: &io::Error) -> Fail {
+    let hint = "check that the file exists and can be read";
+    Fail::new(format!("cannot read {}: {error}", path.display()), hint)
+}

@@ -1,0 +1,118 @@
+//! Job of a client. Its results are sent to the client as they become final.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use essaim::node::{End, Reason};
+use essaim::run::{self, Orders, Reader};
+use essaim::service::{Opened, Service};
+use essaim::store::Outputs;
+use essaim::swarm::Finished;
+use essaim_jobs::{Diagnostic, JobId};
+use serde_json::json;
+use tokio::sync::oneshot;
+use tokio::task::block_in_place;
+
+use super::files::UNKEPT_SECONDS;
+use super::frames::Client;
+use crate::fail::Fail;
+use crate::peer_label::peer_label;
+
+/// Job whose results are sent to the client. It stays on the disk until it is released.
+#[derive(Debug)]
+pub struct Followed {
+    pub id: JobId,
+    orders: Orders,
+    outputs: Arc<Outputs>,
+    chunks: u32,
+    /// True if the job is to outlive the client.
+    is_kept: bool,
+    release: oneshot::Sender<()>,
+}
+
+impl Followed {
+    /// Starts to send the results of `job`, which belongs to the request `tag`. The future ends
+    /// when the job is deleted or left.
+    pub fn start(
+        service: &Service,
+        job: Opened,
+        tag: u64,
+        client: Client,
+    ) -> (Followed, impl Future<Output = ()> + use<>) {
+        let (id, outputs, chunks) = (job.id, Arc::clone(&job.outputs), job.manifest.chunks);
+        let is_kept = job.manifest.options.keep_seconds > UNKEPT_SECONDS;
+        let (sent, to) = (Arc::clone(&outputs), client.clone());
+        let reader: Reader = Box::new(move |_, _| {
+            send_all(&sent, chunks, tag, &to).unwrap_or_else(|fail| to.refuse(tag, &fail));
+            Ok(())
+        });
+        let (mut run, home) = (run::follow(service, job, Some(reader)), service.home());
+        let (orders, (release, released)) = (run.orders().clone(), oneshot::channel());
+        let followed = Followed { id, orders, outputs, chunks, is_kept, release };
+        let outputs = Arc::clone(&followed.outputs);
+        let task = async move {
+            let ended = run.ended().await;
+            if outputs.sealed().len() < chunks.into() {
+                block_in_place(|| client.refuse(tag, &early_end(&ended.end)));
+            }
+            if released.await.is_ok()
+                && let Err(error) = home.forget(id)
+            {
+                tracing::warn!(%error, "a job remains on the disk");
+            }
+        };
+        (followed, task)
+    }
+
+    /// Deletes the job. It is cancelled first, unless it is about to end by itself.
+    pub fn release(self) {
+        if self.outputs.sealed().len() < self.chunks.into() {
+            self.orders.cancel();
+        }
+        // The task lives until it gets this message.
+        let _ = self.release.send(());
+    }
+
+    /// Leaves the job if it is to outlive the client, and releases it otherwise.
+    pub fn leave(self) {
+        if self.is_kept { self.orders.leave(Duration::ZERO) } else { self.release() }
+    }
+}
+
+/// Sends the result of each chunk to the client, until the job or the client ends.
+fn send_all(outputs: &Outputs, chunks: u32, tag: u64, client: &Client) -> Result<(), Fail> {
+    for (chunk, output) in (0..chunks as usize).map_while(|nth| outputs.wait_nth(nth)) {
+        let Finished { input, peer, cpu, result } = Finished::read(chunk as usize, &output)
+            .map_err(|error| {
+                let message = format!("cannot read a result from the disk: {error}");
+                Fail::new(message, "`essaim doctor` checks the disk")
+            })?;
+        let seconds = cpu.map(|cpu| cpu.as_secs_f64());
+        let mut fields = json!({ "chunk": input, "peer": peer_label(&peer), "cpu": seconds });
+        let is_sent = match result {
+            Ok(output) => client.send("output", tag, fields, &output),
+            Err(note) => {
+                let Diagnostic { message, hint } = note.diagnostic();
+                let limit = note.limit.and_then(|limit| limit.resource.name());
+                (fields["message"], fields["hint"]) = (json!(message), json!(hint));
+                (fields["kind"], fields["limit"]) =
+                    (json!(format!("{:?}", note.kind)), json!(limit));
+                client.send("failure", tag, fields, &[])
+            }
+        };
+        if !is_sent {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Describes the end of a job for a client that still waits for results.
+fn early_end(end: &End) -> Fail {
+    match (end.reason, &end.trouble) {
+        (_, Some(trouble)) => Fail::new(trouble, "free some disk space, and attach the job"),
+        (Some(Reason::Cancelled), _) => Fail::new("the job was cancelled", "run the calls again"),
+        (Some(_), _) => Fail::new("the job has failed", "`essaim explain` tells why"),
+        _ => Fail::new("the node has left the job", "attach the job to get its other results"),
+    }
+}

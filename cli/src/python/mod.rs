@@ -1,0 +1,233 @@
+//! `essaim serve --stdio`: the door of the Python package, which starts this command (the client).
+//!
+//! A job stays on the disk until the client releases it. If the client dies, its unfinished jobs go
+//! on at the peers or in the user's running node, and a later client can attach to them.
+
+mod cores;
+mod files;
+mod followed;
+mod frames;
+
+use std::collections::BTreeMap;
+
+use essaim::control::{self, Connection};
+use essaim::run::{JobSpec, Settings};
+use essaim::service::{Continuing, Opened, Service};
+use essaim_jobs::JobId;
+use serde_json::{Map, Value, json};
+use tokio::sync::mpsc;
+use tokio::task::{JoinSet, block_in_place};
+
+use self::cores::PeerCores;
+use self::files::KnownFiles;
+use self::followed::Followed;
+use self::frames::{Client, Frame, JobRequest, Request};
+use crate::args::Serve;
+use crate::args::http::HttpArgs;
+use crate::console::Console;
+use crate::explain::{hint, sentence};
+use crate::fail::Fail;
+use crate::http::{self, Listener, Owner};
+use crate::interrupts::Interrupts;
+use crate::node::NodeOptions;
+use crate::peer_label::peer_label;
+use crate::stdio;
+
+/// Answers the requests on standard input until it is closed, or until a signal ends the command.
+///
+/// # Errors
+/// Returns an error if the node cannot start, or if standard input contains no valid request.
+pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
+    let client = Client::new(stdio::stdout().map_err(stdio::unwritten)?);
+    let (machine, settings) = (serve.machine.resolved(console), settings(options)?);
+    let listener = Listener::bind_if_wanted(&serve.http).await?;
+    let running = if listener.is_none() { options.running(machine, 0).await } else { None };
+    let service = match running {
+        Some(service) => service,
+        None => options.embed(console, options.open_home()?, machine).await?,
+    };
+    let page = http::show(console, listener, &service, options, Owner::Command).await?;
+    let (mut requests, mut interrupts) = (read_requests()?, Interrupts::listen());
+    let ready = json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "engine": essaim_worker::tag(),
+        "peer": peer_label(&service.me()),
+        "home": service.about().home.to_string_lossy(),
+        "swarm": options.swarm.to_string(),
+        "private": options.swarm.is_private(),
+        "cores": service.cores(),
+        "options": settings,
+    });
+    client.send("ready", 0, ready, &[]);
+    let mut server = Server {
+        cores: PeerCores::start(service.clone()),
+        service,
+        options: options.clone(),
+        client,
+        files: KnownFiles::default(),
+        page,
+        visit: None,
+        jobs: BTreeMap::new(),
+        tasks: JoinSet::new(),
+    };
+    let served = server.serve(&mut requests, &mut interrupts).await;
+    server.jobs.into_values().for_each(Followed::leave);
+    tokio::select! {
+        _ = server.tasks.join_all() => {}
+        () = interrupts.insisted() => return served,
+    }
+    drop((server.cores, server.page));
+    interrupts.shut_down(server.service).await;
+    served
+}
+
+/// Returns the options of calls, by their names in Python, that the swarm or the user's settings
+/// decide. For the others, the package has defaults of its own.
+fn settings(options: &NodeOptions) -> Result<Map<String, Value>, Fail> {
+    let settings = Settings::read()?;
+    let run = settings.complete(JobSpec::default(), &options.swarm)?;
+    let all = [
+        ("trust", json!(format!("{:?}", run.trust).to_lowercase())),
+        ("copies", json!(run.copies)),
+        ("retries", json!(run.retries)),
+        ("timeout", json!(run.limits.millis as f64 / 1e3)),
+        ("memory", json!(run.limits.memory_bytes)),
+    ];
+    let is_set = |(name, _): &(&str, Value)| *name == "trust" || settings.of_run(name).is_some();
+    Ok(all.into_iter().filter(is_set).map(|(name, value)| (name.to_owned(), value)).collect())
+}
+
+/// Starts a thread that reads the requests from standard input.
+fn read_requests() -> Result<mpsc::Receiver<Result<Frame, Fail>>, Fail> {
+    let (to, requests) = mpsc::channel(1);
+    let read = move || {
+        let mut from = std::io::stdin().lock();
+        while let Some(frame) = frames::read(&mut from).transpose() {
+            let is_wrong = frame.is_err();
+            if to.blocking_send(frame).is_err() || is_wrong {
+                break;
+            }
+        }
+    };
+    std::thread::Builder::new().name("requests".into()).spawn(read).map_err(Fail::no_thread)?;
+    Ok(requests)
+}
+
+/// Jobs of one client.
+struct Server {
+    service: Service,
+    options: NodeOptions,
+    client: Client,
+    files: KnownFiles,
+    cores: PeerCores,
+    /// Server of the page of this command's node, once it is wanted.
+    page: Option<http::Server>,
+    /// Connection that keeps the page of the user's running node open.
+    visit: Option<Connection>,
+    /// Jobs by the tag of the request that has submitted or attached them.
+    jobs: BTreeMap<u64, Followed>,
+    tasks: JoinSet<()>,
+}
+
+impl Server {
+    /// Answers the client until it or the user ends this command.
+    async fn serve(
+        &mut self,
+        requests: &mut mpsc::Receiver<Result<Frame, Fail>>,
+        interrupts: &mut Interrupts,
+    ) -> Result<(), Fail> {
+        loop {
+            tokio::select! {
+                frame = requests.recv() => match frame {
+                    Some(frame) => self.answer(frame?).await,
+                    None => return Ok(()),
+                },
+                Some(_) = self.tasks.join_next() => {}
+                _ = interrupts.next() => return Ok(()),
+            }
+        }
+    }
+
+    async fn answer(&mut self, (request, inputs): Frame) {
+        let (tag, job) = match request {
+            Request::Submit { tag, job } => (tag, self.submit(*job, inputs).await),
+            Request::Attach { tag, job } => (tag, self.attach(&job).await),
+            Request::Release { tag } => {
+                return self.jobs.remove(&tag).map_or((), Followed::release);
+            }
+            Request::Explain { tag, job } => return self.explain(tag, job).await,
+            Request::Peers { tag } => return self.list_peers(tag),
+            Request::Page { tag } => return self.show_page(tag).await,
+        };
+        let job = match job {
+            Ok(job) => job,
+            Err(fail) => return self.client.refuse(tag, &fail),
+        };
+        let started = json!({ "job": job.id.to_string(), "cores": self.cores.known() });
+        self.client.send("started", tag, started, &[]);
+        let (followed, task) = Followed::start(&self.service, job, tag, self.client.clone());
+        self.jobs.insert(tag, followed);
+        self.tasks.spawn(task);
+    }
+
+    async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {
+        let rule = if job.keep { Continuing::Never } else { Continuing::Transient };
+        let work = block_in_place(|| self.files.submission(&self.service.home(), job, &inputs))?;
+        drop(inputs);
+        self.service.submit(work, rule).await
+    }
+
+    async fn attach(&self, name: &str) -> Result<Opened, Fail> {
+        let unknown =
+            || Fail::new(format!("this machine has no job {name}"), "`essaim jobs` lists its jobs");
+        let id = JobId::parse(name).ok_or_else(unknown)?;
+        if self.jobs.values().any(|followed| followed.id == id) {
+            return Err(Fail::new(format!("job {name} is attached already"), "use that job"));
+        }
+        self.service.attach(id).await
+    }
+
+    async fn explain(&self, tag: u64, job: u64) {
+        let mut described = Vec::new();
+        if let Some(id) = self.jobs.get(&job).map(|followed| followed.id) {
+            let findings = control::explain(self.service.home().dir(), id, None).await;
+            for found in findings.ok().flatten().unwrap_or_default() {
+                let (message, hint) = (sentence(&found), hint(&found, &id.short()));
+                described.push(json!({ "cause": found.cause, "message": message, "hint": hint }));
+            }
+        }
+        self.client.send("findings", tag, json!({ "findings": described }), &[]);
+    }
+
+    /// Sends the address of the node's page to the client.
+    async fn show_page(&mut self, tag: u64) {
+        let fields = match self.page().await {
+            Ok(page) => json!({ "url": page.link }),
+            Err(fail) => json!({ "message": fail.parts().0, "hint": fail.parts().1 }),
+        };
+        self.client.send("page", tag, fields, &[]);
+    }
+
+    /// Returns the node's page. Starts its server if necessary.
+    async fn page(&mut self) -> Result<http::Page, Fail> {
+        if let Some(server) = &self.page {
+            return Ok(server.page());
+        } else if self.service.node().is_none() {
+            let (page, visit) = http::visit(&self.service, &HttpArgs::default()).await?;
+            self.visit = Some(visit);
+            return Ok(page);
+        }
+        let listener = Listener::bind(&HttpArgs::default()).await?;
+        let server = listener.serve(&self.service, &self.options, Owner::Command).await?;
+        Ok(self.page.insert(server).page())
+    }
+
+    /// Searches for peers in the background, and sends their list to the client.
+    fn list_peers(&self, tag: u64) {
+        let (service, client) = (self.service.clone(), self.client.clone());
+        tokio::spawn(async move {
+            let peers = json!({ "peers": service.lenders().await });
+            tokio::task::spawn_blocking(move || client.send("peers", tag, peers, &[]));
+        });
+    }
+}

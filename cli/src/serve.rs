@@ -1,0 +1,33 @@
+//! `essaim serve`: the page and the HTTP API of the user's running node, or of a new one.
+
+use tokio::io::AsyncReadExt;
+
+use crate::args::Serve;
+use crate::console::Console;
+use crate::fail::Fail;
+use crate::http::{self, Listener};
+use crate::interrupts::Interrupts;
+use crate::node::NodeOptions;
+use crate::resident::stay;
+
+/// Accepts jobs over HTTP until `essaim finish`, Ctrl-C, SIGTERM, or the end of the terminal.
+///
+/// # Errors
+/// Returns an error if the node or the server cannot start.
+pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
+    let machine = serve.machine.resolved(console);
+    if let Some(service) = options.running(machine, 0).await
+        && let Ok((page, mut visit)) = http::visit(&service, &serve.http).await
+    {
+        let mut interrupts = Interrupts::listen();
+        page.report(console);
+        tokio::select! {
+            _ = interrupts.next() => {}
+            // The node has ended.
+            _ = visit.read_u8() => {}
+        }
+        return Ok(());
+    }
+    let listener = Listener::bind(&serve.http).await?;
+    stay(console, options, machine.sandbox, machine.terms(), Some(listener)).await
+}

@@ -1,0 +1,60 @@
+//! Labels by which messages name peers: a short identifier and, if the peer has told it, the name
+//! of the peer's machine.
+
+use std::sync::OnceLock;
+
+use crate::net::PeerNames;
+use crate::node::Node;
+use essaim_jobs::NodeId;
+
+use crate::report::format::short;
+
+static NAMES: OnceLock<PeerNames> = OnceLock::new();
+
+/// Adds the names of machines to all later labels. `node` is this command's node, which learns the
+/// names from its peers.
+pub fn learn_from(node: &Node) {
+    // The nodes of a command that starts several of them have the same peers.
+    let _ = NAMES.set(node.net().names().clone());
+}
+
+/// Adds a name that the node of another process has learnt to all later labels.
+pub(crate) fn learn(peer: NodeId, name: &str) {
+    if let Ok(name) = name.parse() {
+        NAMES.get_or_init(PeerNames::default).insert(peer, name);
+    }
+}
+
+/// Returns the label of a peer, such as `1a2b3c4d@lab-3`. Without a name, the label is only the
+/// identifier.
+pub fn peer_label(peer: &NodeId) -> String {
+    NAMES.get().map_or_else(|| peer.short(), |names| names.label(peer))
+}
+
+/// Names the place where a chunk was run: `on this machine`, or `at peer` with the peer's label.
+/// `me` is this machine's node.
+pub fn place(peer: NodeId, me: NodeId) -> String {
+    if peer == me { "on this machine".to_owned() } else { format!("at peer {}", peer_label(&peer)) }
+}
+
+/// Returns the name that a peer has given itself, if it has told one.
+pub fn peer_name(peer: &NodeId) -> Option<String> {
+    Some(NAMES.get()?.of(peer)?.to_string())
+}
+
+/// Returns the label of a peer whose identifier and name are text. The name may be empty.
+pub fn label_of(peer: &str, name: &str) -> String {
+    let short = short(peer);
+    if name.is_empty() { short.to_owned() } else { format!("{short}@{name}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_is_this_machine_or_a_peer() {
+        let [me, peer] = [1, 2].map(|n| NodeId([n; 32]));
+        assert_eq!([place(me, me), place(peer, me)], ["on this machine", "at peer 02020202"]);
+    }
+}

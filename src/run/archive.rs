@@ -1,0 +1,181 @@
+//! Packs data files into archives, so that any number of files travels as few blobs.
+
+use std::ffi::OsStr;
+use std::fmt::Display;
+use std::fs;
+use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use essaim_jobs::archive::{Entry, INDEX_BYTES, Index};
+use essaim_jobs::bounds;
+
+use super::files::{StoredInput, check_length, not_stored, unreadable};
+use crate::report::Error;
+use crate::report::format::count;
+use crate::service::Storage;
+use crate::store::{Draft, FileNumber};
+
+/// Maximum length of an encoded entry of the index without its path, in bytes.
+const ENTRY_BYTES: u64 = 16;
+/// Maximum length of a file in an archive, in bytes. The rest is for its entry in the index.
+const FILE_BYTES: u64 = bounds::BLOB_BYTES - bounds::PATH_BYTES as u64 - 2 * ENTRY_BYTES;
+
+/// File or empty folder to be packed.
+#[derive(Debug)]
+pub struct Item {
+    /// Path of the file as seen by the program. That of an empty folder ends with a slash.
+    pub path: String,
+    /// File in the draft that is used for packing; `None` for an empty folder.
+    pub file: Option<FileNumber>,
+    /// Length of the file, in bytes.
+    pub len: u64,
+}
+
+/// Lists a folder with all its files and folders. `path` is the folder's path as seen by the
+/// program. `open` opens a file. Links are followed.
+///
+/// # Errors
+/// Returns an error if a folder cannot be read, if there are too many files, if a name is not
+/// UTF-8, or if something is neither a file nor a folder.
+pub fn list(
+    folder: &Path,
+    path: &str,
+    open: &mut dyn FnMut(&Path) -> Result<StoredInput, Error>,
+    items: &mut Vec<Item>,
+) -> Result<(), Error> {
+    list_below(folder, path, open, items, &mut Vec::new())
+}
+
+/// Lists a folder like [`list`]. `above` identifies the folders that contain it.
+fn list_below(
+    folder: &Path,
+    path: &str,
+    open: &mut dyn FnMut(&Path) -> Result<StoredInput, Error>,
+    items: &mut Vec<Item>,
+    above: &mut Vec<(u64, u64)>,
+) -> Result<(), Error> {
+    let unreadable = |error| unreadable(folder.as_os_str(), &error);
+    let about = fs::metadata(folder).map_err(unreadable)?;
+    let id = (about.dev(), about.ino());
+    if above.contains(&id) {
+        let message = format!("{} leads back to a folder that contains it", folder.display());
+        return Err(Error::new(message, "remove this link, or name the other files with --data"));
+    }
+    above.push(id);
+    let before = items.len();
+    for entry in fs::read_dir(folder).map_err(unreadable)? {
+        let inside = entry.map_err(unreadable)?.path();
+        let Some(name) = inside.file_name().and_then(OsStr::to_str) else {
+            return Err(not_utf8(&inside));
+        };
+        let path = format!("{path}/{name}");
+        let about =
+            fs::metadata(&inside).map_err(|e| super::files::unreadable(inside.as_os_str(), &e))?;
+        if about.is_dir() {
+            list_below(&inside, &path, open, items, above)?;
+        } else if about.is_file() {
+            let StoredInput { number, len, .. } = open(&inside)?;
+            items.push(Item { path, file: Some(number), len });
+        } else {
+            let message = format!("{} is neither a file nor a folder", inside.display());
+            return Err(Error::new(message, "programs can read only files: remove it"));
+        }
+        if items.len() > bounds::DATA_FILES {
+            return Err(too_many());
+        }
+    }
+    if items.len() == before {
+        items.push(Item { path: format!("{path}/"), file: None, len: 0 });
+    }
+    above.pop();
+    Ok(())
+}
+
+/// Returns the error for a job with too many data files.
+pub fn too_many() -> Error {
+    let most = count(bounds::DATA_FILES as u64, "data file");
+    let hint = "leave out what the program does not need, or pack several files into one";
+    Error::new(format!("at most {most} and folders are allowed"), hint).wrong_use()
+}
+
+/// Returns the error for a file that is too long.
+pub fn too_long(file: impl Display, len: u64, most: u64) -> Error {
+    let message = format!("{file} has {len} bytes, and a data file has at most {most}");
+    Error::new(message, "cut it into several files")
+}
+
+/// Returns the error for a file whose name is not UTF-8.
+pub fn not_utf8(file: &Path) -> Error {
+    let message = format!("the name of {} is not UTF-8", file.display());
+    let hint = "programs need a name in UTF-8: give one with --data NAME=FILE";
+    Error::new(message, hint).wrong_use()
+}
+
+/// Archive that is being written.
+struct Archive {
+    file: StoredInput,
+    index: Index,
+    /// Maximum length of the encoded index, in bytes.
+    index_bytes: u64,
+}
+
+impl Archive {
+    fn new(draft: &mut Draft) -> io::Result<Archive> {
+        let (number, file) = draft.scratch()?;
+        let file = StoredInput { number, file, len: 0, is_copy: true };
+        Ok(Archive { file, index: Index::default(), index_bytes: ENTRY_BYTES })
+    }
+
+    /// True if the archive has room for a file. An empty archive has room for any file.
+    fn fits(&self, item: &Item) -> bool {
+        let index_bytes = self.index_bytes + item.path.len() as u64 + ENTRY_BYTES;
+        self.file.len + item.len + index_bytes <= bounds::BLOB_BYTES
+            && index_bytes <= INDEX_BYTES as u64
+    }
+
+    /// Writes the index, and returns the complete archive.
+    fn finish(self) -> io::Result<StoredInput> {
+        let end = self.index.to_end();
+        let mut file = &*self.file.file;
+        file.write_all(&end)?;
+        file.rewind()?;
+        Ok(StoredInput { len: self.file.len + end.len() as u64, ..self.file })
+    }
+}
+
+/// Packs files into archives in the same draft. Equal files always give equal archives.
+///
+/// # Errors
+/// Returns an error if a file cannot be read or has become shorter, or if the disk is full.
+pub fn pack(
+    items: Vec<Item>,
+    home: &Storage,
+    draft: &mut Draft,
+) -> Result<Vec<StoredInput>, Error> {
+    let not_stored = |error| not_stored(home.dir(), &error);
+    let (mut complete, mut archive) = (Vec::new(), Archive::new(draft).map_err(not_stored)?);
+    for item in items {
+        if item.len > FILE_BYTES {
+            return Err(too_long(&item.path, item.len, FILE_BYTES));
+        }
+        if !archive.fits(&item) {
+            let next = Archive::new(draft).map_err(not_stored)?;
+            complete.push(std::mem::replace(&mut archive, next).finish().map_err(not_stored)?);
+        }
+        if let Some(number) = item.file {
+            let name = OsStr::new(&item.path);
+            let file = draft.open(number).map_err(|error| unreadable(name, &error))?;
+            let copied = io::copy(&mut (&*file).take(item.len), &mut &*archive.file.file);
+            check_length(name, copied.map_err(not_stored)?, item.len)?;
+        }
+        archive.file.len += item.len;
+        archive.index_bytes += item.path.len() as u64 + ENTRY_BYTES;
+        let path = item.path.try_into().map_err(|error| {
+            Error::new(error, "give its folder a shorter name with --data NAME=FILE")
+        })?;
+        archive.index.0.push(Entry { path, len: item.len });
+    }
+    complete.push(archive.finish().map_err(not_stored)?);
+    Ok(complete)
+}

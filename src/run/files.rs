@@ -1,0 +1,307 @@
+//! Opens and reads the input files and data files of a job.
+
+use std::borrow::Cow;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind, IsTerminal, Read, Seek, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{FileExt, FileTypeExt};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
+use serde_json::json;
+
+use crate::report::format::size;
+use crate::report::{Error, Reporter};
+use crate::service::Storage;
+use crate::store::{Draft, FileNumber};
+
+/// Number of bytes to read from a file at a time.
+pub const PIECE_BYTES: usize = 1 << 20;
+/// Length of a copied input at which the user is told about the copy, in bytes. Further messages
+/// follow whenever the length has grown by the factor [`REPORT_FACTOR`].
+const FIRST_REPORT_BYTES: u64 = 64 << 20;
+const REPORT_FACTOR: u64 = 4;
+
+/// Checks that a file exists, and that it is no folder. `hint` helps if there is no such file.
+///
+/// # Errors
+/// Returns an error if the file does not exist, is a folder, or cannot be reached.
+pub fn check(name: &OsStr, hint: &str) -> Result<(), Error> {
+    if metadata(name, hint)?.is_dir() {
+        let shown = shown(name);
+        let hint = format!("name the files in it: {shown}/*");
+        return Err(Error::new(format!("{shown} is a folder"), hint));
+    }
+    Ok(())
+}
+
+/// Returns the system's description of a file or folder. `hint` helps if it does not exist.
+///
+/// # Errors
+/// Returns an error if the file does not exist, or cannot be reached.
+pub fn metadata(name: &OsStr, hint: &str) -> Result<Metadata, Error> {
+    fs::metadata(name).map_err(|error| match error.kind() {
+        ErrorKind::NotFound => Error::new(format!("there is no file {}", shown(name)), hint),
+        _ => unreadable(name, &error),
+    })
+}
+
+/// Open input of a job: a file, a pipe, a device, or standard input.
+#[derive(Debug)]
+pub struct OpenInput {
+    /// Name of the input on the command line; `-` stands for standard input.
+    name: OsString,
+    file: File,
+}
+
+/// Input that can be read several times.
+#[derive(Debug)]
+pub struct StoredInput {
+    /// Number of the file in the draft of the job.
+    pub number: FileNumber,
+    /// File that contains the input.
+    pub file: Arc<File>,
+    /// Length of the input, in bytes.
+    pub len: u64,
+    /// True if the file is a copy in the folder of the job.
+    pub is_copy: bool,
+}
+
+impl OpenInput {
+    /// Opens an input for reading. The name `-` stands for standard input.
+    ///
+    /// # Errors
+    /// Returns an error if the input cannot be opened.
+    pub fn open(name: &OsStr) -> Result<OpenInput, Error> {
+        let opened = if name == "-" {
+            io::stdin().as_fd().try_clone_to_owned().map(File::from)
+        } else {
+            File::open(name)
+        };
+        let file = opened.map_err(|error| unreadable(name, &error))?;
+        Ok(OpenInput { name: name.to_owned(), file })
+    }
+
+    /// Returns the name of the input on the command line.
+    pub fn name(&self) -> &OsStr {
+        &self.name
+    }
+
+    /// True if the input is a file, which has an end. Pipes and devices may have none.
+    pub fn is_file(&self) -> bool {
+        self.file.metadata().is_ok_and(|about| about.is_file())
+    }
+
+    /// True if the input comes from a terminal.
+    pub fn is_terminal(&self) -> bool {
+        self.file.is_terminal()
+    }
+
+    /// Reads the available bytes of the input. Returns 0 at the end of the input, and `None` after
+    /// the timeout.
+    ///
+    /// # Errors
+    /// Returns an error if the input cannot be read.
+    pub fn read_within(
+        &mut self,
+        into: &mut [u8],
+        timeout: Option<Duration>,
+    ) -> Result<Option<usize>, Error> {
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+        let ready = poll(&mut [PollFd::new(&self.file, PollFlags::IN)], timeout.as_ref());
+        let read = match ready {
+            Ok(0) => return Ok(None),
+            Ok(_) => self.file.read(into),
+            Err(error) => Err(error.into()),
+        };
+        match read {
+            Ok(n) => Ok(Some(n)),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(unreadable(&self.name, &error)),
+        }
+    }
+
+    /// Reads the next bytes of an input that is needed as a whole. Waits for them, and returns 0 at
+    /// the end.
+    ///
+    /// # Errors
+    /// Returns an error if the input cannot be read, or is a device without an end.
+    pub fn read(&mut self, into: &mut [u8]) -> Result<usize, Error> {
+        loop {
+            match self.read_within(into, None)? {
+                Some(n) if n > 0 && self.is_endless() => {
+                    let hint = "`head -c SIZE` copies the part that you need into a file";
+                    let message = format!("{} is a device without an end", shown(&self.name));
+                    return Err(Error::new(message, hint));
+                }
+                Some(n) => return Ok(n),
+                None => {}
+            }
+        }
+    }
+
+    /// Reads an input until its end, or until more than `max` bytes were read.
+    ///
+    /// # Errors
+    /// Returns an error in the cases of [`OpenInput::read`].
+    pub fn read_all(mut self, max: u64) -> Result<Vec<u8>, Error> {
+        let (mut content, mut piece) = (Vec::new(), vec![0; PIECE_BYTES]);
+        while content.len() as u64 <= max {
+            match self.read(&mut piece)? {
+                0 => break,
+                n => content.extend_from_slice(&piece[..n]),
+            }
+        }
+        Ok(content)
+    }
+
+    /// Adds the input to a job in preparation, so that it can be read several times. A file remains
+    /// where it is. Anything else is copied into the home, and may have at most `max` bytes.
+    ///
+    /// # Errors
+    /// Returns an error if the input cannot be read, is too long or endless, or if the disk of the
+    /// home is full.
+    pub fn store(
+        mut self,
+        max: u64,
+        reporter: &Reporter,
+        home: &Storage,
+        draft: &mut Draft,
+    ) -> Result<StoredInput, Error> {
+        if let Some(len) = self.file_len().map_err(|error| unreadable(&self.name, &error))? {
+            let file = Arc::new(self.file);
+            let number = draft.file(Path::new(&self.name), Arc::clone(&file));
+            let number = number.map_err(|error| unreadable(&self.name, &error))?;
+            return Ok(StoredInput { number, file, len, is_copy: false });
+        }
+        let not_stored = |error| not_stored(home.dir(), &error);
+        let (number, file) = draft.scratch().map_err(not_stored)?;
+        let (mut len, mut reported) = (0, FIRST_REPORT_BYTES);
+        let mut piece = vec![0; PIECE_BYTES];
+        loop {
+            let n = self.read(&mut piece)?;
+            if n == 0 {
+                (&*file).rewind().map_err(not_stored)?;
+                return Ok(StoredInput { number, file, len, is_copy: true });
+            }
+            len += n as u64;
+            if len > max {
+                let message = format!("{} has more than {max} bytes", shown(&self.name));
+                return Err(Error::new(message, "cut it into several files"));
+            }
+            (&*file).write_all(&piece[..n]).map_err(not_stored)?;
+            if len >= reported {
+                self.report(len, reporter);
+                reported *= REPORT_FACTOR;
+            }
+        }
+    }
+
+    /// Returns the length of an input that can be read again at its path. Returns `None` for an
+    /// input that must be copied. This includes files whose length the system does not know, as in
+    /// `/proc` and `/sys`.
+    fn file_len(&self) -> io::Result<Option<u64>> {
+        let about = self.file.metadata()?;
+        if !about.is_file() || self.name == "-" {
+            return Ok(None);
+        }
+        let len = about.len();
+        let is_right = match len.checked_sub(1) {
+            Some(last) => self.file.read_at(&mut [0], last)? == 1,
+            None => self.file.read_at(&mut [0], 0)? == 0,
+        };
+        Ok(is_right.then_some(len))
+    }
+
+    /// True if the input is a device that may have no end, such as `/dev/zero`.
+    fn is_endless(&self) -> bool {
+        let is_device = |about: fs::Metadata| about.file_type().is_char_device();
+        self.file.metadata().is_ok_and(is_device) && !self.is_terminal()
+    }
+
+    /// Tells the user that a long input is being copied.
+    fn report(&self, len: u64, reporter: &Reporter) {
+        let shown = shown(&self.name);
+        let message = format!(
+            "essaim: reading {shown}: {} so far; the job starts when all of it is here",
+            size(len)
+        );
+        reporter.report(message, "reading", json!({ "from": shown, "bytes": len }));
+    }
+}
+
+/// Checks that a file has not become shorter while it was read. `read` is the number of bytes read,
+/// and `len` is the earlier length of the file.
+///
+/// # Errors
+/// Returns an error if the file has become shorter.
+pub fn check_length(name: &OsStr, read: u64, len: u64) -> Result<(), Error> {
+    if read >= len {
+        return Ok(());
+    }
+    let message =
+        format!("{} has become shorter while it was read: {read} of {len} bytes", shown(name));
+    Err(Error::new(message, "run the command again when no program changes the file"))
+}
+
+/// Returns the name of an input for use in messages.
+pub fn shown(name: &OsStr) -> String {
+    if name == "-" { "standard input".to_owned() } else { Path::new(name).display().to_string() }
+}
+
+/// Returns the name of an input file for its program, which finds its input in a file with this
+/// name. No path leads out of the program's root folder, so the name begins after the last `..`.
+pub fn name_for_program(name: &OsStr) -> Cow<'_, str> {
+    let begin = |name: &str| match name.rfind("/../") {
+        Some(at) => at + "/../".len(),
+        None if name.starts_with("../") => "../".len(),
+        None => 0,
+    };
+    match name.to_string_lossy() {
+        Cow::Borrowed(name) => Cow::Borrowed(&name[begin(name)..]),
+        Cow::Owned(name) => Cow::Owned(name[begin(&name)..].to_owned()),
+    }
+}
+
+/// Returns the error for an input that cannot be read.
+pub fn unreadable(name: &OsStr, error: &io::Error) -> Error {
+    let hint = match Errno::from_io_error(error) {
+        Some(Errno::ACCESS | Errno::PERM) => "check its permissions",
+        Some(Errno::MFILE | Errno::NFILE) => "raise `ulimit -n`",
+        _ => "check that it can be read to its end",
+    };
+    Error::new(format!("cannot read {}: {error}", shown(name)), hint)
+}
+
+/// Returns the error for a job that could not be stored on the disk.
+pub fn not_stored(home: &Path, error: &io::Error) -> Error {
+    let hint = "make room, or choose another disk with --home DIR";
+    Error::new(format!("cannot keep the job in {}: {error}", home.display()), hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_an_input_does_not_lead_out_of_the_root_folder() {
+        for (name, inside) in [
+            ("photos/bee.jpg", "photos/bee.jpg"),
+            ("/home/bee.jpg", "/home/bee.jpg"),
+            ("../photos/bee.jpg", "photos/bee.jpg"),
+            ("../../bee.jpg", "bee.jpg"),
+            ("a/../../b/bee..jpg", "b/bee..jpg"),
+            ("-", "-"),
+        ] {
+            assert_eq!(name_for_program(OsStr::new(name)), inside);
+        }
+    }
+}

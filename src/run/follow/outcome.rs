@@ -1,0 +1,245 @@
+//! Outcome of a run: success, or an error with a hint on how to continue.
+
+use std::path::{Path, PathBuf};
+
+use coordinator_free::message::Reason;
+use essaim_jobs::{Diagnostic, JobId};
+use serde_json::{Value, json};
+
+use super::Stop;
+use crate::node::End;
+use crate::report::format::{count, size};
+use crate::report::{Error, ErrorKind, Reporter};
+use crate::run::delays::Delays;
+use crate::run::output::{OutputError, not_folded};
+use crate::run::segments::Segments;
+use crate::service::Service;
+
+/// Checks that all jobs of a run have succeeded, and that the output has been written.
+///
+/// # Errors
+/// Returns an error if a job is incomplete, or if its output could not be written.
+pub fn check(
+    segments: &mut Segments,
+    written: Result<(), OutputError>,
+    failure: Option<Error>,
+    service: &Service,
+) -> Result<(), Stop> {
+    match (segments.reason(), written) {
+        // The list of the failed chunks is the error of a run without any output.
+        (Some(Reason::Done), Ok(()) | Err(OutputError::AllFailed)) => {
+            segments.take_trouble().map_or(Ok(()), |trouble| Err(Stop::Over(trouble)))
+        }
+        (_, Err(OutputError::Failed(fail))) => Err(Stop::Over(fail)),
+        (_, Err(OutputError::NotFolded(note))) => {
+            Err(Stop::NotFolded(not_folded(&note), note.into()))
+        }
+        (_, Err(OutputError::Lost(_))) => Err(Stop::Left(left(segments, service))),
+        (_, Err(OutputError::Refused(fail))) => Err(Stop::Left(to_be_written(fail, segments))),
+        (_, Err(OutputError::Full(message))) => Err(Stop::Left(needs_space(message, segments))),
+        (None, _) => Err(Stop::Left(left(segments, service))),
+        (Some(Reason::Done), Err(OutputError::JobEnded))
+            if failure.is_none() && segments.are_left() =>
+        {
+            Err(Stop::Left(left(segments, service)))
+        }
+        (Some(Reason::Done), Err(OutputError::JobEnded)) => {
+            Err(Stop::Over(failure.unwrap_or_else(|| ended_early(Reason::Failed))))
+        }
+        (Some(reason), _) => Err(Stop::Over(failure.unwrap_or_else(|| ended_early(reason)))),
+    }
+}
+
+/// Returns the error for a job that was cancelled, or that failed for an unknown reason.
+pub fn ended_early(reason: Reason) -> Error {
+    match reason {
+        Reason::Cancelled => {
+            Error::new("the job was cancelled", "run it again").of_kind(ErrorKind::Interrupted)
+        }
+        Reason::Done | Reason::Failed => {
+            Error::new("the job failed", "run it again with --verbose to see more")
+        }
+    }
+}
+
+/// Returns the message printed after the first Ctrl-C, as text and as JSON fields. If nobody
+/// goes on with the jobs, there is no text: the command ends at once, and its error says all.
+pub fn leaving(segments: &Segments, service: &Service) -> (Option<String>, Value) {
+    let jobs: Vec<String> = segments.jobs().map(|job| job.id.to_string()).collect();
+    let message = match &jobs[..] {
+        [] => Some("essaim: nothing more is read; a second Ctrl-C ends it at once".to_owned()),
+        _ if service.node().is_none() => Some(format!(
+            "essaim: leaving {} to your running node; until this command ends, a second Ctrl-C \
+             cancels it",
+            names(segments)
+        )),
+        _ if !segments.have_peers(service.me()) => None,
+        _ => Some(format!(
+            "essaim: leaving {} to its peers, with all that they need; until this command ends, a \
+             second Ctrl-C cancels it",
+            names(segments)
+        )),
+    };
+    let fields = match &jobs[..] {
+        [job] if !segments.is_streamed() => json!({ "job": job }),
+        _ => json!({ "jobs": jobs }),
+    };
+    (message, fields)
+}
+
+/// Lists the identifiers of the unfinished jobs, such as `job a` or `jobs a and b`.
+fn names(segments: &Segments) -> String {
+    let names: Vec<String> = segments.jobs().map(|job| job.id.short()).collect();
+    format!("job{} {}", if names.len() == 1 { "" } else { "s" }, names.join(" and "))
+}
+
+/// Lists the `essaim attach` commands that continue the unfinished jobs. They are in the order of
+/// the input.
+fn attach_commands(segments: &Segments) -> String {
+    let commands = segments.jobs().map(|job| format!("`essaim attach {}`", job.id.short()));
+    commands.collect::<Vec<_>>().join(", then ")
+}
+
+/// Returns the error to report if this node leaves unfinished jobs behind.
+fn left(segments: &Segments, service: &Service) -> Error {
+    let total = segments.open_total();
+    if let Some(trouble) = total.trouble {
+        return needs_space(trouble, segments);
+    }
+    let unread = if segments.is_partial() { "the rest of the input was not read" } else { "" };
+    let Some(first) = segments.jobs().next() else {
+        let message = format!("stopped: {unread}");
+        return Error::new(message, "what was read is done").of_kind(ErrorKind::Interrupted);
+    };
+    let (sealed, chunks) = (total.progress.sealed, total.progress.chunks);
+    let of = count(u64::from(chunks), "chunk");
+    let attach = attach_commands(segments);
+    if segments.have_ended() && total.handed.is_none() && sealed == chunks {
+        let message =
+            format!("stopped: all {of} of {} are here, and not folded yet", names(segments));
+        return Error::new(message, format!("{attach} folds them, here"))
+            .of_kind(ErrorKind::Interrupted);
+    }
+    let cancel: Vec<String> =
+        segments.jobs().map(|job| format!("`essaim cancel {}`", job.id.short())).collect();
+    let cancel = cancel.join(", ");
+    let unread = if unread.is_empty() { String::new() } else { format!("; {unread}") };
+    let here = format!("{}: {sealed} of {of} are here", names(segments));
+    let (message, hint) = if segments.are_released() {
+        (
+            format!("detached from {here}; your running node goes on{unread}"),
+            format!("{attach} gets the rest, {cancel} ends it"),
+        )
+    } else if total.handed.is_some() {
+        let elsewhere = elsewhere(&total, &key_file(service, first.id));
+        (
+            format!("detached from {here}; {}{unread}", handover(&total)),
+            format!("{attach} gets the rest, {cancel} ends it{elsewhere}"),
+        )
+    } else {
+        (
+            format!("interrupted {here}; no other machine works on it{unread}"),
+            format!("{attach} continues it, {cancel} deletes it"),
+        )
+    };
+    Error::new(message, hint).of_kind(ErrorKind::Interrupted)
+}
+
+/// Returns the error for a command that ends before its jobs were handed over to their peers.
+pub fn cut_short(segments: &Segments) -> Error {
+    let attach = segments.jobs().map(|job| format!("`essaim attach {}` goes on", job.id.short()));
+    let hint = attach.collect::<Vec<_>>().join("\n");
+    let message = "stopped at once: the peers may not have all that they need";
+    Error::new(message, hint).of_kind(ErrorKind::Interrupted)
+}
+
+/// Returns the error for a node that has ended without leaving its jobs.
+pub fn node_ended(segments: &Segments) -> Error {
+    let hint = format!("{} goes on: {}", attach_commands(segments), loss(segments));
+    Error::new(format!("the node of {} has ended", names(segments)), hint)
+}
+
+/// Returns the error for a job that is to be detached, but on which no peer works.
+pub fn no_worker(job: JobId, delays: &Delays) -> Error {
+    let id = job.short();
+    let message = format!("no peer works on job {id}: it stands still{}", delays.as_rest());
+    let hint =
+        format!("`essaim join` on another machine lends one; `essaim attach {id}` runs it here");
+    Error::new(message, hint)
+}
+
+/// Reports that a job was handed over to its peers, or has ended already. `key` is the path of the
+/// author's key.
+pub fn report_detached(reporter: &Reporter, id: JobId, end: &End, key: &Path) {
+    if end.reason.is_some() {
+        let hint = format!("`essaim attach {}` gets the output", id.short());
+        let message = format!("essaim: job {} has ended already", id.short());
+        return reporter.report(Diagnostic::new(message, hint), "ended", json!({}));
+    }
+    let hint = format!("`essaim attach {}` gets the output{}", id.short(), elsewhere(end, key));
+    let message = format!("essaim: detached from job {}; {}", id.short(), handover(end));
+    let handed = end.handed.unwrap_or_default();
+    let fields = json!({
+        "job": id.to_string(),
+        "blobs": handed.blobs,
+        "bytes": handed.bytes,
+        "lonely": handed.lonely,
+    });
+    reporter.report(Diagnostic::new(message, hint), "detached", fields);
+}
+
+/// Returns the path of the file with the key of a job's author.
+pub fn key_file(service: &Service, job: JobId) -> PathBuf {
+    crate::store::author_key_file(service.home().dir(), job)
+}
+
+/// Describes the state of a job left unfinished by this node.
+fn handover(end: &End) -> String {
+    match end.handed {
+        None => "no other machine works on it: it stands still until you attach".into(),
+        Some(handed) if handed.lonely > 0 => format!(
+            "its peers go on, but {} could not be copied to two of them",
+            count(handed.lonely, "file")
+        ),
+        Some(handed) => {
+            format!("its peers go on, and keep {} for it", size(handed.bytes))
+        }
+    }
+}
+
+/// Returns a hint on how to continue the job on another machine. The hint is empty if no peer keeps
+/// the job. `key` is the path of the author's key.
+fn elsewhere(end: &End, key: &Path) -> String {
+    let key = key.display();
+    let hint = || format!("\non another machine: the same with --key FILE, a copy of {key}");
+    end.handed.map_or_else(String::new, |_| hint())
+}
+
+/// Returns the error for a file that cannot be written to its place. `reason` names the file.
+fn to_be_written(reason: Error, segments: &Segments) -> Error {
+    if segments.jobs().next().is_none() {
+        return reason;
+    }
+    let (message, hint) = reason.parts();
+    let attach = attach_commands(segments);
+    Error::new(message, format!("{hint}; then {attach} goes on: nothing is lost"))
+}
+
+/// Says what the user loses if a run stops now.
+fn loss(segments: &Segments) -> &'static str {
+    if segments.is_partial() {
+        "the part of the input that was not read is to be given again"
+    } else {
+        "nothing is lost"
+    }
+}
+
+/// Returns the error for a full disk.
+fn needs_space(message: String, segments: &Segments) -> Error {
+    let lost = loss(segments);
+    let hint = match segments.jobs().next() {
+        Some(_) => format!("make room, then {} goes on: {lost}", attach_commands(segments)),
+        None => "make room, and give the input again: what was folded is lost".to_owned(),
+    };
+    Error::new(message, hint)
+}

@@ -1,0 +1,196 @@
+//! Summary of a run: the work done by each peer, and the work that had to be repeated.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use essaim_jobs::{IntervalSet, NodeId};
+use serde_json::{Map, Value, json};
+
+use crate::node::{Bottleneck, End};
+use crate::report::format::count;
+use crate::report::labels::peer_label;
+use coordinator_free::Checks;
+
+/// Maximum number of peers named in the summary.
+const MAX_NAMED: usize = 8;
+
+/// Statistics of a run, collected for the summary at its end.
+#[derive(Default)]
+pub struct Summary {
+    /// Peers that stopped responding during the run.
+    pub lost: Vec<LostPeer>,
+    /// Numbers of the failed chunks that were tried again, in the whole run.
+    pub retried: IntervalSet,
+    /// Number of failures of chunks that combine outputs. These chunks were tried again.
+    pub retried_combines: u64,
+    /// Number of chunks used to combine the outputs of other chunks.
+    pub combined: u32,
+    /// True if no results of other machines were to be checked.
+    pub trusts_all: bool,
+    /// Limit of the speed of the run's last job, if that is known.
+    pub bottleneck: Option<Bottleneck>,
+}
+
+/// Peer that stopped responding during a run.
+pub struct LostPeer {
+    /// Identifier of the peer.
+    pub peer: NodeId,
+    /// Number of this peer's waiting chunks that were taken over by other peers.
+    pub held: u64,
+    /// Number of chunks that were run again because this peer had stopped responding.
+    pub rerun: u64,
+}
+
+impl LostPeer {
+    /// Returns the JSON fields for a peer that stopped responding.
+    pub fn fields(&self) -> Value {
+        json!({ "peer": self.peer.to_string(), "held": self.held, "rerun": self.rerun })
+    }
+}
+
+impl Summary {
+    /// Removes chunks from those that were tried again, because they failed in the end.
+    pub fn without(self, failed: &IntervalSet) -> Summary {
+        Summary { retried: self.retried.difference(failed), ..self }
+    }
+
+    /// Formats the summary of a run as a few lines of text. The failed chunks are listed elsewhere.
+    pub fn text(&self, end: &End, me: NodeId, took: Duration) -> String {
+        let (chunks, failed) = (end.progress.chunks, end.progress.given_up);
+        let chunks = match count(chunks.into(), "chunk") {
+            all if failed == 0 => all,
+            all => format!("{} of {all} done", chunks.saturating_sub(failed)),
+        };
+        let mut text = format!("essaim: {chunks} in {:.2} s", took.as_secs_f64());
+        if failed < end.progress.chunks {
+            text.push_str(&format!(", {}", workers(end, me)));
+        }
+        if self.combined > 0 {
+            text.push_str(&format!(", combined in {}", count(self.combined.into(), "chunk")));
+        }
+        if let Some(bottleneck) = &self.bottleneck {
+            text.push_str(&format!("\n  {bottleneck}"));
+        }
+        if let Some(checks) = checks(&end.progress.checks, end.progress.chunks) {
+            text.push_str(&format!("\n  {checks}"));
+        }
+        if self.trusts_all && end.progress.by.keys().any(|node| *node != me) {
+            text.push_str("\n  results of other machines were not checked (--trust own)");
+        }
+        for LostPeer { peer, held, rerun } in &self.lost {
+            let rerun = count(*rerun, "chunk");
+            let peer = peer_label(peer);
+            text.push_str(&format!(
+                "\n  peer {peer} was lost: {rerun} run again, {held} taken over"
+            ));
+        }
+        let retried = self.retried.len() + self.retried_combines;
+        if retried > 0 {
+            let retried = count(retried, "chunk");
+            text.push_str(&format!("\n  {retried} failed at first, and passed when tried again"));
+        }
+        if end.progress.lost_files {
+            text.push_str(
+                "\n  on some chunks, the program printed nothing, but wrote files: they are lost\
+                 \n  hint: --out-file and --collect keep files; it can also write to /dev/stdout",
+            );
+        }
+        text
+    }
+
+    /// Returns the summary of a run as JSON fields. `job_took` is the time since the job was
+    /// submitted.
+    pub fn fields(&self, end: &End, me: NodeId, took: Duration, job_took: Duration) -> Value {
+        let by: Map<_, _> = end
+            .progress
+            .by
+            .iter()
+            .map(|(node, chunks)| (node.to_string(), json!(chunks)))
+            .collect();
+        let lost: Vec<_> = self.lost.iter().map(LostPeer::fields).collect();
+        json!({
+            "chunks": end.progress.chunks,
+            "seconds": took.as_secs_f64(),
+            "job_seconds": job_took.as_secs_f64(),
+            "by": by,
+            "reused": reused(end),
+            "failed": end.progress.given_up,
+            "me": me.to_string(),
+            "lost": lost,
+            "retried": self.retried.len() + self.retried_combines,
+            "combined": self.combined,
+            "bottleneck": self.bottleneck,
+            "checked": end.progress.checks.checked,
+            "run_again": end.progress.checks.again,
+            "unchecked": end.progress.checks.unchecked,
+            "lost_files": end.progress.lost_files,
+            "wrong_peers": end.progress.checks.wrong_peers,
+            "messages_out": end.traffic.messages_out,
+            "bytes_out": end.traffic.bytes_out,
+            "messages_in": end.traffic.messages_in,
+            "bytes_in": end.traffic.bytes_in,
+        })
+    }
+}
+
+/// Describes the checks of peers' results: their number, their cost, and the errors found. Returns
+/// `None` if nothing was checked.
+fn checks(checks: &Checks, chunks: u32) -> Option<String> {
+    let Checks { checked, again, unchecked, held: _, wrong_peers } = *checks;
+    let mut parts = Vec::new();
+    if checked > 0 {
+        parts.push(format!("{checked} checked"));
+    }
+    if wrong_peers > 0 {
+        parts.push(format!("{} with wrong results found", count(wrong_peers, "peer")));
+    }
+    if again > 0 {
+        parts.push(format!("{} run again", count(again, "chunk")));
+    }
+    if checked + again > 0 {
+        let more = 100.0 * (checked + again) as f64 / f64::from(chunks.max(1));
+        parts.push(format!("+{more:.0} % work"));
+    }
+    if unchecked > 0 {
+        parts.push(format!(
+            "{} unchecked, because only one peer was there (with --cpus 1, this machine checks)",
+            count(unchecked, "output")
+        ));
+    }
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// Lists the peers that worked on a run, and how many chunks each of them ran.
+fn workers(end: &End, me: NodeId) -> String {
+    let mut others: Vec<_> = end.progress.by.iter().filter(|(node, _)| **node != me).collect();
+    others.sort_by_key(|(_, chunks)| Reverse(**chunks));
+    let mut names: Vec<String> =
+        others.iter().map(|(node, chunks)| format!("{} {chunks}", peer_label(node))).collect();
+    if names.len() > MAX_NAMED {
+        let more = names.split_off(MAX_NAMED - 1).len();
+        names.push(format!("{more} more"));
+    }
+    let own = end.progress.by.get(&me).copied().unwrap_or(0);
+    let reused = reused(end);
+    let mut text = match (names.len(), own) {
+        (0, 0) if reused > 0 => "none of them run again".to_owned(),
+        (0, _) if reused > 0 => format!("by this machine: {own}"),
+        (0, _) => "all by this machine".to_owned(),
+        (_, 0) => format!("by {}: {}", count(others.len() as u64, "peer"), names.join(", ")),
+        _ => format!(
+            "by {} and this machine: {}, this machine {own}",
+            count(others.len() as u64, "peer"),
+            names.join(", ")
+        ),
+    };
+    if reused > 0 && reused < end.progress.chunks.saturating_sub(end.progress.given_up) {
+        text.push_str(&format!(", run before {reused}"));
+    }
+    text
+}
+
+/// Returns the number of chunks whose results were taken from an earlier job.
+fn reused(end: &End) -> u32 {
+    let run = end.progress.by.values().sum::<u32>() + end.progress.given_up;
+    end.progress.sealed.saturating_sub(run)
+}

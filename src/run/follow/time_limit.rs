@@ -1,0 +1,42 @@
+//! Limit on the real time of a whole run (`--wall`).
+
+use std::time::{Duration, Instant};
+
+use crate::node::Progress;
+use crate::report::format::{count, exact_duration};
+use crate::report::{Error, ErrorKind};
+
+/// Limit on the real time of a whole run (`--wall`).
+#[derive(Clone, Copy, Debug)]
+pub struct TimeLimit {
+    /// Time at which the user started the command.
+    pub began: Instant,
+    /// Maximum time from the start of the command to the end of the run.
+    pub limit: Duration,
+    /// True if finished chunks are not run again when the user repeats the command.
+    pub keeps_results: bool,
+}
+
+impl TimeLimit {
+    /// True if the time is over.
+    pub fn is_over(&self) -> bool {
+        self.began.elapsed() >= self.limit
+    }
+
+    /// Returns the error for a run that was stopped with the given progress.
+    pub fn error(&self, progress: &Progress) -> Error {
+        let message = format!(
+            "the job was stopped after {}, its time limit (--wall): {} of {} are done",
+            exact_duration(self.limit),
+            progress.sealed,
+            count(progress.chunks.into(), "chunk")
+        );
+        let hint = if self.keeps_results {
+            "to continue it, run the same command again, with a longer --wall: finished chunks are \
+             not run again"
+        } else {
+            "allow more time with --wall"
+        };
+        Error::new(message, hint).of_kind(ErrorKind::TimedOut)
+    }
+}

@@ -1,0 +1,132 @@
+//! Creates chunks from lists of values, from whole files, and from ranges of integers.
+
+use std::ffi::{OsStr, OsString};
+use std::io::Read;
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+use essaim_jobs::bounds::{self, TooLong};
+use essaim_jobs::split::{self, InputSize, Parameters};
+use essaim_jobs::{BlobRef, FileName};
+use serde_json::json;
+
+use super::method::check_arguments;
+use super::{InputCutter, MAX_CHUNK_BYTES, split_failed};
+use crate::report::Error;
+use crate::run::files::{
+    StoredInput, check_length, name_for_program, not_stored, shown, unreadable,
+};
+use crate::run::trial::{SizeChoice, SizeQuery};
+
+impl InputCutter<'_> {
+    /// Creates one chunk for each combination of values, or for several if `-N` requests it.
+    pub(super) fn values(&mut self, parameters: &Parameters) -> Result<SizeChoice, Error> {
+        for (chunk, input) in parameters.inputs().map_err(|e| split_failed(&e))?.enumerate() {
+            if chunk == 0 {
+                self.report_file(&input);
+            }
+            self.push_inline(&input)?;
+        }
+        Ok(match NonZeroU64::new(parameters.per_chunk()) {
+            Some(several) if several.get() > 1 => {
+                SizeChoice::requested("by value", "values", several)
+            }
+            _ => SizeChoice::determined("one per value"),
+        })
+    }
+
+    /// Tells the user if an argument of the program is the name of a file that the program does not
+    /// get. `input` contains the values of one chunk.
+    fn report_file(&self, input: &[u8]) {
+        let spec = &self.trial.spec;
+        if spec.values == 0 || !spec.data.files().is_empty() {
+            return;
+        }
+        let mut values = input.split(|byte| *byte == b'\t').map(OsStr::from_bytes);
+        if let Some(file) = values.find(|value| Path::new(value).is_file()) {
+            let message = format!(
+                "essaim: {} is a file, and the program gets only its name; to send the file, too, \
+                 write it before `--`, and add --per-file",
+                shown(file)
+            );
+            self.reporter.report(message, "name-only", json!({ "file": shown(file) }));
+        }
+    }
+
+    /// Creates one chunk from each input file.
+    pub(super) fn per_file(&mut self, names: &[OsString]) -> Result<SizeChoice, Error> {
+        split::check_count(names.len() as u64).map_err(|e| split_failed(&e))?;
+        for name in names {
+            let StoredInput { number, file, len, .. } = self.store(name, MAX_CHUNK_BYTES)?;
+            let unreadable = |error| unreadable(name, &error);
+            let shown = shown(name);
+            split::check_file(&shown, len, MAX_CHUNK_BYTES).map_err(|e| split_failed(&e))?;
+            self.draft.name(&Path::new(name).file_name().unwrap_or(name).to_string_lossy());
+            let argument = self.file_argument(name)?;
+            let mut content = Vec::new();
+            (&*file)
+                .take(bounds::INLINE_INPUT as u64 + 1)
+                .read_to_end(&mut content)
+                .map_err(unreadable)?;
+            if content.len() <= bounds::INLINE_INPUT && argument.is_none() {
+                check_length(name, content.len() as u64, len)?;
+                self.push_inline(&content)?;
+                continue;
+            }
+            let rest = (&*file).take(MAX_CHUNK_BYTES + 1 - content.len() as u64);
+            let blob = BlobRef::of_reader(content.as_slice().chain(rest)).map_err(unreadable)?;
+            check_length(name, blob.len, len)?;
+            split::check_file(&shown, blob.len, MAX_CHUNK_BYTES).map_err(|e| split_failed(&e))?;
+            let added = match argument {
+                Some(argument) => self.draft.push_file(argument, blob, number),
+                None => self.draft.push_blob(blob, number, 0),
+            };
+            added.map_err(|error| not_stored(self.home.dir(), &error))?;
+        }
+        Ok(SizeChoice::determined("one per file"))
+    }
+
+    /// Returns the name of an input file if it replaces placeholders in the program's arguments, or
+    /// in the names of output files.
+    fn file_argument(&self, name: &OsStr) -> Result<Option<FileName>, Error> {
+        let spec = &self.trial.spec;
+        if spec.values == 0 {
+            return Ok(None);
+        }
+        let argument =
+            name_for_program(name).into_owned().try_into().map_err(|error: TooLong| {
+                let hint = "change to the folder of the files, or leave out the placeholders";
+                Error::of(&error, hint).in_context(shown(name)).wrong_use()
+            })?;
+        check_arguments(&spec.argv, spec.values, name.as_bytes(), self.draft.chunks() as u32)?;
+        Ok(Some(argument))
+    }
+
+    /// Splits a range of integers into chunks of `block` integers each. Without a requested number,
+    /// a trial run determines it.
+    pub(super) fn range(
+        &mut self,
+        range: Range<u64>,
+        block: Option<NonZeroU64>,
+    ) -> Result<SizeChoice, Error> {
+        let size = match block {
+            Some(block) => SizeChoice::requested("by range", "integers", block),
+            None => {
+                let total = range.end - range.start;
+                let key = String::from("range");
+                let (method, unit) = ("by range", "integers");
+                let query = SizeQuery { method, key, unit, total, file: None };
+                self.trial.size(query, InputSize::range(total), |at, len| {
+                    let piece = range.start + at..range.start + at + len;
+                    Ok(Some((split::range_input(&piece).into(), len)))
+                })?
+            }
+        };
+        let block = size.block.unwrap_or(NonZeroU64::MIN);
+        let mut pieces = split::split_range(range, block).map_err(|e| split_failed(&e))?;
+        pieces.try_for_each(|piece| self.push_inline(&split::range_input(&piece)))?;
+        Ok(size)
+    }
+}

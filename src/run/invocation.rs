@@ -1,0 +1,256 @@
+//! Program to run, with its arguments and data files. A Python script is replaced by its
+//! interpreter.
+
+use std::collections::BTreeSet;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use essaim_jobs::bounds;
+use essaim_jobs::placeholder::{has_placeholder, without_values};
+use essaim_jobs::split::{List, Source, parameter_lists};
+
+use super::files::{check, metadata};
+use super::input::{Method, file_names};
+use super::{program, writes};
+use crate::build;
+use crate::report::format::is_command_line;
+use crate::report::{Error, Reporter};
+use crate::run::options::{DataOption, OutputOptions, RunOptions, is_dash};
+use crate::run::used_files::{Purpose, UsedFiles};
+use crate::store::Home;
+
+/// File name of the Python interpreter in essaim's data folder.
+const INTERPRETER: &str = "python.wasm";
+/// Files and folders with the source code of a Rust program, in its folder.
+const CRATE: [&str; 4] = ["Cargo.toml", "Cargo.lock", "build.rs", "src"];
+/// Hint for an input file that does not exist.
+const NO_INPUT: &str = "INPUT is a file, `-` for standard input, or a range such as 0..1000; the \
+                        program's own arguments go after `--`";
+/// Hint for an input file that is in the list of `--files-from`, but does not exist.
+const NO_LISTED_INPUT: &str =
+    "the names in the list of --files-from are relative to the current folder";
+/// Hint for a data file that does not exist.
+const NO_DATA: &str = "--data takes a file or folder on this machine, as FILE or NAME=FILE";
+
+/// Program to run, with its arguments, its data files, and the method for splitting its input.
+#[derive(Debug)]
+pub struct Invocation {
+    /// Program to run: a WebAssembly file, or the folder of a Rust program.
+    pub program: PathBuf,
+    /// Name of the Python script, if the program is a Python interpreter.
+    pub script: Option<String>,
+    /// Arguments of the program.
+    pub args: Vec<String>,
+    /// Files that the program may read.
+    pub data: Vec<DataOption>,
+    /// Names of the input files; an empty list means standard input.
+    pub files: Vec<OsString>,
+    /// Method for splitting the input into chunks.
+    pub(super) method: Method,
+    /// Options of the run.
+    pub options: RunOptions,
+    pub reporter: Reporter,
+    /// Times at which the run was requested, and at which its program was built.
+    pub began: (Instant, Instant),
+    /// Files and folders that the run reads. The name `-` stands for standard input.
+    pub sources: Vec<(Purpose, PathBuf)>,
+    /// Files that no file of a chunk may replace.
+    pub used: UsedFiles,
+}
+
+impl Invocation {
+    /// Determines the program, its arguments and its files from the run options. Reads the files
+    /// that list values or names, and no other input.
+    ///
+    /// # Errors
+    /// Returns an error if options contradict one another, if values cannot be read or do not fit
+    /// the arguments, if a file does not exist, if a script has no interpreter, or if an output
+    /// would replace a file that the run uses, or cannot be written.
+    pub fn new(options: RunOptions, reporter: Reporter) -> Result<Invocation, Error> {
+        let began = Instant::now();
+        check_program(&options.program)?;
+        check_words(&options)?;
+        check_destination(&options.output)?;
+        let method = Method::of(&options.input, &options.args)?;
+        let (files, hint) = match &options.input.files_from {
+            Some(list) => (file_names(list, options.input.null)?, NO_LISTED_INPUT),
+            None => (options.input.files.clone(), NO_INPUT),
+        };
+        if method.reads_files() {
+            files.iter().filter(|name| *name != "-").try_for_each(|name| check(name, hint))?;
+        }
+        for data in &options.data {
+            metadata(data.file.as_os_str(), NO_DATA)?;
+        }
+        let mut invocation = Invocation {
+            program: options.program.clone(),
+            script: None,
+            args: arguments(&options.args, &method)?,
+            data: options.data.clone(),
+            files,
+            method,
+            options: options.clone(),
+            reporter,
+            began: (began, began),
+            sources: Vec::new(),
+            used: UsedFiles::default(),
+        };
+        if is_script(&options.program) && !program::is_folder(&options.program)? {
+            invocation.interpret(options.python.as_deref())?;
+        }
+        let sources = invocation.list_sources(&options);
+        if is_command_line(&options.command) && sources.iter().any(|(_, path)| is_dash(path)) {
+            // The ellipsis stands for the file that was standard input.
+            invocation.options.command += " < …";
+        }
+        // If two chunks of a text have different files, all have.
+        let used =
+            writes::check_run(&options, &sources, (&invocation.method, &invocation.files), 2)?;
+        Ok(Invocation { sources, used, ..invocation })
+    }
+
+    /// Lists the files and folders that the run reads.
+    fn list_sources(&self, options: &RunOptions) -> Vec<(Purpose, PathBuf)> {
+        let mut sources = Vec::new();
+        if self.program.is_dir() {
+            sources.extend(CRATE.map(|name| (Purpose::Program, self.program.join(name))));
+        } else {
+            sources.push((Purpose::Program, self.program.clone()));
+        }
+        if self.script.is_some() {
+            sources.push((Purpose::Program, options.program.clone()));
+        }
+        sources.extend(options.data.iter().map(|data| (Purpose::Data, data.file.clone())));
+        sources.extend(options.input.files_from.iter().map(|list| (Purpose::List, list.into())));
+        let words = options.input.values.iter().flatten().map(|word| word.as_encoded_bytes());
+        for List { source, .. } in parameter_lists(words).unwrap_or_default() {
+            if let Source::File(list) = source {
+                sources.push((Purpose::List, OsStr::from_bytes(list).into()));
+            }
+        }
+        if self.method.reads_files() {
+            sources.extend(self.files.iter().map(|name| (Purpose::Input, name.into())));
+            sources.extend(self.files.is_empty().then(|| (Purpose::Input, "-".into())));
+        }
+        sources
+    }
+
+    /// Builds the program if its path is the folder of a Rust program.
+    ///
+    /// # Errors
+    /// Returns an error if the program does not exist, or does not build.
+    pub async fn build(mut self) -> Result<Invocation, Error> {
+        self.program = program::find(&self.reporter, &self.program, self.options.simd).await?;
+        self.began.1 = Instant::now();
+        Ok(self)
+    }
+
+    /// Replaces a Python script with the Python interpreter as the program to run. The script
+    /// becomes a data file and an argument.
+    fn interpret(&mut self, python: Option<&Path>) -> Result<(), Error> {
+        let script = self.program.clone();
+        let name = script.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        self.program = interpreter(&script, python)?;
+        // Bytecode that Python writes to a file (without `-B`) is lost at the end of each chunk.
+        self.args.splice(0..0, ["-B".to_owned(), format!("/{name}")]);
+        self.script = Some(build::name(&script));
+        self.data.push(DataOption { name: Some(name), file: script });
+        Ok(())
+    }
+}
+
+/// Checks that the program is a path, and not a command for a shell, as GNU parallel takes it.
+fn check_program(program: &Path) -> Result<(), Error> {
+    let text = program.to_string_lossy();
+    if program.exists() || !text.contains(char::is_whitespace) {
+        return Ok(());
+    }
+    let hint = "PROGRAM is one file, and no shell runs it; the program's own arguments go after \
+                `--`, as in `essaim run prog.wasm -- {} ::: 1 2`";
+    Err(Error::new(format!("there is no program `{text}`"), hint).wrong_use())
+}
+
+/// Checks that a job may have the program's arguments and environment variables.
+fn check_words(options: &RunOptions) -> Result<(), Error> {
+    let RunOptions { args, env, .. } = options;
+    let wrong = |message: String, hint| Err(Error::new(message, hint).wrong_use());
+    for (words, number, most) in
+        [("arguments", args.len(), bounds::ARGV), ("environment variables", env.len(), bounds::ENV)]
+    {
+        if number > most {
+            let message = format!("there are {number} {words}, and at most {most} are allowed");
+            return wrong(message, "put them into a file, and name the file with --data");
+        }
+    }
+    let values = env.iter().flat_map(|(name, value)| [name, value]);
+    if let Some(long) = args.iter().chain(values).find(|word| word.len() > bounds::ARG_BYTES) {
+        let (len, most) = (long.len(), bounds::ARG_BYTES);
+        let message = format!(
+            "an argument or environment variable has {len} bytes, and at most {most} are allowed"
+        );
+        return wrong(message, "put it into a file, and name the file with --data");
+    }
+    let mut names = BTreeSet::new();
+    match env.iter().map(|(name, _)| name).find(|name| !names.insert(*name)) {
+        Some(name) => {
+            let message = format!("there are two values for the environment variable {name}");
+            wrong(message, "give --env once for each variable")
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the arguments of the program. Placeholders stay in them only if the chunks have values.
+fn arguments(args: &[String], method: &Method) -> Result<Vec<String>, Error> {
+    if method.has_values() {
+        return Ok(args.to_vec());
+    }
+    let plain = args.iter().map(|arg| without_values(arg)).collect::<Result<_, _>>();
+    plain.map_err(|error| Error::new(&error, error.hint()).wrong_use())
+}
+
+/// Checks that the file or folder for the outputs has no placeholder in its name. All chunks share
+/// it, so nothing would replace the placeholder.
+fn check_destination(output: &OutputOptions) -> Result<(), Error> {
+    let paths = [&output.file, &output.folder];
+    let mut names = paths.into_iter().flatten().filter_map(|path| path.to_str());
+    match names.find(|name| has_placeholder(name)) {
+        Some(name) => {
+            let message = format!(
+                "`{name}` has a placeholder, but is the name for the outputs of all chunks"
+            );
+            let hint = "--results DIR writes a file for each chunk, and names it after the value";
+            Err(Error::new(message, hint).wrong_use())
+        }
+        None => Ok(()),
+    }
+}
+
+/// True if the program has the name of a Python script.
+fn is_script(program: &Path) -> bool {
+    program.extension().is_some_and(|extension| extension == "py")
+}
+
+/// Returns the Python interpreter given with `--python`, or else the one in essaim's data folder.
+fn interpreter(script: &Path, python: Option<&Path>) -> Result<PathBuf, Error> {
+    let own = Home::root().ok().map(|root| root.join(INTERPRETER));
+    let place = own
+        .as_ref()
+        .map_or_else(String::new, |own| format!(", or put the file at {}", own.display()));
+    let found = python.map(Path::to_owned).or(own).filter(|python| python.is_file());
+    found.ok_or_else(|| {
+        let named = python.map_or_else(String::new, |python| format!(" at {}", python.display()));
+        let message = format!(
+            "{} is a Python script, and there is no Python{named} to run it",
+            script.display()
+        );
+        let hint = format!(
+            "get a CPython compiled to WebAssembly (wasm32-wasip1) with its library in it, and \
+             name it with --python \
+             FILE or ESSAIM_PYTHON{place}\nexamples/languages/README.md says where to get one"
+        );
+        Error::new(message, hint)
+    })
+}

@@ -1,0 +1,232 @@
+//! All options of a run, after the settings and the defaults have completed its spec.
+
+use std::ffi::{OsStr, OsString};
+use std::num::NonZeroU64;
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust};
+use regex::bytes::Regex;
+
+/// Default maximum time that other machines keep a job while its author is offline.
+const DEFAULT_KEEP: Duration = Duration::from_secs(7 * 86_400);
+
+/// Options for running a program on the swarm.
+#[derive(Clone, Debug)]
+pub struct RunOptions {
+    /// Program to run: a WebAssembly file, a Python script, or the folder of a Rust program.
+    pub program: PathBuf,
+    /// Python interpreter for running a Python script: CPython compiled to WebAssembly. `None`
+    /// selects `python.wasm` in essaim's data folder.
+    pub python: Option<PathBuf>,
+    /// True if the folder of a Rust program is built with vector instructions (SIMD).
+    pub simd: bool,
+    /// Name that the program gets as its `argv[0]`. `None` selects the name of the program's file.
+    pub arg0: Option<String>,
+    /// Arguments of the program. Placeholders such as `{}` are replaced by the input values.
+    pub args: Vec<String>,
+    /// Exported function of the program to call for each chunk. `None` means its main function.
+    pub invoke: Option<String>,
+    /// Environment variables of the program.
+    pub env: Vec<(String, String)>,
+    /// Files that the program can read on every machine.
+    pub data: Vec<DataOption>,
+    /// Files written by the program that are kept for each chunk.
+    pub out_files: Vec<OutFile>,
+    /// Input of the program, and how to split it into chunks.
+    pub input: InputOptions,
+    /// Limits on the time, memory and output of the program for each chunk.
+    pub limits: Limits,
+    /// Maximum real time of the whole job, from the start of the command; `None` means no limit.
+    pub wall: Option<Duration>,
+    /// True if floating-point results must be identical on all types of processors.
+    pub strict: bool,
+    /// Exit statuses of the program that count as success.
+    pub ok: ExitStatuses,
+    /// Rule for checking results from other machines. It has no effect if `copies` is above 1.
+    pub trust: Trust,
+    /// Number of machines that run each chunk and must return identical outputs.
+    pub copies: u8,
+    /// Maximum number of times that a failed chunk is run again.
+    pub retries: u32,
+    /// Rule for stopping the job when chunks fail.
+    pub halt: Halt,
+    /// Place where the outputs are combined into one result. With `None`, outputs are combined only
+    /// if the program has a function for it.
+    pub reduce: Option<ReducePlace>,
+    /// True if all outputs are printed one after another instead of being combined into one result.
+    pub no_reduce: bool,
+    /// True if the command should resume an unfinished job with the same program and input.
+    pub resume: bool,
+    /// True if the command exits after other machines have taken over the job.
+    pub detach: bool,
+    /// Maximum time that other machines keep the job while this machine is offline.
+    pub keep: Duration,
+    /// True if results of earlier jobs are reused (result cache).
+    pub cache: bool,
+    /// True if the command only prints how the input would be split, without running the job.
+    pub dry_run: bool,
+    /// Destination of the job's outputs.
+    pub output: OutputOptions,
+    /// Command line that repeats the run, or else the name of its door. The job keeps it.
+    pub command: String,
+}
+
+impl RunOptions {
+    /// Returns the options that a manifest contains, for a job that does not fold its outputs.
+    #[must_use]
+    pub fn of_job(&self) -> JobOptions {
+        let RunOptions { limits, strict, ok, trust, copies, retries, halt, .. } = *self;
+        let (reduces, keep_seconds) = (false, self.keep.as_secs().try_into().unwrap_or(u32::MAX));
+        JobOptions { limits, strict, ok, trust, copies, retries, halt, reduces, keep_seconds }
+    }
+
+    /// Returns the default options for running a program.
+    pub fn new(program: PathBuf) -> RunOptions {
+        RunOptions {
+            program,
+            python: None,
+            simd: true,
+            arg0: None,
+            args: Vec::new(),
+            invoke: None,
+            env: Vec::new(),
+            data: Vec::new(),
+            out_files: Vec::new(),
+            input: InputOptions::default(),
+            limits: Limits::default(),
+            wall: None,
+            strict: false,
+            ok: ExitStatuses::default(),
+            trust: Trust::default(),
+            copies: 1,
+            retries: 1,
+            halt: Halt::default(),
+            reduce: None,
+            no_reduce: false,
+            resume: false,
+            detach: false,
+            keep: DEFAULT_KEEP,
+            cache: true,
+            dry_run: false,
+            output: OutputOptions::default(),
+            command: String::new(),
+        }
+    }
+}
+
+/// Input of a program, and how to split it into chunks.
+#[derive(Clone, Debug, Default)]
+pub struct InputOptions {
+    /// Input files; an empty list means standard input. The name `-` also stands for standard
+    /// input. A single entry can be a range of integers instead of a file.
+    pub files: Vec<OsString>,
+    /// List with the names of the input files, given instead of `files`. The name `-` stands for
+    /// standard input.
+    pub files_from: Option<OsString>,
+    /// True if the entries of lists of names or values end with a zero byte instead of a line end.
+    pub null: bool,
+    /// Input values from the command line, in the syntax of GNU parallel (`::: 1 2 3`).
+    pub values: Option<Vec<OsString>>,
+    /// Separator of the columns in each input value.
+    pub column_separator: Option<Regex>,
+    /// Number of input values per chunk; `None` means one.
+    pub values_per_chunk: Option<NonZeroU64>,
+    /// Range of integers to use as the input, such as `0..1000`.
+    pub range: Option<Range<u64>>,
+    /// True if each input file becomes one chunk.
+    pub per_file: bool,
+    /// Requested chunk size in bytes; for a range, the number of integers per chunk.
+    pub block: Option<NonZeroU64>,
+    /// Requested number of lines or records per chunk.
+    pub lines: Option<NonZeroU64>,
+    /// Length of each record in the input, in bytes.
+    pub record_bytes: Option<NonZeroU64>,
+    /// Delimiter that marks the end of each record in the input.
+    pub delimiter: Option<Vec<u8>>,
+}
+
+/// Destination of a job's outputs.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OutputOptions {
+    /// True if outputs are printed as soon as they arrive, instead of in the order of the input.
+    pub unordered: bool,
+    /// True if the user has asked for the order of the input, although it is the default.
+    pub keep_order: bool,
+    /// True if each line of the output begins with the value or the name of the chunk's input.
+    pub tag: bool,
+    /// File for the outputs of all chunks; `None` and `-` mean standard output.
+    pub file: Option<PathBuf>,
+    /// Folder for writing each chunk's output to a separate file.
+    pub folder: Option<PathBuf>,
+    /// Log file with one line per finished chunk, in the format of GNU parallel's job log. The name
+    /// `-` stands for standard output.
+    pub job_log: Option<PathBuf>,
+    /// True if the lines are added to those that the log has already.
+    pub appends_log: bool,
+    /// True if the outputs and the output files only stay in the home, where a door reads them.
+    pub is_kept: bool,
+}
+
+/// True if a path is `-`, which stands for standard input or standard output.
+pub fn is_dash(path: &Path) -> bool {
+    path.as_os_str() == "-"
+}
+
+impl OutputOptions {
+    /// True if the outputs go to standard output.
+    pub fn is_printed(&self) -> bool {
+        !self.is_kept && self.folder.is_none() && self.file.as_deref().is_none_or(is_dash)
+    }
+
+    /// True if the outputs of the chunks can be combined into one result. Otherwise each output is
+    /// wanted by itself.
+    pub fn can_fold(&self) -> bool {
+        self.folder.is_none() && !self.tag
+    }
+}
+
+/// Place where the outputs of a job are combined into one result.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReducePlace {
+    /// This machine combines the outputs. If there are many large outputs, all machines combine
+    /// groups of them first.
+    #[default]
+    Auto,
+    /// All machines combine groups of outputs, and then this machine combines the results.
+    Swarm,
+    /// This machine combines all outputs alone.
+    Here,
+}
+
+/// File that the program can read on every machine, as given with `--data`.
+#[derive(Clone, Debug)]
+pub struct DataOption {
+    /// Name of the file as seen by the program. `None` means that the file keeps its own name.
+    pub name: Option<String>,
+    /// Path of the file on this machine.
+    pub file: PathBuf,
+}
+
+impl DataOption {
+    /// Parses the value of `--data`, which is `FILE` or `NAME=FILE`.
+    ///
+    /// # Errors
+    /// Returns an error if the text has an `=`, but no name or no file beside it.
+    pub fn parse(value: OsString) -> Result<DataOption, String> {
+        let bytes = value.as_bytes();
+        let sign = bytes.iter().position(|byte| *byte == b'=');
+        let Some(sign) = sign.filter(|_| !Path::new(&value).exists()) else {
+            return Ok(DataOption { name: None, file: value.into() });
+        };
+        match (str::from_utf8(&bytes[..sign]), &bytes[sign + 1..]) {
+            (Ok(name), file) if !name.is_empty() && !file.is_empty() => {
+                let file = OsStr::from_bytes(file).into();
+                Ok(DataOption { name: Some(name.to_owned()), file })
+            }
+            _ => Err("write it as FILE or NAME=FILE".to_owned()),
+        }
+    }
+}

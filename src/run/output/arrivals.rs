@@ -1,0 +1,169 @@
+//! Handles each output as soon as it arrives, in whatever order the outputs are printed. The job
+//! log gets a line, output files are written, and standard error is shown if the user wants to see
+//! it.
+
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::thread::{Builder, JoinHandle};
+use std::{io, iter};
+
+use serde_json::json;
+
+use super::files::ChunkFiles;
+use super::job_log::JobLog;
+use super::{OutputError, unreadable};
+use crate::node::{ChunkLabels, Lost, Segment};
+use crate::report::{Error, Reporter};
+use crate::store::SealedOutput;
+
+/// Thread that handles the outputs as they arrive. Dropping the sender ends it. The sender waits
+/// until the thread has handled all earlier segments; `None` only waits.
+pub type Thread = (JoinHandle<Result<(), OutputError>>, SyncSender<Option<Segment>>);
+
+/// Work to be done for each output that arrives.
+pub struct Arrivals {
+    /// Log with one line per chunk, if there is one.
+    pub log: Option<JobLog>,
+    /// Writer of output files, if they go to the paths that the user has chosen for them.
+    pub out_files: Option<ChunkFiles>,
+    /// Settings for messages. With `--verbose`, standard error is shown.
+    pub reporter: Reporter,
+    /// First error that can concern a single chunk, such as a wrong output. The files of the others
+    /// are written nevertheless, and the error is returned at the end.
+    pub failure: Option<Error>,
+}
+
+impl Arrivals {
+    /// Starts the thread that handles the outputs. Returns `None` if there is nothing to do.
+    ///
+    /// # Errors
+    /// Returns an error if the thread cannot be started.
+    pub fn start(mut self) -> Result<Option<Thread>, OutputError> {
+        if self.log.is_none() && self.out_files.is_none() && !self.reporter.0.wants().stderr {
+            return Ok(None);
+        }
+        let (sender, segments) = sync_channel::<Option<Segment>>(0);
+        let follow = move || {
+            segments.iter().flatten().try_for_each(|segment| self.follow(&segment))?;
+            self.failure.map_or(Ok(()), |fail| Err(OutputError::Failed(fail)))
+        };
+        match Builder::new().name("arrivals".to_owned()).spawn(follow) {
+            Ok(thread) => Ok(Some((thread, sender))),
+            Err(error) => Err(no_thread(&error)),
+        }
+    }
+
+    /// Handles the outputs of a job. Returns when the job has no more outputs.
+    fn follow(&mut self, segment: &Segment) -> Result<(), OutputError> {
+        let mut labels = ChunkLabels::new(segment.clone());
+        for nth in 0..segment.manifest.chunks as usize {
+            if !segment.outputs.has_nth(nth) {
+                self.flush()?;
+            }
+            let Some((chunk, sealed)) = segment.outputs.wait_nth(nth) else { break };
+            let handled = self.handle(segment, &mut labels, chunk, &sealed);
+            self.postpone(handled)?;
+        }
+        let logged = self.log.as_mut().map_or(Ok(()), |log| log.add_fatal(segment, &mut labels));
+        self.postpone(logged)?;
+        self.flush()
+    }
+
+    /// Writes all lines of the log to its file.
+    fn flush(&mut self) -> Result<(), OutputError> {
+        let flushed = self.log.as_mut().map_or(Ok(()), JobLog::flush);
+        self.postpone(flushed)
+    }
+
+    /// Keeps an error that can concern a single chunk for the end. Returns any other error.
+    fn postpone(&mut self, done: Result<(), OutputError>) -> Result<(), OutputError> {
+        match done {
+            Err(OutputError::Failed(fail)) => {
+                self.failure.get_or_insert(fail);
+                Ok(())
+            }
+            done => done,
+        }
+    }
+
+    /// Handles the output of a chunk.
+    fn handle(
+        &mut self,
+        segment: &Segment,
+        labels: &mut ChunkLabels,
+        chunk: u32,
+        sealed: &SealedOutput,
+    ) -> Result<(), OutputError> {
+        if let Some(log) = &mut self.log {
+            log.add(segment, chunk, sealed, labels)?;
+        }
+        if self.reporter.0.wants().stderr {
+            self.show(labels, chunk, &sealed.stderr());
+        }
+        if let Some(to) = self.out_files.as_ref().filter(|_| !sealed.failed) {
+            let files = sealed.written().map_err(|e| unreadable(&e))?.files;
+            to.write_out_files(segment, labels, chunk, &files)?;
+        }
+        Ok(())
+    }
+
+    /// Shows the end of a chunk's standard error. Each line begins as the lines of the output do
+    /// with `--tag`.
+    fn show(&self, labels: &mut ChunkLabels, chunk: u32, stderr: &str) {
+        if stderr.is_empty() {
+            return;
+        }
+        let (number, tag) = (labels.number(chunk), labels.tag(chunk));
+        let tag = String::from_utf8_lossy(&tag);
+        for line in stderr.lines() {
+            let fields = json!({ "chunk": number, "input": tag, "line": line });
+            self.reporter.report(format!("{tag}\t{line}"), "stderr", fields);
+        }
+    }
+}
+
+/// Passes the segments of a run on, and also sends them to the thread behind `sender`. If this
+/// thread has failed, the other segments are lost: nothing would handle their outputs.
+pub fn in_step<T: Clone + Send + 'static>(
+    sender: Option<SyncSender<Option<T>>>,
+    mut segments: impl Iterator<Item = T> + Send + 'static,
+) -> impl Iterator<Item = Result<T, Lost>> + Send + 'static {
+    let send = move |segment| {
+        sender.as_ref().map_or(Ok(()), |sender| sender.send(segment).map_err(|_| Lost))
+    };
+    iter::from_fn(move || {
+        // A segment can be deleted as soon as the next one is requested.
+        if send(None).is_err() {
+            return Some(Err(Lost));
+        }
+        let segment = segments.next()?;
+        Some(send(Some(segment.clone())).map(|()| segment))
+    })
+}
+
+/// Returns the error for a thread that cannot be started.
+pub fn no_thread(error: &io::Error) -> OutputError {
+    OutputError::Failed(Error::no_thread(error))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn no_segment_is_requested_before_the_last_one_is_handled() {
+        let (sender, segments) = sync_channel::<Option<u32>>(0);
+        // This thread fails at the second segment.
+        let thread = thread::spawn(move || segments.iter().flatten().find(|number| *number == 2));
+        let requested = Arc::new(AtomicU32::new(0));
+        let counter = Arc::clone(&requested);
+        let endless = iter::from_fn(move || Some(1 + counter.fetch_add(1, Relaxed)));
+        let passed_on: Vec<_> = in_step(Some(sender), endless).take(3).collect();
+        assert_eq!(passed_on, [Ok(1), Ok(2), Err(Lost)]);
+        assert_eq!(requested.load(Relaxed), 2);
+        assert_eq!(thread.join().unwrap(), Some(2));
+    }
+}

@@ -1,0 +1,231 @@
+//! Writes the files of a job to this machine. A file appears only when it is complete, and a file
+//! that has the same content already stays as it is.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use essaim_jobs::archive::malformed;
+use essaim_jobs::manifest::Arg;
+use essaim_jobs::output::archive_path;
+use essaim_jobs::{OutFile, bounds};
+
+use super::sink::new_beside;
+use super::{OutputError, copy, not_written, unreadable};
+use crate::blob::{Blob, PIECE};
+use crate::node::{ChunkLabels, Segment};
+use crate::report::Error;
+use crate::run::used_files::UsedFiles;
+
+/// Checks that files can be written into a folder. The folder must exist.
+///
+/// # Errors
+/// Returns an error if the folder refuses a file.
+pub fn check_folder(folder: &Path) -> Result<(), Error> {
+    new_beside(&folder.join("any")).map(drop).map_err(|error| {
+        let message = format!("cannot write into {}: {error}", folder.display());
+        Error::new(message, "choose another folder for the files that the program writes")
+    })
+}
+
+/// Checks that a new file can have a path, or can replace the file with this path. Folders, devices
+/// and pipes are not replaced. A pipe is not even opened, because that could block.
+///
+/// # Errors
+/// Returns an error if something else has this path, or if a name in the path is too long.
+pub fn check_place(path: &Path) -> Result<(), Error> {
+    let (shown, most) = (path.display(), bounds::NAME_BYTES);
+    if path.iter().any(|name| name.len() > most) {
+        let message = format!("a name in {shown} has more than {most} bytes");
+        return Err(Error::new(message, "{#} stands for the number of the chunk, which is short"));
+    }
+    if fs::metadata(path).is_ok_and(|about| !about.is_file()) {
+        let message = format!("{shown} is there already, and is no file");
+        return Err(Error::new(message, "move it to another place"));
+    }
+    Ok(())
+}
+
+/// Writer of the files of single chunks. A worker or a stream may name files that were not known
+/// before the job, so each file is checked again before it is replaced.
+#[derive(Clone, Debug, Default)]
+pub struct ChunkFiles {
+    /// Files that the command uses in other ways.
+    pub used: Arc<UsedFiles>,
+    /// Folder at which the paths of `--out-file` and `--collect` begin.
+    pub base: PathBuf,
+}
+
+impl ChunkFiles {
+    /// Writes the files of a chunk to the paths that the user has chosen with `--out-file` and
+    /// `--collect`. `files` are all files in the output of the chunk, with their paths.
+    pub fn write_out_files(
+        &self,
+        segment: &Segment,
+        labels: &mut ChunkLabels,
+        chunk: u32,
+        files: &[(String, Blob)],
+    ) -> Result<(), OutputError> {
+        for OutFile { path, destination } in &segment.manifest.out_files {
+            let Some(destination) = destination else { continue };
+            let mut replace = |path: &Arg| {
+                let replaced = labels.replace_in_path(chunk, path.as_str());
+                replaced.map_err(|error| OutputError::Failed(Error::new(&error, error.hint())))
+            };
+            let (path, destination) = (replace(path)?, replace(destination)?);
+            // A value can end with a slash, but the name of a file cannot.
+            let destination: PathBuf = self.base.join(destination).components().collect();
+            let inside = archive_path(&path);
+            if !path.ends_with('/') {
+                let found = files.iter().find(|(path, _)| *path == inside);
+                let (_, file) = found.ok_or_else(|| unreadable(&malformed()))?;
+                self.write(&destination, file)?;
+                continue;
+            }
+            let folder = if inside.is_empty() { inside } else { inside + "/" };
+            for (path, file) in files {
+                if let Some(rest) = path.strip_prefix(&folder) {
+                    self.write_inside(&destination, rest, file)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a file into a folder. The machine that has run the chunk has chosen `path`, which
+    /// begins at this folder. Therefore the path may not lead through a link, out of the folder.
+    pub fn write_inside(
+        &self,
+        folder: &Path,
+        path: &str,
+        content: &Blob,
+    ) -> Result<(), OutputError> {
+        let path = folder.join(path);
+        let mut above = path.ancestors().skip(1).take_while(|above| *above != folder);
+        if let Some(link) = above.find(|above| above.is_symlink()) {
+            let message = format!("{} is a link, and would lead to another folder", link.display());
+            return Err(OutputError::Refused(Error::new(message, "move it to another place")));
+        }
+        self.write(&path, content)
+    }
+
+    /// Writes a file, unless it has the same content already. Creates the folders that contain it.
+    pub fn write(&self, path: &Path, content: &Blob) -> Result<(), OutputError> {
+        self.check_unused(path)?;
+        check_place(path).map_err(OutputError::Refused)?;
+        replace(path, content).map_err(|error| match error {
+            OutputError::Failed(fail) => OutputError::Refused(fail.in_context(path.display())),
+            other => other,
+        })
+    }
+
+    /// Removes a file, if there is one. A folder stays.
+    pub fn remove(&self, path: &Path) -> Result<(), OutputError> {
+        if !fs::symlink_metadata(path).is_ok_and(|_| !path.is_dir()) {
+            return Ok(());
+        }
+        self.check_unused(path)?;
+        fs::remove_file(path).map_err(|error| {
+            let message = format!("cannot remove {}: {error}", path.display());
+            OutputError::Refused(Error::new(message, "move it to another place"))
+        })
+    }
+
+    fn check_unused(&self, path: &Path) -> Result<(), OutputError> {
+        let hint = "choose a new folder for the files of all chunks with the option --results DIR";
+        self.used.check(path).map_err(|fail| OutputError::Refused(Error::new(fail.parts().0, hint)))
+    }
+}
+
+fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
+    if has_content(path, content)? {
+        return Ok(());
+    }
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder).map_err(not_written)?;
+    }
+    let mut file = new_beside(path).map_err(not_written)?;
+    copy(content, &mut file)?;
+    file.persist(path).map(drop).map_err(|error| not_written(error.error))
+}
+
+/// True if the file exists and has exactly the given content.
+fn has_content(path: &Path, bytes: &Blob) -> Result<bool, OutputError> {
+    let Ok(mut file) = File::open(path) else { return Ok(false) };
+    if !file.metadata().is_ok_and(|metadata| metadata.len() == bytes.len()) {
+        return Ok(false);
+    }
+    let (mut at, mut found) = (0, Vec::new());
+    while at < bytes.len() {
+        let piece = bytes.read(at, PIECE).map_err(|e| unreadable(&e))?;
+        found.resize(piece.len(), 0);
+        if file.read_exact(&mut found).is_err() || found != *piece {
+            return Ok(false);
+        }
+        at += piece.len() as u64;
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::{PermissionsExt, symlink};
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    fn content(text: &'static str) -> Blob {
+        Blob::Memory(text.into())
+    }
+
+    /// True if a file was not written, and the job should stay on this machine.
+    fn is_refused(written: Result<(), OutputError>) -> bool {
+        matches!(written, Err(OutputError::Refused(_)))
+    }
+
+    #[test]
+    fn only_a_file_is_replaced_and_keeps_its_permissions() {
+        let dir = tempfile::tempdir().unwrap();
+        let [file, socket] = ["file", "socket"].map(|name| dir.path().join(name));
+        fs::write(&file, "old").unwrap();
+        fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
+        assert!(ChunkFiles::default().write(&file, &content("new")).is_ok());
+        assert_eq!(fs::read(&file).unwrap(), b"new");
+        assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+
+        let _listener = UnixListener::bind(&socket).unwrap();
+        for other in [dir.path(), &socket, &file.join("inside"), &dir.path().join("x".repeat(256))]
+        {
+            assert!(
+                is_refused(ChunkFiles::default().write(other, &content("new"))),
+                "{}",
+                other.display()
+            );
+        }
+        assert!(fs::metadata(&socket).is_ok_and(|about| !about.is_file()));
+    }
+
+    #[test]
+    fn a_path_from_another_machine_does_not_leave_the_folder_through_a_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let [out, other] = ["out", "other"].map(|name| dir.path().join(name));
+        for folder in [&out, &other] {
+            fs::create_dir(folder).unwrap();
+        }
+        fs::write(other.join("file"), "other").unwrap();
+        symlink(&other, out.join("folder")).unwrap();
+        symlink(other.join("file"), out.join("file")).unwrap();
+        assert!(is_refused(ChunkFiles::default().write_inside(
+            &out,
+            "folder/new/file",
+            &content("new")
+        )));
+        assert!(ChunkFiles::default().write_inside(&out, "file", &content("new")).is_ok());
+        assert!(ChunkFiles::default().write_inside(&out, "a/b/file", &content("new")).is_ok());
+        assert_eq!(fs::read(out.join("file")).unwrap(), b"new");
+        assert_eq!(fs::read(other.join("file")).unwrap(), b"other");
+        assert_eq!(fs::read_dir(&other).unwrap().count(), 1);
+    }
+}

@@ -1,0 +1,123 @@
+//! Writes each chunk's output to a separate file in a folder (`--results DIR`).
+//!
+//! The name of a file is the chunk's number, so that names sort as the chunks do, and the label of
+//! the chunk's input: `000007-0.25`, `000012-photo.jpg`. The message of a failed chunk is in a file
+//! with the extension `.err`, and the end of standard error in one with the extension `.stderr`. If
+//! the job has output files, the name is that of a folder with them, and what the program has
+//! printed is in a file with the extension `.stdout`.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use essaim_jobs::bounds;
+
+use super::files::ChunkFiles;
+use super::labels::Labels;
+use super::sink::new_beside;
+use super::{OutputError, unreadable};
+use crate::blob::Blob;
+use crate::node::Segment;
+use crate::report::Error;
+use crate::store::SealedOutput;
+
+/// Maximum length of the chunk label in a file name, in bytes. File systems allow 255 bytes for the
+/// whole name.
+const MAX_LABEL_BYTES: usize = 200;
+
+/// Folder with a separate file for each chunk's output.
+pub struct Folder {
+    dir: PathBuf,
+    files: ChunkFiles,
+    labels: Labels,
+}
+
+impl Folder {
+    /// Checks that the folder for the outputs can be written or created, and creates nothing.
+    ///
+    /// # Errors
+    /// Returns an error if the folder, or the nearest existing one above it, refuses a file.
+    pub fn check(dir: &Path) -> Result<(), Error> {
+        let existing = dir.ancestors().find(|above| above.exists()).unwrap_or(Path::new("."));
+        new_beside(&existing.join("any")).map(drop).map_err(|error| refused(dir, &error))
+    }
+
+    /// Opens the folder for the outputs, or creates it.
+    ///
+    /// # Errors
+    /// Returns an error if the folder cannot be created.
+    pub fn open(dir: &Path, files: ChunkFiles) -> Result<Folder, Error> {
+        fs::create_dir_all(dir).map_err(|error| refused(dir, &error))?;
+        Ok(Folder { dir: dir.to_owned(), files, labels: Labels::default() })
+    }
+
+    /// Writes the output of a chunk to the folder. Files with the same content stay as they are.
+    pub fn write(
+        &mut self,
+        segment: &Segment,
+        chunk: u32,
+        sealed: &SealedOutput,
+    ) -> Result<(), OutputError> {
+        let (label, files) = (self.labels.of(segment).of(chunk).name, &self.files);
+        let names = result_names(segment.number(chunk), label.as_deref());
+        let [plain, stdout, stderr, message] = names.map(|name| self.dir.join(name));
+        let has_files = !segment.manifest.out_files.is_empty();
+        let output = if has_files { &stdout } else { &plain };
+        if let Some(failure) = sealed.failure() {
+            let text = failure.diagnostic().indented(0);
+            files.write(&message, &Blob::Memory(text.into()))?;
+            return files.remove(output).and_then(|()| files.remove(&stderr));
+        }
+        let (printed, written) = (sealed.printed().map_err(|e| unreadable(&e))?, sealed.written());
+        if has_files {
+            // An earlier job without output files may have left a file with the name of the folder.
+            files.remove(&plain)?;
+            for (inside, file) in &written.as_ref().map_err(unreadable)?.files {
+                files.write_inside(&plain, inside, file)?;
+            }
+        }
+        files.remove(&message)?;
+        // An empty file would say nothing beside the others.
+        if has_files && printed.is_empty() {
+            files.remove(output)?;
+        } else {
+            files.write(output, &printed)?;
+        }
+        let errors = written.unwrap_or_default().stderr;
+        if errors.is_empty() {
+            files.remove(&stderr)
+        } else {
+            files.write(&stderr, &Blob::Memory(errors.into()))
+        }
+    }
+}
+
+fn refused(dir: &Path, error: &io::Error) -> Error {
+    let hint = "--results takes a folder that you can write to; it is created if it does not exist";
+    Error::new(format!("cannot write into {}: {error}", dir.display()), hint)
+}
+
+/// Returns all names that the files of a chunk can have: without an extension, and with `.stdout`,
+/// `.stderr` and `.err`. Each special character of the chunk's label becomes `_`.
+pub fn result_names(number: u32, label: Option<&str>) -> [String; 4] {
+    let mut name = format!("{number:06}");
+    if let Some(label) = label.filter(|label| !label.is_empty()) {
+        let is_plain = |c: char| c.is_alphanumeric() || ".,-+=@%~".contains(c);
+        let label = label.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
+        name = format!("{name}-{}", bounds::cut(label, MAX_LABEL_BYTES));
+    }
+    ["", ".stdout", ".stderr", ".err"].map(|extension| format!("{name}{extension}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_label_in_a_file_name_has_no_special_characters() {
+        let name = |label| result_names(7, Some(label))[0].clone();
+        assert_eq!(name("0..10"), "000007-0..10");
+        assert_eq!(name("a\tb c/../d*é"), "000007-a_b_c_.._d_é");
+        assert_eq!(name(""), "000007");
+    }
+}

@@ -1,0 +1,300 @@
+//! Log with one line per finished chunk (`--joblog FILE`), in the format of GNU parallel's job log.
+//!
+//! `JobRuntime` is processor time, the mean of a batch of chunks as its peer reports it, and
+//! `Starttime` is that time before the output arrived. An unknown time is `-`, which GNU parallel
+//! accepts. A job stores all that its lines contain, so a later command can write them again.
+
+use std::collections::HashSet;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Duration;
+
+use essaim_jobs::{FailureKind, FailureNote, NodeId, Resource, printable_line};
+
+use super::{OutputError, not_written};
+use crate::node::{ChunkLabel, ChunkLabels, Segment};
+use crate::report::format::size;
+use crate::report::labels::peer_label;
+use crate::report::{Error, Reporter};
+use crate::run::options::is_dash;
+use crate::run::used_files::check_writable;
+use crate::store::{ChunkTimes, SealedOutput};
+
+const HEADER: &str = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n";
+/// Maximum length of a line in an existing log, in bytes. GNU parallel logs whole command lines.
+const MAX_LINE_BYTES: u64 = 4 << 20;
+
+/// Job log, open for appending.
+pub struct JobLog {
+    file: BufWriter<Box<dyn Write + Send>>,
+    /// [`identity`] of each line that an earlier command may have written for the same job.
+    known: HashSet<blake3::Hash>,
+}
+
+/// Run of a chunk, as far as a line of the log describes it.
+struct Run {
+    chunk: u32,
+    worker: NodeId,
+    times: Option<ChunkTimes>,
+    /// Length of the output in bytes, or the failure.
+    result: Result<u64, FailureNote>,
+}
+
+impl JobLog {
+    /// Checks that a log can be written, and changes no file. If `is_continued`, an existing file
+    /// must be a log.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written, or is no log.
+    pub fn check(path: &Path, is_continued: bool) -> Result<(), Error> {
+        let is_read = is_continued && path.is_file();
+        let checked = check_writable(path)
+            .and_then(|()| if is_read { read(path, |_, _| {}).map(drop) } else { Ok(()) });
+        checked.map_err(|error| refused(path, &error))
+    }
+
+    /// Opens a job log for writing. `continued` is the number of the job's first chunk, if an
+    /// earlier command may have logged a part of the job.
+    ///
+    /// With `appends`, all lines of the file stay. Otherwise only those stay that earlier jobs of
+    /// the same stream have written.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written, or is no log.
+    pub fn open(
+        path: &Path,
+        appends: bool,
+        continued: Option<u32>,
+        reporter: &Reporter,
+    ) -> Result<JobLog, OutputError> {
+        JobLog::begin(path, appends, continued, reporter).map_err(|error| match error.kind() {
+            ErrorKind::StorageFull | ErrorKind::QuotaExceeded => failed(error),
+            _ => OutputError::Refused(refused(path, &error)),
+        })
+    }
+
+    fn begin(
+        path: &Path,
+        appends: bool,
+        continued: Option<u32>,
+        reporter: &Reporter,
+    ) -> io::Result<JobLog> {
+        let (mut known, mut kept, mut end) = (HashSet::new(), Vec::new(), 0);
+        let is_file = !is_dash(path) && path.is_file();
+        if is_file && appends {
+            end = read(path, |_, line| known.extend(continued.map(|_| identity(line))))?;
+        } else if let Some(before @ 1..) = continued.filter(|_| is_file) {
+            read(path, |seq, line| kept.extend(line.iter().filter(|_| seq <= before.into())))?;
+        }
+        let mut file: Box<dyn Write + Send> = if is_dash(path) {
+            reporter.0.output().map_err(|error| io::Error::other(error.parts().0))?.0
+        } else {
+            let file = File::options().append(true).create(true).open(path)?;
+            // An incomplete last line is removed. Other commands may be appending whole lines.
+            if is_file && (!appends || ends_within_line(path)?) {
+                file.set_len(end)?;
+            }
+            Box::new(file)
+        };
+        if end == 0 {
+            file.write_all(&[HEADER.as_bytes(), &kept].concat())?;
+        }
+        Ok(JobLog { file: BufWriter::new(file), known })
+    }
+
+    /// Adds the line of a finished chunk, unless the log has it already.
+    ///
+    /// # Errors
+    /// Returns an error if the log cannot be written.
+    pub fn add(
+        &mut self,
+        segment: &Segment,
+        chunk: u32,
+        sealed: &SealedOutput,
+        labels: &mut ChunkLabels,
+    ) -> Result<(), OutputError> {
+        let (times, result) = (segment.outputs.runs().times(chunk), sealed.failure());
+        let result = result.map_or(Ok(sealed.bytes.len()), Err);
+        self.write(segment, &Run { chunk, worker: sealed.worker, times, result }, labels)
+    }
+
+    /// Adds the line of the chunk whose failure has ended a job, if there is one.
+    ///
+    /// # Errors
+    /// Returns an error if the log cannot be written.
+    pub fn add_fatal(
+        &mut self,
+        segment: &Segment,
+        labels: &mut ChunkLabels,
+    ) -> Result<(), OutputError> {
+        let fatal = segment.outputs.runs().fatal();
+        let Some(fatal) = fatal.filter(|fatal| segment.outputs.get(fatal.chunk).is_none()) else {
+            return Ok(());
+        };
+        let times = Some(ChunkTimes { arrived: fatal.arrived, cpu: None });
+        let run = Run { chunk: fatal.chunk, worker: fatal.worker, times, result: Err(fatal.note) };
+        self.write(segment, &run, labels)
+    }
+
+    fn write(
+        &mut self,
+        segment: &Segment,
+        run: &Run,
+        labels: &mut ChunkLabels,
+    ) -> Result<(), OutputError> {
+        let line = line(segment, run, &labels.of(run.chunk));
+        if !self.known.is_empty() && self.known.contains(&identity(line.as_bytes())) {
+            return Ok(());
+        }
+        self.file.write_all(line.as_bytes()).map_err(failed)
+    }
+
+    /// Writes all lines to the file.
+    ///
+    /// # Errors
+    /// Returns an error if the log cannot be written.
+    pub fn flush(&mut self) -> Result<(), OutputError> {
+        self.file.flush().map_err(failed)
+    }
+}
+
+fn refused(path: &Path, error: &io::Error) -> Error {
+    let hint =
+        "--joblog takes a file that you can write to; a file to be continued must be such a log";
+    Error::new(format!("cannot write the log {}: {error}", path.display()), hint)
+}
+
+fn failed(error: io::Error) -> OutputError {
+    match not_written(error) {
+        OutputError::Full(_) => OutputError::Full("cannot write the log: the disk is full".into()),
+        other => other,
+    }
+}
+
+/// True if the last line of a file has no end.
+fn ends_within_line(path: &Path) -> io::Result<bool> {
+    let (file, mut last) = (File::open(path)?, [b'\n']);
+    file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
+    Ok(last != [b'\n'])
+}
+
+/// Calls `each` for the lines of a log with their `Seq`, and returns the position at which the last
+/// complete line ends. `parallel --joblog +FILE` writes logs without a heading.
+///
+/// # Errors
+/// Returns an error if the file is no log.
+fn read(path: &Path, mut each: impl FnMut(u64, &[u8])) -> io::Result<u64> {
+    let (mut reader, mut line, mut end) = (BufReader::new(File::open(path)?), Vec::new(), 0);
+    let other = || io::Error::new(ErrorKind::InvalidData, "the file is no log of a job");
+    while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line)? > 0
+        && line.ends_with(b"\n")
+    {
+        let columns: Vec<&[u8]> = line.splitn(9, |byte| *byte == b'\t').collect();
+        match str::from_utf8(columns[0]).ok().and_then(|seq| seq.parse().ok()) {
+            Some(seq) if columns.len() == 9 => each(seq, &line),
+            None if end == 0 && line == HEADER.as_bytes() => {}
+            _ => return Err(other()),
+        }
+        end += line.len() as u64;
+        line.clear();
+    }
+    // A short file of another kind must not be overwritten either.
+    let is_other = end == 0 && !HEADER.as_bytes().starts_with(&line);
+    if is_other || line.len() as u64 == MAX_LINE_BYTES { Err(other()) } else { Ok(end) }
+}
+
+/// Returns a hash of a line without its `Host`, which has the name of a machine only while the
+/// command knows it.
+fn identity(line: &[u8]) -> blake3::Hash {
+    let mut columns: Vec<&[u8]> = line.splitn(3, |byte| *byte == b'\t').collect();
+    columns.drain(1..columns.len().min(2));
+    blake3::hash(&columns.join(&b'\t'))
+}
+
+/// Returns `Exitval` and `Signal` for a failure. GNU parallel logs a job that it kills with -1 and
+/// the signal. So does this log for a program that has not ended by itself, with the signal that
+/// would have ended a native program in Linux.
+fn status(note: &FailureNote) -> (i32, u8) {
+    const ABRT: u8 = 6;
+    const KILL: u8 = 9;
+    const SEGV: u8 = 11;
+    const TERM: u8 = 15;
+    match (note.kind, note.limit.map(|limit| limit.resource)) {
+        // Older workers do not send the status, and no failure may look like a success.
+        (FailureKind::Exit, _) => (note.exit_status().filter(|it| *it != 0).unwrap_or(1), 0),
+        (FailureKind::Trap, _) => (-1, ABRT),
+        (FailureKind::StackOverflow, _) => (-1, SEGV),
+        (_, Some(Resource::Memory)) => (-1, KILL),
+        (FailureKind::Limit, _) => (-1, TERM),
+        _ => (-1, 0),
+    }
+}
+
+/// Describes the input of a chunk in one column: its value, its file name, or its length.
+fn input_column(label: &ChunkLabel) -> String {
+    match (&label.name, label.bytes) {
+        (Some(name), _) => printable_line(name),
+        (None, Some(bytes)) => format!("({})", size(bytes)),
+        (None, None) => String::new(),
+    }
+}
+
+fn line(segment: &Segment, run: &Run, label: &ChunkLabel) -> String {
+    let seconds = |time: Option<Duration>, digits: usize| {
+        time.map_or_else(|| "-".to_owned(), |time| format!("{:.digits$}", time.as_secs_f64()))
+    };
+    let cpu = run.times.and_then(|times| times.cpu);
+    let begun = run.times.map(|times| times.arrived.saturating_sub(cpu.unwrap_or_default()));
+    let (begun, took) = (seconds(begun, 3), seconds(cpu, 6));
+    let sent = label.bytes.map_or_else(|| "-".to_owned(), |bytes| bytes.to_string());
+    let (received, (exit, signal)) = match &run.result {
+        Ok(bytes) => (*bytes, (0, 0)),
+        Err(note) => (0, status(note)),
+    };
+    let (seq, host) = (u64::from(segment.number(run.chunk)) + 1, peer_label(&run.worker));
+    let (name, input) = (printable_line(segment.manifest.name.as_str()), input_column(label));
+    format!(
+        "{seq}\t{host}\t{begun}\t{took}\t{sent}\t{received}\t{exit}\t{signal}\t{name} {input}\n"
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn row(seq: u32) -> String {
+        format!("{seq}\t:\t-\t-\t0\t0\t0\t0\tx\n")
+    }
+
+    #[test]
+    fn a_log_keeps_the_complete_lines_that_the_job_does_not_write_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        let (one, four) = (row(1), row(4));
+        let opened = |before: &str, appends, continued| {
+            fs::write(&path, before).unwrap();
+            assert!(JobLog::open(&path, appends, continued, &Reporter::default()).is_ok());
+            fs::read_to_string(&path).unwrap()
+        };
+        let cut = format!("{HEADER}{four}{one}17");
+        assert_eq!(opened(&cut, true, None), format!("{HEADER}{four}{one}"));
+        assert_eq!(opened(&cut, false, Some(3)), format!("{HEADER}{one}"));
+        assert_eq!(opened(&cut, false, Some(0)), HEADER);
+        assert_eq!(opened(&cut, false, None), HEADER);
+        assert_eq!(opened(&one, true, None), one, "a log without a heading");
+        assert_eq!(opened("Seq\tHo", true, None), HEADER);
+        for other in ["something else\n", "short", "3\tx\n", &format!("{HEADER}{HEADER}")] {
+            fs::write(&path, other).unwrap();
+            assert!(JobLog::check(&path, true).is_err(), "{other:?}");
+            assert!(
+                JobLog::check(&path, false).is_ok()
+                    && JobLog::open(&path, true, None, &Reporter::default()).is_err()
+            );
+            assert_eq!(fs::read_to_string(&path).unwrap(), other, "the file is unchanged");
+        }
+    }
+}

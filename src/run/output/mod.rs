@@ -1,0 +1,418 @@
+//! Writes a job's outputs to standard output, a file or a folder. The outputs are written in
+//! order, as they arrive, or folded by the program itself.
+
+mod arrivals;
+mod files;
+mod fold;
+mod folder;
+mod job_log;
+mod labels;
+mod sink;
+
+use std::io::{self, BufWriter, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use essaim_jobs::manifest::Arg;
+use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
+use essaim_jobs::{FailureNote, OutFile, printable_line};
+use essaim_worker::{JobSpec, Program, StopFlag};
+use rustix::io::Errno;
+use serde_json::json;
+
+use self::arrivals::{Arrivals, in_step, no_thread};
+use self::files::ChunkFiles;
+use self::folder::Folder;
+use self::job_log::JobLog;
+use self::labels::{Labels, Tagger};
+use self::sink::Sink;
+use super::combine::Combiner;
+use super::segments::SegmentQueue;
+use crate::blob::{Blob, PIECE};
+use crate::node::{Fold, Lost, Ordered, Segment};
+use crate::report::{self, Error, Reporter};
+use crate::run::options::{OutputOptions, is_dash};
+use crate::run::used_files::{UsedFiles, full_path};
+use crate::store::{JobRow, SealedOutput};
+
+pub use self::files::{check_folder, check_place};
+pub use self::fold::{fold_failure, not_folded, note_of};
+pub use self::folder::result_names;
+
+/// Reason why the output of a job is incomplete.
+#[derive(Debug)]
+pub enum OutputError {
+    /// The job ended before all outputs had arrived. The reason is known to the follower of the
+    /// job.
+    JobEnded,
+    /// All chunks have failed, so there is nothing to write. A file for the output is unchanged.
+    AllFailed,
+    /// The output cannot be written because the disk is full.
+    Full(String),
+    /// The terminal that receives the output is gone, or its disk has failed. The outputs are still
+    /// stored on this machine.
+    Lost(Error),
+    /// A file cannot be written to its place. The outputs are still stored on this machine, so the
+    /// file can be written later.
+    Refused(Error),
+    /// The program has failed to fold the outputs into one result.
+    NotFolded(FailureNote),
+    /// Any other error on this machine, such as a failure to read an output, or a closed pipe.
+    Failed(Error),
+}
+
+/// Function that reads the outputs of a run's jobs as they become final. It has a thread of its
+/// own. The flag is set when its result is not wanted any more.
+pub type Reader = Box<dyn FnOnce(SegmentQueue, &StopFlag) -> Result<(), OutputError> + Send>;
+
+/// Settings for folding the outputs of all chunks into one result.
+pub struct Folding {
+    /// Program that folds the outputs into one result.
+    pub fold: Fold,
+    /// Combiner that merges outputs in the swarm before they are folded.
+    pub combiner: Option<Combiner>,
+}
+
+/// Destination of a job's outputs. No file is touched before [`write_outputs`] opens it.
+#[derive(Debug)]
+pub struct Destination {
+    reporter: Reporter,
+    options: OutputOptions,
+    /// True if output files are written to the paths that the user has chosen for them.
+    has_out_files: bool,
+    files: ChunkFiles,
+    /// Number of the job's first chunk, if an earlier command may have logged a part of the job.
+    continued: Option<u32>,
+}
+
+/// Order and destination for writing the outputs.
+enum Order {
+    ByNumber(Sink),
+    ByArrival(Sink),
+    Files(Folder),
+}
+
+impl Destination {
+    /// Creates the destination of a job's outputs.
+    ///
+    /// # Errors
+    /// Returns an error if the outputs are to be printed, and standard output is closed.
+    pub fn new(reporter: &Reporter, options: &OutputOptions) -> Result<Destination, Error> {
+        if options.is_printed() {
+            Sink::stdout(reporter)?;
+        }
+        let (options, files) = (options.clone(), ChunkFiles::default());
+        let reporter = reporter.clone();
+        Ok(Destination { reporter, options, has_out_files: false, files, continued: None })
+    }
+
+    /// Names the files that no file of a chunk may replace, and the folder at which the paths of
+    /// output files begin.
+    pub fn beside(self, used: Arc<UsedFiles>, base: PathBuf) -> Destination {
+        Destination { files: ChunkFiles { used, base }, ..self }
+    }
+
+    /// Continues the log of a job whose first chunk has the number `first_chunk`.
+    pub fn continuing(self, first_chunk: u32) -> Destination {
+        Destination { continued: Some(first_chunk), ..self }
+    }
+
+    /// Prepares the destination for the output files of the job.
+    ///
+    /// # Errors
+    /// Returns an error if there is no place for one of them.
+    pub fn with_out_files(mut self, out_files: &[OutFile]) -> Result<Destination, Error> {
+        if self.options.folder.is_some() {
+            return Ok(self);
+        }
+        self.has_out_files = !out_files.is_empty();
+        out_files.iter().find_map(no_destination).map_or(Ok(self), Err)
+    }
+
+    /// Prepares the destination for the output files and the log of a stored job.
+    ///
+    /// # Errors
+    /// Returns an error if there is no place for one of the files. This includes a file whose name
+    /// contains a value of the input, if the job was submitted on another machine.
+    pub fn with_files_of(self, job: &JobRow) -> Result<Destination, Error> {
+        let out_files = &job.manifest.body.out_files;
+        let to = self.with_out_files(out_files)?;
+        let mut paths = out_files.iter().flat_map(OutFile::paths);
+        let needs_value = |path: &Arg| replace_in_path(path.as_str(), 0, b"", 0).is_err();
+        if job.remote && to.has_out_files && paths.any(needs_value) {
+            return Err(Error::new(PlaceholderError::Unknown, PlaceholderError::Unknown.hint()));
+        }
+        Ok(to.continuing(job.manifest.body.first_chunk))
+    }
+
+    /// Returns the reader that writes the outputs here. With `compile`, they are folded by the
+    /// program that it returns. The swarm is at work while it blocks.
+    pub fn writer(
+        self,
+        compile: Option<impl FnOnce() -> Result<Program, Error> + Send + 'static>,
+        spec: JobSpec,
+        combiner: Option<Combiner>,
+    ) -> Reader {
+        Box::new(move |queue, stop| {
+            let program = compile.map(|compile| compile()).transpose();
+            let program = program.map_err(|error| OutputError::NotFolded(note_of(&error)))?;
+            let fold = program.map(|program| Folding { fold: Fold { program, spec }, combiner });
+            write_outputs(queue, self, fold, stop)
+        })
+    }
+
+    /// Creates the files and folders. Blocks until a pipe has a reader.
+    fn open(self) -> Result<(Order, Arrivals), OutputError> {
+        let Destination { reporter, options, has_out_files, files, continued } = self;
+        let file = options.file.as_deref().filter(|_| !options.is_printed());
+        let sink = || file.map_or_else(|| Sink::stdout(&reporter), |it| Sink::file(it, &reporter));
+        let order = match &options.folder {
+            Some(dir) => Folder::open(dir, files.clone()).map(Order::Files),
+            None if options.unordered => sink().map(Order::ByArrival),
+            None => sink().map(Order::ByNumber),
+        };
+        let order = order.map_err(OutputError::Refused)?;
+        let log = |path| JobLog::open(path, options.appends_log, continued, &reporter);
+        let log = options.job_log.as_deref().map(log).transpose()?;
+        let out_files = has_out_files.then_some(files);
+        Ok((order, Arrivals { log, out_files, reporter, failure: None }))
+    }
+}
+
+/// Checks that the file or folder for the outputs and the log can be written, and changes none of
+/// them. If `continues_log`, an existing file for the log must be a log.
+///
+/// # Errors
+/// Returns an error for the first place that cannot be written.
+pub fn check_destination(options: &OutputOptions, continues_log: bool) -> Result<(), Error> {
+    match (&options.folder, &options.file) {
+        (Some(dir), _) => Folder::check(dir)?,
+        (None, Some(file)) if !options.is_printed() => Sink::check(file)?,
+        (None, _) => {}
+    }
+    let Some(log) = &options.job_log else { return Ok(()) };
+    if is_dash(log) && options.is_printed() {
+        let hint = "name a file for the log, or one for the output with -o";
+        return Err(Error::new("the log and the output would both be printed", hint).wrong_use());
+    }
+    // The folder of the results is created before the log.
+    let (full, results) = (full_path(log), options.folder.as_deref().map(full_path));
+    let is_new = |dir: &Path| !dir.exists() && results.is_some_and(|it| it.starts_with(dir));
+    if is_dash(log) || full.parent().is_some_and(is_new) {
+        return Ok(());
+    }
+    JobLog::check(log, continues_log || options.appends_log)
+}
+
+/// Returns the error for an output file without a destination, if there are no folders for the
+/// chunks either.
+pub fn no_destination(file: &OutFile) -> Option<Error> {
+    let path = printable_line(file.path.as_str());
+    let message = format!("{path} has no place on this machine");
+    let hint = "name one, as in `--out-file 'small/{/}=/out.png'` or `--collect 'all/{/}=/tmp'`, \
+                or add --results DIR";
+    file.destination.is_none().then(|| Error::new(message, hint).wrong_use())
+}
+
+/// Returns the error for using `--unordered` with a program that folds its outputs. A fold needs
+/// all outputs in order. `other` is an option of the command that gets the outputs as they are.
+pub fn folded_in_order(name: &str, other: &str) -> Error {
+    let message =
+        format!("the program {name} folds its outputs: there is nothing to be printed --unordered");
+    let hint = format!("{other}; without --unordered they are folded");
+    Error::new(message, hint).wrong_use()
+}
+
+/// Writes the outputs of a run as they arrive, or their folded result. Blocks.
+///
+/// # Errors
+/// Returns an error if the output is incomplete.
+pub fn write_outputs(
+    segments: impl Iterator<Item = Segment> + Send + 'static,
+    to: Destination,
+    fold: Option<Folding>,
+    stop: &StopFlag,
+) -> Result<(), OutputError> {
+    let (is_tagged, reporter) = (to.options.tag, to.reporter.clone());
+    let (order, arrivals) = to.open()?;
+    let (thread, sender) = arrivals.start()?.unzip();
+    let segments = in_step(sender, segments);
+    let written = match (order, fold) {
+        (Order::ByNumber(sink), Some(Folding { fold, combiner })) => {
+            let stopping = stop.clone();
+            // Lost segments must not look like the end of the outputs.
+            let segments =
+                segments.map_while(move |segment| segment.map_err(|Lost| stopping.stop()).ok());
+            match combiner {
+                None => fold::fold(Ordered::new(segments), fold, sink, stop),
+                Some(combiner) => {
+                    let combined = combiner.combine(segments).map_err(|error| no_thread(&error))?;
+                    fold::fold(combined.outputs(), fold, sink, stop)
+                }
+            }
+        }
+        (Order::ByNumber(sink), None) => {
+            let mut copier = Copier::new(sink, is_tagged, reporter);
+            in_order(segments, |segment, chunk, sealed| copier.copy(segment, chunk, sealed))
+                .and_then(|()| copier.finish())
+        }
+        (Order::ByArrival(sink), _) => {
+            let mut copier = Copier::new(sink, is_tagged, reporter);
+            unordered(segments, |segment, chunk, sealed| copier.copy(segment, chunk, sealed))
+                .and_then(|()| copier.finish())
+        }
+        (Order::Files(mut folder), _) => {
+            unordered(segments, |segment, chunk, sealed| folder.write(segment, chunk, sealed))
+        }
+    };
+    if !matches!(written, Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed)) {
+        // The job still runs: the other thread would wait for its outputs.
+        return written;
+    }
+    let join = |thread: JoinHandle<_>| thread.join().unwrap_or(Err(OutputError::JobEnded));
+    match thread.map_or(Ok(()), join) {
+        // The end of the job matters more than one wrong output.
+        Err(OutputError::Failed(_)) if written.is_err() => written,
+        handled => handled.and(written),
+    }
+}
+
+/// Calls `each` for every output, in the order of the chunks. If the job allows it, missing outputs
+/// are skipped.
+fn in_order(
+    segments: impl Iterator<Item = Result<Segment, Lost>>,
+    mut each: impl FnMut(&Segment, u32, &SealedOutput) -> Result<(), OutputError>,
+) -> Result<(), OutputError> {
+    let mut complete = Ok(());
+    for segment in segments {
+        let segment = segment.map_err(|Lost| OutputError::JobEnded)?;
+        for chunk in 0..segment.manifest.chunks {
+            match segment.outputs.wait(chunk) {
+                Some(sealed) => each(&segment, chunk, &sealed)?,
+                None if segment.outputs.skips_missing() => complete = Err(OutputError::JobEnded),
+                None => return Err(OutputError::JobEnded),
+            }
+        }
+    }
+    complete
+}
+
+/// Calls `each` for every output, in the order of arrival.
+fn unordered(
+    segments: impl Iterator<Item = Result<Segment, Lost>>,
+    mut each: impl FnMut(&Segment, u32, &SealedOutput) -> Result<(), OutputError>,
+) -> Result<(), OutputError> {
+    for segment in segments {
+        let segment = segment.map_err(|Lost| OutputError::JobEnded)?;
+        for nth in 0..segment.manifest.chunks as usize {
+            let (chunk, sealed) = segment.outputs.wait_nth(nth).ok_or(OutputError::JobEnded)?;
+            each(&segment, chunk, &sealed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Copies the outputs of chunks to their destination, one after another.
+struct Copier {
+    to: Sink,
+    /// Labels for the tags of the lines; `None` if the lines are not tagged.
+    labels: Option<Labels>,
+    /// True if any chunk has an output. It may be empty.
+    has_any: bool,
+    reporter: Reporter,
+    /// True if the program has printed anything, or has output files.
+    has_text: bool,
+    /// Number of the first chunk with a text on standard error, and the end of this text. `None` if
+    /// `has_text`.
+    complaint: Option<(u32, String)>,
+}
+
+impl Copier {
+    fn new(to: Sink, is_tagged: bool, reporter: Reporter) -> Copier {
+        let labels = is_tagged.then(Labels::default);
+        Copier { to, labels, has_any: false, reporter, has_text: false, complaint: None }
+    }
+
+    /// Writes the output of a chunk to the destination, unless the chunk failed.
+    fn copy(
+        &mut self,
+        segment: &Segment,
+        chunk: u32,
+        sealed: &SealedOutput,
+    ) -> Result<(), OutputError> {
+        if sealed.failed {
+            return Ok(());
+        }
+        self.has_any = true;
+        let printed = sealed.printed().map_err(|e| unreadable(&e))?;
+        if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
+            (self.has_text, self.complaint) = (true, None);
+        } else if !self.has_text && self.complaint.is_none() {
+            let stderr = sealed.stderr();
+            self.complaint = (!stderr.is_empty()).then(|| (segment.number(chunk), stderr));
+        }
+        match &mut self.labels {
+            None => copy(&printed, &mut self.to),
+            Some(labels) => {
+                let tag = labels.of(segment).tag(chunk);
+                // A terminal with a progress bar is slow if it gets each line by itself.
+                let mut to = BufWriter::new(&mut self.to);
+                copy(&printed, &mut Tagger::new(&mut to, tag))?;
+                to.flush().map_err(not_written)
+            }
+        }
+    }
+
+    /// Completes the output. If all chunks have failed, an existing file is not replaced.
+    fn finish(self) -> Result<(), OutputError> {
+        if let Some((chunk, stderr)) = self.complaint {
+            let lines: String = stderr.lines().map(|line| format!("\n  | {line}")).collect();
+            let message = format!(
+                "essaim: the program has printed nothing; its standard error on chunk {chunk} ends \
+                 with{lines}"
+            );
+            let fields = json!({ "chunk": chunk, "stderr": stderr });
+            self.reporter.report(message, "nothing-printed", fields);
+        }
+        if self.has_any { self.to.finish() } else { Err(OutputError::AllFailed) }
+    }
+}
+
+/// Copies an output to a writer, piece by piece.
+fn copy(output: &Blob, to: &mut impl Write) -> Result<(), OutputError> {
+    let mut at = 0;
+    while at < output.len() {
+        let piece = output.read(at, PIECE).map_err(|e| unreadable(&e))?;
+        to.write_all(&piece).map_err(not_written)?;
+        at += piece.len() as u64;
+    }
+    Ok(())
+}
+
+fn unreadable(error: &io::Error) -> OutputError {
+    let hint = match error.kind() {
+        ErrorKind::InvalidData => {
+            "another machine has sent it: run the command again with --no-cache --trust quorum"
+        }
+        _ => "check the disk of the node's home",
+    };
+    OutputError::Failed(Error::new(format!("cannot read an output back: {error}"), hint))
+}
+
+fn not_written(error: io::Error) -> OutputError {
+    match error.kind() {
+        ErrorKind::BrokenPipe => {
+            OutputError::Failed(Error::new("", "").of_kind(report::ErrorKind::OutputClosed))
+        }
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            OutputError::Full("cannot write the output: the disk is full".into())
+        }
+        _ => {
+            let is_lost = error.raw_os_error() == Some(Errno::IO.raw_os_error());
+            let message = format!("cannot write the output: {error}");
+            let fail = Error::new(message, "check where it is written to");
+            if is_lost { OutputError::Lost(fail) } else { OutputError::Failed(fail) }
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! Plan of a run: the checked program, its options, and the input split into chunks.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::path::{PathBuf, absolute};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use essaim_jobs::{BlobId, Halt, Limits, Trust, encode};
+use essaim_worker::{Engine, EngineConfig, JobSpec, Mode};
+use serde_json::json;
+
+use super::combine::CombinePolicy;
+use super::data::Data;
+use super::files::not_stored;
+use super::input::{self, Cut};
+use super::invocation::Invocation;
+use super::output::folded_in_order;
+use super::program::CheckedProgram;
+use super::remembered::Remembered;
+use super::template::JobTemplate;
+use super::trial::{Threads, Trial};
+use super::writes;
+use crate::report::format::{count, size};
+use crate::report::{Error, Reporter};
+use crate::run::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
+use crate::run::used_files::{Purpose, UsedFiles, full_path};
+use crate::service::Storage;
+use crate::store::Draft;
+
+/// Plan of a run: the program, its options, and the chunks.
+pub struct Plan {
+    pub(super) template: JobTemplate,
+    pub(super) program: CheckedProgram,
+    /// Chunks of the first job.
+    pub(super) draft: Draft,
+    pub(super) cut: Cut,
+    /// Policy for combining outputs in the swarm; `None` means never.
+    pub(super) combine: Option<CombinePolicy>,
+    /// Files that no file of a chunk may replace.
+    pub(super) used: Arc<UsedFiles>,
+    pub(super) notes: Remembered,
+    pub(super) reporter: Reporter,
+    pub(super) began: (Instant, Instant),
+}
+
+impl fmt::Debug for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text())
+    }
+}
+
+impl Plan {
+    /// Checks the program, and splits the input into chunks. Writes the files of the job to a
+    /// draft. Runs pieces of the input if the size of the chunks has to be chosen. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if the program or the input cannot be used, if the options do not fit the
+    /// program, or if the disk is full.
+    pub fn new(
+        invocation: Invocation,
+        home: &Storage,
+        threads: &(dyn Fn() -> Threads + Sync),
+    ) -> Result<Plan, Error> {
+        let Invocation { program, script, args, data, files, method, sources, mut used, .. } =
+            invocation;
+        let (options, reporter) = (&invocation.options, &invocation.reporter);
+        let mode = Mode { metered: false, strict: options.strict };
+        let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
+        let engine = Engine::new(config).map_err(|e| Error::of(&e, e.hint()))?;
+        let invoke = options.invoke.as_deref();
+        let mut program = CheckedProgram::read(reporter, engine, program, invoke)?;
+        program.name = options.arg0.clone().or(script).unwrap_or(program.name);
+        let limits = options.limits;
+        let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
+        let data = Data::open(&data, reporter, home, &mut draft)?;
+        let seed = BlobId::of(&program.bytes).0;
+        let values = method.values_for(&args, &options.out_files);
+        let spec = JobSpec {
+            name: program.name.clone(),
+            argv: args.clone(),
+            values,
+            invoke: options.invoke.clone(),
+            ok: options.ok,
+            env: options.env.clone(),
+            data: data.mounted.clone().into(),
+            seed,
+            limits,
+            ..JobSpec::default()
+        };
+        let work = encode(&(
+            seed,
+            &spec.argv,
+            &spec.invoke,
+            &spec.env,
+            &data.mounts,
+            // With a higher limit, the chunks must stay the same, or none of them is reused.
+            Limits::default().memory_bytes,
+            options.strict,
+        ));
+        // Only a job that runs has a line in the log for its failure.
+        let ends_at_failure =
+            !options.dry_run && options.halt == Halt::Now(1) && options.output.job_log.is_none();
+        let trial = Trial {
+            program: &program,
+            spec,
+            threads,
+            is_audited: options.trust == Trust::Audit && options.copies == 1,
+            remembers: options.cache,
+            home: Some(home),
+            work,
+            ends_at_failure,
+        };
+        let cut = input::cut(reporter, options, &files, &method, &trial, home, &mut draft)?;
+        let folds = folds(options, &program)?;
+        let combine = combine(options, &program, folds)?;
+        let has_chunk_files = options.output.folder.is_some() || !options.out_files.is_empty();
+        if !method.has_values() && has_chunk_files {
+            // The number of chunks is known now.
+            used = writes::check_run(options, &sources, (&method, &files), draft.chunks() as u32)?;
+        }
+        let notes = notes(&sources, &draft, &cut, &options.output);
+        let template = JobTemplate {
+            name: program.name.clone(),
+            program: program.bytes.clone(),
+            // The cut of a stream depends on the time: its results are of no use to later jobs.
+            reuse: options.cache && cut.rest.is_none(),
+            is_streamed: cut.rest.is_some(),
+            notes: (!options.output.is_kept).then(|| notes.encode()),
+            options: invocation.options,
+            args,
+            data,
+            values,
+            folds,
+        };
+        let (used, reporter, began) = (Arc::new(used), invocation.reporter, invocation.began);
+        Ok(Plan { template, program, draft, cut, combine, used, notes, reporter, began })
+    }
+
+    /// Describes the job in one line.
+    pub(super) fn text(&self) -> String {
+        let (chunks, bytes) = (count(self.draft.chunks(), "chunk"), size(self.draft.bytes()));
+        let more = if self.cut.rest.is_some() { ", and more is being read" } else { "" };
+        let size = self.cut.size.text(Duration::from_millis(self.template.options.limits.millis));
+        format!("{}: {chunks} ({bytes}, {size}{more})", self.program.name)
+    }
+
+    /// Prints the plan of the job for `essaim run --dry-run`.
+    pub fn report(&self) {
+        let Plan { program, combine, draft, reporter, .. } = self;
+        let JobTemplate { args, folds, data, .. } = &self.template;
+        let text = self.text();
+        let outputs = match (folds, combine) {
+            (true, Some(CombinePolicy::Always)) => {
+                "its outputs are combined in the swarm, and folded by the program itself"
+            }
+            (true, Some(CombinePolicy::IfLarge)) => {
+                "its outputs are folded by the program itself, and combined in the swarm before if \
+                 they are large"
+            }
+            (true, None) => "its outputs are folded by the program itself",
+            (false, _) => "its outputs are printed in order",
+        };
+        let path = program.path.display();
+        let mut message =
+            format!("essaim: would run {text}; {outputs}\n  program {path}\n  arguments {args:?}");
+        for (name, bytes) in &data.listed {
+            message.push_str(&format!("\n  data {name} ({})", size(*bytes)));
+        }
+        let names: Vec<&String> = data.listed.iter().map(|(name, _)| name).collect();
+        let fields = json!({
+            "name": text,
+            "chunks": draft.chunks(),
+            "bytes": draft.bytes(),
+            "reduce": folds,
+            "combine": combine.is_some(),
+            "args": args,
+            "data": names,
+            "cut": self.cut.size.fields(),
+        });
+        reporter.report(message, "dry-run", fields);
+    }
+}
+
+/// Returns the notes for the jobs of a run that reads `sources`, and writes to `output`.
+fn notes(
+    sources: &[(Purpose, PathBuf)],
+    draft: &Draft,
+    cut: &Cut,
+    output: &OutputOptions,
+) -> Remembered {
+    let listed: HashSet<PathBuf> = draft.files().into_iter().collect();
+    let source = |(purpose, path): &(Purpose, PathBuf)| match absolute(path) {
+        // Standard input may be a file, whose path only the system knows.
+        _ if is_dash(path) => {
+            Some((*purpose, full_path("/dev/stdin".as_ref()))).filter(|(_, path)| path.is_file())
+        }
+        Ok(path) if *purpose != Purpose::Input || !listed.contains(&path) => Some((*purpose, path)),
+        _ => None,
+    };
+    // Each job of a stream has only a part of the output, which must not take the file's name.
+    let file = output.file.clone().filter(|_| cut.rest.is_none());
+    let notes = Remembered::new(sources.iter().filter_map(source), cut.size.chosen);
+    notes.with_output(&OutputOptions { file, ..output.clone() })
+}
+
+/// Decides whether the program folds its outputs into one result.
+fn folds(options: &RunOptions, program: &CheckedProgram) -> Result<bool, Error> {
+    let can = program.outline.roles.reduce;
+    if options.reduce.is_some() && !can {
+        let message = format!("the program {} cannot fold its outputs", program.name);
+        let hint = "leave --reduce out to get the outputs as they are; in Rust, \
+                    `essaim_guest::main!(map: .., reduce: ..)` \
+                    makes a program that folds";
+        return Err(Error::new(message, hint).wrong_use());
+    }
+    let folds = can && !options.no_reduce && options.output.can_fold();
+    if folds && options.output.unordered {
+        return Err(folded_in_order(&program.name, "--no-reduce prints the outputs as they are"));
+    }
+    Ok(folds)
+}
+
+/// Decides whether the swarm combines outputs before they are folded.
+fn combine(
+    options: &RunOptions,
+    program: &CheckedProgram,
+    folds: bool,
+) -> Result<Option<CombinePolicy>, Error> {
+    let can = program.outline.roles.combine;
+    let place = options.reduce.unwrap_or_default();
+    if place == ReducePlace::Swarm && !can {
+        let message = format!("the program {} cannot combine its outputs", program.name);
+        let hint = "--reduce=here folds them on this machine; in Rust, `essaim_guest::main!(map: \
+                    .., combine: .., \
+                    reduce: ..)` makes a program that combines";
+        return Err(Error::new(message, hint).wrong_use());
+    }
+    Ok(match place {
+        _ if !can || !folds || options.detach => None,
+        ReducePlace::Here => None,
+        ReducePlace::Auto => Some(CombinePolicy::IfLarge),
+        ReducePlace::Swarm => Some(CombinePolicy::Always),
+    })
+}

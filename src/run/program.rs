@@ -1,0 +1,170 @@
+//! Program to run: a WebAssembly file, or a folder from which the file is built.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use essaim_worker::{Engine, Program, ProgramInfo};
+use serde_json::json;
+
+use super::files::OpenInput;
+use crate::build::{self, OnLine, SIMD, Step, TARGET};
+use crate::report::format::size;
+use crate::report::{Error, Reporter};
+use crate::sandbox;
+use crate::store::verified_program;
+
+/// Minimum length of a program whose compilation is reported, in bytes. It takes about a second.
+const LARGE_BYTES: usize = 1 << 20;
+
+/// Program with validated WebAssembly code.
+#[derive(Debug)]
+pub struct CheckedProgram {
+    reporter: Reporter,
+    /// Name of the program, as shown in messages.
+    pub name: String,
+    /// Path of the program's file.
+    pub path: PathBuf,
+    /// WebAssembly code of the program.
+    pub bytes: Bytes,
+    /// Functions provided by the program, such as `split` and `reduce`.
+    pub outline: ProgramInfo,
+    engine: Engine,
+    compiled: OnceLock<Program>,
+}
+
+impl CheckedProgram {
+    /// Reads and validates the program in the file `path`. `invoke` is the function that the job
+    /// calls, if it is not the main function.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read, or is not a program that essaim runs.
+    pub fn read(
+        reporter: &Reporter,
+        engine: Engine,
+        path: PathBuf,
+        invoke: Option<&str>,
+    ) -> Result<CheckedProgram, Error> {
+        let bytes = read(&path)?;
+        let outline = engine
+            .check(&bytes, invoke)
+            .map_err(|error| Error::new(format!("{}: {error}", path.display()), error.hint()))?;
+        Ok(CheckedProgram {
+            reporter: reporter.clone(),
+            name: build::name(&path),
+            path,
+            bytes,
+            outline,
+            engine,
+            compiled: OnceLock::new(),
+        })
+    }
+
+    /// Returns the compiled program before the job starts. If the compilation takes long, a message
+    /// says so.
+    ///
+    /// # Errors
+    /// Returns an error if the program does not compile.
+    pub fn compiled_first(&self) -> Result<&Program, Error> {
+        self.load(|| {
+            if self.bytes.len() >= LARGE_BYTES {
+                let length = size(self.bytes.len() as u64);
+                let message =
+                    format!("essaim: compiling {} ({length}), to split its input", self.name);
+                self.reporter.report(message, "compiling", json!({ "bytes": self.bytes.len() }));
+            }
+        })
+    }
+
+    /// Returns the compiled program. If this machine has not compiled the program before, the first
+    /// call takes about one second per megabyte.
+    ///
+    /// # Errors
+    /// Returns an error if the program does not compile.
+    pub fn compiled(&self) -> Result<&Program, Error> {
+        self.load(|| {})
+    }
+
+    /// Returns the compiled program. Calls `on_compile` before the program is compiled.
+    fn load(&self, on_compile: impl FnOnce()) -> Result<&Program, Error> {
+        if let Some(compiled) = self.compiled.get() {
+            return Ok(compiled);
+        }
+        let compiled = sandbox::load(&self.engine, &self.bytes, on_compile)
+            .map_err(|e| Error::new(format!("{}: {e}", self.path.display()), e.hint()))?;
+        Ok(self.compiled.get_or_init(|| compiled))
+    }
+}
+
+/// Reads the program in the file `path`. An installed program is verified.
+///
+/// # Errors
+/// Returns an error if the file cannot be read, or if an installed program is damaged.
+pub fn read(path: &Path) -> Result<Bytes, Error> {
+    let content = OpenInput::open(path.as_os_str())?.read_all(u64::MAX)?;
+    verified_program(path, content.into()).map_err(|e| Error::of(&e, e.hint()))
+}
+
+/// True if the program is a folder, and not a file.
+///
+/// # Errors
+/// Returns an error if the path does not exist.
+pub fn is_folder(path: &Path) -> Result<bool, Error> {
+    fs::metadata(path).map(|found| found.is_dir()).map_err(|error| {
+        let hint = "PROGRAM is a .wasm, .wat or .py file, a folder with a Cargo.toml, or an \
+                    installed program (`essaim programs` lists them)";
+        Error::new(format!("no program at {}: {error}", path.display()), hint)
+    })
+}
+
+/// Returns the path of the program's file. If `path` is a folder, the file is built first, with
+/// vector instructions if `simd` is true.
+///
+/// # Errors
+/// Returns an error if the path does not exist, if it is a source file, or if the folder does not
+/// build.
+pub async fn find(reporter: &Reporter, path: &Path, simd: bool) -> Result<PathBuf, Error> {
+    if is_folder(path)? {
+        return build(reporter, path, if simd { SIMD } else { "" }).await;
+    }
+    let is_source = path.extension().is_some_and(|extension| extension == "rs");
+    if is_source { Err(not_built(path)) } else { Ok(path.to_owned()) }
+}
+
+/// Returns the error for a program that is a Rust source file. The hint names its folder.
+fn not_built(source: &Path) -> Error {
+    let folder = source.ancestors().skip(1).find(|folder| folder.join("Cargo.toml").is_file());
+    let hint = match folder {
+        Some(folder) if folder.as_os_str().is_empty() => {
+            "`essaim run .` builds its folder, and runs the program".to_owned()
+        }
+        Some(folder) => {
+            format!("`essaim run {}` builds its folder, and runs the program", folder.display())
+        }
+        None => "`essaim new NAME` creates the folder of a Rust program, and `essaim run NAME` \
+                 runs it"
+            .to_owned(),
+    };
+    Error::new(format!("{} is source code, and no program yet", source.display()), hint)
+}
+
+/// Builds the Rust program in `folder` with the given compiler flags, and reports the slow steps. Cargo
+/// ends if the future is dropped.
+async fn build(reporter: &Reporter, folder: &Path, flags: &str) -> Result<PathBuf, Error> {
+    let report = |step| match step {
+        Step::AddTarget => {
+            let message = format!("essaim: adding the target {TARGET} with rustup");
+            reporter.report(message, "target", json!({ "target": TARGET }));
+        }
+        Step::Compile => {
+            let message = format!("essaim: building {} for {TARGET}", folder.display());
+            reporter.report(message, "building", json!({ "folder": folder.to_string_lossy() }));
+        }
+    };
+    let as_event = |line: &str| reporter.record("build-output", json!({ "text": line }));
+    let wants = reporter.0.wants();
+    let on_line: OnLine<'_> = if wants.build_as_text { None } else { Some(&as_event) };
+    let built = build::build(folder, flags, !wants.build_progress, on_line, report).await;
+    built.map_err(|e| Error::of(&e, e.hint()))
+}

@@ -1,0 +1,218 @@
+//! The user's settings file, `essaim.toml`, and the one place at which a job gets its options: from
+//! its spec, else from the settings, else by default.
+
+use std::env;
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use essaim_jobs::{Trust, printable_line, split};
+use etcetera::BaseStrategy;
+use toml::{Table, Value};
+
+use super::options::{DataOption, RunOptions};
+use super::spec::{JobSpec, OPTIONS, OptionKind, Options, current};
+use super::values;
+use crate::net::SwarmName;
+use crate::report::Error;
+
+/// Contents of the settings file.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// Path of the file, which need not exist. `None` if the user has no folder for settings.
+    pub path: Option<PathBuf>,
+    pub table: Table,
+}
+
+impl Settings {
+    /// Reads the settings file. The variable `ESSAIM_CONFIG` can contain its path. Otherwise the
+    /// file is in the user's folder for settings, and may be missing.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read, or is not TOML.
+    pub fn read() -> Result<Settings, Error> {
+        let named = variable("ESSAIM_CONFIG").map(PathBuf::from);
+        let own = || Some(etcetera::choose_base_strategy().ok()?.config_dir().join("essaim"));
+        let Some(path) = named.clone().or_else(|| Some(own()?.join("essaim.toml"))) else {
+            return Ok(Settings::default());
+        };
+        let wrong = |message| Error::new(message, "").wrong_use();
+        let table = match std::fs::read_to_string(&path) {
+            Ok(text) => {
+                text.parse().map_err(|e| wrong(format!("{} is not TOML: {e}", path.display())))?
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound && named.is_none() => {
+                Table::new()
+            }
+            Err(error) => return Err(wrong(format!("cannot read {}: {error}", path.display()))),
+        };
+        Ok(Settings { path: Some(path), table })
+    }
+
+    /// Returns the setting of an option of `essaim run`.
+    #[must_use]
+    pub fn of_run(&self, name: &str) -> Option<&Value> {
+        let run = self.table.get("run")?.as_table()?;
+        run.iter().find(|(key, _)| current(key) == name).map(|(_, value)| value)
+    }
+
+    /// Returns all options of a job in a swarm.
+    ///
+    /// # Errors
+    /// Returns an error if an option does not exist or has a wrong value, or if the job has
+    /// several kinds of input.
+    pub fn complete(&self, spec: JobSpec, swarm: &SwarmName) -> Result<RunOptions, Error> {
+        let JobSpec { program, args, inputs, range, values, data, out, results, options } = spec;
+        if let Some(key) = options.0.keys().find(|key| !Options::has(key)) {
+            let hint = format!("the options are {}", OPTIONS.map(|(name, _)| name).join(", "));
+            let message = format!("a job has no option `{}`", printable_line(key));
+            return Err(Error::new(message, hint).wrong_use());
+        }
+        let mut run = RunOptions { args, ..RunOptions::new(program) };
+        if swarm.is_private() {
+            run.trust = Trust::Own;
+        }
+        for (name, kind) in OPTIONS {
+            let given = options.0.iter().find(|(key, _)| current(key) == name);
+            let (value, file) = match (given, self.of_run(name)) {
+                (Some((_, value)), _) => (value, None),
+                (None, Some(value)) => (value, self.path.as_deref()),
+                (None, None) => continue,
+            };
+            let wrong = |word: &str, error| invalid(name, word, file, &error);
+            let no_value = || Error::new("write a text, a number, true or false", "");
+            let words = words(value.clone()).ok_or_else(|| wrong("…", no_value()))?;
+            let skipped = if kind == OptionKind::Texts { 0 } else { words.len().saturating_sub(1) };
+            for word in &words[skipped..] {
+                set(&mut run, name, word).map_err(|error| wrong(word, error))?;
+            }
+        }
+        let python = || self.of_run("python")?.as_str().map(Into::into);
+        run.python = variable("ESSAIM_PYTHON").or_else(python).map(Into::into);
+        let named = |(name, file)| DataOption { name: Some(name), file };
+        run.data = data.into_iter().map(named).collect();
+        (run.output.file, run.output.folder) = (out, results);
+        run.input.files = inputs.into_iter().map(Into::into).collect();
+        run.input.values = (!values.is_empty()).then(|| value_words(values)).transpose()?;
+        // As an input, the range is split by the program's own function, unless a file is meant.
+        match range.as_ref().map(|range| format!("{}..{}", range.start, range.end)) {
+            Some(word) if run.input.files.is_empty() && !run.input.per_file => {
+                values::range(&word).map_err(Error::wrong_use)?;
+                match Path::new(&word).exists() {
+                    true => run.input.range = range,
+                    false => run.input.files.push(word.into()),
+                }
+            }
+            _ => run.input.range = range,
+        }
+        Ok(run)
+    }
+}
+
+fn variable(name: &str) -> Option<OsString> {
+    env::var_os(name).filter(|value| !value.is_empty())
+}
+
+/// Returns the error for a wrong value of an option. `file` is the settings file, if it is there.
+fn invalid(name: &str, word: &str, file: Option<&Path>, error: &Error) -> Error {
+    let (reason, hint) = error.parts();
+    let message = format!("invalid value '{}' for '{name}': {reason}", printable_line(word));
+    let hint = match file {
+        Some(file) => format!("the value is in {}", file.display()),
+        None if hint.is_empty() => "`essaim help run` explains the options".to_owned(),
+        None => hint.to_owned(),
+    };
+    Error::new(message, hint).wrong_use()
+}
+
+/// Gives a value to one of [`OPTIONS`].
+fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
+    let switch = || word.parse::<bool>().map_err(|_| Error::new("write true or false", ""));
+    match name {
+        "per-file" => run.input.per_file = switch()?,
+        "colsep" => run.input.column_separator = Some(values::column_separator(word)?),
+        "max-args" => run.input.values_per_chunk = Some(values::positive(word)?),
+        "block" => run.input.block = Some(values::block(word)?),
+        "lines" => run.input.lines = Some(values::positive(word)?),
+        "records" => run.input.record_bytes = Some(values::record(word)?),
+        "delimiter" => run.input.delimiter = Some(values::delimiter(word)?.0),
+        "arg0" => run.arg0 = Some(values::program_name(word)?),
+        "env" => run.env.push(values::variable(word)?),
+        "invoke" => run.invoke = Some(word.to_owned()),
+        "strict" => run.strict = switch()?,
+        "timeout" => run.limits.millis = values::chunk_time(word)?.as_millis() as u64,
+        "memory" => run.limits.memory_bytes = values::chunk_memory(word)?,
+        "max-output" => run.limits.output_bytes = values::chunk_output(word)?,
+        "fuel" => run.limits.fuel = Some(values::positive(word)?.get()),
+        "wall" => run.wall = Some(values::wall_time(word)?),
+        "retries" => run.retries = values::number(word, 0..=100)?.into(),
+        "ok" => run.ok = values::statuses(word)?,
+        "halt" => run.halt = values::halt(word)?,
+        "trust" => run.trust = values::trust(word)?,
+        "copies" => run.copies = values::number(word, 1..=8)?,
+        "out-file" => run.out_files.push(values::out_file(word)?),
+        "collect" => run.out_files.push(values::out_folder(word)?),
+        "no-reduce" => run.no_reduce = switch()?,
+        "keep" => run.keep = values::keep(word)?,
+        "no-cache" => run.cache = !switch()?,
+        _ => unreachable!("{name} is not among the options"),
+    }
+    Ok(())
+}
+
+/// Converts a value from the settings file into command-line arguments.
+#[must_use]
+pub fn words(value: Value) -> Option<Vec<String>> {
+    match value {
+        Value::String(text) => Some(vec![text]),
+        Value::Integer(number) => Some(vec![number.to_string()]),
+        Value::Float(number) => Some(vec![number.to_string()]),
+        Value::Boolean(is) => Some(vec![is.to_string()]),
+        Value::Array(all) => {
+            let all: Option<Vec<Vec<String>>> = all.into_iter().map(words).collect();
+            Some(all?.into_iter().flatten().collect())
+        }
+        Value::Datetime(_) | Value::Table(_) => None,
+    }
+}
+
+/// Writes lists of values as on the command line.
+fn value_words(lists: Vec<Vec<String>>) -> Result<Vec<OsString>, Error> {
+    // Behind `::::`, the next value would be the path of a file.
+    if let Some(value) = lists.iter().flatten().find(|value| split::begins_list(value.as_bytes())) {
+        let hint = "each list in `values` stands for one `:::`";
+        return Err(Error::new(format!("`{value}` cannot be a value"), hint).wrong_use());
+    }
+    let words = lists.into_iter().flat_map(|list| [":::".to_owned()].into_iter().chain(list));
+    Ok(words.map(Into::into).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn complete(settings: &str, spec: JobSpec) -> Result<RunOptions, Error> {
+        let settings = Settings { path: Some("s.toml".into()), table: settings.parse().unwrap() };
+        settings.complete(spec, &SwarmName::default())
+    }
+
+    #[test]
+    fn the_spec_comes_before_the_settings_and_replaces_their_lists() {
+        let settings = "[run]\ncopies = 3\nretries = 4\noutput = '1KiB'\nenv = ['A=1', 'B=2']";
+        let spec = JobSpec::new("p").option("copies", 5).option("copies", 2).option("env", "C=3");
+        let run = complete(settings, spec).unwrap();
+        assert_eq!((run.copies, run.retries, run.limits.output_bytes), (2, 4, 1_024));
+        assert_eq!(run.env, [("C".to_owned(), "3".to_owned())]);
+    }
+
+    #[test]
+    fn every_option_is_known_and_a_wrong_value_names_its_origin() {
+        for (name, _) in OPTIONS {
+            drop(complete("", JobSpec::new("p").option(name, "1")));
+        }
+        let error = complete("[run]\ncopies = 9", JobSpec::new("p")).unwrap_err();
+        assert_eq!(error.parts().1, "the value is in s.toml");
+        let error = complete("", JobSpec::new("p").option("trsut", "own")).unwrap_err();
+        assert_eq!(error.parts().0, "a job has no option `trsut`");
+    }
+}

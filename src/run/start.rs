@@ -1,0 +1,166 @@
+//! Start of a run: the job of a plan is submitted, and the follower takes over.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::combine::CombineJobs;
+use super::follow::{Followed, Reader, TimeLimit};
+use super::handle::{Channels, Run};
+use super::input;
+use super::invocation::Invocation;
+use super::options::RunOptions;
+use super::output::Destination;
+use super::plan::Plan;
+use super::segments::StreamInput;
+use super::template::JobTemplate;
+use super::trial::ThreadCount;
+use crate::report::format::{count, is_command_line};
+use crate::report::{Error, Reporter};
+use crate::service::{Continuing, Opened, Service, blocking};
+
+/// Checks, plans and submits a job whose events and output go to the returned handle.
+///
+/// # Errors
+/// Returns the errors of [`Invocation::new`], [`Plan::on`] and [`Plan::submit`].
+pub async fn start(service: &Service, options: RunOptions) -> Result<Run, Error> {
+    let (reporter, channels) = Channels::new();
+    let invocation = blocking(|| Invocation::new(options, reporter))?.build().await?;
+    let run = Plan::on(service, invocation).await?.submit(service, None).await?;
+    Ok(run.with(channels))
+}
+
+/// Follows a job that a door has opened itself. The job stays on the disk after its end.
+pub fn follow(service: &Service, job: Opened, reader: Option<Reader>) -> Run {
+    Followed { keeps: true, ..Followed::new(job, reader, Reporter::default()) }.spawn(service)
+}
+
+impl Plan {
+    /// Plans a job for the cores of a node and its peers, which the node finds meanwhile.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Plan::new`].
+    pub async fn on(service: &Service, invocation: Invocation) -> Result<Plan, Error> {
+        let threads = invocation.method.may_need_trial().then(|| ThreadCount::start(service));
+        let (home, own) = (service.home(), service.cores());
+        let known = move || threads.as_ref().map_or(own.into(), ThreadCount::known);
+        let planned = tokio::task::spawn_blocking(move || Plan::new(invocation, &home, &known));
+        planned.await.map_err(|error| Error::new(error, "please report it"))?
+    }
+
+    /// Submits the job, or continues an unfinished one that does the same work. The outputs go to
+    /// `reader` if there is one, and otherwise where the options say.
+    ///
+    /// # Errors
+    /// Returns an error if the output has no place, or if the job cannot be stored or opened.
+    pub async fn submit(self, service: &Service, reader: Option<Reader>) -> Result<Run, Error> {
+        let text = self.text();
+        let Plan { template, program, draft, cut, combine, used, notes, reporter, began } = self;
+        let (template, home) = (Arc::new(template), service.home());
+        let JobTemplate { options, folds, .. } = &*template;
+        let is_written = reader.is_none() && !options.output.is_kept;
+        let to =
+            || Destination::new(&reporter, &options.output)?.with_out_files(&options.out_files);
+        let to = is_written.then(to).transpose()?.filter(|_| !options.detach);
+        if *folds && options.resume {
+            // A stored job is not touched if its outputs could not be folded.
+            blocking(|| program.compiled().map(drop))?;
+        }
+        let (chunks, bytes) = (draft.chunks(), draft.bytes());
+        let rule = match needs_own_job(&template) {
+            _ if options.resume => Continuing::Always,
+            None if is_command_line(&options.command) => Continuing::IfSame,
+            _ => Continuing::Never,
+        };
+        let job = service.submit(template.submission(draft, 0), rule).await?;
+        if job.again {
+            notes.store(&reporter, home.dir(), job.id);
+        }
+        let fields = json!({
+            "job": job.id.to_string(),
+            "name": template.name,
+            "chunks": chunks,
+            "bytes": bytes,
+            "cut": cut.size.fields(),
+        });
+        reporter.report(format!("essaim: {text}"), "submitted", fields);
+        report_earlier_work(&reporter, &job, options.resume);
+        let source = cut.rest.map(input::Reader::start).transpose().map_err(Error::no_thread)?;
+        let (combine, combiner) = combine
+            .filter(|_| to.is_some())
+            .map(|policy| {
+                let chunks = source.is_none().then_some(job.manifest.chunks);
+                CombineJobs::new(Arc::clone(&template), policy, chunks, home.dir())
+            })
+            .unzip();
+        let writer = to.map(|to| {
+            let to = to.beside(used, PathBuf::new());
+            let to = if job.again { to.continuing(0) } else { to };
+            let compile = folds.then_some(move || program.compiled().cloned());
+            to.writer(compile, job.spec(), combiner)
+        });
+        let time_limit = options.wall.map(|limit| TimeLimit {
+            began: began.0,
+            limit,
+            keeps_results: template.reuse,
+        });
+        let followed = Followed {
+            began: began.1,
+            folds: *folds && writer.is_some(),
+            time_limit,
+            keeps: options.output.is_kept || options.detach,
+            detaches: options.detach,
+            combine,
+            stream: source.map(|source| StreamInput {
+                source,
+                template: Arc::clone(&template),
+                first_bytes: bytes,
+            }),
+            ..Followed::new(job, writer.or(reader), reporter)
+        };
+        Ok(followed.spawn(service))
+    }
+
+    /// Returns the reason why the job continues no unfinished one unless it has to, if there is one.
+    #[must_use]
+    pub fn needs_own_job(&self) -> Option<&'static str> {
+        needs_own_job(&self.template)
+    }
+}
+
+fn needs_own_job(template: &JobTemplate) -> Option<&'static str> {
+    if template.is_streamed {
+        Some("an input that is still being read cannot be compared")
+    } else if template.options.detach && !template.reuse {
+        // The output of such a job can be collected only once.
+        Some("--detach with --no-cache starts a job of its own")
+    } else {
+        None
+    }
+}
+
+/// Reports if an unfinished job is continued, and if results of earlier jobs are taken. `resume` is
+/// true if the user expects the former.
+fn report_earlier_work(reporter: &Reporter, job: &Opened, resume: bool) {
+    let (id, here, all) = (job.id.short(), job.progress.borrow().sealed, job.manifest.chunks);
+    let chunks = count(all.into(), "chunk");
+    let fields = json!({ "job": job.id.to_string(), "again": job.again, "sealed": here });
+    if job.again {
+        let message = format!("essaim: continues the unfinished job {id}: {here} of {chunks} here");
+        reporter.report(message, "resumed", fields);
+    } else if resume {
+        let message = format!(
+            "essaim: no unfinished job of this kind is in this home: job {id} is a new one"
+        );
+        reporter.report(message, "resumed", fields);
+    }
+    if job.reused > 0 {
+        let message = format!(
+            "essaim: {} of {chunks} were run before; their results are taken from this machine \
+             (--no-cache runs them again)",
+            job.reused
+        );
+        reporter.report(message, "reused", json!({ "reused": job.reused, "chunks": all }));
+    }
+}

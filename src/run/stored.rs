@@ -1,0 +1,223 @@
+//! Jobs on the disk: continues one, or writes the outputs that it has.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Instant;
+
+use essaim_jobs::Diagnostic;
+use essaim_worker::{Engine, EngineConfig, Mode, Program, StopFlag};
+use serde_json::json;
+
+use super::failures::Failures;
+use super::follow::Followed;
+use super::handle::Run;
+use super::options::OutputOptions;
+use super::output::{
+    Destination, Folding, OutputError, folded_in_order, not_folded, write_outputs,
+};
+use super::remembered::Remembered;
+use super::writes::check_stored;
+use crate::control::JobSummary;
+use crate::node::{ChunkLabels, Fold, Segment, mounted, spec};
+use crate::report::format::{chunk, counts};
+use crate::report::{Error, Reporter};
+use crate::sandbox;
+use crate::service::{Service, Storage, blocking};
+use crate::store::{Inputs, JobFiles, StoreError};
+
+/// Checked destination for the output of a job that is to be continued.
+#[derive(Debug)]
+pub struct Attaching {
+    output: OutputOptions,
+    /// True if the user has named another destination than the job remembers.
+    is_new: bool,
+    to: Destination,
+    reporter: Reporter,
+}
+
+impl Attaching {
+    /// Decides where the output goes: to the places that the job remembers, unless `given` names
+    /// others. `job` is the job, if it is on this machine, and `key` a file with its author's key.
+    ///
+    /// # Errors
+    /// Returns an error if a file that the job uses would be replaced, or a place cannot be written.
+    pub fn new(
+        job: Option<&JobFiles>,
+        given: OutputOptions,
+        key: Option<&Path>,
+        reporter: Reporter,
+    ) -> Result<Attaching, Error> {
+        let notes = job.map(Remembered::of).unwrap_or_default();
+        let output = notes.output(given.clone());
+        let to = destination(&reporter, job, &output, notes.base(), key)?;
+        let place = output.folder.as_ref().or(output.file.as_ref());
+        if let Some(place) = place.filter(|_| given.folder.is_none() && given.file.is_none()) {
+            let message = format!(
+                "essaim: the output goes to {}, which the job remembers; `-o -` prints it",
+                place.display()
+            );
+            reporter.report(message, "destination", json!({ "path": place.to_string_lossy() }));
+        }
+        Ok(Attaching { output, is_new: given != OutputOptions::default(), to, reporter })
+    }
+
+    /// Continues a job in the home of `service`. The summary counts from `began`.
+    ///
+    /// # Errors
+    /// Returns an error if the job cannot be opened, or its outputs could not be folded or written.
+    pub async fn start(
+        self,
+        service: &Service,
+        files: JobFiles,
+        began: Instant,
+    ) -> Result<Run, Error> {
+        let Attaching { output, is_new, to, reporter } = self;
+        let to = to.with_files_of(files.row())?;
+        // If the program does not compile, the stored job is unchanged.
+        let reducer = is_reduced(&files, &output)?.then(|| blocking(|| compile(&files)));
+        let reducer = reducer.transpose()?;
+        let job = service.attach(files.id()).await?;
+        if is_new {
+            let notes = Remembered::of(&files).with_output(&output);
+            notes.store(&reporter, service.home().dir(), job.id);
+        }
+        let summary = JobSummary::new(job.id, &job.manifest, &job.progress.borrow(), true);
+        let here =
+            counts(summary.chunks.into(), summary.sealed.into(), summary.failed.into(), "here");
+        reporter.report(format!("essaim: {}: {here}", summary.name), "attached", json!(summary));
+        let folds = reducer.is_some();
+        let writer = to.writer(reducer.map(|program| || Ok(program)), job.spec(), None);
+        Ok(Followed { began, folds, ..Followed::new(job, Some(writer), reporter) }.spawn(service))
+    }
+}
+
+/// Returns the destination for the output of a job, after checking all files that would be written.
+/// The paths of output files begin at `base`.
+fn destination(
+    reporter: &Reporter,
+    job: Option<&JobFiles>,
+    output: &OutputOptions,
+    base: PathBuf,
+    key: Option<&Path>,
+) -> Result<Destination, Error> {
+    if job.is_some_and(|job| job.row().manifest.body.program.len == 0) {
+        let message = "an older essaim has kept this job without its program: these are the \
+                       outputs of its chunks, not reduced to one result";
+        let hint = "if the program has a function `reduce`, run the job again";
+        reporter.warn(&Diagnostic::new(message, hint), "unreduced");
+    }
+    let used = blocking(|| check_stored(job, output, &base, key))?;
+    Ok(Destination::new(reporter, output)?.beside(Arc::new(used), base))
+}
+
+/// Writes the outputs that a stored job has. `rest` says how to get the missing ones. Blocks.
+///
+/// # Errors
+/// Returns an error if an output is missing, or if the outputs cannot be folded or written. The
+/// outputs before the first missing one are written nevertheless.
+pub fn write(
+    home: &Storage,
+    job: &JobFiles,
+    output: &OutputOptions,
+    reporter: &Reporter,
+    rest: &str,
+) -> Result<(), Error> {
+    let to = destination(reporter, Some(job), output, PathBuf::new(), None)?;
+    let (me, manifest) = (home.me()?, Arc::new(job.row().manifest.body.clone()));
+    let (inputs, outputs) = job.open().map_err(StoreError::into_error)?;
+    let (chunks, sealed) = (manifest.chunks.into(), outputs.sealed().len());
+    let here = counts(chunks, sealed, outputs.given_up().len(), "are here");
+    // `reason` says what the missing outputs mean, and `more` how to get all that are here.
+    let incomplete = |reason: &str, more: &str| {
+        let join = |text: &str| if text.is_empty() { String::new() } else { format!("; {text}") };
+        Error::new(format!("{here}{}", join(reason)), format!("{rest}{}", join(more)))
+    };
+    let folds = is_reduced(job, output)?;
+    if folds && sealed < chunks {
+        let reason =
+            format!("{} folds its outputs, which needs all of them", manifest.name.as_str());
+        return Err(incomplete(&reason, "--results DIR writes those that are here to files"));
+    }
+    let fold = folds.then(|| fold(job, &inputs)).transpose()?;
+    let fold = fold.map(|fold| Folding { fold, combiner: None });
+    let to = to.with_files_of(job.row())?;
+    let segment = Segment { manifest, inputs: Arc::new(inputs), outputs: Arc::new(outputs) };
+    match write_outputs(std::iter::once(segment.clone()), to, fold, &StopFlag::default()) {
+        Ok(()) | Err(OutputError::AllFailed) => {
+            if folds {
+                home.record_fold(job.id(), None);
+            }
+            let mut failures = Failures::new(me);
+            failures.add(&segment);
+            failures.error(true).map_or(Ok(()), Err)
+        }
+        Err(OutputError::JobEnded) => {
+            let (reason, more) = explain_end(segment, output);
+            Err(incomplete(&reason, more))
+        }
+        Err(OutputError::NotFolded(note)) => {
+            home.record_fold(job.id(), Some(&note));
+            Err(not_folded(&note))
+        }
+        Err(OutputError::Full(message)) => {
+            Err(Error::new(message, "free some space, or write to another disk"))
+        }
+        Err(OutputError::Lost(e) | OutputError::Refused(e) | OutputError::Failed(e)) => Err(e),
+    }
+}
+
+/// Explains where the output of an incomplete job ends, and how to get all that is here.
+fn explain_end(segment: Segment, output: &OutputOptions) -> (String, &'static str) {
+    let more = "--unordered prints all that are here";
+    match &output.file {
+        _ if output.folder.is_some() => (String::new(), ""),
+        Some(file) if !output.is_printed() => {
+            let reason = format!("{} is not written before all are", file.display());
+            (reason, "without -o, those that are here are printed")
+        }
+        _ if output.unordered => (String::new(), ""),
+        _ => {
+            let sealed = segment.outputs.sealed();
+            let missing = (0..).find(|chunk| !sealed.contains(*chunk)).unwrap_or(0);
+            let mut labels = ChunkLabels::new(segment);
+            let input = labels.of(missing).text();
+            let missing = chunk(labels.number(missing), input.as_deref());
+            (format!("the output ends before {missing}"), more)
+        }
+    }
+}
+
+/// True if the outputs of a stored job have to be reduced to one result. Returns an error if they
+/// are also wanted unordered.
+fn is_reduced(job: &JobFiles, output: &OutputOptions) -> Result<bool, Error> {
+    let manifest = &job.row().manifest.body;
+    let is_reduced = manifest.options.reduces && output.can_fold();
+    if is_reduced && output.unordered {
+        let other = "--results DIR writes each output to a file";
+        return Err(folded_in_order(manifest.name.as_str(), other));
+    }
+    Ok(is_reduced)
+}
+
+/// Prepares the program of a stored job to reduce the job's outputs to one result. Blocks until the
+/// program is compiled.
+///
+/// # Errors
+/// Returns an error if the program or its data files cannot be read, or if it does not compile.
+pub fn fold(job: &JobFiles, inputs: &Inputs) -> Result<Fold, Error> {
+    let (program, manifest) = (compile(job)?, &job.row().manifest.body);
+    Ok(Fold { program, spec: spec(manifest, mounted(inputs, manifest, true)?) })
+}
+
+fn compile(job: &JobFiles) -> Result<Program, Error> {
+    let mode = Mode { metered: false, strict: job.row().manifest.body.options.strict };
+    let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
+    let engine = Engine::new(config).map_err(|e| Error::of(&e, e.hint()))?;
+    let bytes = job.program().map_err(|e| {
+        Error::new(
+            format!("cannot read the job's program: {e}"),
+            "cancel the job, and run it again",
+        )
+    })?;
+    sandbox::load(&engine, &bytes.into(), || {}).map_err(|e| Error::of(&e, e.hint()))
+}

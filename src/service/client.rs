@@ -1,0 +1,151 @@
+//! Client's side of a connection to the node of another process.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_free::io::Notice;
+use essaim_jobs::{decode, encode};
+use futures::{Stream, StreamExt};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::io::{AsyncWriteExt, split};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{sleep, timeout};
+
+use super::blocking;
+use super::host::Opened;
+use super::messages::{About, Call, GREETING, OpenedJob, Opening, PROTOCOL, Update};
+use super::messages::{receive, reply_of, send};
+use crate::control::{self, Connection};
+use crate::node::{End, Job, NOTICES, Progress, Traffic, mounted};
+use crate::report::{Error, labels};
+use crate::store::{Outputs, StoreError};
+
+/// Returns the description of the node in a home, if it accepts this process as a client.
+pub async fn greet(home: &Path) -> Option<About> {
+    timeout(GREETING, ask(home, &Call::About)).await.ok()?.ok()
+}
+
+/// Sends a call to the node in a home, and returns the reply.
+pub async fn ask<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<T, Error> {
+    Ok(begin(home, call).await?.0)
+}
+
+async fn begin<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<(T, Connection), Error> {
+    let exchange = async {
+        let mut node = control::connect(home, &json!({ "client": PROTOCOL })).await?;
+        send(&mut node, &encode(call)).await?;
+        io::Result::Ok((receive(&mut node).await?, node))
+    };
+    let (reply, node) = exchange.await.map_err(|_| {
+        let hint = "nothing that it has stored is lost; run the command again";
+        Error::new(format!("the node in {} has ended", home.display()), hint)
+    })?;
+    Ok((reply_of(&reply)?, node))
+}
+
+/// Lets the node in a home open a job, and returns a handle that mirrors the node's own.
+pub async fn open(home: &Path, opening: Opening, cores: u16) -> Result<Opened, Error> {
+    let (described, node) = begin(home, &Call::Open(opening, cores)).await?;
+    let OpenedJob { files, progress, again, reused, distrusted } = described;
+    let (inputs, outputs) = blocking(|| files.open()).map_err(StoreError::into_error)?;
+    let (inputs, outputs) = (Arc::new(inputs), Arc::new(outputs));
+    let manifest = Arc::new(files.row().manifest.body.clone());
+    let data = mounted(&inputs, &manifest, false)?;
+    let (to_notices, notices) = mpsc::channel(NOTICES);
+    let (to_progress, progress) = watch::channel(progress);
+    let (to_end, ended) = oneshot::channel();
+    let (cancel, cancelled) = watch::channel(());
+    let (release, released) = oneshot::channel();
+    let mirror = Mirror {
+        outputs: Arc::clone(&outputs),
+        notices: to_notices,
+        progress: to_progress,
+        end: Some(to_end),
+        cancel,
+    };
+    tokio::spawn(mirror.run(node, released));
+    let job = Job {
+        id: files.id(),
+        manifest,
+        data,
+        distrusted,
+        inputs,
+        outputs,
+        again,
+        reused,
+        notices,
+        progress,
+        ended,
+    };
+    Ok(Opened { job, cancelled, release: Some(release), is_released: false, _cores: None })
+}
+
+/// Sending ends of the channels of a job that runs in another process.
+struct Mirror {
+    outputs: Arc<Outputs>,
+    notices: mpsc::Sender<Notice>,
+    progress: watch::Sender<Progress>,
+    end: Option<oneshot::Sender<End>>,
+    cancel: watch::Sender<()>,
+}
+
+impl Mirror {
+    /// Passes updates on until the job is released or dropped, or the node has ended.
+    async fn run(mut self, node: Connection, released: oneshot::Receiver<Duration>) {
+        let (from, mut to) = split(node);
+        let mut updates = std::pin::pin!(updates(from));
+        let mut is_released = false;
+        let leaving = async {
+            if let Ok(grace) = released.await {
+                sleep(grace).await;
+                is_released = true;
+            }
+            // The node closes its side as soon as another client can take over.
+            let _ = to.shutdown().await;
+            sleep(GREETING).await;
+        };
+        let following = async {
+            while let Some(update) = updates.next().await {
+                self.apply(update);
+            }
+        };
+        tokio::select! {
+            () = leaving => {}
+            () = following => {}
+        }
+        self.outputs.close();
+        if is_released {
+            let (progress, traffic) = (self.progress.borrow().clone(), Traffic::default());
+            let end = End { reason: None, trouble: None, handed: None, progress, traffic };
+            self.apply(Update::Ended(Box::new(end)));
+        }
+    }
+
+    /// Passes an update on. Nobody may be waiting for it any more.
+    fn apply(&mut self, update: Update) {
+        match update {
+            Update::Name(node, name) => labels::learn(node, &name),
+            Update::Outputs(part) => self.outputs.add_part(part),
+            Update::Notice(notice) => drop(self.notices.try_send(notice)),
+            Update::Progress(progress) => drop(self.progress.send_replace(*progress)),
+            Update::Cancelled => self.cancel.send_replace(()),
+            Update::Ended(end) => {
+                self.progress.send_replace(end.progress.clone());
+                if let Some(to) = self.end.take() {
+                    let _ = to.send(*end);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the updates that a node sends, until the connection ends.
+fn updates(from: impl tokio::io::AsyncRead + Unpin) -> impl Stream<Item = Update> {
+    futures::stream::unfold(from, async |mut from| {
+        let message = receive(&mut from).await.ok()?;
+        Some((decode(&message, message.len()).ok()?, from))
+    })
+}

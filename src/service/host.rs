@@ -1,0 +1,423 @@
+//! Node in this process, with the jobs that somebody follows, and its control socket.
+
+use std::collections::HashMap;
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use coordinator_free::message::Reason;
+use essaim_jobs::JobId;
+use futures::future::Either;
+use serde_json::Value;
+use tokio::sync::{RwLock, mpsc, oneshot, watch};
+use tokio::task::{JoinHandle, JoinSet};
+
+use super::messages::{About, Call, Continuing, Lender, reply};
+use super::{blocking, session, storage};
+use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Requests, Response};
+use crate::net::{Found, SwarmName};
+use crate::node::{Job, Node, Submission, SubmitError, Whose, runs_here};
+use crate::report::format::is_command_line;
+use crate::report::{Error, labels};
+use crate::store::{SavedJob, StoreError};
+
+/// Timeout for connecting to the peers that work on a discarded job, and for its end afterwards.
+const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval between two looks at the peers of a discarded job, or at the jobs of a leaving node.
+const POLL: Duration = Duration::from_millis(50);
+/// Interval between two looks at the peers of a discarded job, once it has one.
+const LATER_POLL: Duration = Duration::from_millis(500);
+
+type CoreClaim = u16;
+
+/// Request on the control socket for the command that runs the node, with its connection.
+pub type Guest = (Value, Connection);
+
+/// Job that the holder of this value follows. Nobody else can meanwhile.
+#[derive(Debug)]
+pub struct Opened {
+    pub(super) job: Job,
+    /// Changes if another command cancels the job.
+    pub(crate) cancelled: watch::Receiver<()>,
+    /// Channel that leaves the job to the node of another process, after the time sent.
+    pub(super) release: Option<oneshot::Sender<Duration>>,
+    /// True if the node of another process goes on with the job.
+    pub(crate) is_released: bool,
+    pub(super) _cores: Option<CoreClaim>,
+}
+
+impl Opened {
+    pub(super) fn release(&mut self, grace: Duration) {
+        self.is_released |= self.release.take().is_some_and(|to| to.send(grace).is_ok());
+    }
+}
+
+impl Deref for Opened {
+    type Target = Job;
+
+    fn deref(&self) -> &Job {
+        &self.job
+    }
+}
+
+impl DerefMut for Opened {
+    fn deref_mut(&mut self) -> &mut Job {
+        &mut self.job
+    }
+}
+
+/// Node's side of an [`Opened`].
+#[derive(Debug, Default)]
+struct Held {
+    /// The channel is closed if nobody follows the job.
+    cancel: watch::Sender<()>,
+    /// Channel through which a client takes over a job that the node continues by itself.
+    parked: Option<oneshot::Sender<oneshot::Sender<Opened>>>,
+}
+
+/// Stage in the life of a node.
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
+enum Stage {
+    Running,
+    Leaving,
+    Closed,
+}
+
+/// Node in this process.
+#[derive(Debug)]
+pub struct Host {
+    pub node: Node,
+    pub about: About,
+    swarm: SwarmName,
+    jobs: Mutex<HashMap<JobId, Held>>,
+    /// Lock that is shared while a job is opened.
+    opening: RwLock<()>,
+    stage: watch::Sender<Stage>,
+    pub guests: mpsc::Sender<Guest>,
+    arrivals: tokio::sync::Mutex<mpsc::Receiver<Guest>>,
+    socket: Mutex<Option<JoinHandle<()>>>,
+}
+
+impl Host {
+    pub fn start(
+        node: Node,
+        swarm: &SwarmName,
+        network: Option<Vec<String>>,
+    ) -> Result<Arc<Host>, Error> {
+        let (dir, terms) = (node.home().dir(), node.terms());
+        let (others, connections) = mpsc::channel(1);
+        let requests = control::listen_also(dir, network.is_some().then_some(others));
+        let requests = requests.map_err(|error| {
+            let message = format!("no socket for its owner in {}: {error}", dir.display());
+            Error::new(message, "make room there, or name another folder with --home DIR")
+        })?;
+        let about = About {
+            home: std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).into(),
+            me: node.net().node(),
+            name: labels::peer_name(&node.net().node()).unwrap_or_default(),
+            swarm: swarm.id(),
+            cpus: terms.cpus,
+            memory_bytes: terms.memory_bytes,
+            lends: terms.whose == Whose::Anyones,
+            network,
+        };
+        let (guests, arrivals) = mpsc::channel(1);
+        let host = Arc::new(Host {
+            node,
+            about,
+            swarm: swarm.clone(),
+            jobs: Mutex::default(),
+            opening: RwLock::default(),
+            stage: watch::Sender::new(Stage::Running),
+            guests,
+            arrivals: arrivals.into(),
+            socket: Mutex::default(),
+        });
+        let serving = serve(Arc::downgrade(&host), host.stage.subscribe(), requests, connections);
+        *lock(&host.socket) = Some(tokio::spawn(serving));
+        Ok(host)
+    }
+
+    /// Returns the encoded reply to any call but [`Call::Open`].
+    pub async fn answer(&self, call: Call) -> Vec<u8> {
+        let (node, net) = (&self.node, self.node.net());
+        match call {
+            Call::About | Call::Open(..) => reply(Ok(&self.about)),
+            Call::Home(call) => blocking(|| storage::answer(node.home(), call)),
+            Call::Cancel(job) => {
+                node.cancel(job).await;
+                reply(Ok(()))
+            }
+            Call::Discard(job) => reply(self.discard(job).await),
+            Call::Bottleneck(job) => reply(Ok(node.bottleneck(job).await)),
+            Call::PeerCores => reply(Ok(net.estimate_cores().await)),
+            Call::HasDistantPeers => {
+                reply(Ok(net.peers().await.iter().any(|peer| !runs_here(&peer.node))))
+            }
+            Call::Lenders => {
+                let lender = |Found { node, advert, rtt, is_relayed, .. }| Lender {
+                    name: net.names().label(&node),
+                    cores: advert.cores.into(),
+                    idle_cores: advert.cores_spare.into(),
+                    memory: advert.memory_bytes,
+                    round_trip: rtt.as_secs_f64(),
+                    is_relayed,
+                };
+                reply(Ok(net.find_spare().await.into_iter().map(lender).collect::<Vec<_>>()))
+            }
+        }
+    }
+
+    /// Answers a request of a command such as `essaim jobs`.
+    async fn respond(&self, request: Request) -> Response {
+        match request {
+            Request::Lending(request) if self.about.network.is_some() => {
+                control::apply(&self.node, request).await;
+                if request == LendingRequest::Finish {
+                    self.finish();
+                }
+                let (node, status) = (&self.node, self.node.status().borrow().clone());
+                let (swarm, home) = (self.swarm.as_str(), node.home().dir());
+                let status = NodeStatus::new(node, swarm, home, &status, self.is_leaving());
+                Response::Status(Box::new(status))
+            }
+            Request::Cancel { job } if self.is_held(job) => {
+                lock(&self.jobs).get(&job).map(|held| held.cancel.send(()));
+                self.node.cancel(job).await;
+                Response::Cancelled
+            }
+            request => match control::answer(&self.node, request).await {
+                Response::Jobs(mut jobs) => {
+                    jobs.iter_mut().for_each(|job| job.followed |= self.is_held(job.job));
+                    Response::Jobs(jobs)
+                }
+                response => response,
+            },
+        }
+    }
+
+    pub async fn submit(
+        &self,
+        work: Submission,
+        rule: Continuing,
+        cores: u16,
+    ) -> Result<Opened, Error> {
+        let (options, files, reuse) = (work.options, work.draft.files(), work.reuse);
+        let is_same = |saved: &SavedJob| {
+            saved.row().manifest.body.options == options
+                && saved.row().files == files
+                && saved.cache_key().is_ok_and(|key| key.is_some() == reuse)
+                && saved.command().is_some_and(|command| is_command_line(&command))
+        };
+        let is_wanted = |saved: &SavedJob| {
+            (rule == Continuing::Always || is_same(saved)) && !self.is_followed(saved.id())
+        };
+        let resume = matches!(rule, Continuing::IfSame | Continuing::Always);
+        let opening = self.admit().await?;
+        let claim = cores;
+        match self.node.submit_or_find(Submission { resume, ..work }, is_wanted).await? {
+            Either::Left(job) => Ok(self.hold(job, Some(claim))),
+            Either::Right(saved) => {
+                drop(opening);
+                self.attach(saved.id(), cores).await
+            }
+        }
+    }
+
+    pub async fn attach(&self, id: JobId, cores: u16) -> Result<Opened, Error> {
+        let _opening = self.admit().await?;
+        let (claim, (to, taken)) = (Some(cores), oneshot::channel());
+        let parked = lock(&self.jobs).get_mut(&id).and_then(|held| held.parked.take());
+        drop(parked.map(|parked| parked.send(to)));
+        if let Ok(mut opened) = taken.await {
+            (opened.job.again, opened.job.reused, opened._cores) = (true, 0, claim);
+            return Ok(opened);
+        }
+        let cancelled = self.reserve(id)?;
+        let job = self.node.attach(self.saved(id)?).await?;
+        Ok(Opened { job, cancelled, release: None, is_released: false, _cores: claim })
+    }
+
+    /// Records that the caller follows a new job.
+    pub fn hold(&self, job: Job, cores: Option<CoreClaim>) -> Opened {
+        // Nobody else knows the job yet.
+        let cancelled = self.reserve(job.id).unwrap_or_else(|_| watch::channel(()).1);
+        Opened { job, cancelled, release: None, is_released: false, _cores: cores }
+    }
+
+    /// Lets the caller follow a job for as long as it keeps the result.
+    fn reserve(&self, id: JobId) -> Result<watch::Receiver<()>, Error> {
+        let mut jobs = lock(&self.jobs);
+        jobs.retain(|_, held| !held.cancel.is_closed());
+        if jobs.contains_key(&id) {
+            let home = self.node.home().dir().display();
+            let message = format!("job {} is followed by a process that uses {home}", id.short());
+            return Err(Error::new(message, "end that process with Ctrl-C first: the job goes on"));
+        }
+        Ok(jobs.entry(id).or_default().cancel.subscribe())
+    }
+
+    /// True if a client, a door of this process or the node itself waits for a job.
+    fn is_held(&self, id: JobId) -> bool {
+        lock(&self.jobs).get(&id).is_some_and(|held| !held.cancel.is_closed())
+    }
+
+    /// True if somebody other than the node itself waits for a job.
+    fn is_followed(&self, id: JobId) -> bool {
+        self.is_held(id) && lock(&self.jobs).get(&id).is_some_and(|held| held.parked.is_none())
+    }
+
+    pub fn saved(&self, id: JobId) -> Result<SavedJob, Error> {
+        let saved = SavedJob::find(self.node.home(), id).map_err(StoreError::into_error)?;
+        let message = format!("this machine has no unfinished job {}", id.short());
+        saved.ok_or_else(|| Error::new(message, "`essaim jobs` lists its jobs"))
+    }
+
+    /// Goes on with a job whose client has left, until it ends or a client takes it over. Clients
+    /// can do so as soon as this function returns. A transient job is cancelled instead.
+    pub fn park(&self, mut opened: Opened, is_transient: bool) -> impl Future<Output = ()> {
+        let (parked, taker) = oneshot::channel();
+        if let Some(held) = lock(&self.jobs).get_mut(&opened.id).filter(|_| !is_transient) {
+            held.parked = Some(parked);
+        }
+        async move {
+            if is_transient {
+                self.node.cancel(opened.id).await;
+            }
+            let mut taker = taker;
+            let end = tokio::select! {
+                Ok(to) = &mut taker => return drop(to.send(opened)),
+                end = &mut opened.job.ended => end.ok(),
+            };
+            if is_transient || end.is_some_and(|end| end.reason == Some(Reason::Cancelled)) {
+                self.forget(opened.id);
+            }
+            // A client that is just taking over then finds the job free.
+            drop(opened);
+        }
+    }
+
+    /// Deletes a job that nobody waits for.
+    pub fn forget(&self, job: JobId) {
+        if let Err(error) = blocking(|| self.node.forget(job)) {
+            tracing::warn!(%error, "a job remains on the disk");
+        }
+    }
+
+    async fn discard(&self, id: JobId) -> Result<usize, Error> {
+        let (_held, saved) = (self.reserve(id)?, self.saved(id)?);
+        let key = saved.author_key().map_err(SubmitError::from)?;
+        let informed = match self.node.attach(saved).await {
+            // Without its data files, a job cannot be opened.
+            Err(SubmitError::Changed(_)) => self.node.revoke_known(id, key).await?,
+            job => self.cancel_everywhere(job?).await,
+        };
+        self.node.forget(id).map_err(StoreError::into_error)?;
+        Ok(informed)
+    }
+
+    /// Cancels a job as soon as the number of its connected peers is stable, and returns it.
+    async fn cancel_everywhere(&self, job: Job) -> usize {
+        let workers = || job.progress.borrow().live_peers(self.about.me).count();
+        let (deadline, mut before) = (Instant::now() + PEERS_TIMEOUT, 0);
+        while Instant::now() < deadline && !job.outputs.is_closed() {
+            tokio::time::sleep(if before == 0 { POLL } else { LATER_POLL }).await;
+            if std::mem::replace(&mut before, workers()) == before && before > 0 {
+                break;
+            }
+        }
+        self.node.cancel(job.id).await;
+        // The job may have finished already.
+        let _ = tokio::time::timeout(PEERS_TIMEOUT, job.ended).await;
+        before
+    }
+
+    /// Keeps the node from leaving while the caller opens a job.
+    async fn admit(&self) -> Result<impl Sized, SubmitError> {
+        let opening = self.opening.read().await;
+        if self.is_leaving() { Err(SubmitError::Gone) } else { Ok(opening) }
+    }
+
+    pub async fn guest(&self) -> Guest {
+        match self.arrivals.lock().await.recv().await {
+            Some(guest) => guest,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        *self.stage.borrow() > Stage::Running
+    }
+
+    pub fn finish(&self) {
+        if !self.is_leaving() {
+            self.stage.send_replace(Stage::Leaving);
+        }
+    }
+
+    pub async fn finishing(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.stage.subscribe().wait_for(|stage| *stage > Stage::Running).await;
+    }
+
+    pub async fn hand_over(&self) {
+        self.finish();
+        let _opening = self.opening.write().await;
+        let jobs: Vec<JobId> = lock(&self.jobs).keys().copied().collect();
+        for job in jobs {
+            self.node.detach(job, Duration::ZERO).await;
+        }
+        while !self.node.open_jobs(1).await.is_empty() {
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Closes the control socket, after the last responses.
+    pub async fn close(&self) {
+        self.stage.send_replace(Stage::Closed);
+        let socket = lock(&self.socket).take();
+        if let Some(socket) = socket {
+            // The task fails only if the runtime ends.
+            let _ = socket.await;
+        }
+    }
+
+    /// Waits until the node closes its control socket.
+    pub async fn closed(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.stage.subscribe().wait_for(|stage| *stage == Stage::Closed).await;
+    }
+}
+
+/// Serves the control socket until it is closed, or the node is dropped.
+async fn serve(
+    host: Weak<Host>,
+    mut stage: watch::Receiver<Stage>,
+    mut requests: Requests,
+    mut connections: mpsc::Receiver<Guest>,
+) {
+    let mut sessions = JoinSet::new();
+    loop {
+        let is_closed = async { drop(stage.wait_for(|stage| *stage == Stage::Closed).await) };
+        tokio::select! {
+            () = is_closed => break,
+            Some(control::Call { request, reply }) = requests.next() => {
+                let Some(host) = host.upgrade() else { break };
+                // The other command may have ended.
+                let _ = reply.send(host.respond(request).await);
+            }
+            Some(guest) = connections.recv() => {
+                host.upgrade().map(|host| sessions.spawn(session::serve(host, guest)));
+            }
+            Some(_) = sessions.join_next() => {}
+        }
+    }
+    drop(connections);
+    requests.close().await;
+    // Clients learn how their jobs have ended, unless they are stopped.
+    let _ = tokio::time::timeout(LATER_POLL, sessions.join_all()).await;
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

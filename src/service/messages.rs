@@ -1,0 +1,232 @@
+//! Messages between a client and the user's node. On the control socket, each is its length in four
+//! bytes (little-endian) and its encoding. Only processes of the same [`PROTOCOL`] exchange them.
+
+use std::ffi::OsString;
+use std::io;
+use std::time::Duration;
+
+use coordinator_free::io::Notice;
+use essaim_jobs::{BlobRef, FailureNote, JobId, JobOptions, Mount, NodeId, OutFile, Role};
+use essaim_jobs::{decode, encode};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+use crate::node::{End, Progress, Submission, SubmitError};
+use crate::report::{Error, ErrorKind};
+use crate::store::{ChunkSizeKey, Code, Draft, DraftParcel, Home, IndexPart, JobFiles};
+use crate::store::{StoreError, StoredChunkSize};
+
+/// Version of essaim, and revision of the messages within it. It is the first line of a connection.
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/1");
+
+/// Description of a node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct About {
+    /// Absolute path of the node's home folder.
+    pub home: OsString,
+    /// Identifier of the node.
+    pub me: NodeId,
+    /// Name of the node's machine; empty if it has none.
+    pub name: String,
+    /// Identifier of the node's swarm.
+    pub swarm: [u8; 32],
+    /// Maximum number of cores that the node lends.
+    pub cpus: u16,
+    /// Memory that the node lends, in bytes.
+    pub memory_bytes: u64,
+    /// True if the node runs other people's jobs.
+    pub lends: bool,
+    /// Options with which the node finds and serves peers, in a form that clients compare with
+    /// their own. `None` if the node accepts no clients.
+    pub network: Option<Vec<String>>,
+}
+
+/// Peer that lends cores.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Lender {
+    /// Short identifier of the peer, with the name of its machine.
+    pub name: String,
+    /// Number of cores that the peer lends.
+    pub cores: u64,
+    /// Number of these cores that have no work.
+    pub idle_cores: u64,
+    /// Memory that the peer lends, in bytes.
+    pub memory: u64,
+    /// Time for a message to the peer and back, in seconds.
+    pub round_trip: f64,
+    /// True if another peer passes the connection on.
+    pub is_relayed: bool,
+}
+
+/// Rule for continuing an unfinished job that does the same work as a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Continuing {
+    /// The job is a new one in any case.
+    Never,
+    /// As `Never`, and the job is cancelled if its client disappears.
+    Transient,
+    /// Nobody must be able to tell the continued job from a new one. So it has the same options,
+    /// reads its input from the same paths, and has taken results from the cache only if the new
+    /// one may. It also comes from a command line: the jobs of programs remain theirs.
+    IfSame,
+    /// The options may differ.
+    Always,
+}
+
+/// Request to a node. The method of [`Service`](super::Service) with the same name describes it.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Call {
+    About,
+    Home(HomeCall),
+    /// Opens a job with the given number of cores. [`Update`]s follow the reply, [`OpenedJob`].
+    Open(Opening, u16),
+    Cancel(JobId),
+    Discard(JobId),
+    Bottleneck(JobId),
+    PeerCores,
+    HasDistantPeers,
+    Lenders,
+}
+
+/// Request that needs only a home. The method of [`Storage`](super::Storage) describes it.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum HomeCall {
+    Me,
+    Notes,
+    ChunkSize(ChunkSizeKey),
+    PutChunkSize(ChunkSizeKey, StoredChunkSize),
+    HasMetPeers,
+    Job(JobId),
+    Forget(JobId),
+    RecordFold(JobId, Option<FailureNote>),
+}
+
+/// Job that a client wants to follow.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Opening {
+    Submit(Box<Parcel>, Continuing),
+    Attach(JobId),
+}
+
+/// Job that a node has opened for a client. The fields are those of [`Job`](crate::node::Job).
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OpenedJob {
+    pub files: JobFiles,
+    pub progress: Progress,
+    pub again: bool,
+    pub reused: u32,
+    pub distrusted: usize,
+}
+
+/// News about a job that a client follows.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Update {
+    /// Name of a machine that later updates mention.
+    Name(NodeId, String),
+    Outputs(IndexPart),
+    Notice(Notice),
+    Progress(Box<Progress>),
+    /// Another command has cancelled the job.
+    Cancelled,
+    Ended(Box<End>),
+}
+
+/// [`Submission`] on its way to the node of another process.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Parcel {
+    draft: DraftParcel,
+    program: Result<Vec<u8>, (OsString, BlobRef)>,
+    call: (String, Vec<String>, u8, Option<String>),
+    env: Vec<(String, String)>,
+    job: (Role, u32, Vec<Mount>, Vec<OutFile>, JobOptions, bool),
+}
+
+/// Packs a submission. Its draft must live until the node has answered. Blocks.
+pub fn pack(work: Submission) -> Result<(Parcel, Draft), Error> {
+    let Submission { name, program, role, first_chunk, argv, values, invoke, env, .. } = work;
+    let Submission { mut draft, data, out_files, options, reuse, .. } = work;
+    let program = match program {
+        Code::Bytes(bytes) => Ok(bytes.into()),
+        Code::File(path, blob) => Err((std::path::absolute(&path).unwrap_or(path).into(), blob)),
+    };
+    let parcel = Parcel {
+        draft: draft.parcel().map_err(|error| StoreError::from(error).into_error())?,
+        program,
+        call: (name, argv, values, invoke),
+        env,
+        job: (role, first_chunk, data, out_files, options, reuse),
+    };
+    Ok((parcel, draft))
+}
+
+/// Unpacks a submission in the node with the given home. Blocks.
+pub fn unpack(parcel: Parcel, home: &Home) -> Result<Submission, Error> {
+    let Parcel { draft, program, call: (name, argv, values, invoke), env, job } = parcel;
+    let (role, first_chunk, data, out_files, options, reuse) = job;
+    let hint = "with --home DIR, the command starts a node of its own";
+    let draft = Draft::of_parcel(home, draft).map_err(|error| Error::of(&error, hint))?;
+    let program = program.map_or_else(|(path, blob)| Code::File(path.into(), blob), Code::from);
+    Ok(Submission {
+        name,
+        program,
+        role,
+        first_chunk,
+        argv,
+        values,
+        invoke,
+        env,
+        draft,
+        data,
+        out_files,
+        options,
+        resume: false,
+        reuse,
+    })
+}
+
+impl StoreError {
+    /// Converts the error for the user of a job.
+    pub(crate) fn into_error(self) -> Error {
+        Error::of(&self, self.hint())
+    }
+}
+
+impl From<SubmitError> for Error {
+    fn from(error: SubmitError) -> Error {
+        let is_of_disk = matches!(error, SubmitError::Store(_) | SubmitError::Home(_));
+        let kind = if is_of_disk { ErrorKind::NotStored } else { ErrorKind::Failed };
+        Error::of(&error, error.hint()).of_kind(kind)
+    }
+}
+
+/// Encodes the reply to a call.
+pub fn reply<T: Serialize>(reply: Result<T, Error>) -> Vec<u8> {
+    encode(&reply)
+}
+
+/// Decodes the reply to a call.
+pub fn reply_of<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
+    let hint = "end the node with `essaim finish`, and start it again";
+    decode(bytes, bytes.len()).map_err(|error| Error::of(&error, hint))?
+}
+
+/// Sends an encoded message.
+pub async fn send(to: &mut (impl AsyncWrite + Unpin), message: &[u8]) -> io::Result<()> {
+    let len = u32::try_from(message.len()).map_err(io::Error::other)?;
+    to.write_all(&[&len.to_le_bytes(), message].concat()).await
+}
+
+/// Receives an encoded message. Memory is reserved only as its bytes arrive.
+pub async fn receive(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let (len, mut message) = (from.read_u32_le().await?, Vec::new());
+    from.take(len.into()).read_to_end(&mut message).await?;
+    if message.len() < len as usize {
+        Err(io::ErrorKind::UnexpectedEof.into())
+    } else {
+        Ok(message)
+    }
+}
+
+/// Time for which a client waits until a node has described itself. The node may be stopped.
+pub const GREETING: Duration = Duration::from_secs(2);

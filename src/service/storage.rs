@@ -1,0 +1,137 @@
+//! Home folder, as the code that plans a job or prints its outputs sees it. Only one process can
+//! open the database of a home, so the others ask its node. All functions block.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use essaim_jobs::{FailureNote, JobId, NodeId};
+use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
+
+use super::messages::{Call, HomeCall, reply, reply_of};
+use super::{blocking, client};
+use crate::node::{Node, record_fold, reputations};
+use crate::report::Error;
+use crate::store::{ChunkSizeKey, Draft, Home, JobFiles, SavedJob, StoreError, StoredChunkSize};
+
+/// Home folder that this process has opened, or in which a node accepts clients.
+#[derive(Clone, Debug)]
+pub enum Storage {
+    /// Home of this process.
+    Open(Arc<Home>),
+    /// Path of the home of another process.
+    InUse(PathBuf),
+}
+
+impl Storage {
+    /// Returns the home of a node in this process.
+    #[must_use]
+    pub fn of(node: &Node) -> Storage {
+        Storage::Open(node.shared_home())
+    }
+
+    /// Returns the path of the home folder.
+    #[must_use]
+    pub fn dir(&self) -> &Path {
+        match self {
+            Storage::Open(home) => home.dir(),
+            Storage::InUse(dir) => dir,
+        }
+    }
+
+    /// Creates an empty draft of a job.
+    ///
+    /// # Errors
+    /// Returns the system's error if its folder cannot be created.
+    pub fn draft(&self) -> io::Result<Draft> {
+        Draft::in_home(self.dir())
+    }
+
+    /// Returns an unfinished job, or an ended one whose outputs are still there.
+    ///
+    /// # Errors
+    /// Returns an error if the home cannot be read.
+    pub fn job(&self, job: JobId) -> Result<Option<JobFiles>, Error> {
+        self.ask(HomeCall::Job(job))
+    }
+
+    /// Deletes a job that has ended, as [`Node::forget`] does.
+    ///
+    /// # Errors
+    /// Returns an error if the home cannot be written.
+    pub fn forget(&self, job: JobId) -> Result<(), Error> {
+        self.ask(HomeCall::Forget(job))
+    }
+
+    /// Returns the identifier of the home's node.
+    pub(crate) fn me(&self) -> Result<NodeId, Error> {
+        self.ask(HomeCall::Me)
+    }
+
+    /// Returns the notes of all unfinished jobs.
+    pub(crate) fn notes(&self) -> Result<Vec<Vec<u8>>, Error> {
+        self.ask(HomeCall::Notes)
+    }
+
+    /// Returns the chunk size that was measured for some work.
+    pub(crate) fn chunk_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, Error> {
+        self.ask(HomeCall::ChunkSize(key))
+    }
+
+    /// Remembers the chunk size that was measured for some work.
+    pub(crate) fn put_chunk_size(
+        &self,
+        key: ChunkSizeKey,
+        size: StoredChunkSize,
+    ) -> Result<(), Error> {
+        self.ask(HomeCall::PutChunkSize(key, size))
+    }
+
+    /// True if results of peers were checked in earlier jobs.
+    pub(crate) fn has_met_peers(&self) -> bool {
+        self.ask(HomeCall::HasMetPeers).unwrap_or(false)
+    }
+
+    /// Records whether the outputs of a job could be folded, as [`record_fold`] does.
+    pub(crate) fn record_fold(&self, job: JobId, failure: Option<&FailureNote>) {
+        // Only `essaim explain` misses the record.
+        let _ = self.ask::<()>(HomeCall::RecordFold(job, failure.cloned()));
+    }
+
+    fn ask<T: DeserializeOwned>(&self, call: HomeCall) -> Result<T, Error> {
+        blocking(|| match self {
+            Storage::Open(home) => reply_of(&answer(home, call)),
+            Storage::InUse(dir) => Handle::current().block_on(client::ask(dir, &Call::Home(call))),
+        })
+    }
+}
+
+/// Returns the encoded reply to a call.
+pub(super) fn answer(home: &Home, call: HomeCall) -> Vec<u8> {
+    fn stored<T: serde::Serialize>(done: Result<T, StoreError>) -> Vec<u8> {
+        reply(done.map_err(StoreError::into_error))
+    }
+    match call {
+        HomeCall::Me => {
+            let key = home.keypair("node").map_err(|error| Error::of(&error, error.hint()));
+            reply(key.map(|key| NodeId(key.public())))
+        }
+        HomeCall::Notes => stored(
+            SavedJob::all(home)
+                .map(|all| all.iter().filter_map(SavedJob::notes).collect::<Vec<_>>()),
+        ),
+        HomeCall::ChunkSize(key) => stored(home.store().chunk_size(key)),
+        HomeCall::PutChunkSize(key, size) => stored(home.store().put_chunk_size(key, size)),
+        HomeCall::HasMetPeers => stored(reputations(home).map(|peers| !peers.is_empty())),
+        HomeCall::Job(job) => stored(SavedJob::find(home, job).and_then(|saved| {
+            let saved = saved.or_else(|| SavedJob::ended(home, job));
+            saved.map(|saved| saved.files().with_outputs_of(&saved)).transpose()
+        })),
+        HomeCall::Forget(job) => stored(SavedJob::remove(home, job)),
+        HomeCall::RecordFold(job, failure) => {
+            record_fold(home, job, failure.as_ref());
+            stored(Ok(()))
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Handover of a draft from a client to the node that runs in the draft's home.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::mem::take;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use essaim_jobs::BlobRef;
+use serde::{Deserialize, Serialize};
+
+use super::Draft;
+use crate::store::inputs::{BlobLocation, Files, PAGES};
+use crate::store::{Home, saved_job};
+
+/// Age from which a draft that no process has locked counts as abandoned.
+const ABANDONED: Duration = Duration::from_secs(60);
+
+/// Parts of a complete draft that are not in its folder.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DraftParcel {
+    /// Name of the draft's folder.
+    dir: OsString,
+    /// Path of each file, with its time of birth or change as the client sees it.
+    files: Vec<(OsString, Option<SystemTime>)>,
+    table: (Vec<BlobRef>, Vec<BlobLocation>, u64, u64),
+    labels: (Vec<u8>, Vec<u8>, Option<String>, Option<Vec<u8>>),
+}
+
+/// Returns a time by which two processes notice that one path leads them to different files.
+fn birth(path: &Path) -> Option<SystemTime> {
+    let about = fs::metadata(path).ok().filter(|_| path.is_absolute())?;
+    about.created().or_else(|_| about.modified()).ok()
+}
+
+impl Draft {
+    /// Completes the draft for [`Draft::of_parcel`]. It is of no other use afterwards.
+    pub(crate) fn parcel(&mut self) -> io::Result<DraftParcel> {
+        let pages = self.pages()?;
+        self.pages.flush()?;
+        let describe = |path: PathBuf| {
+            // These folders have links that lead each process to files of its own.
+            let is_own = path.starts_with("/dev") || path.starts_with("/proc");
+            let path = if is_own { fs::canonicalize(&path).unwrap_or(path) } else { path };
+            let birth = birth(&path);
+            (path.into(), birth)
+        };
+        let (positions, names) = (take(&mut self.positions), take(&mut self.names));
+        Ok(DraftParcel {
+            dir: self.dir.path().file_name().unwrap_or_default().into(),
+            files: self.files.paths().into_iter().map(describe).collect(),
+            table: (pages, take(&mut self.locations), self.chunks, self.bytes),
+            labels: (positions, names, self.command.take(), self.notes.take()),
+        })
+    }
+
+    /// Takes over a client's draft. Fails if this process does not see the client's input files.
+    pub(crate) fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
+        let DraftParcel { dir, files, table, labels } = parcel;
+        if let Some((path, _)) = files.iter().find(|(path, time)| birth(path.as_ref()) != *time) {
+            let path = Path::new(path).display();
+            return Err(io::Error::other(format!("your running node does not find {path}")));
+        }
+        let draft = Draft::new(home)?;
+        for entry in fs::read_dir(home.jobs_dir().join(dir))? {
+            let entry = entry?;
+            fs::rename(entry.path(), draft.dir.path().join(entry.file_name()))?;
+        }
+        let paths = files.into_iter().map(|(path, _)| path.into()).collect();
+        let files = Files::of(draft.dir.path().to_owned(), paths);
+        let (page_refs, locations, chunks, bytes) = table;
+        let (positions, names, command, notes) = labels;
+        let draft = Draft { files, page_refs, locations, chunks, bytes, ..draft };
+        Ok(Draft { positions, names, command, notes, ..draft })
+    }
+
+    /// Deletes the drafts of clients that have died.
+    pub(crate) fn sweep(home: &Home) {
+        for entry in fs::read_dir(home.jobs_dir()).into_iter().flatten().flatten() {
+            let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+            if entry.file_name().to_string_lossy().starts_with(saved_job::DRAFT)
+                && age().is_some_and(|age| age > ABANDONED)
+                && File::open(entry.path().join(PAGES)).is_ok_and(|pages| pages.try_lock().is_ok())
+            {
+                // The folder is deleted in any case when the home is opened again.
+                let _ = fs::remove_dir_all(entry.path());
+            }
+        }
+    }
+}
