@@ -1,6 +1,8 @@
 //! Home folder, as the code that plans a job or prints its outputs sees it. Only one process can
-//! open the database of a home, so the others ask its node. All functions block.
+//! open the database of a home, so the others ask its node. All functions block, and fail if
+//! the home cannot be used or its node has ended.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +13,7 @@ use tokio::runtime::Handle;
 
 use super::messages::{Call, HomeCall, reply, reply_of};
 use super::{blocking, client};
-use crate::node::{Node, record_fold, reputations};
+use crate::node::{self, Node, PeerReputation, record_fold};
 use crate::report::Error;
 use crate::store::{ChunkSizeKey, Draft, Home, JobFiles, SavedJob, StoreError, StoredChunkSize};
 
@@ -41,25 +43,16 @@ impl Storage {
     }
 
     /// Creates an empty draft of a job.
-    ///
-    /// # Errors
-    /// Returns the system's error if its folder cannot be created.
     pub fn draft(&self) -> io::Result<Draft> {
         Draft::in_home(self.dir())
     }
 
     /// Returns an unfinished job, or an ended one whose outputs are still there.
-    ///
-    /// # Errors
-    /// Returns an error if the home cannot be read.
     pub fn job(&self, job: JobId) -> Result<Option<JobFiles>, Error> {
         self.ask(HomeCall::Job(job))
     }
 
     /// Deletes a job that has ended, as [`Node::forget`] does.
-    ///
-    /// # Errors
-    /// Returns an error if the home cannot be written.
     pub fn forget(&self, job: JobId) -> Result<(), Error> {
         self.ask(HomeCall::Forget(job))
     }
@@ -88,9 +81,25 @@ impl Storage {
         self.ask(HomeCall::PutChunkSize(key, size))
     }
 
-    /// True if results of peers were checked in earlier jobs.
-    pub(crate) fn has_met_peers(&self) -> bool {
-        self.ask(HomeCall::HasMetPeers).unwrap_or(false)
+    /// Returns what the home knows of its peers, as [`node::reputations`] does.
+    pub fn reputations(&self) -> Result<Vec<PeerReputation>, Error> {
+        self.ask(HomeCall::Reputations)
+    }
+
+    /// Forgets what the home knows of a peer. Returns false if it knows nothing.
+    pub fn forgive(&self, peer: NodeId) -> Result<bool, Error> {
+        self.ask(HomeCall::Forgive(peer))
+    }
+
+    /// Returns the nodes on other machines that are marked as the user's own.
+    pub fn own_peers(&self) -> Result<HashSet<NodeId>, Error> {
+        self.ask(HomeCall::OwnPeers)
+    }
+
+    /// Marks a node as the user's own, or removes the mark. A running node obeys from its user's
+    /// next job on.
+    pub fn set_own(&self, peer: NodeId, is_own: bool) -> Result<(), Error> {
+        self.ask(HomeCall::SetOwn(peer, is_own))
     }
 
     /// Records whether the outputs of a job could be folded, as [`record_fold`] does.
@@ -123,7 +132,10 @@ pub(super) fn answer(home: &Home, call: HomeCall) -> Vec<u8> {
         ),
         HomeCall::ChunkSize(key) => stored(home.store().chunk_size(key)),
         HomeCall::PutChunkSize(key, size) => stored(home.store().put_chunk_size(key, size)),
-        HomeCall::HasMetPeers => stored(reputations(home).map(|peers| !peers.is_empty())),
+        HomeCall::Reputations => stored(node::reputations(home)),
+        HomeCall::Forgive(peer) => stored(node::forgive(home, peer)),
+        HomeCall::OwnPeers => stored(node::own_peers(home)),
+        HomeCall::SetOwn(peer, is_own) => stored(node::set_own(home, peer, is_own)),
         HomeCall::Job(job) => stored(SavedJob::find(home, job).and_then(|saved| {
             let saved = saved.or_else(|| SavedJob::ended(home, job));
             saved.map(|saved| saved.files().with_outputs_of(&saved)).transpose()

@@ -149,6 +149,30 @@ fn the_page_shows_the_jobs_of_the_command_whichever_has_started_the_node() {
     }
 }
 
+#[test]
+fn the_page_lists_and_cancels_the_job_of_a_command_with_a_node_of_its_own() {
+    let world = World::new("one-elsewhere");
+    let mut stuck = command(&world, "run");
+    let mut first =
+        Streamed::start(stuck.arg("--timeout=1h").arg(guest("stuck")).args([":::", "x"]));
+    let (job, server) = (submitted(&first.events), Server::start(&mut command(&world, "serve")));
+    until("the page has the job", || server.get("/jobs")[0]["job"] == job);
+    let refused = server.call("GET", &format!("/jobs/{job}/output"), b"").json(409);
+    assert!(refused["message"].to_string().contains("runs in another process"), "{refused}");
+    server.call("POST", &format!("/jobs/{job}/cancel"), b"").json(200);
+    assert_eq!(first.ends("error").0, 130);
+}
+
+#[test]
+fn marks_for_peers_reach_the_home_of_the_running_node() {
+    let world = World::new("one-marks");
+    let (mut node, peer) = (Worker::start(command(&world, "join")), "ab".repeat(32));
+    run(command(&world, "peers").args(["--mine", &peer]), b"").well();
+    node.interrupt();
+    let removed = run(command(&world, "peers").args(["--not-mine", "abab"]), b"").well();
+    assert_eq!((homes(&world), &removed.event("not-mine")["peer"]), (1, &peer.into()));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_sees_and_cancels_the_job_of_a_host_program() {
     let world = World::new("one-host");

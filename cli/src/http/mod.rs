@@ -6,6 +6,7 @@
 
 mod api;
 mod connections;
+mod elsewhere;
 mod guard;
 mod monitor;
 mod open;

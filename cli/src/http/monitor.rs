@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,7 @@ use essaim::store::SavedJob;
 use essaim_jobs::{JobId, Manifest, printable_line};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard, watch};
 
+use super::elsewhere::Elsewhere;
 use super::problem::Problem;
 use super::state::{JobInfo, JobState, NodeInfo, State};
 use super::stored::Stored;
@@ -87,10 +89,11 @@ impl Record {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Jobs {
     records: HashMap<JobId, Record>,
     stored: Stored,
+    elsewhere: Elsewhere,
     /// Time at which `stored` was read. `None` if it has to be read again.
     read: Option<Instant>,
 }
@@ -110,8 +113,7 @@ impl Monitor {
     /// Creates a monitor that has seen no job yet.
     pub fn new(node: Node, service: Service, swarm: SwarmName, accepts_jobs: bool) -> Monitor {
         let state = watch::Sender::new(State::new(describe(&node, &swarm, accepts_jobs, false)));
-        let jobs =
-            Mutex::new(Jobs { records: HashMap::new(), stored: Stored::default(), read: None });
+        let jobs = Mutex::default();
         Monitor { node, service, swarm, accepts_jobs, jobs, state }
     }
 
@@ -160,6 +162,7 @@ impl Monitor {
             }
         }
         jobs.trim();
+        jobs.elsewhere.update(self.node.home()).await;
         if jobs.read.is_none_or(|read| read.elapsed() >= DISK_EVERY) {
             let read = tokio::task::block_in_place(|| jobs.stored.read(self.node.home(), &running));
             // The list stays as it was.
@@ -199,6 +202,22 @@ impl Monitor {
         }
     }
 
+    /// Returns the home of a job that another process follows.
+    pub async fn other_home(&self, job: JobId) -> Option<PathBuf> {
+        self.jobs.lock().await.elsewhere.home(job)
+    }
+
+    /// Checks that a job is one of this node.
+    ///
+    /// # Errors
+    /// Returns an error if another process follows the job.
+    pub async fn check_own(&self, job: JobId) -> Result<(), Problem> {
+        let Some(home) = self.other_home(job).await else { return Ok(()) };
+        let message = format!("job {} runs in another process, in {}", job.short(), home.display());
+        let hint = "`essaim top` and `essaim explain` show its details";
+        Err(Problem::conflict(message, hint))
+    }
+
     /// Returns the outcome of a job that does not run, if the home remembers it.
     pub async fn outcome(&self, job: JobId) -> Option<JobOutcome> {
         self.jobs.lock().await.stored.outcome(job).cloned()
@@ -209,6 +228,7 @@ impl Monitor {
     /// # Errors
     /// Returns an error if the job has ended, and its files are gone.
     pub async fn record(&self, job: JobId) -> Result<MappedMutexGuard<'_, Record>, Problem> {
+        self.check_own(job).await?;
         let mut jobs = self.jobs.lock().await;
         if let Entry::Vacant(place) = jobs.records.entry(job) {
             place.insert(Record::new(self.read(job)?));
@@ -279,6 +299,7 @@ impl Jobs {
     fn list(&self) -> Vec<JobInfo> {
         let mut all: HashMap<JobId, JobInfo> =
             self.stored.jobs().map(|job| (job.summary.job, job.clone())).collect();
+        all.extend(self.elsewhere.jobs().map(|job| (job.summary.job, job)));
         for (job, record) in &self.records {
             all.extend(record.info(*job).map(|info| (*job, info)));
         }

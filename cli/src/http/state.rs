@@ -81,7 +81,7 @@ impl JobState {
     }
 }
 
-/// Job that was submitted from this node's home folder.
+/// Job that was submitted from this node's home folder, or that another process of the user follows.
 #[derive(Clone, Debug, PartialEq, Serialize, ToSchema)]
 #[schema(as = Job)]
 pub struct JobInfo {
@@ -98,6 +98,21 @@ pub struct JobInfo {
     pub machines: u32,
     /// True if the job stays on the disk until it is removed.
     pub stored: bool,
+}
+
+impl JobInfo {
+    /// Describes a job whose speed and end are not known.
+    pub fn new(summary: JobSummary, state: JobState, stored: bool) -> JobInfo {
+        JobInfo {
+            summary,
+            state,
+            ended_ms: None,
+            rate: 0.0,
+            eta_seconds: None,
+            machines: 0,
+            stored,
+        }
+    }
 }
 
 /// Change of the state, with the version that the client has after it.

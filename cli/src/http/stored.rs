@@ -74,15 +74,7 @@ impl Stored {
         let state =
             if progress.sealed == manifest.chunks { JobState::Done } else { JobState::Detached };
         let summary = JobSummary::new(saved.id(), manifest, &progress, false);
-        Ok(JobInfo {
-            summary,
-            state,
-            ended_ms: None,
-            rate: 0.0,
-            eta_seconds: None,
-            machines: 0,
-            stored: true,
-        })
+        Ok(JobInfo::new(summary, state, true))
     }
 }
 
@@ -96,13 +88,5 @@ fn ended(job: JobId, outcome: &JobOutcome, created_ms: u64) -> JobInfo {
     let name = outcome.name.clone();
     let summary =
         JobSummary { job, name, chunks, first_chunk, sealed, failed, created_ms, followed: false };
-    JobInfo {
-        summary,
-        state,
-        ended_ms: Some(ended_ms),
-        rate: 0.0,
-        eta_seconds: None,
-        machines: 0,
-        stored: false,
-    }
+    JobInfo { ended_ms: Some(ended_ms), ..JobInfo::new(summary, state, false) }
 }

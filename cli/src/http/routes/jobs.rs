@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use essaim::run;
+use essaim::{control, run};
 use essaim_jobs::JobId;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -28,6 +28,9 @@ pub struct Waiting {
 }
 
 /// Lists the jobs of this node's home folder: the stored ones, and the 64 that ended last.
+///
+/// In a default home, the list also has the jobs that the user's other processes follow. They can
+/// only be cancelled.
 #[utoipa::path(
     get, path = "/jobs", tag = "jobs",
     responses((status = 200, description = "Jobs, the newest first.", body = Vec<JobInfo>))
@@ -60,8 +63,14 @@ pub async fn cancel_job(
     Path(path): Path<JobPath>,
 ) -> Result<Json<JobInfo>, Problem> {
     let job = in_state(&api, &path, JobState::Running).await?;
-    api.monitor.node.cancel(job).await;
-    after_end(&api, job, LEAVE_TIMEOUT).await
+    let Some(home) = api.monitor.other_home(job).await else {
+        api.monitor.node.cancel(job).await;
+        return after_end(&api, job, LEAVE_TIMEOUT).await;
+    };
+    let info = api.monitor.find(&path.job).await?;
+    let cancelled = control::cancel(&home, job).await.ok().flatten();
+    let ended = || Problem::conflict(format!("job {} has just ended", job.short()), "");
+    cancelled.map(|()| Json(JobInfo { state: JobState::Cancelled, ..info })).ok_or_else(ended)
 }
 
 /// Hands a job over to the peers that work on it. Without a peer, the job stands still.
@@ -79,6 +88,7 @@ pub async fn detach_job(
 ) -> Result<Json<JobInfo>, Problem> {
     api.check_open()?;
     let job = in_state(&api, &path, JobState::Running).await?;
+    api.monitor.check_own(job).await?;
     api.monitor.node.detach(job, Duration::ZERO).await;
     after_end(&api, job, LEAVE_TIMEOUT).await
 }

@@ -1,0 +1,52 @@
+//! Jobs that the user's other processes follow, such as a command that had started before this node.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use essaim::control::{self, JobSummary};
+use essaim::store::Home;
+use essaim_jobs::JobId;
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use super::state::{JobInfo, JobState};
+
+/// Interval at which the other processes are asked. Counting a large job's outputs costs them time.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+/// Time that a process has for its answer. It may be stopped.
+const ANSWER: Duration = Duration::from_millis(500);
+
+/// Running jobs in the other default homes, each with its home.
+#[derive(Debug, Default)]
+pub struct Elsewhere {
+    jobs: Vec<(JobSummary, PathBuf)>,
+    asked: Option<Instant>,
+}
+
+impl Elsewhere {
+    /// Asks the other processes, unless that was done lately. A node in a home that the user has
+    /// named shows only its own jobs.
+    pub async fn update(&mut self, own: &Home) {
+        if self.asked.is_some_and(|asked| asked.elapsed() < ASK_EVERY) {
+            return;
+        }
+        let homes = Home::defaults().ok().filter(|all| all.iter().any(|home| home == own.dir()));
+        let others = homes.into_iter().flatten().filter(|home| home != own.dir());
+        let ask = async |home: PathBuf| {
+            let jobs = timeout(ANSWER, control::jobs(&home)).await.ok()?.ok()??;
+            Some(jobs.into_iter().filter(|job| job.followed).map(move |job| (job, home.clone())))
+        };
+        self.jobs = join_all(others.map(ask)).await.into_iter().flatten().flatten().collect();
+        self.asked = Some(Instant::now());
+    }
+
+    /// Describes the jobs.
+    pub fn jobs(&self) -> impl Iterator<Item = JobInfo> {
+        self.jobs.iter().map(|(job, _)| JobInfo::new(job.clone(), JobState::Running, false))
+    }
+
+    /// Returns the home of one of the jobs.
+    pub fn home(&self, job: JobId) -> Option<PathBuf> {
+        self.jobs.iter().find(|(other, _)| other.job == job).map(|(_, home)| home.clone())
+    }
+}
