@@ -2,7 +2,7 @@
 //! 1 if a limit is exceeded.
 //!
 //! First, two authors submit equal jobs of several hours, and get CPU time for a minute: each must
-//! get as much as the other. Prints their ratio, and draws `docs/fairness.svg`. Then, a job of one
+//! get as much as the other. Prints their ratio, and draws `docs/pictures/fairness.svg`. Then, a job of one
 //! minute runs alone, and beside a job of several hours that has begun a minute earlier: that must
 //! take at most twice the time.
 //!
@@ -117,8 +117,8 @@ fn main() -> ExitCode {
     let (_, [one, other]) = samples[samples.len() - 1];
     let ratio = one / other;
     println!("two equal jobs: {one:.1} s and {other:.1} s of CPU time, ratio {ratio:.2}");
-    std::fs::write(root().join("docs/fairness.svg"), draw(&samples)).unwrap();
-    println!("drawn: docs/fairness.svg");
+    std::fs::write(root().join("docs/pictures/fairness.svg"), draw(&samples)).unwrap();
+    println!("drawn: docs/pictures/fairness.svg");
 
     let chunks = (f64::from(seconds) * f64::from(CORES) / chunk) as u32;
     let [alone, beside] = [false, true].map(|is_contended| time(chunks, is_contended));

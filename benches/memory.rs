@@ -1,6 +1,6 @@
 //! Benchmark of a node's memory use on a volunteer's machine. Measures the resident memory of a
 //! node and of its sandbox process during ten thousand consecutive chunks. Prints a table, and
-//! draws `docs/memory.svg`.
+//! draws `docs/pictures/memory.svg`.
 //!
 //! `cargo bench --bench memory`
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a benchmark panics where it fails")]
@@ -106,9 +106,9 @@ fn report(looks: &[Look]) {
     println!(
         "after {WARM} chunks: node {least:.1} to {most:.1} MiB, sandbox {least_sandbox:.1} to {most_sandbox:.1} MiB"
     );
-    let file = essaim_test_support::root().join("docs/memory.svg");
+    let file = essaim_test_support::root().join("docs/pictures/memory.svg");
     std::fs::write(file, draw(looks)).unwrap();
-    println!("drawn: docs/memory.svg");
+    println!("drawn: docs/pictures/memory.svg");
 }
 
 /// Draws an SVG chart of the memory use of the node and its sandbox process. The horizontal axis is

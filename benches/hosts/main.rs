@@ -48,7 +48,7 @@ static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 enum Part {
     /// Jobs with inputs, strangers and losses
     Table,
-    /// Speed-up on 1 to 16 hosts; draws docs/hosts.svg
+    /// Speed-up on 1 to 16 hosts; draws docs/pictures/hosts.svg
     Scaling,
     /// Jobs that peers could slow down
     Grid,

@@ -2,7 +2,7 @@
 //! in peace, and then among ten hostile nodes (`hostile/`). The nodes are processes on loopback,
 //! and strangers to one another. Every output is compared with the right one.
 //!
-//! `cargo bench --bench soak -- --minutes 20 --svg docs/soak.svg`
+//! `cargo bench --bench soak -- --minutes 20 --svg docs/pictures/soak.svg`
 //!
 //! Fails if an output is wrong, if jobs take more than 1.5 times as long under attack, or if an
 //! honest node uses more memory or disk space than it may. Needs Linux, a machine that does nothing

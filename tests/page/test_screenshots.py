@@ -1,4 +1,4 @@
-"""Writes the pictures of the page for the documentation: `ESSAIM_SCREENSHOTS=docs pytest tests/page -k screenshots`."""
+"""Writes the page's pictures for the documentation: `ESSAIM_SCREENSHOTS=docs/pictures pytest tests/page -k screenshots`."""
 
 import io
 import math

@@ -1,5 +1,5 @@
-//! Functions that draw SVG charts of benchmark results into the folder `docs/`. The charts are
-//! readable on a light and a dark background. The same figures give the same bytes.
+//! Functions that draw SVG charts of benchmark results into the folder `docs/pictures`. The charts
+//! are readable on a light and a dark background. The same figures give the same bytes.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -32,6 +32,8 @@ pub struct Bar {
     pub parts: [f64; 6],
 }
 
+/// Folder of the charts, relative to the root of the repository.
+const FOLDER: &str = "docs/pictures";
 /// Colours with sufficient contrast on white and on black.
 const COLOURS: [&str; 6] = ["#e0600f", "#2b83ba", "#5aa02c", "#9467bd", "#c2408e", "#8a8a8a"];
 const STYLE: &str = "<style>text{font:13px sans-serif;fill:#222}.axis{stroke:#666}.grid{stroke:#ccc}\
@@ -201,9 +203,9 @@ fn legend(svg: &mut String, names: &[&str], (mut x, y): (f64, f64)) {
 
 fn close(mut svg: String, file: &str) -> Result<(), String> {
     svg.push_str("</svg>\n");
-    let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|it| it.join("docs"));
-    let path = folders.find(|docs| docs.is_dir()).ok_or("there is no folder `docs`")?.join(file);
+    let mut folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().map(|it| it.join(FOLDER));
+    let path = folders.find(|it| it.is_dir()).ok_or(format!("no folder {FOLDER}"))?.join(file);
     std::fs::write(&path, svg).map_err(|error| format!("{}: {error}", path.display()))?;
-    println!("drawn: docs/{file}");
+    println!("drawn: {FOLDER}/{file}");
     Ok(())
 }
