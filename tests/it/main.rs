@@ -50,6 +50,8 @@ mod printing;
 mod private;
 mod programs;
 mod raised_limits;
+#[cfg(unix)]
+mod readme;
 mod replay;
 mod restarts;
 mod results;
