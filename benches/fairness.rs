@@ -2,9 +2,9 @@
 //! 1 if a limit is exceeded.
 //!
 //! First, two authors submit equal jobs of several hours, and get CPU time for a minute: each must
-//! get as much as the other. Prints their ratio, and draws `docs/pictures/fairness.svg`. Then, a job of one
-//! minute runs alone, and beside a job of several hours that has begun a minute earlier: that must
-//! take at most twice the time.
+//! get as much as the other. Prints their ratio, and draws `docs/pictures/fairness.svg`. Then, a
+//! job of one minute runs alone, and beside a job of several hours that has begun a minute earlier:
+//! that must take at most twice the time.
 //!
 //! `cargo bench --bench fairness`, or for other durations
 //! `cargo bench --bench fairness -- --seconds 20`
