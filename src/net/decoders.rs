@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use essaim_jobs::BlobRef;
 
-use super::direct_messages::next_message;
-use super::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_head};
-use super::nat::router_answers;
-use super::packing::Packer;
-use super::{blob_fetch, event_queue, limits, pieces};
+use super::connecting::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_head};
+use super::connecting::nat::router_answers;
+use super::limits;
+use super::transferring::direct_messages::next_message;
+use super::transferring::packing::Packer;
+use super::transferring::{blob_fetch, event_queue, pieces};
 use crate::blob::{Blob, Pieces};
 
 /// Maximum length of an encoded [`super::Advert`], in bytes.

@@ -13,50 +13,18 @@
 //! large blob (`blob_providers`). Nodes behind home routers connect by means of `nat`. All limits
 //! are in `limits`.
 
-mod addr;
-mod behaviour;
-mod blob_fetch;
-mod blob_providers;
-mod commands;
-mod connection_limits;
-mod cpu_adverts;
+mod connecting;
 #[doc(hidden)]
 pub mod decoders;
-mod dht;
-mod direct_messages;
-mod event_queue;
-mod failed_announcements;
-mod framing;
-mod hints;
-mod internet;
+mod finding;
 mod limits;
-mod local_files;
-mod namesake;
-mod nat;
-mod neighbours;
-mod ordered;
-mod packing;
+mod naming;
 pub mod pairing;
-mod peer_names;
-mod pieces;
-mod provider_store;
-mod quotas;
-mod rate_floor;
-mod reach;
-mod rendezvous;
-mod shared_files;
 mod start;
-mod streams;
-mod swarm_events;
-mod swarm_key;
-mod swarm_proof;
 mod swarm_task;
 #[cfg(test)]
 mod tests;
-mod trimming;
-mod upkeep;
-mod upload_limit;
-pub(crate) mod versions;
+mod transferring;
 
 use std::collections::HashSet;
 use std::fmt;
@@ -70,14 +38,11 @@ use essaim_jobs::{BlobId, BlobRef, NodeId};
 use libp2p::multiaddr::Protocol;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-pub use addr::{AddrError, PeerAddr, SwarmName, parse_listen};
-pub use behaviour::Topic;
-pub use blob_fetch::FetchError;
-pub use commands::PeerInfo;
-pub use cpu_adverts::{Advert, Found};
-pub use direct_messages::SendError;
-pub use event_queue::{Event, Events};
-pub use internet::Internet;
+pub use connecting::commands::PeerInfo;
+pub use connecting::nat::Reachability;
+pub use finding::cpu_adverts::{Advert, Found};
+pub use finding::internet::Internet;
+pub use finding::rendezvous::Unreached;
 pub use libp2p::Multiaddr;
 pub use libp2p::multiaddr::Protocol as AddrPart;
 pub(crate) use limits::PORTABLE_TOPICS;
@@ -85,16 +50,25 @@ pub use limits::{
     BLOBS_PROVIDED, DIRECT_BYTES, GOSSIP_BYTES, GREETING_BYTES, GREETINGS, MEMBERS_HIGH,
     MEMBERS_LOW, SLOWEST, TOPICS,
 };
-pub use nat::Reachability;
-pub use peer_names::{MachineName, PeerNames};
-pub use reach::{is_public, shared_address};
-pub use rendezvous::Unreached;
-pub use shared_files::{Locate, SharedFiles};
+pub use naming::addr::{AddrError, PeerAddr, SwarmName, parse_listen};
+pub use naming::peer_names::{MachineName, PeerNames};
+pub use naming::reach::{is_public, shared_address};
+pub use naming::versions::{OtherVersions, agent};
 pub use start::{NetError, start};
-pub use versions::{OtherVersions, agent};
+pub use swarm_task::behaviour::Topic;
+pub use transferring::blob_fetch::FetchError;
+pub use transferring::direct_messages::SendError;
+pub use transferring::event_queue::{Event, Events};
+pub use transferring::shared_files::{Locate, SharedFiles};
+
+pub(crate) use naming::versions;
 
 use crate::blob::{Blob, Pieces};
-use commands::{Client, Command};
+use connecting::commands::{Client, Command};
+use finding::{blob_providers, cpu_adverts, rendezvous};
+use naming::{addr, reach};
+use swarm_task::nat_driver::NatStatus;
+use transferring::{blob_fetch, direct_messages, pieces, upload_limit};
 
 /// Function that finds a blob requested by a peer. Called where blocking is allowed, from several
 /// threads at once.
@@ -208,7 +182,7 @@ pub struct Handle {
     /// Folder in which the swarm's nodes on this machine publish their addresses.
     rendezvous: Option<Arc<Path>>,
     addresses: watch::Receiver<Vec<Multiaddr>>,
-    nat: watch::Receiver<nat::NatStatus>,
+    nat: watch::Receiver<NatStatus>,
     members: watch::Receiver<usize>,
     joined: watch::Receiver<bool>,
     announced: watch::Receiver<bool>,

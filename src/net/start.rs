@@ -13,22 +13,23 @@ use libp2p::{Multiaddr, Swarm};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::behaviour;
-use super::blob_fetch::Fetcher;
-use super::direct_messages::Outboxes;
-use super::event_queue::Events;
-use super::local_files::{self, LocalNodes};
-use super::nat::keep_forwarded;
-use super::ordered::Heard;
-use super::packing::Packer;
-use super::pieces::Exchanges;
-use super::reach::Reach;
-use super::swarm_task::{Parts, SwarmTask};
-use super::upload_limit::UploadLimit;
-use super::{
-    Config, Handle, PeerNames, Serve, addr, commands, event_queue, internet, limits, namesake,
-    reach, rendezvous,
-};
+use super::connecting::commands;
+use super::connecting::nat::keep_forwarded;
+use super::connecting::ordered::Heard;
+use super::finding::{internet, namesake, rendezvous};
+use super::naming::addr;
+use super::naming::peer_names::PeerNames;
+use super::naming::reach::{self, Reach};
+use super::swarm_task::behaviour;
+use super::swarm_task::state::{Parts, SwarmTask};
+use super::transferring::blob_fetch::Fetcher;
+use super::transferring::direct_messages::Outboxes;
+use super::transferring::event_queue::{self, Events};
+use super::transferring::local_files::{self, LocalNodes};
+use super::transferring::packing::Packer;
+use super::transferring::pieces::Exchanges;
+use super::transferring::upload_limit::UploadLimit;
+use super::{Config, Handle, Serve, limits};
 
 /// Reason why a node's networking could not be started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -308,7 +309,7 @@ mod tests {
     use libp2p::PeerId;
 
     use super::*;
-    use crate::net::addr::tests::addrs;
+    use crate::net::naming::addr::tests::addrs;
     use crate::net::tests;
 
     #[test]

@@ -20,7 +20,7 @@ use libp2p::PeerId;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
 
 use super::Code;
-use crate::net::SwarmName;
+use crate::net::naming::addr::SwarmName;
 
 /// Length of a SPAKE2 message in bytes: the role, and a point on the curve.
 pub(super) const POINT_BYTES: usize = 33;

@@ -29,10 +29,13 @@ use tokio::time::timeout;
 pub use self::code::{Code, CodeError};
 
 use self::exchange::{MAC_BYTES, POINT_BYTES, Taker, WrongCode};
-use super::behaviour::LocalDiscovery;
-use super::ordered::Heard;
-use super::streams::{self, Kind, OpenError, Opening, dial_error_text};
-use super::{NetError, PeerAddr, SwarmName, connection_limits, limits, start, swarm_proof};
+use super::connecting::ordered::Heard;
+use super::connecting::streams::{self, Kind, OpenError, Opening, dial_error_text};
+use super::connecting::{connection_limits, swarm_proof};
+use super::limits;
+use super::naming::addr::{PeerAddr, SwarmName};
+use super::start::{self, NetError};
+use super::swarm_task::behaviour::LocalDiscovery;
 
 /// Time for which a code is valid.
 const VALID: Duration = Duration::from_secs(600);

@@ -13,13 +13,15 @@ use libp2p::swarm::{Config as SwarmConfig, SwarmEvent};
 use libp2p::{PeerId, Swarm};
 
 use super::*;
-use crate::net::behaviour::{self, Gossip};
-use crate::net::commands::Command;
-use crate::net::framing::encode_blob_ref;
-use crate::net::ordered::Heard;
-use crate::net::reach::is_relayed;
-use crate::net::streams::Kind;
-use crate::net::{SwarmName, Topic, addr, limits, swarm_proof};
+use crate::net::connecting::commands::Command;
+use crate::net::connecting::framing::encode_blob_ref;
+use crate::net::connecting::ordered::Heard;
+use crate::net::connecting::streams::Kind;
+use crate::net::connecting::swarm_proof;
+use crate::net::naming::addr;
+use crate::net::naming::reach::is_relayed;
+use crate::net::swarm_task::behaviour::{self, Gossip};
+use crate::net::{SwarmName, Topic, limits};
 
 /// Returns a swarm whose topics and protocols have the longest names.
 fn longest_swarm() -> SwarmName {

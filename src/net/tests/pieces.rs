@@ -9,9 +9,10 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::blob::{PieceError, Pieces};
-use crate::net::framing::encode_blob_ref;
-use crate::net::streams::Kind;
-use crate::net::{FetchError, addr, limits};
+use crate::net::connecting::framing::encode_blob_ref;
+use crate::net::connecting::streams::Kind;
+use crate::net::naming::addr;
+use crate::net::{FetchError, limits};
 use crate::store::{CompleteBlob, PartialBlob};
 
 fn bytes(pieces: u64) -> Bytes {

@@ -20,8 +20,8 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use super::private::{TRANSPORTS, at, connect, driven, socket};
 use super::*;
 use crate::net::SwarmName;
-use crate::net::reach::is_tcp;
-use crate::net::swarm_proof::{self, next_stream};
+use crate::net::connecting::swarm_proof::{self, next_stream};
+use crate::net::naming::reach::is_tcp;
 
 const CONNECTIONS: usize = 200;
 const TRANSFERS: usize = 5;

@@ -1,0 +1,136 @@
+//! Reads and writes messages (frames) on the byte streams between nodes. The head of a message has
+//! a fixed size, the length of a body is checked before memory is allocated, and every read and
+//! write has a stall timeout.
+//!
+//! All integers on a stream are big-endian.
+
+use std::future::Future;
+use std::io;
+
+use essaim_jobs::{BlobId, BlobRef};
+use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
+
+use crate::net::limits;
+
+/// Number of bytes read from or written to a stream in one step. The memory of an arriving body
+/// grows by this number.
+const STEP: usize = 64 << 10;
+
+/// Total size of a blob's encoded hash and length, in bytes.
+pub const BLOB_REF_BYTES: usize = 40;
+
+/// Runs the I/O operation `work` with a timeout of [`limits::STALL`].
+pub async fn with_stall_timeout<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(limits::STALL, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// Reads the first `N` bytes (the head) of a message from a stream. Returns none if the stream ends
+/// before the head. The first byte may take any time, the rest must not stall.
+pub async fn read_head<const N: usize>(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<Option<[u8; N]>> {
+    let mut head = [0; N];
+    if stream.read(&mut head[..1]).await? == 0 {
+        return Ok(None);
+    }
+    read_exact(stream, &mut head[1..]).await?;
+    Ok(Some(head))
+}
+
+/// Fills `bytes` from a stream, and fails if the stream stalls. A slow stream is no error as long
+/// as no read exceeds the stall timeout.
+pub async fn read_exact(stream: &mut (impl AsyncRead + Unpin), bytes: &mut [u8]) -> io::Result<()> {
+    let mut at = 0;
+    while at < bytes.len() {
+        match with_stall_timeout(stream.read(&mut bytes[at..])).await? {
+            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+            n => at += n,
+        }
+    }
+    Ok(())
+}
+
+/// Reads the body of a message from a stream. The body has `len` bytes. Fails if `len` exceeds
+/// `max`. Memory grows with the received bytes, not with the announced length.
+pub async fn read_body(
+    stream: &mut (impl AsyncRead + Unpin),
+    len: u32,
+    max: usize,
+) -> io::Result<Vec<u8>> {
+    let len = usize::try_from(len).ok().filter(|len| *len <= max).ok_or_else(|| {
+        io::Error::new(io::ErrorKind::InvalidData, "a frame exceeds the length limit")
+    })?;
+    let mut bytes = Vec::with_capacity(len.min(STEP));
+    while bytes.len() < len {
+        let start = bytes.len();
+        bytes.resize(len.min(start + STEP), 0);
+        read_exact(stream, &mut bytes[start..]).await?;
+    }
+    Ok(bytes)
+}
+
+/// Writes all `bytes` to a stream, and fails if the stream stalls. A slow stream is no error as
+/// long as no write exceeds the stall timeout.
+pub async fn write_all(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    for part in bytes.chunks(STEP) {
+        let mut at = 0;
+        while at < part.len() {
+            match with_stall_timeout(stream.write(&part[at..])).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                n => at += n,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Encodes a blob's hash (32 bytes) and length (u64).
+pub fn encode_blob_ref(name: BlobRef) -> [u8; BLOB_REF_BYTES] {
+    let mut bytes = [0; BLOB_REF_BYTES];
+    bytes[..32].copy_from_slice(&name.id.0);
+    bytes[32..].copy_from_slice(&name.len.to_be_bytes());
+    bytes
+}
+
+/// Decodes a blob's hash and length.
+pub fn decode_blob_ref(bytes: &[u8; BLOB_REF_BYTES]) -> BlobRef {
+    let (mut id, mut len) = ([0; 32], [0; 8]);
+    id.copy_from_slice(&bytes[..32]);
+    len.copy_from_slice(&bytes[32..]);
+    BlobRef { id: BlobId(id), len: u64::from_be_bytes(len) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_body_is_read_up_to_its_limit_and_not_allocated_beyond_what_arrives() {
+        let sent = vec![7; 140_000];
+        let read = |len, max| {
+            let mut stream = &sent[..];
+            async move { read_body(&mut stream, len, max).await.map_err(|error| error.kind()) }
+        };
+        assert_eq!(read(140_000, 140_000).await, Ok(sent.clone()));
+        assert_eq!(read(0, 0).await, Ok(Vec::new()));
+        assert_eq!(read(140_001, 140_000).await, Err(io::ErrorKind::InvalidData));
+        assert_eq!(read(u32::MAX, usize::MAX).await, Err(io::ErrorKind::UnexpectedEof));
+    }
+
+    #[tokio::test]
+    async fn a_head_is_complete_absent_or_an_error() {
+        let read = |mut bytes: &'static [u8]| async move {
+            read_head::<4>(&mut bytes).await.map_err(|error| error.kind())
+        };
+        assert_eq!(read(b"").await, Ok(None));
+        assert_eq!(read(b"abcdef").await, Ok(Some(*b"abcd")));
+        assert_eq!(read(b"abc").await, Err(io::ErrorKind::UnexpectedEof));
+    }
+
+    #[test]
+    fn a_blob_reference_is_decoded_as_encoded() {
+        let name = BlobRef { len: u64::MAX - 5, ..BlobRef::of(b"a blob") };
+        assert_eq!(decode_blob_ref(&encode_blob_ref(name)), name);
+    }
+}

@@ -1,0 +1,16 @@
+//! Connections between nodes, and streams on them. Leaves the choice of peers to `finding`, and the
+//! content of streams to `transferring`.
+//!
+//! A connection is accepted (`listening`, `connection_limits`) or dialled (`hints`, `nat`), proves
+//! the swarm's key (`swarm_proof`), and carries streams (`streams`, `framing`). It ends if it is
+//! dead (`probe`, `ordered`) or needless (`trimming`). Other tasks get streams by `commands`.
+
+pub mod commands;
+pub mod connection_limits;
+pub mod framing;
+pub mod hints;
+pub mod nat;
+pub mod ordered;
+pub mod streams;
+pub mod swarm_proof;
+pub mod trimming;

@@ -1,0 +1,198 @@
+//! Connections that are one ordered stream of bytes: those over TCP, and those through a relay.
+//! Everything that is sent on such a connection waits behind the bytes before it, for a long time
+//! if the line is slow or dead (head-of-line blocking). QUIC has neither of the two consequences:
+//!
+//! - The answer to a question can be late although the peer is there. So every byte from the peer
+//!   counts as a sign of life ([`Heard`]).
+//! - The goodbye may never leave. So closing has a time limit. libp2p has none, and would take the
+//!   peer for connected until the system gives up, which takes a quarter of an hour.
+
+use std::collections::HashSet;
+use std::io::{self, ErrorKind};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+
+use futures::{AsyncRead, AsyncWrite};
+use libp2p::PeerId;
+use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, SubstreamBox};
+use tokio::time::{Sleep, sleep};
+
+use crate::net::limits;
+
+/// Peers from which bytes have arrived on an ordered connection since the latest [`Heard::take`].
+/// All clones share the same set.
+#[derive(Clone, Debug, Default)]
+pub struct Heard(Arc<Mutex<HashSet<PeerId>>>);
+
+impl Heard {
+    /// Returns the peers, and forgets them.
+    pub fn take(&self) -> HashSet<PeerId> {
+        std::mem::take(&mut self.lock())
+    }
+
+    fn add(&self, peer: PeerId) {
+        let mut peers = self.lock();
+        if peers.len() < limits::CONNECTIONS {
+            peers.insert(peer);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashSet<PeerId>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Ordered connection to a peer.
+pub struct Ordered {
+    muxer: StreamMuxerBox,
+    peer: PeerId,
+    heard: Heard,
+    /// End of the time for closing. `None` until the connection is being closed.
+    closing: Option<Pin<Box<Sleep>>>,
+}
+
+impl Ordered {
+    /// Wraps a connection to `peer`, which is added to `heard` whenever bytes arrive.
+    pub fn new(muxer: StreamMuxerBox, peer: PeerId, heard: Heard) -> Ordered {
+        Ordered { muxer, peer, heard, closing: None }
+    }
+
+    fn watched(&self, stream: SubstreamBox) -> Substream {
+        Substream { stream, peer: self.peer, heard: self.heard.clone() }
+    }
+}
+
+impl StreamMuxer for Ordered {
+    type Substream = Substream;
+    type Error = io::Error;
+
+    fn poll_inbound(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<Substream>> {
+        Pin::new(&mut self.muxer).poll_inbound(cx).map_ok(|stream| self.watched(stream))
+    }
+
+    fn poll_outbound(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<Substream>> {
+        Pin::new(&mut self.muxer).poll_outbound(cx).map_ok(|stream| self.watched(stream))
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if let Poll::Ready(closed) = Pin::new(&mut self.muxer).poll_close(cx) {
+            return Poll::Ready(closed);
+        }
+        let late = self.closing.get_or_insert_with(|| Box::pin(sleep(limits::CLOSE)));
+        late.as_mut().poll(cx).map(|()| Err(ErrorKind::TimedOut.into()))
+    }
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<StreamMuxerEvent>> {
+        Pin::new(&mut self.muxer).poll(cx)
+    }
+}
+
+/// Stream on an ordered connection.
+pub struct Substream {
+    stream: SubstreamBox,
+    peer: PeerId,
+    heard: Heard,
+}
+
+impl AsyncRead for Substream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut [u8],
+    ) -> Poll<io::Result<usize>> {
+        let len = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        if len > 0 {
+            self.heard.add(self.peer);
+        }
+        Poll::Ready(Ok(len))
+    }
+}
+
+impl AsyncWrite for Substream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_close(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures::future::select;
+    use futures::{AsyncReadExt, AsyncWriteExt, FutureExt, StreamExt};
+    use libp2p::Transport;
+    use libp2p::core::Endpoint;
+    use libp2p::core::muxing::StreamMuxerExt;
+    use libp2p::core::transport::{DialOpts, ListenerId, PortUse};
+    use libp2p::identity::Keypair;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::net::SwarmName;
+    use crate::net::connecting::swarm_proof::{Connected, next_stream, transport};
+
+    /// Returns the two ends of a connection over TCP. The second one reports to `heard`.
+    async fn connection(heard: &Heard) -> (Connected, Connected) {
+        let new =
+            |heard| transport(&Keypair::generate_ed25519(), &SwarmName::default(), None, heard);
+        let (mut dialler, mut listener) =
+            (new(Heard::default()).unwrap(), new(heard.clone()).unwrap());
+        listener.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
+        let at = listener.select_next_some().await.into_new_address().unwrap();
+        let options = DialOpts { role: Endpoint::Dialer, port_use: PortUse::New };
+        let accepted =
+            async move { listener.select_next_some().await.into_incoming().unwrap().0.await };
+        let accepted = tokio::spawn(accepted);
+        let (peer, mut muxer) = dialler.dial(at, options).unwrap().await.unwrap();
+        // The last bytes of the handshake leave only if the connection is polled.
+        tokio::select! {
+            accepted = accepted => ((peer, muxer), accepted.unwrap().unwrap()),
+            _ = next_stream(&mut muxer, Endpoint::Listener) => panic!("nobody opens a stream"),
+        }
+    }
+
+    #[tokio::test]
+    async fn each_byte_from_a_peer_is_a_sign_of_life() {
+        let heard = Heard::default();
+        let ((_, mut sending), (sender, mut receiving)) = connection(&heard).await;
+        let mut stream = next_stream(&mut sending, Endpoint::Dialer).await.unwrap();
+        tokio::spawn(async move { next_stream(&mut sending, Endpoint::Listener).await.is_ok() });
+        stream.write_all(b"x").await.unwrap();
+        let mut received = next_stream(&mut receiving, Endpoint::Listener).await.unwrap();
+        assert_eq!(heard.take(), HashSet::new());
+        let driven = Box::pin(next_stream(&mut receiving, Endpoint::Listener));
+        select(received.read_exact(&mut [0]), driven).await;
+        assert_eq!([heard.take(), heard.take()], [HashSet::from([sender]), HashSet::new()]);
+    }
+
+    #[tokio::test]
+    async fn a_connection_closes_although_the_peer_reads_nothing() {
+        let ((_, mut muxer), _deaf) = connection(&Heard::default()).await;
+        // These are more bytes than the system's buffers hold.
+        let mut streams = Vec::new();
+        for _ in 0..200 {
+            let mut stream = next_stream(&mut muxer, Endpoint::Dialer).await.unwrap();
+            for _ in 0..8 {
+                let _ = stream.write(&[0; 16 << 10]).now_or_never();
+            }
+            streams.push(stream);
+        }
+        assert!(timeout(Duration::from_secs(60), muxer.close()).await.is_ok());
+    }
+}

@@ -1,0 +1,567 @@
+//! Opens and accepts streams between nodes. This libp2p behaviour also distinguishes members of
+//! this swarm from strangers.
+//!
+//! `libp2p-stream` is not used because it silently drops incoming streams while one waits, keeps an
+//! entry for every past connection, and can leave an opener waiting for ever. Every connection
+//! begins with a *hello*: a stream of a protocol named after the swarm, opened and closed. A peer
+//! that negotiates the hello is a member, and one that refuses it is a stranger. The swarm task
+//! disconnects peers that do neither.
+
+use std::collections::{HashMap, VecDeque};
+use std::convert::Infallible;
+use std::future::{Ready, ready};
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::channel::oneshot;
+use libp2p::core::Endpoint;
+use libp2p::core::transport::{PortUse, TransportError};
+use libp2p::core::upgrade::{InboundUpgrade, OutboundUpgrade, UpgradeInfo};
+use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
+use libp2p::swarm::handler::{
+    ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound,
+};
+use libp2p::swarm::{
+    ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, DialError,
+    FromSwarm, NetworkBehaviour, NotifyHandler, StreamUpgradeError, SubstreamProtocol, THandler,
+    THandlerInEvent, THandlerOutEvent, ToSwarm,
+};
+use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
+
+use super::hints::Hints;
+use crate::net::limits;
+use crate::net::naming::addr::{self, SwarmName};
+use crate::net::naming::reach;
+
+/// Purpose of a stream between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Proof that a node belongs to the swarm. The stream carries no bytes.
+    Hello,
+    /// Direct messages from one node to another.
+    Direct,
+    /// Requests for small blobs, and the answers.
+    Blob,
+    /// A question about a node's spare CPU, and the answer.
+    Advert,
+    /// Exchange of the pieces of one blob, in both directions.
+    Pieces,
+    /// Request to dial the sender, which wants to know if others can.
+    DialBack,
+    /// A question about a blob's place in a shared folder, and the answer.
+    Place,
+}
+
+const KINDS: [Kind; 7] = [
+    Kind::Hello,
+    Kind::Direct,
+    Kind::Blob,
+    Kind::Advert,
+    Kind::Pieces,
+    Kind::DialBack,
+    Kind::Place,
+];
+
+#[derive(Debug)]
+struct Protocols([StreamProtocol; KINDS.len()]);
+
+impl Protocols {
+    fn name(&self, kind: Kind) -> StreamProtocol {
+        self.0[kind as usize].clone()
+    }
+}
+
+/// Reason why a stream could not be opened.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OpenError {
+    #[error("the peer cannot be reached: {0}")]
+    Unreachable(String),
+    #[error("the peer cannot be reached: no address of the peer is known")]
+    NoAddress,
+    #[error("the peer does not support this protocol")]
+    NotSpoken,
+    #[error("the connection was lost")]
+    Lost,
+    #[error("the peer did not answer in time")]
+    TimedOut,
+    #[error("too many streams wait for the peer")]
+    TooMany,
+    #[error("the network is shut down")]
+    Closed,
+}
+
+/// Request to open a stream to a peer, with the channel for the result.
+#[derive(Debug)]
+pub struct Opening {
+    pub kind: Kind,
+    pub reply: oneshot::Sender<Result<Stream, OpenError>>,
+}
+
+/// Event on a connection to a peer, such as a new stream. The task that owns the libp2p swarm
+/// handles the event.
+#[derive(Debug)]
+pub enum Event {
+    /// A peer has proved that it belongs to this swarm.
+    Member(PeerId),
+    /// A peer belongs to another swarm.
+    Stranger(PeerId),
+    /// A stream opened by a peer.
+    Inbound(PeerId, Kind, Stream),
+}
+
+/// A connection to a peer.
+struct Link {
+    id: ConnectionId,
+    is_relayed: bool,
+}
+
+/// The libp2p behaviour that opens and accepts streams between nodes.
+pub struct Behaviour {
+    protocols: Arc<Protocols>,
+    /// Open connections per peer, the latest last. Their number is bounded by the connection
+    /// limits.
+    connections: HashMap<PeerId, Vec<Link>>,
+    /// Requested streams waiting for a connection to their peer. Their number is bounded by the
+    /// pending connections, and by [`limits::OPENS_WAITING`] per peer.
+    waiting: HashMap<PeerId, Vec<Opening>>,
+    hints: Hints,
+    /// Addresses of relays, as the peers behind them have named them. They are apart from `hints`,
+    /// so that no peer can displace the real addresses of another one.
+    relays: Hints,
+    actions: VecDeque<ToSwarm<Event, Opening>>,
+}
+
+impl Behaviour {
+    pub fn new(swarm: &SwarmName) -> Behaviour {
+        let swarm = swarm.scope();
+        let name = |kind: &str| {
+            StreamProtocol::try_from_owned(format!("/essaim/{swarm}/{kind}/1"))
+                .expect("the protocol name begins with a slash")
+        };
+        Behaviour {
+            protocols: Arc::new(Protocols([
+                name("hello"),
+                name("direct"),
+                name("blob"),
+                name("advert"),
+                name("pieces"),
+                name("dial-back"),
+                name("place"),
+            ])),
+            connections: HashMap::new(),
+            waiting: HashMap::new(),
+            hints: Hints::default(),
+            relays: Hints::default(),
+            actions: VecDeque::new(),
+        }
+    }
+
+    /// Opens a stream to `peer`, after connecting to the peer if necessary.
+    pub fn open(&mut self, peer: PeerId, opening: Opening) {
+        if let Some(connection) = self.connection_to(&peer) {
+            self.actions.push_back(notify(peer, connection, opening));
+            return;
+        }
+        let waiting = self.waiting.entry(peer).or_default();
+        waiting.retain(|opening| !opening.reply.is_canceled());
+        if waiting.len() >= limits::OPENS_WAITING {
+            let _ = opening.reply.send(Err(OpenError::TooMany));
+            return;
+        }
+        waiting.push(opening);
+        self.dial(peer);
+    }
+
+    fn dial(&mut self, peer: PeerId) {
+        let opts = DialOpts::peer_id(peer).condition(PeerCondition::DisconnectedAndNotDialing);
+        self.actions.push_back(ToSwarm::Dial { opts: opts.build() });
+    }
+
+    /// Dials the peers to which streams wait to be opened once more. Intended for a node that has
+    /// found a relay: an attempt without it may take seconds to fail.
+    pub fn dial_waiting(&mut self) {
+        let dials = self.waiting.keys().map(|peer| ToSwarm::Dial {
+            opts: DialOpts::peer_id(*peer).condition(PeerCondition::Disconnected).build(),
+        });
+        self.actions.extend(dials);
+    }
+
+    /// Returns the connection to `peer` that is best for a new stream. The latest direct one is the
+    /// most likely to be alive. A relayed one is slower.
+    fn connection_to(&self, peer: &PeerId) -> Option<ConnectionId> {
+        let all = self.connections.get(peer)?;
+        let direct = all.iter().rev().find(|link| !link.is_relayed);
+        direct.or(all.last()).map(|link| link.id)
+    }
+
+    /// True if there is a relayed connection to any peer.
+    pub fn has_relayed(&self) -> bool {
+        self.connections.values().flatten().any(|link| link.is_relayed)
+    }
+
+    /// Remembers addresses of `peer` for later dials.
+    pub fn hint(&mut self, peer: PeerId, addresses: impl IntoIterator<Item = Multiaddr>) {
+        self.hints.add(peer, addresses);
+    }
+
+    fn handler(&self) -> Handler {
+        Handler {
+            protocols: self.protocols.clone(),
+            openings: VecDeque::from([None]),
+            events: VecDeque::new(),
+        }
+    }
+}
+
+fn notify(peer_id: PeerId, connection: ConnectionId, event: Opening) -> ToSwarm<Event, Opening> {
+    ToSwarm::NotifyHandler { peer_id, handler: NotifyHandler::One(connection), event }
+}
+
+impl NetworkBehaviour for Behaviour {
+    type ConnectionHandler = Handler;
+    type ToSwarm = Event;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        _: ConnectionId,
+        _: PeerId,
+        _: &Multiaddr,
+        _: &Multiaddr,
+    ) -> Result<THandler<Self>, ConnectionDenied> {
+        Ok(self.handler())
+    }
+
+    fn handle_pending_outbound_connection(
+        &mut self,
+        _: ConnectionId,
+        peer: Option<PeerId>,
+        addresses: &[Multiaddr],
+        _: Endpoint,
+    ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
+        let Some(peer) = peer else { return Ok(Vec::new()) };
+        self.hints.take_untried(&peer);
+        let mut known = self.hints.of(&peer);
+        // libp2p dials a relay only once, at the first of its addresses. That one uses UDP, which
+        // this network may block.
+        let circuits = addresses.iter().chain(&known).map(|at| addr::split_peer(at.clone()).0);
+        for (address, relay) in circuits.filter_map(|at| reach::relay_of(&at)) {
+            self.relays.add(relay, [address]);
+        }
+        known.extend(self.relays.of(&peer));
+        Ok(known)
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        _: ConnectionId,
+        _: PeerId,
+        _: &Multiaddr,
+        _: Endpoint,
+        _: PortUse,
+    ) -> Result<THandler<Self>, ConnectionDenied> {
+        Ok(self.handler())
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        match event {
+            FromSwarm::ConnectionEstablished(up) => {
+                let link = Link { id: up.connection_id, is_relayed: up.endpoint.is_relayed() };
+                self.connections.entry(up.peer_id).or_default().push(link);
+                for opening in self.waiting.remove(&up.peer_id).unwrap_or_default() {
+                    self.actions.push_back(notify(up.peer_id, up.connection_id, opening));
+                }
+            }
+            FromSwarm::ConnectionClosed(down) => {
+                if let Some(all) = self.connections.get_mut(&down.peer_id) {
+                    all.retain(|link| link.id != down.connection_id);
+                    if all.is_empty() {
+                        self.connections.remove(&down.peer_id);
+                    }
+                }
+            }
+            FromSwarm::DialFailure(failure) => {
+                // This error means that another dial is running or has succeeded.
+                if matches!(failure.error, DialError::DialPeerConditionFalse(_)) {
+                    return;
+                }
+                let Some(peer) = failure.peer_id else { return };
+                if self.waiting.contains_key(&peer) && self.hints.take_untried(&peer) {
+                    return self.dial(peer);
+                }
+                let error = match failure.error {
+                    DialError::NoAddresses => OpenError::NoAddress,
+                    error => OpenError::Unreachable(dial_error_text(error)),
+                };
+                for opening in self.waiting.remove(&peer).unwrap_or_default() {
+                    let _ = opening.reply.send(Err(error.clone()));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_connection_handler_event(
+        &mut self,
+        peer: PeerId,
+        _: ConnectionId,
+        event: THandlerOutEvent<Self>,
+    ) {
+        self.actions.push_back(ToSwarm::GenerateEvent(match event {
+            ToBehaviour::Member => Event::Member(peer),
+            ToBehaviour::Stranger => Event::Stranger(peer),
+            ToBehaviour::Inbound(kind, stream) => Event::Inbound(peer, kind, stream),
+        }));
+    }
+
+    fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
+        self.actions.pop_front().map_or(Poll::Pending, Poll::Ready)
+    }
+}
+
+/// Returns a short explanation of a failed dial, for the user.
+pub fn dial_error_text(error: &DialError) -> String {
+    match error {
+        DialError::NoAddresses => "no address of the peer is known".to_owned(),
+        DialError::LocalPeerId { .. } => {
+            "the node there has the same key: it is this node, or one home folder is a copy of the \
+             other"
+                .to_owned()
+        }
+        DialError::Transport(tried) => {
+            // libp2p prints nothing for the operating system's errors.
+            let reason = |error: &TransportError<io::Error>| match error {
+                TransportError::Other(error) => error.to_string(),
+                unsupported => unsupported.to_string(),
+            };
+            let each: Vec<String> = tried
+                .iter()
+                .take(3)
+                .map(|(addr, error)| format!("{addr}: {}", reason(error)))
+                .collect();
+            each.join("; ")
+        }
+        other => other.to_string(),
+    }
+}
+
+/// Handler of the streams on one connection.
+pub struct Handler {
+    protocols: Arc<Protocols>,
+    /// Streams to be opened on the connection. `None` is the proof of membership.
+    openings: VecDeque<Option<Opening>>,
+    events: VecDeque<ToBehaviour>,
+}
+
+#[derive(Debug)]
+pub enum ToBehaviour {
+    Member,
+    Stranger,
+    Inbound(Kind, Stream),
+}
+
+impl ConnectionHandler for Handler {
+    type FromBehaviour = Opening;
+    type ToBehaviour = ToBehaviour;
+    type InboundProtocol = Inbound;
+    type OutboundProtocol = Outbound;
+    type InboundOpenInfo = ();
+    type OutboundOpenInfo = Option<Opening>;
+
+    fn listen_protocol(&self) -> SubstreamProtocol<Inbound> {
+        SubstreamProtocol::new(Inbound(self.protocols.clone()), ()).with_timeout(limits::NEGOTIATE)
+    }
+
+    fn poll(
+        &mut self,
+        _: &mut Context<'_>,
+    ) -> Poll<ConnectionHandlerEvent<Outbound, Option<Opening>, ToBehaviour>> {
+        if let Some(event) = self.events.pop_front() {
+            return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(event));
+        }
+        let Some(opening) = self.openings.pop_front() else { return Poll::Pending };
+        let kind = opening.as_ref().map_or(Kind::Hello, |opening| opening.kind);
+        let protocol = SubstreamProtocol::new(Outbound(self.protocols.name(kind)), opening);
+        Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
+            protocol: protocol.with_timeout(limits::NEGOTIATE),
+        })
+    }
+
+    fn on_behaviour_event(&mut self, opening: Opening) {
+        self.openings.push_back(Some(opening));
+    }
+
+    fn on_connection_event(
+        &mut self,
+        event: ConnectionEvent<'_, Inbound, Outbound, (), Option<Opening>>,
+    ) {
+        match event {
+            // The negotiation of a hello is all of it.
+            ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
+                protocol: (Kind::Hello, _),
+                ..
+            }) => {}
+            // A stream beyond the limit is dropped, which its opener notices.
+            ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
+                protocol: (kind, stream),
+                ..
+            }) if self.events.len() < limits::INBOUND_WAITING => {
+                self.events.push_back(ToBehaviour::Inbound(kind, stream));
+            }
+            ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
+                protocol,
+                info,
+            }) => match info {
+                Some(opening) => {
+                    let _ = opening.reply.send(Ok(protocol));
+                }
+                None => self.events.push_back(ToBehaviour::Member),
+            },
+            ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
+                let error = match error {
+                    StreamUpgradeError::Timeout => OpenError::TimedOut,
+                    StreamUpgradeError::NegotiationFailed => OpenError::NotSpoken,
+                    StreamUpgradeError::Io(_) => OpenError::Lost,
+                };
+                match info {
+                    Some(opening) => {
+                        let _ = opening.reply.send(Err(error));
+                    }
+                    None if error == OpenError::NotSpoken => {
+                        self.events.push_back(ToBehaviour::Stranger);
+                    }
+                    None => {}
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Accepts incoming streams for all of essaim's protocols.
+pub struct Inbound(Arc<Protocols>);
+
+impl UpgradeInfo for Inbound {
+    type Info = StreamProtocol;
+    type InfoIter = std::array::IntoIter<StreamProtocol, { KINDS.len() }>;
+
+    fn protocol_info(&self) -> Self::InfoIter {
+        self.0.0.clone().into_iter()
+    }
+}
+
+impl InboundUpgrade<Stream> for Inbound {
+    type Output = (Kind, Stream);
+    type Error = Infallible;
+    type Future = Ready<Result<(Kind, Stream), Infallible>>;
+
+    fn upgrade_inbound(self, stream: Stream, info: StreamProtocol) -> Self::Future {
+        let kind = KINDS.into_iter().find(|kind| self.0.0[*kind as usize] == info);
+        ready(Ok((kind.unwrap_or(Kind::Hello), stream)))
+    }
+}
+
+/// Negotiates one of essaim's protocols on an outgoing stream.
+pub struct Outbound(StreamProtocol);
+
+impl UpgradeInfo for Outbound {
+    type Info = StreamProtocol;
+    type InfoIter = std::iter::Once<StreamProtocol>;
+
+    fn protocol_info(&self) -> Self::InfoIter {
+        std::iter::once(self.0.clone())
+    }
+}
+
+impl OutboundUpgrade<Stream> for Outbound {
+    type Output = Stream;
+    type Error = Infallible;
+    type Future = Ready<Result<Stream, Infallible>>;
+
+    fn upgrade_outbound(self, stream: Stream, _: StreamProtocol) -> Self::Future {
+        ready(Ok(stream))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use libp2p::swarm::DialFailure;
+
+    use super::*;
+    use crate::net::connecting::hints::tests::port;
+
+    #[test]
+    fn streams_use_the_latest_direct_connection() {
+        let (mut streams, peer) = (Behaviour::new(&SwarmName::default()), PeerId::random());
+        let id = ConnectionId::new_unchecked;
+        let mut connect = |number, is_relayed| {
+            let link = Link { id: id(number), is_relayed };
+            streams.connections.entry(peer).or_default().push(link);
+            streams.connection_to(&peer)
+        };
+        assert_eq!(connect(1, true), Some(id(1)));
+        assert_eq!(connect(2, false), Some(id(2)));
+        assert_eq!(connect(3, false), Some(id(3)));
+        assert_eq!(connect(4, true), Some(id(3)));
+    }
+
+    #[test]
+    fn a_node_that_has_found_a_relay_dials_once_more() {
+        let (mut streams, peer) = (Behaviour::new(&SwarmName::default()), PeerId::random());
+        let (reply, _opened) = oneshot::channel();
+        streams.open(peer, Opening { kind: Kind::Direct, reply });
+        streams.actions.clear();
+        streams.dial_waiting();
+        let is_dial = |action: &ToSwarm<Event, Opening>| match action {
+            ToSwarm::Dial { opts } => opts.get_peer_id() == Some(peer),
+            _ => false,
+        };
+        assert!(streams.actions.len() == 1 && streams.actions.iter().all(is_dial));
+    }
+
+    #[test]
+    fn an_address_that_arrives_during_a_dial_is_tried_before_a_stream_fails() {
+        let (mut streams, peer) = (Behaviour::new(&SwarmName::default()), PeerId::random());
+        let connection_id = ConnectionId::new_unchecked(1);
+        let dial = |streams: &mut Behaviour| {
+            streams.actions.clear();
+            streams
+                .handle_pending_outbound_connection(
+                    connection_id,
+                    Some(peer),
+                    &[],
+                    Endpoint::Dialer,
+                )
+                .expect("no denial")
+        };
+        let error = DialError::Transport(Vec::new());
+        let failure = DialFailure { peer_id: Some(peer), error: &error, connection_id };
+        streams.hint(peer, [port(1)]);
+        let (reply, mut opened) = oneshot::channel();
+        streams.open(peer, Opening { kind: Kind::Direct, reply });
+        assert_eq!(dial(&mut streams), [port(1)]);
+
+        streams.hint(peer, [port(2)]);
+        streams.on_swarm_event(FromSwarm::DialFailure(failure));
+        assert!(matches!(opened.try_recv(), Ok(None)), "the stream still waits");
+        assert!(matches!(streams.actions.front(), Some(ToSwarm::Dial { .. })));
+        assert_eq!(dial(&mut streams), [port(2), port(1)]);
+
+        streams.hint(peer, [port(2)]);
+        streams.on_swarm_event(FromSwarm::DialFailure(failure));
+        assert!(matches!(opened.try_recv(), Ok(Some(Err(OpenError::Unreachable(_))))));
+    }
+
+    #[test]
+    fn a_relay_is_dialled_at_all_addresses_that_a_peer_behind_it_has_named() {
+        let mut streams = Behaviour::new(&SwarmName::default());
+        let (peer, relay) = (PeerId::random(), PeerId::random());
+        let circuit = format!("{}/p2p/{relay}/p2p-circuit", port(1));
+        streams.hint(peer, [circuit.parse().expect("a multiaddr")]);
+        let id = ConnectionId::new_unchecked(1);
+        let mut dial =
+            |to| streams.handle_pending_outbound_connection(id, Some(to), &[], Endpoint::Dialer);
+        dial(peer).expect("no denial");
+        assert_eq!(dial(relay).expect("no denial"), [port(1)]);
+    }
+}

@@ -1,0 +1,340 @@
+//! The Kademlia behaviour, with a filter for the addresses in the messages of peers. `libp2p-kad`
+//! dials such addresses by itself while it searches the DHT (distributed hash table), so they are
+//! filtered before `libp2p-kad` receives them. The addresses of providers are only stored for
+//! others, so they may contain some that this node must not dial.
+//!
+//! A new node may also postpone these dials. Joining the DHT takes tens of connections, which cost
+//! more than a short job.
+
+use std::collections::{HashMap, VecDeque};
+use std::ops::{Deref, DerefMut};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use libp2p::core::Endpoint;
+use libp2p::core::transport::PortUse;
+use libp2p::kad::{self, KadPeer};
+use libp2p::swarm::dial_opts::DialOpts;
+use libp2p::swarm::{
+    ConnectionDenied, ConnectionId, FromSwarm, ListenAddresses, NetworkBehaviour, THandler,
+    THandlerInEvent, THandlerOutEvent, ToSwarm,
+};
+use libp2p::{Multiaddr, PeerId};
+
+use super::provider_store::ProviderStore;
+use crate::net::limits;
+use crate::net::naming::reach;
+
+type Kademlia = kad::Behaviour<ProviderStore>;
+/// Message from a peer, decoded by `libp2p-kad`, which does not export the enum's name.
+type Received = THandlerOutEvent<Kademlia>;
+
+/// The Kademlia behaviour. It ignores addresses that the sender of a message could not know.
+pub struct Dht {
+    kademlia: Kademlia,
+    /// Address of the peer at the other end of each connection. Their number is bounded by the
+    /// connection limits.
+    ends: HashMap<ConnectionId, Multiaddr>,
+    /// Addresses on which this node listens.
+    own: ListenAddresses,
+    /// True if queries may connect to further peers.
+    may_dial: bool,
+    /// Dials that wait for this permission. A query waits for only a few peers at a time.
+    postponed: VecDeque<DialOpts>,
+}
+
+impl Dht {
+    /// Creates the behaviour. Its queries use only existing connections until
+    /// [`Dht::allow_dials`] is called.
+    pub fn new(kademlia: Kademlia) -> Dht {
+        let (ends, own, postponed) = Default::default();
+        Dht { kademlia, ends, own, may_dial: false, postponed }
+    }
+
+    /// Lets all queries connect to further peers, including the queries that wait for this.
+    pub fn allow_dials(&mut self) {
+        self.may_dial = true;
+    }
+
+    /// Ends the queries that have run for `most` or longer, with the peers that have answered so
+    /// far. Without this, a single dishonest peer could make an announcement fail: it names peers
+    /// that do not exist, and `libp2p-kad` waits for them until its timeout.
+    pub fn end_late_queries(&mut self, most: Duration) {
+        for mut query in self.kademlia.iter_queries_mut() {
+            if query.stats().duration().is_some_and(|took| took >= most) {
+                query.finish();
+            }
+        }
+    }
+
+    /// Returns the peers in the routing table. Some of them may have vanished.
+    pub fn peers(&mut self) -> Vec<PeerId> {
+        let mut peers = Vec::new();
+        for bucket in self.kademlia.kbuckets() {
+            peers.extend(bucket.iter().map(|entry| *entry.node.key.preimage()));
+        }
+        peers
+    }
+
+    /// Returns the address of the peer at the other end of `connection`.
+    fn end(&self, connection: ConnectionId) -> Multiaddr {
+        self.ends.get(&connection).cloned().unwrap_or_else(Multiaddr::empty)
+    }
+
+    /// Removes addresses that this node must not dial because the peer at the other end of
+    /// `connection` has named them, and peers beyond the number in an honest answer.
+    fn filter(&self, connection: ConnectionId, peers: &mut Vec<KadPeer>) {
+        let seen = self.end(connection);
+        peers.truncate(kad::K_VALUE.get());
+        for peer in peers {
+            peer.multiaddrs = reach::worth_trying(&peer.multiaddrs, &seen, self.own.iter());
+            peer.multiaddrs.truncate(limits::HINTS_PER_PEER);
+        }
+    }
+}
+
+impl Deref for Dht {
+    type Target = Kademlia;
+
+    fn deref(&self) -> &Kademlia {
+        &self.kademlia
+    }
+}
+
+impl DerefMut for Dht {
+    fn deref_mut(&mut self) -> &mut Kademlia {
+        &mut self.kademlia
+    }
+}
+
+impl NetworkBehaviour for Dht {
+    type ConnectionHandler = <Kademlia as NetworkBehaviour>::ConnectionHandler;
+    type ToSwarm = kad::Event;
+
+    fn handle_established_inbound_connection(
+        &mut self,
+        connection: ConnectionId,
+        peer: PeerId,
+        local: &Multiaddr,
+        remote: &Multiaddr,
+    ) -> Result<THandler<Self>, ConnectionDenied> {
+        self.kademlia.handle_established_inbound_connection(connection, peer, local, remote)
+    }
+
+    fn handle_pending_outbound_connection(
+        &mut self,
+        connection: ConnectionId,
+        peer: Option<PeerId>,
+        addresses: &[Multiaddr],
+        role: Endpoint,
+    ) -> Result<Vec<Multiaddr>, ConnectionDenied> {
+        self.kademlia.handle_pending_outbound_connection(connection, peer, addresses, role)
+    }
+
+    fn handle_established_outbound_connection(
+        &mut self,
+        connection: ConnectionId,
+        peer: PeerId,
+        address: &Multiaddr,
+        role: Endpoint,
+        port: PortUse,
+    ) -> Result<THandler<Self>, ConnectionDenied> {
+        self.kademlia.handle_established_outbound_connection(connection, peer, address, role, port)
+    }
+
+    fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
+        self.own.on_swarm_event(&event);
+        match &event {
+            FromSwarm::ConnectionEstablished(up) => {
+                self.ends.insert(up.connection_id, reach::far_end(up.endpoint).clone());
+            }
+            FromSwarm::ConnectionClosed(down) => {
+                self.ends.remove(&down.connection_id);
+            }
+            _ => {}
+        }
+        self.kademlia.on_swarm_event(event);
+    }
+
+    fn on_connection_handler_event(
+        &mut self,
+        peer: PeerId,
+        connection: ConnectionId,
+        mut event: THandlerOutEvent<Self>,
+    ) {
+        match &mut event {
+            Received::FindNodeRes { closer_peers, .. }
+            | Received::GetRecordRes { closer_peers, .. } => self.filter(connection, closer_peers),
+            Received::GetProvidersRes { closer_peers, provider_peers, .. } => {
+                self.filter(connection, closer_peers);
+                self.filter(connection, provider_peers);
+            }
+            Received::AddProvider { provider, .. } => {
+                let seen = self.end(connection);
+                provider.multiaddrs = reach::worth_passing_on(&provider.multiaddrs, &seen);
+            }
+            _ => {}
+        }
+        self.kademlia.on_connection_handler_event(peer, connection, event);
+    }
+
+    fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<ToSwarm<kad::Event, THandlerInEvent<Self>>> {
+        if self.may_dial
+            && let Some(opts) = self.postponed.pop_front()
+        {
+            return Poll::Ready(ToSwarm::Dial { opts });
+        }
+        loop {
+            match self.kademlia.poll(context) {
+                Poll::Ready(ToSwarm::Dial { opts }) if !self.may_dial => {
+                    self.postponed.push_back(opts);
+                }
+                other => return other,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use libp2p::core::ConnectedPoint;
+    use libp2p::core::transport::ListenerId;
+    use libp2p::kad::ConnectionType;
+    use libp2p::kad::store::RecordStore;
+    use libp2p::swarm::NewListenAddr;
+    use libp2p::swarm::behaviour::ConnectionEstablished;
+
+    use super::*;
+    use crate::net::naming::addr::tests::addrs;
+
+    /// Message to a peer, which `libp2p-kad` will encode.
+    type Sent = THandlerInEvent<Kademlia>;
+
+    fn named(node_id: PeerId, addresses: &[&str]) -> KadPeer {
+        KadPeer { node_id, multiaddrs: addrs(addresses), connection_ty: ConnectionType::Connected }
+    }
+
+    fn connection() -> ConnectionId {
+        ConnectionId::new_unchecked(1)
+    }
+
+    /// Creates the DHT of a node in the subnet 10.0.0.0/16. The node is connected to `peer`, which
+    /// is at the address `end`.
+    fn connected(peer: PeerId, end: &str) -> Dht {
+        let me = PeerId::random();
+        let mut dht = Dht::new(Kademlia::new(me, ProviderStore::new(me)));
+        let [own, end] = ["/ip4/10.0.0.2/tcp/1", end].map(|text| addrs(&[text]).remove(0));
+        let listener_id = ListenerId::next();
+        dht.on_swarm_event(FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr: &own }));
+        dht.on_swarm_event(FromSwarm::ConnectionEstablished(ConnectionEstablished {
+            peer_id: peer,
+            connection_id: connection(),
+            endpoint: &ConnectedPoint::Listener { local_addr: own.clone(), send_back_addr: end },
+            failed_addresses: &[],
+            other_established: 0,
+        }));
+        dht
+    }
+
+    /// Returns the addresses at which `dht` would dial `peer`.
+    fn dials(dht: &mut Dht, peer: PeerId) -> Vec<Multiaddr> {
+        let next = ConnectionId::new_unchecked(2);
+        dht.handle_pending_outbound_connection(next, Some(peer), &[], Endpoint::Dialer)
+            .expect("the DHT denies no connection")
+    }
+
+    /// Returns the addresses at which a node would dial a peer after an answer from the address
+    /// `end`. The answer names the peer's addresses `claimed`.
+    fn dialled(end: &str, claimed: &[&str]) -> Vec<Multiaddr> {
+        let [source, peer] = [(); 2].map(|()| PeerId::random());
+        let mut dht = connected(source, end);
+        let query_id = dht.get_closest_peers(peer);
+        let answer = Received::FindNodeRes { closer_peers: vec![named(peer, claimed)], query_id };
+        dht.on_connection_handler_event(source, connection(), answer);
+        dials(&mut dht, peer)
+    }
+
+    #[tokio::test]
+    async fn a_public_peer_cannot_make_the_dht_dial_services_near_to_this_node() {
+        let near = ["/ip4/127.0.0.1/tcp/631", "/ip4/10.0.0.1/tcp/80"];
+        let public = "/ip4/203.0.113.9/tcp/1";
+        let claimed = [near[0], near[1], public];
+        assert_eq!(dialled("/ip4/198.51.100.7/tcp/1", &claimed), addrs(&[public]));
+        assert_eq!(dialled("/ip4/192.168.0.7/tcp/1", &claimed), addrs(&[near[1], public]));
+        assert_eq!(dialled("/ip4/127.0.0.1/tcp/1", &claimed), addrs(&claimed));
+    }
+
+    #[tokio::test]
+    async fn a_public_peer_passes_on_private_addresses_that_only_their_neighbours_dial() {
+        let (near, far) = ("/ip4/10.0.0.9/udp/1/quic-v1", "/ip4/192.168.0.9/udp/1/quic-v1");
+        let public = "/ip4/203.0.113.9/tcp/1";
+        let (key, provider) = (kad::RecordKey::new(&[1; 32]), PeerId::random());
+        let mut dht = connected(provider, "/ip4/198.51.100.7/tcp/1");
+        let announced = Received::AddProvider {
+            key: key.clone(),
+            provider: named(provider, &[near, far, public]),
+        };
+        dht.on_connection_handler_event(provider, connection(), announced);
+        let passed_on = &dht.store_mut().providers(&key)[0].addresses;
+        assert_eq!(*passed_on, addrs(&[public, near, far]));
+        assert_eq!(dials(&mut dht, provider), []);
+        assert_eq!(
+            dialled("/ip4/198.51.100.7/tcp/1", &[public, near, far]),
+            addrs(&[public, near])
+        );
+    }
+
+    #[tokio::test]
+    async fn a_query_dials_only_once_it_may_and_loses_no_dial() {
+        let (peer, other, end) = (PeerId::random(), PeerId::random(), "/ip4/198.51.100.7/tcp/1");
+        let mut dht = connected(peer, end);
+        dht.add_address(&other, addrs(&[end]).remove(0));
+        dht.get_closest_peers(other);
+        let dialled = |dht: &mut Dht| {
+            let mut peers = Vec::new();
+            while let Poll::Ready(action) = dht.poll(&mut Context::from_waker(Waker::noop())) {
+                if let ToSwarm::Dial { opts } = action {
+                    peers.extend(opts.get_peer_id());
+                }
+            }
+            peers
+        };
+        assert_eq!(dialled(&mut dht), []);
+        dht.allow_dials();
+        assert_eq!(dialled(&mut dht), [other]);
+        assert_eq!(dialled(&mut dht), []);
+    }
+
+    /// True if `dht` now sends an announcement to a peer.
+    fn announces(dht: &mut Dht) -> bool {
+        let mut context = Context::from_waker(Waker::noop());
+        let mut is_sent = false;
+        while let Poll::Ready(action) = dht.poll(&mut context) {
+            let sent =
+                matches!(action, ToSwarm::NotifyHandler { event: Sent::AddProvider { .. }, .. });
+            is_sent |= sent;
+        }
+        is_sent
+    }
+
+    #[tokio::test]
+    async fn an_announcement_arrives_although_a_peer_names_others_that_do_not_exist() {
+        let (peer, end) = (PeerId::random(), "/ip4/198.51.100.7/tcp/1");
+        let mut dht = connected(peer, end);
+        dht.add_address(&peer, addrs(&[end]).remove(0));
+        let query_id = dht.start_providing(kad::RecordKey::new(&[1; 32])).expect("a record");
+        assert!(!announces(&mut dht));
+        let invented = || named(PeerId::random(), &["/ip4/203.0.113.9/tcp/1"]);
+        let closer_peers = std::iter::repeat_with(invented).take(kad::K_VALUE.get()).collect();
+        let answer = Received::FindNodeRes { closer_peers, query_id };
+        dht.on_connection_handler_event(peer, connection(), answer);
+        assert!(!announces(&mut dht), "the query waits for the others");
+        dht.end_late_queries(Duration::ZERO);
+        assert!(announces(&mut dht));
+    }
+}

@@ -1,0 +1,197 @@
+//! Search for neighbours, the nodes in the local network, while this node is alone or needs peers.
+//!
+//! libp2p asks by multicast DNS when a node starts, and seldom afterwards. So nodes would not
+//! notice that their networks have been joined. This module asks more often, and libp2p reads the
+//! answers. All neighbours answer each question, so the questions are rationed: a node does not ask
+//! if another one has just done so (duplicate question suppression, RFC 6762, section 7.3), and it
+//! asks less often if it has many neighbours.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use libp2p::{Multiaddr, PeerId};
+use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
+use tokio::time::Instant;
+
+use crate::net::limits;
+use crate::net::naming::{addr, reach};
+use crate::net::swarm_task::state::{PeerState, SwarmTask};
+use crate::net::swarm_task::upkeep::sample;
+
+/// Port of multicast DNS. The next two constants are its addresses.
+const PORT: u16 = 5353;
+pub const GROUP_V4: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
+const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
+/// DNS question for the nodes of libp2p. Its first two bytes may be any number.
+const QUESTION: &[u8] = b"\0\0\0\0\0\x01\0\0\0\0\0\0\x04_p2p\x04_udp\x05local\0\0\x0c\0\x01";
+
+/// State of the search for neighbours.
+#[derive(Debug)]
+pub struct Neighbours {
+    /// Time until which this node needs peers, even if it has some.
+    needed_until: Instant,
+    /// Time at which this node may dial neighbours again.
+    next_dials: Instant,
+    /// Number of new neighbours that this node may dial until then.
+    dials_left: usize,
+    /// `None` while this node does not search.
+    questions: Option<Questions>,
+}
+
+/// Questions of all nodes in the networks of this machine. A network is named by the address from
+/// which this node asks there, see [`network_of`].
+#[derive(Debug)]
+struct Questions {
+    /// Sockets that receive the questions.
+    sockets: Vec<UdpSocket>,
+    /// Time of the latest question in each network.
+    latest: HashMap<IpAddr, Instant>,
+}
+
+impl Neighbours {
+    pub fn new(now: Instant) -> Neighbours {
+        let next_dials = now + limits::MDNS_SEEK;
+        Neighbours { needed_until: now, next_dials, dials_left: 0, questions: None }
+    }
+
+    /// Records that this node searches for spare CPU.
+    pub fn on_needed(&mut self, now: Instant) {
+        self.needed_until = now + limits::NEEDS_PEERS;
+    }
+}
+
+impl Questions {
+    fn new() -> Questions {
+        // Without a socket, this node asks regardless of others.
+        let sockets = [GROUP_V4.into(), GROUP_V6.into()].into_iter().flat_map(open).collect();
+        Questions { sockets, latest: HashMap::new() }
+    }
+
+    /// Asks in each of the `networks` in which nobody has asked for the time `pause`.
+    fn ask(&mut self, now: Instant, networks: &HashSet<IpAddr>, pause: Duration) {
+        let mut packet = [0; 512];
+        for socket in &self.sockets {
+            for _ in 0..limits::MDNS_PACKETS {
+                let Ok((len, from)) = socket.recv_from(&mut packet) else { break };
+                if packet[..len].get(2..) == QUESTION.get(2..) {
+                    self.latest.extend(network_of(from.ip()).map(|network| (network, now)));
+                }
+            }
+        }
+        self.latest.retain(|network, at| networks.contains(network) && now < *at + pause);
+        for network in networks {
+            self.latest.entry(*network).or_insert_with(|| {
+                let group = if network.is_ipv4() { IpAddr::V4(GROUP_V4) } else { GROUP_V6.into() };
+                let socket = UdpSocket::bind((*network, 0)).and_then(|socket| {
+                    socket.set_nonblocking(true)?;
+                    socket.send_to(QUESTION, (group, PORT))
+                });
+                tracing::trace!(%network, ?socket, "asked the local network for nodes");
+                now
+            });
+        }
+    }
+}
+
+impl SwarmTask {
+    /// Searches the local network if it is due, while this node is alone or needs peers.
+    pub fn seek_neighbours(&mut self, now: Instant) {
+        let discovery = &self.parts.swarm.behaviour().mdns;
+        let discovery = [&discovery.v4, &discovery.v6].map(|discovery| discovery.as_ref());
+        let own: HashSet<IpAddr> =
+            self.parts.addresses.borrow().iter().filter_map(addr::ip).collect();
+        let is_here = |peer: &PeerState| peer.ip().is_loopback() || own.contains(&peer.ip());
+        let is_alone = self.members().all(|(_, peer)| is_here(peer));
+        // libp2p asks for a new node.
+        let is_new = now < self.started + limits::MDNS_SEEK;
+        let is_wanted = is_alone || now < self.neighbours.needed_until;
+        if !is_wanted || is_new || discovery.iter().all(Option::is_none) {
+            (self.neighbours.questions, self.neighbours.dials_left) = (None, 0);
+            return;
+        }
+        let known = discovery.into_iter().flatten().flat_map(|found| found.discovered_nodes());
+        let known: HashSet<PeerId> = known.copied().collect();
+        let networks = own.iter().filter(|ip| !ip.is_loopback());
+        let networks =
+            networks.map(|ip| if ip.is_ipv4() { *ip } else { unspecified(*ip) }).collect();
+        let questions = self.neighbours.questions.get_or_insert_with(Questions::new);
+        questions.ask(now, &networks, pause(known.len()));
+        if now >= self.neighbours.next_dials {
+            self.neighbours.next_dials = now + limits::MDNS_SEEK;
+            self.neighbours.dials_left = limits::MDNS_DIALS;
+            // libp2p does not report the answer of a member that was cut off for a few minutes.
+            let mut lost = self.parts.swarm.behaviour_mut().dht.peers();
+            lost.retain(|peer| known.contains(peer) && !self.peers.contains_key(peer));
+            for peer in sample(lost, limits::MDNS_DIALS) {
+                self.choose(peer, Vec::new());
+            }
+        }
+    }
+
+    /// Handles a new neighbour. A node that needs peers dials a few, even if it has many members.
+    pub fn on_neighbour(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
+        let is_known = self.peers.contains_key(&peer) || self.strangers.contains(&peer);
+        if self.neighbours.dials_left > 0 && !is_known {
+            self.neighbours.dials_left -= 1;
+            self.choose(peer, addresses);
+        } else {
+            self.candidates.add(peer, addresses);
+        }
+    }
+}
+
+/// Returns the pause between two questions to which the given number of `neighbours` answer.
+fn pause(neighbours: usize) -> Duration {
+    limits::MDNS_SEEK.mul_f64((neighbours as f64 / limits::MDNS_CROWD as f64).max(1.0))
+}
+
+/// Returns the address from which this node asks in the network of the machine `other`. With IPv6,
+/// libp2p uses only the interface that the system chooses.
+fn network_of(other: IpAddr) -> Option<IpAddr> {
+    if other.is_ipv4() { reach::source_ip(other) } else { Some(unspecified(other)) }
+}
+
+/// Returns the address that means all interfaces, in the IP version of `like`.
+fn unspecified(like: IpAddr) -> IpAddr {
+    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
+}
+
+/// Opens a socket that receives multicast DNS at the address `group`, and does not block. Other
+/// programs on this machine may have one, too.
+pub fn open(group: IpAddr) -> io::Result<UdpSocket> {
+    let family = if group.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let socket = socket(family, SocketType::DGRAM, None)?;
+    fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    sockopt::set_socket_reuseport(&socket, true)?;
+    if group.is_ipv6() {
+        sockopt::set_ipv6_v6only(&socket, true)?;
+    }
+    bind(&socket, &SocketAddr::new(unspecified(group), PORT))?;
+    let socket = UdpSocket::from(socket);
+    socket.set_nonblocking(true)?;
+    // Without a route there is no such interface, but Linux also delivers what other sockets of
+    // this machine have joined.
+    let _ = match group {
+        IpAddr::V4(group) => socket.join_multicast_v4(&group, &Ipv4Addr::UNSPECIFIED),
+        IpAddr::V6(group) => socket.join_multicast_v6(&group, 0),
+    };
+    Ok(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_network_of_any_size_sends_at_most_four_answers_per_second() {
+        for neighbours in [0, 1, 32, 33, 1_000, 100_000] {
+            assert!(neighbours as f64 / pause(neighbours).as_secs_f64() < 4.001, "{neighbours}");
+        }
+        // A question of another node is noticed at the next check, and so is the end of the pause.
+        assert!(pause(32) + 2 * limits::IDLE_CHECK < Duration::from_secs(15));
+    }
+}

@@ -1,0 +1,9 @@
+//! Names and addresses: of swarms (`swarm_key`), of machines (`peer_names`), of versions
+//! (`versions`), of gossip topics (`topic`), and of places in the network (`addr`, `reach`). Knows
+//! nothing of connections.
+
+pub mod addr;
+pub mod peer_names;
+pub mod reach;
+pub mod swarm_key;
+pub mod versions;

@@ -1,0 +1,302 @@
+//! Configuration of a node's libp2p protocols and gossip topics.
+
+use std::time::Duration;
+
+use essaim_jobs::JobId;
+use libp2p::gossipsub::{self, IdentTopic, TopicHash};
+use libp2p::identity::Keypair;
+use libp2p::kad;
+use libp2p::swarm::NetworkBehaviour;
+use libp2p::swarm::behaviour::toggle::Toggle;
+use libp2p::{
+    PeerId, StreamProtocol, Swarm, SwarmBuilder, identify, mdns, memory_connection_limits, ping,
+};
+
+use crate::net::connecting::nat::Protocols;
+use crate::net::connecting::ordered::Heard;
+use crate::net::connecting::{connection_limits, streams, swarm_proof};
+use crate::net::finding::dht::Dht;
+use crate::net::finding::provider_store::ProviderStore;
+use crate::net::limits;
+use crate::net::naming::addr::SwarmName;
+use crate::net::naming::peer_names::MachineName;
+use crate::net::start::NetError;
+
+/// A gossip topic to which nodes subscribe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Topic {
+    /// Topic for announcing unfinished jobs to all nodes of the swarm.
+    Jobs,
+    /// Topic for messages among the nodes that work on the same job.
+    Job(JobId),
+}
+
+impl Topic {
+    /// Returns the name of the topic in gossipsub. The name contains the swarm's scope.
+    pub(in crate::net) fn name(&self, swarm: &SwarmName) -> IdentTopic {
+        let swarm = swarm.scope();
+        IdentTopic::new(match self {
+            Topic::Jobs => format!("/essaim/{swarm}/jobs/1"),
+            Topic::Job(job) => format!("/essaim/{swarm}/job/1/{job}"),
+        })
+    }
+}
+
+type TopicFilter = gossipsub::MaxCountSubscriptionFilter<
+    gossipsub::CallbackSubscriptionFilter<fn(&TopicHash) -> bool>,
+>;
+pub type Gossip = gossipsub::Behaviour<gossipsub::IdentityTransform, TopicFilter>;
+
+/// All libp2p behaviours (protocol implementations) of a node.
+#[derive(NetworkBehaviour)]
+pub struct Behaviour {
+    // The limits come first: a connection that they deny never reaches the other behaviours.
+    limits: connection_limits::Behaviour,
+    memory: memory_connection_limits::Behaviour,
+    pub streams: streams::Behaviour,
+    pub nat: Protocols,
+    pub identify: identify::Behaviour,
+    pub ping: ping::Behaviour,
+    pub dht: Dht,
+    pub gossip: Gossip,
+    pub mdns: LocalDiscovery,
+}
+
+/// Discovery of peers on the local network by multicast DNS. libp2p uses either IPv4 or IPv6.
+#[derive(NetworkBehaviour)]
+#[behaviour(to_swarm = "mdns::Event")]
+pub struct LocalDiscovery {
+    pub v4: Toggle<mdns::tokio::Behaviour>,
+    pub v6: Toggle<mdns::tokio::Behaviour>,
+}
+
+/// Creates a node's libp2p swarm, which does not listen for connections yet. `machine` is the name
+/// of this machine. Signs of life of peers are added to `heard`.
+pub fn swarm(
+    key: Keypair,
+    machine: Option<&MachineName>,
+    name: &SwarmName,
+    mdns: bool,
+    heard: Heard,
+) -> Result<Swarm<Behaviour>, NetError> {
+    let transport = |reason: String| NetError::Transport { reason };
+    let me = key.public().to_peer_id();
+    let (nat, circuits) = Protocols::new(me);
+    let behaviour = Behaviour {
+        limits: connection_limits::Behaviour::new(),
+        memory: memory_connection_limits::Behaviour::with_max_percentage(limits::MEMORY_SHARE),
+        streams: streams::Behaviour::new(name),
+        nat,
+        identify: identify::Behaviour::new(
+            identify::Config::new(format!("/essaim/{}", name.scope()), key.public())
+                .with_agent_version(MachineName::agent_with(machine))
+                .with_interval(limits::IDENTIFY)
+                // Peers learn only the addresses at which others can connect to this node.
+                .with_hide_listen_addrs(true)
+                // Addresses enter the DHT's routing table through this module's own filter instead.
+                .with_cache_size(0),
+        ),
+        ping: ping::Behaviour::new(
+            ping::Config::new().with_interval(limits::PING).with_timeout(limits::PING_ANSWER),
+        ),
+        dht: dht(me, name),
+        gossip: gossip_config(name)
+            .and_then(|config| gossip(&key, config))
+            .map_err(|reason| transport(reason.to_owned()))?,
+        mdns: LocalDiscovery::new(me, mdns),
+    };
+    let swarm = SwarmBuilder::with_existing_identity(key)
+        .with_tokio()
+        .with_other_transport(|key| swarm_proof::transport(key, name, Some(circuits), heard))
+        .map_err(|error| transport(error.to_string()))?
+        .with_behaviour(|_| behaviour)
+        .map_err(|error| transport(error.to_string()))?
+        .with_swarm_config(|config| {
+            config
+                .with_idle_connection_timeout(limits::IDLE_CONNECTION)
+                // On the internet, QUIC has a head start over TCP, and both have one over relays.
+                .with_smart_dial()
+                // Every stream is read from the beginning, so that no bytes pile up.
+                .with_max_negotiating_inbound_streams(limits::STREAMS_PER_CONNECTION)
+        })
+        .build();
+    Ok(swarm)
+}
+
+impl LocalDiscovery {
+    /// Creates the discovery on the local network, if it is wanted. A network without multicast has
+    /// none, and the node works without it.
+    pub fn new(me: PeerId, is_wanted: bool) -> LocalDiscovery {
+        let of = |enable_ipv6| {
+            let query_interval = limits::MDNS_QUERY;
+            let config = mdns::Config { enable_ipv6, query_interval, ..mdns::Config::default() };
+            let created = is_wanted.then(|| mdns::tokio::Behaviour::new(config, me)).transpose();
+            let created = created.unwrap_or_else(|error| {
+                tracing::warn!(%error, "no discovery on the local network");
+                None
+            });
+            Toggle::from(created)
+        };
+        LocalDiscovery { v4: of(false), v6: of(true) }
+    }
+}
+
+fn dht(me: PeerId, name: &SwarmName) -> Dht {
+    let protocol = StreamProtocol::try_from_owned(format!("/essaim/{}/kad/1", name.scope()))
+        .expect("the protocol name begins with a slash");
+    let (shortest, longest) = limits::PROVIDE;
+    let mut config = kad::Config::new(protocol);
+    config
+        .set_query_timeout(limits::QUERY_FAILS)
+        .set_max_packet_size(limits::DHT_MESSAGE_BYTES)
+        // Several paths that share no peer (S/Kademlia, Baumgart and Mies, 2007), so that a single
+        // liar cannot lead a whole query astray.
+        .disjoint_query_paths(true)
+        .set_provider_record_ttl(Some(limits::PROVIDED_FOR))
+        .set_provider_publication_interval(Some(rand::random_range(shortest..longest)))
+        .set_periodic_bootstrap_interval(Some(limits::DHT_REFRESH))
+        // No record has a value, so the swarm task stores provider records only.
+        .set_record_filtering(kad::StoreInserts::FilterBoth)
+        .set_replication_interval(None)
+        .set_publication_interval(None)
+        .set_caching(kad::Caching::Disabled);
+    let mut dht = kad::Behaviour::with_config(me, ProviderStore::new(me), config);
+    // Every node serves the DHT at first, since LAN and loopback addresses are useful to nodes on
+    // the same network. A node behind a relay is a client later.
+    dht.set_mode(Some(kad::Mode::Server));
+    Dht::new(dht)
+}
+
+pub fn gossip_config(name: &SwarmName) -> Result<gossipsub::Config, &'static str> {
+    gossipsub::ConfigBuilder::default()
+        .protocol_id_prefix(format!("/essaim/{}/gossip", name.scope()))
+        .validation_mode(gossipsub::ValidationMode::Strict)
+        .validate_messages()
+        .max_transmit_size(limits::GOSSIP_FRAME_BYTES)
+        .max_control_message_size(limits::CONTROL_BYTES)
+        .max_control_messages_sent(limits::GOSSIP_IDS)
+        .flood_publish(true)
+        .heartbeat_initial_delay(Duration::from_millis(100))
+        .heartbeat_interval(Duration::from_secs(1))
+        .mesh_n(6)
+        .mesh_n_low(4)
+        .mesh_n_high(12)
+        .mesh_outbound_min(2)
+        .duplicate_cache_time(Duration::from_secs(60))
+        .build()
+        .map_err(|_| "the gossip settings contradict each other")
+}
+
+pub fn gossip(key: &Keypair, config: gossipsub::Config) -> Result<Gossip, &'static str> {
+    let short: fn(&TopicHash) -> bool = |topic| topic.as_str().len() <= limits::TOPIC_BYTES;
+    let filter = gossipsub::MaxCountSubscriptionFilter {
+        filter: gossipsub::CallbackSubscriptionFilter(short),
+        max_subscribed_topics: limits::TOPICS,
+        max_subscriptions_per_request: limits::TOPICS,
+    };
+    let signed = gossipsub::MessageAuthenticity::Signed(key.clone());
+    let mut gossip = Gossip::new_with_subscription_filter(signed, config, filter)?;
+    gossip
+        .with_peer_score(scores(), gossipsub::PeerScoreThresholds::default())
+        .map_err(|_| "the peer scores were set twice")?;
+    Ok(gossip)
+}
+
+/// Returns gossipsub's parameters for scoring peers. Only invalid messages count against a peer.
+/// Every other score (speed, punctuality, peers that share an address) would hit honest peers on
+/// busy machines.
+fn scores() -> gossipsub::PeerScoreParams {
+    gossipsub::PeerScoreParams {
+        decay_interval: limits::SCORE_DECAY,
+        ip_colocation_factor_weight: 0.0,
+        behaviour_penalty_weight: 0.0,
+        slow_peer_weight: 0.0,
+        ..Default::default()
+    }
+}
+
+/// Returns the gossipsub scoring parameters of one topic. About four invalid messages within a
+/// minute exclude a peer.
+pub fn topic_scores() -> gossipsub::TopicScoreParams {
+    gossipsub::TopicScoreParams {
+        topic_weight: 1.0,
+        time_in_mesh_weight: 0.0,
+        first_message_deliveries_weight: 0.0,
+        mesh_message_deliveries_weight: 0.0,
+        mesh_failure_penalty_weight: 0.0,
+        invalid_message_deliveries_weight: -5.0,
+        // Within a minute, 70 % of the score is forgotten.
+        invalid_message_deliveries_decay: 0.82,
+        ..Default::default()
+    }
+}
+
+/// Estimates the number of nodes in the swarm from the DHT's routing table. The table contains all
+/// nodes near to this one, and one bucket of those at each larger distance. So the near nodes are
+/// counted, and the count is scaled up by their share of the identity space. In a small swarm, the
+/// result is an exact count.
+pub fn estimate(dht: &mut Dht) -> usize {
+    let bucketful = kad::K_VALUE.get();
+    let mut held = [0; 256];
+    for bucket in dht.kbuckets() {
+        if let Some(distance) = bucket.range().0.ilog2() {
+            held[distance as usize] = bucket.num_entries();
+        }
+    }
+    estimate_from(&held, bucketful)
+}
+
+fn estimate_from(held: &[usize; 256], bucketful: usize) -> usize {
+    let full = (0..256).rev().take_while(|distance| held[*distance] >= bucketful).count();
+    let near: usize = held[..256 - full].iter().sum();
+    // Estimates beyond 2^40 need no precision.
+    (near + 1).saturating_mul(1 << full.min(40))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Creates a sample DHT routing table of a node with `others` peers. The table contains the
+    /// number of entries per bucket. Half of the peers belong to the furthest bucket, and so on.
+    fn table(mut others: usize) -> [usize; 256] {
+        let mut held = [0; 256];
+        for bucket in held.iter_mut().rev() {
+            let there = others.div_ceil(2);
+            *bucket = there.min(20);
+            others -= there;
+        }
+        held
+    }
+
+    #[test]
+    fn a_small_swarm_is_counted_and_a_large_one_is_estimated() {
+        for size in [1, 2, 20, 30] {
+            assert_eq!(estimate_from(&table(size - 1), 20), size);
+        }
+        for size in [100, 1_000, 65_536, 1_000_000] {
+            let estimate = estimate_from(&table(size - 1), 20);
+            assert!(size / 2 < estimate && estimate < size * 2, "{estimate} for {size}");
+        }
+    }
+
+    #[test]
+    fn a_swarm_can_be_built_and_scores_are_valid() {
+        topic_scores().validate().expect("valid");
+        scores().validate().expect("valid");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let _inside = runtime.enter();
+        let name = "test".parse().expect("a name");
+        assert!(swarm(Keypair::generate_ed25519(), None, &name, false, Heard::default()).is_ok());
+    }
+
+    #[test]
+    fn the_longest_topic_fits_its_limit() {
+        let name: SwarmName = "x".repeat(64).parse().expect("a name");
+        for name in [name.with_new_key(), name] {
+            let longest = Topic::Job(JobId([0xff; 32])).name(&name);
+            assert!(longest.hash().as_str().len() <= limits::TOPIC_BYTES);
+        }
+    }
+}

@@ -1,0 +1,489 @@
+//! The task that owns a node's libp2p swarm. The task never waits for the application, a stream or
+//! the disk; slow work runs in tasks of its own. This module executes the commands of handles;
+//! `swarm_events` handles the events of the network.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use essaim_jobs::NodeId;
+use futures::StreamExt;
+use futures::channel::oneshot;
+use libp2p::gossipsub::{PublishError as GossipError, TopicHash};
+use libp2p::swarm::ConnectionId;
+use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
+use libp2p::{Multiaddr, PeerId, Stream, Swarm, kad};
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+
+use super::behaviour::{self, Behaviour, Topic};
+use super::nat_driver::{Nat, Upgrade};
+use super::upkeep::{Candidates, Probe};
+use crate::net::connecting::commands::{Client, Command, Dialled, PeerInfo, View};
+use crate::net::connecting::ordered::Heard;
+use crate::net::connecting::streams::dial_error_text;
+use crate::net::finding::cpu_adverts;
+use crate::net::finding::failed_announcements::FailedAnnouncements;
+use crate::net::finding::neighbours::Neighbours;
+use crate::net::naming::addr::SwarmName;
+use crate::net::naming::peer_names::PeerNames;
+use crate::net::naming::versions::OtherVersions;
+use crate::net::transferring::direct_messages::Outboxes;
+use crate::net::transferring::event_queue::{Event, EventQueue};
+use crate::net::transferring::packing::Packer;
+use crate::net::transferring::pieces::Exchanges;
+use crate::net::transferring::quotas::ServingPlaces;
+use crate::net::transferring::shared_files::SharedFiles;
+use crate::net::transferring::upload_limit::UploadLimit;
+use crate::net::{PublishError, Serve, Validate, limits};
+
+/// Components needed to create the task that owns the libp2p swarm.
+pub struct Parts {
+    pub swarm: Swarm<Behaviour>,
+    pub heard: Heard,
+    pub node: NodeId,
+    pub names: PeerNames,
+    pub other_versions: watch::Sender<OtherVersions>,
+    pub name: SwarmName,
+    pub serve: Serve,
+    pub shared_files: Option<SharedFiles>,
+    pub exchanges: Exchanges,
+    pub upload: UploadLimit,
+    pub packer: Packer,
+    pub validate: Validate,
+    pub client: Client,
+    pub commands: mpsc::Receiver<Command>,
+    pub outboxes: Outboxes,
+    pub events: EventQueue,
+    pub addresses: watch::Sender<Vec<Multiaddr>>,
+    pub members: watch::Sender<usize>,
+    pub joined: watch::Sender<bool>,
+    /// False while this node's announcements on the DHT fail.
+    pub announced: watch::Sender<bool>,
+}
+
+/// State of the task that owns the libp2p swarm.
+pub struct SwarmTask {
+    pub parts: Parts,
+    /// Peers connected to this node. Their number is bounded by the connection limits.
+    pub peers: HashMap<PeerId, PeerState>,
+    /// Peers that were most recently found to belong to other swarms, at most
+    /// [`limits::STRANGERS`].
+    pub strangers: VecDeque<PeerId>,
+    /// Connection attempts to find members, with callers waiting for the outcome. Their number is
+    /// bounded by the pending connections.
+    pub dials: HashMap<ConnectionId, oneshot::Sender<Dialled>>,
+    /// DHT queries with callers waiting for the result, at most [`limits::QUERIES`].
+    pub queries: HashMap<kad::QueryId, Query>,
+    /// Query for joining the DHT.
+    pub joining: Option<kad::QueryId>,
+    /// Number of peers added to this node's DHT routing table so far. Its growth is the reason for
+    /// new announcements.
+    pub routed: usize,
+    /// Gossip topics to which this node subscribes, at most [`limits::TOPICS`].
+    pub topics: HashMap<TopicHash, Topic>,
+    pub advert: Option<Bytes>,
+    lends: bool,
+    /// DHT keys under which this node announces its blobs, at most [`limits::BLOBS_PROVIDED`].
+    blobs: HashSet<kad::RecordKey>,
+    provided: HashSet<kad::RecordKey>,
+    provided_at: usize,
+    pub failed_announcements: FailedAnnouncements,
+    greetings: Vec<Bytes>,
+    pub nat: Nat,
+    pub candidates: Candidates,
+    pub neighbours: Neighbours,
+    pub started: Instant,
+    /// Time at which this node has started, or has got its latest address.
+    pub moved: Instant,
+    /// Events and streams waiting for space in the event queue, in order.
+    pub deferred: VecDeque<Deferred>,
+    pub serving: ServingPlaces,
+    /// Tasks that answer requests from peers. Their number is bounded by the streams per peer.
+    pub tasks: JoinSet<()>,
+}
+
+/// State of a connected peer.
+pub struct PeerState {
+    pub node: NodeId,
+    pub member: bool,
+    /// True if this node has dialled the peer to find members, and not because of a message.
+    pub is_chosen: bool,
+    /// Time at which the peer first connected.
+    pub since: Instant,
+    pub connections: HashMap<ConnectionId, Connection>,
+    /// Addresses announced by the peer.
+    pub claimed: Vec<Multiaddr>,
+    /// True if the peer has offered to relay connections between its peers.
+    pub is_relay: bool,
+    /// Software version reported by the peer.
+    pub agent: String,
+    pub rtt: Option<Duration>,
+    /// Permits that limit the number of streams opened by the peer.
+    pub streams: Arc<Semaphore>,
+    pub reader: Option<Reader>,
+    pub upgrade: Upgrade,
+    pub probe: Probe,
+}
+
+/// A connection to a peer.
+pub struct Connection {
+    /// Address of the peer at the other end of the connection.
+    pub address: Multiaddr,
+    /// True if this node opened the connection.
+    pub dialled: bool,
+    /// True if this node has dialled from the port on which it listens. For TCP, only libp2p
+    /// believes so.
+    pub is_own_port: bool,
+}
+
+/// The task that reads a peer's direct messages from a stream. The task is aborted on drop.
+pub struct Reader(pub JoinHandle<()>);
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// A DHT query with a caller waiting for the result.
+pub enum Query {
+    Providers {
+        found: HashSet<PeerId>,
+        /// Number of peers to find before the DHT query ends.
+        most: usize,
+        reply: oneshot::Sender<HashSet<PeerId>>,
+    },
+    Locate(oneshot::Sender<()>),
+}
+
+/// An event or a stream waiting for space in the event queue.
+pub enum Deferred {
+    Event(Event),
+    /// A stream of direct messages from a peer. It must not be read before the peer has been
+    /// reported as connected.
+    Stream(PeerId, Stream),
+}
+
+impl SwarmTask {
+    pub fn new(parts: Parts) -> SwarmTask {
+        SwarmTask {
+            parts,
+            peers: HashMap::new(),
+            strangers: VecDeque::new(),
+            dials: HashMap::new(),
+            queries: HashMap::new(),
+            joining: None,
+            routed: 0,
+            topics: HashMap::new(),
+            advert: None,
+            lends: false,
+            blobs: HashSet::new(),
+            provided: HashSet::new(),
+            provided_at: 0,
+            failed_announcements: FailedAnnouncements::default(),
+            greetings: Vec::new(),
+            nat: Nat::new(),
+            candidates: Candidates::new(Instant::now()),
+            neighbours: Neighbours::new(Instant::now()),
+            started: Instant::now(),
+            moved: Instant::now(),
+            deferred: VecDeque::new(),
+            serving: ServingPlaces::new(),
+            tasks: JoinSet::new(),
+        }
+    }
+
+    /// Handles commands and network events until the application shuts the network down. Also ends
+    /// if the application drops the event queue.
+    pub async fn run(mut self) {
+        let mut check = interval(limits::CHECK);
+        check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            self.flush_deferred();
+            let listening = self.deferred.len() < 2 * limits::EVENTS_HELD;
+            tokio::select! {
+                command = self.parts.commands.recv() => match command {
+                    Some(Command::Shutdown(done)) => {
+                        let _ = timeout(limits::FAREWELL, self.disconnect_all()).await;
+                        drop(self);
+                        let _ = done.send(());
+                        return;
+                    }
+                    Some(command) => self.execute(command),
+                    None => return,
+                },
+                event = self.parts.swarm.select_next_some(), if listening => self.on_swarm_event(event),
+                () = self.parts.events.room(), if !self.deferred.is_empty() => {}
+                () = self.parts.events.deserted() => return,
+                Some(_) = self.tasks.join_next() => {}
+                _ = check.tick() => {
+                    self.disconnect_unproven();
+                    let dht = &mut self.parts.swarm.behaviour_mut().dht;
+                    dht.end_late_queries(limits::QUERY);
+                    dht.store_mut().remove_expired(Instant::now().into_std());
+                    self.provide();
+                    self.traverse();
+                    self.tend();
+                    check.reset_after(self.check_interval());
+                }
+            }
+        }
+    }
+
+    /// Disconnects peers that have not proved their swarm membership in time.
+    fn disconnect_unproven(&mut self) {
+        let late = |peer: &PeerState| !peer.member && peer.since.elapsed() > limits::PROBATION;
+        let late: Vec<PeerId> =
+            self.peers.iter().filter(|(_, peer)| late(peer)).map(|(id, _)| *id).collect();
+        for peer in late {
+            let _ = self.parts.swarm.disconnect_peer_id(peer);
+        }
+    }
+
+    /// Closes all connections cleanly.
+    async fn disconnect_all(&mut self) {
+        let peers: Vec<PeerId> = self.parts.swarm.connected_peers().copied().collect();
+        for peer in peers {
+            let _ = self.parts.swarm.disconnect_peer_id(peer);
+        }
+        while self.parts.swarm.connected_peers().next().is_some() {
+            self.parts.swarm.select_next_some().await;
+        }
+    }
+
+    fn execute(&mut self, command: Command) {
+        let behaviour = self.parts.swarm.behaviour_mut();
+        match command {
+            Command::Open(peer, opening) => behaviour.streams.open(peer, opening),
+            Command::Dial(peer, addresses, reply) => self.dial(peer, addresses, Some(reply)),
+            Command::Hint { witness, peer, addresses } => self.hint(witness, peer, &addresses),
+            Command::Try(addresses) => self.try_addresses(addresses),
+            Command::Forwarded(addresses) => self.on_forwarded(addresses),
+            Command::DialBack(peer, address) => self.dial_back(peer, address),
+            Command::Subscribe(topic) => self.subscribe(topic),
+            Command::Unsubscribe(topic) => {
+                let name = topic.name(&self.parts.name);
+                self.topics.remove(&name.hash());
+                behaviour.gossip.unsubscribe(&name);
+            }
+            Command::Publish(topic, message, reply) => {
+                let name = topic.name(&self.parts.name);
+                let published = behaviour.gossip.publish(name, message);
+                let _ = reply.send(match published {
+                    Ok(_) | Err(GossipError::Duplicate) => Ok(()),
+                    Err(GossipError::NoPeersSubscribedToTopic) => Err(PublishError::NobodyListens),
+                    Err(GossipError::AllQueuesFull(_)) => Err(PublishError::Busy),
+                    Err(GossipError::MessageTooLarge) => Err(PublishError::TooLarge),
+                    Err(error) => Err(PublishError::Failed(error.to_string())),
+                });
+            }
+            Command::Greetings(greetings) => self.greetings = greetings,
+            Command::Advertise(advert) => {
+                if advert.lends {
+                    // A worker must know the size of the swarm before it judges invitations.
+                    behaviour.dht.allow_dials();
+                }
+                self.lends = advert.lends;
+                self.advert = cpu_adverts::encoded(&advert);
+                self.provide();
+            }
+            Command::IsStranger(peer, reply) => {
+                let _ = reply.send(self.strangers.contains(&peer));
+            }
+            Command::NeedsPeers => {
+                behaviour.dht.allow_dials();
+                self.neighbours.on_needed(Instant::now());
+            }
+            Command::View(reply) => {
+                let _ = reply.send(self.view());
+            }
+            Command::Provide(keys) => {
+                let name = &self.parts.name;
+                self.blobs = keys.into_iter().map(|key| name.record_key(key)).collect();
+                self.provide();
+            }
+            Command::Providers(key, most, reply) => {
+                if self.queries.len() < limits::QUERIES {
+                    behaviour.dht.allow_dials();
+                    let id = behaviour.dht.get_providers(self.parts.name.record_key(key));
+                    self.queries
+                        .insert(id, Query::Providers { found: HashSet::new(), most, reply });
+                }
+            }
+            Command::Locate(peer, reply) => {
+                if self.queries.len() < limits::QUERIES {
+                    behaviour.dht.allow_dials();
+                    let id = behaviour.dht.get_closest_peers(peer);
+                    self.queries.insert(id, Query::Locate(reply));
+                }
+            }
+            Command::LocateMember(peer, reply) => self.locate_member(peer, reply),
+            Command::Peers(reply) => {
+                let _ = reply.send(self.members().map(|(_, peer)| peer.info()).collect());
+            }
+            // `run` handles this command itself.
+            Command::Shutdown(_) => {}
+        }
+    }
+
+    /// Dials a peer at the given addresses and at its other known addresses. Without a peer, dials
+    /// the first address.
+    pub fn dial(
+        &mut self,
+        peer: Option<PeerId>,
+        addresses: Vec<Multiaddr>,
+        reply: Option<oneshot::Sender<Dialled>>,
+    ) {
+        let answer = |reply: Option<oneshot::Sender<Dialled>>, dialled| {
+            if let Some(reply) = reply {
+                let _ = reply.send(dialled);
+            }
+        };
+        let opts: DialOpts = match peer {
+            Some(peer) if self.strangers.contains(&peer) => {
+                return answer(reply, Dialled::Needless);
+            }
+            Some(peer) => DialOpts::peer_id(peer)
+                .condition(PeerCondition::DisconnectedAndNotDialing)
+                .addresses(addresses)
+                .extend_addresses_through_behaviour()
+                .build(),
+            None => match addresses.into_iter().next() {
+                Some(address) => DialOpts::unknown_peer_id().address(address).build(),
+                None => {
+                    return answer(reply, Dialled::Failed("the peer has no address".to_owned()));
+                }
+            },
+        };
+        let id = opts.connection_id();
+        match self.parts.swarm.dial(opts) {
+            Ok(()) => {
+                if let Some(reply) = reply {
+                    self.dials.insert(id, reply);
+                }
+            }
+            Err(libp2p::swarm::DialError::DialPeerConditionFalse(_)) => {
+                answer(reply, Dialled::Needless);
+            }
+            Err(error) => answer(reply, Dialled::Failed(dial_error_text(&error))),
+        }
+    }
+
+    fn subscribe(&mut self, topic: Topic) {
+        if self.topics.len() >= limits::TOPICS {
+            self.emit(Event::Note(format!(
+                "cannot subscribe to more than {} topics",
+                limits::TOPICS
+            )));
+            return;
+        }
+        let name = topic.name(&self.parts.name);
+        let gossip = &mut self.parts.swarm.behaviour_mut().gossip;
+        let scored = gossip.set_topic_params(name.clone(), behaviour::topic_scores());
+        let subscribed = gossip.subscribe(&name);
+        if scored.is_err() || subscribed.is_err() {
+            tracing::warn!(?topic, ?scored, ?subscribed, "a subscription failed in part");
+        }
+        self.topics.insert(name.hash(), topic);
+    }
+
+    pub fn members(&self) -> impl Iterator<Item = (&PeerId, &PeerState)> {
+        self.peers.iter().filter(|(_, peer)| peer.member)
+    }
+
+    fn view(&mut self) -> View {
+        let dht = &mut self.parts.swarm.behaviour_mut().dht;
+        let size = behaviour::estimate(dht);
+        let mut known = Vec::new();
+        // In a small swarm, every peer is asked, since that costs no more than a sample.
+        if size <= limits::ASKED / 8 {
+            known.extend(dht.peers());
+        }
+        known.extend(self.members().map(|(peer, _)| *peer));
+        View { size, known }
+    }
+
+    /// Announces this node's spare CPU and its blobs on the DHT. Spare CPU is announced under the
+    /// keys of the swarm's current level. Announces again once the level has changed, or once so
+    /// many more peers are known that others are responsible for the keys, or once a failed
+    /// announcement is due for another attempt.
+    fn provide(&mut self) {
+        let dht = &mut self.parts.swarm.behaviour_mut().dht;
+        let mut keys = HashSet::new();
+        if self.lends {
+            let level = cpu_adverts::level(behaviour::estimate(dht));
+            let spare = cpu_adverts::keys_of(self.parts.node, level).into_iter();
+            keys.extend(spare.map(|key| self.parts.name.record_key(key)));
+        }
+        keys.extend(self.blobs.iter().cloned());
+        for key in self.provided.difference(&keys) {
+            dht.stop_providing(key);
+        }
+        let grown = self.routed > self.provided_at + self.provided_at / 4;
+        let due = self.failed_announcements.take_due(&keys, Instant::now());
+        let is_needed =
+            |key: &&kad::RecordKey| grown || !self.provided.contains(*key) || due.contains(*key);
+        for key in keys.iter().filter(is_needed) {
+            if let Err(error) = dht.start_providing(key.clone()) {
+                tracing::warn!(%error, "this node cannot store its own announcement");
+            }
+        }
+        let announced = !self.failed_announcements.are_serious();
+        self.parts
+            .announced
+            .send_if_modified(|known| std::mem::replace(known, announced) != announced);
+        if grown {
+            self.provided_at = self.routed;
+        }
+        self.provided = keys;
+    }
+
+    /// Sends the greeting messages to a newly connected peer.
+    pub fn greet(&mut self, node: NodeId) {
+        for greeting in &self.greetings {
+            if let Err(error) = self.parts.outboxes.post(node, greeting.clone()) {
+                tracing::debug!(%node, %error, "a greeting was not sent");
+            }
+        }
+    }
+
+    /// Passes an event to the application, once the event queue has space. The order of events is
+    /// kept.
+    pub fn emit(&mut self, event: Event) {
+        self.deferred.push_back(Deferred::Event(event));
+        self.flush_deferred();
+    }
+
+    pub fn flush_deferred(&mut self) {
+        while let Some(deferred) = self.deferred.pop_front() {
+            match deferred {
+                Deferred::Event(event) => {
+                    if let Err(event) = self.parts.events.offer(event) {
+                        self.deferred.push_front(Deferred::Event(event));
+                        return;
+                    }
+                }
+                Deferred::Stream(peer, stream) => self.start_reader(peer, stream),
+            }
+        }
+    }
+}
+
+impl PeerState {
+    fn info(&self) -> PeerInfo {
+        let ends = self.connections.values().map(|connection| &connection.address);
+        let addresses =
+            if self.claimed.is_empty() { ends.cloned().collect() } else { self.claimed.clone() };
+        PeerInfo {
+            node: self.node,
+            addresses,
+            rtt: self.rtt,
+            is_relayed: self.is_relayed(),
+            network: self.public_network(),
+            agent: self.agent.clone(),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Compression of the pieces of blobs, with Zstandard.
+//!
+//! A node compresses for at most a tenth of its time. That is enough for all bytes on a slow line,
+//! and for few on a fast one, where compression would only take a core from the chunks.
+
+use std::collections::HashSet;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use essaim_jobs::{NodeId, ability};
+
+use crate::net::naming::versions;
+
+/// Fastest level that still codes the entropy. It compresses some 300 MB of text per second.
+const LEVEL: i32 = 1;
+/// Part of the time in which a node may compress, as a divisor.
+const PART: u32 = 10;
+/// Time whose part a node may use in advance.
+const AHEAD: Duration = Duration::from_secs(1);
+/// Size below which a piece is not compressed, in bytes. It fits in one packet anyway.
+const LEAST: usize = 1_024;
+
+/// Compressor shared by all senders of blobs. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct Packer(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// Connected peers that can read compressed pieces.
+    readers: HashSet<NodeId>,
+    /// Time until which the part for compression is used up.
+    used_until: Option<Instant>,
+}
+
+impl Packer {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes the version text of a connected peer.
+    pub fn learn(&self, peer: NodeId, agent: &str) {
+        if versions::has_ability(agent, ability::ZSTD) {
+            self.state().readers.insert(peer);
+        } else {
+            self.forget(&peer);
+        }
+    }
+
+    /// Forgets a peer whose last connection has closed.
+    pub fn forget(&self, peer: &NodeId) {
+        self.state().readers.remove(peer);
+    }
+
+    /// True if a peer can read compressed pieces.
+    pub fn is_reader(&self, peer: &NodeId) -> bool {
+        self.state().readers.contains(peer)
+    }
+
+    /// Returns the compressed piece, if there is time for it and it becomes shorter. Blocks the
+    /// thread.
+    pub fn pack(&self, piece: &[u8]) -> Option<Bytes> {
+        let began = Instant::now();
+        if piece.len() < LEAST || self.state().used_until > Some(began + AHEAD) {
+            return None;
+        }
+        let packed = zstd::bulk::compress(piece, LEVEL).ok();
+        let used_until = &mut self.state().used_until;
+        *used_until = (*used_until).max(Some(began)).map(|at| at + began.elapsed() * PART);
+        packed.filter(|packed| packed.len() < piece.len()).map(Bytes::from)
+    }
+}
+
+/// Decompresses a piece of a peer into `piece`, and returns its length. Fails if it does not fit.
+/// The memory that is needed does not depend on what the peer has sent.
+pub fn unpack(packed: &[u8], piece: &mut [u8]) -> io::Result<usize> {
+    zstd::bulk::decompress_to_buffer(packed, piece)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::tests::noise;
+
+    #[test]
+    fn a_piece_is_unpacked_only_up_to_the_expected_size() {
+        let packed = Packer::default().pack(&[7; 100_000]).unwrap();
+        let mut piece = vec![0; 100_000];
+        assert_eq!(unpack(&packed, &mut piece).unwrap(), piece.len());
+        assert!(piece.iter().all(|byte| *byte == 7));
+        assert!(unpack(&packed, &mut piece[1..]).is_err());
+        assert!(unpack(&packed[1..], &mut piece).is_err());
+    }
+
+    #[test]
+    fn noise_stays_as_it_is_and_so_does_everything_once_the_time_is_used_up() {
+        let packer = Packer::default();
+        assert_eq!(packer.pack(&noise(100_000)), None);
+        packer.state().used_until = Some(Instant::now() + 1_000 * AHEAD);
+        assert_eq!(packer.pack(&[7; 100_000]), None);
+    }
+
+    #[test]
+    fn only_connected_peers_with_the_ability_are_readers() {
+        let (packer, [old, new]) = (Packer::default(), [1, 2].map(|n| NodeId([n; 32])));
+        packer.learn(old, "essaim/0.1.0 manifest/7 name/zstd");
+        packer.learn(new, &versions::agent());
+        assert!(!packer.is_reader(&old) && packer.is_reader(&new));
+        packer.forget(&new);
+        assert!(!packer.is_reader(&new));
+    }
+}

@@ -1,0 +1,315 @@
+//! A session in which two peers exchange one blob over one stream. The opening side sends the
+//! blob's hash (32 bytes) and length (u64, big-endian). The other side accepts with one byte, 1, or
+//! closes the stream. Then both sides send frames: a kind (one byte), a length (u32, big-endian),
+//! and that many bytes. A frame contains a message of the exchange, or a part of a piece, which
+//! begins with the piece's number (u32, big-endian). The parts of a piece are sent in order, with
+//! messages between them; the last part has a kind of its own, and another one if the piece is
+//! compressed.
+
+use std::io;
+use std::sync::Arc;
+
+use blob_exchange::{Input, Layout, MESSAGE_BYTES, Message};
+use bytes::Bytes;
+use essaim_jobs::{BlobRef, NodeId, decode, encode};
+use futures::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, WriteHalf};
+use libp2p::Stream;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::Instant;
+
+use super::exchange_task::TaskInput;
+use crate::blob::{PieceError, Pieces, encoded_most};
+use crate::net::connecting::framing::{
+    BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_body, read_exact, read_head,
+    with_stall_timeout, write_all,
+};
+use crate::net::limits;
+use crate::net::transferring::packing::{Packer, unpack};
+use crate::net::transferring::upload_limit::UploadLimit;
+
+const MESSAGE: u8 = 0;
+const PART: u8 = 1;
+const LAST: u8 = 2;
+const LAST_PACKED: u8 = 3;
+
+/// Sends a peer a proposal to exchange a blob. Returns an error if the peer declines.
+pub(super) async fn propose(stream: &mut Stream, name: BlobRef) -> io::Result<()> {
+    write_all(stream, &encode_blob_ref(name)).await?;
+    with_stall_timeout(stream.flush()).await?;
+    let mut answer = [0];
+    read_exact(stream, &mut answer).await?;
+    if answer == [1] { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
+}
+
+/// Reads a peer's proposal to exchange a blob.
+pub(super) async fn proposed(stream: &mut Stream) -> io::Result<BlobRef> {
+    let mut proposal = [0; BLOB_REF_BYTES];
+    read_exact(stream, &mut proposal).await?;
+    Ok(decode_blob_ref(&proposal))
+}
+
+/// Data needed by a session to exchange a blob with a peer.
+#[derive(Clone)]
+pub(super) struct SessionContext {
+    pub(super) peer: NodeId,
+    /// Number that distinguishes the session from earlier ones with the same peer.
+    pub(super) number: u64,
+    pub(super) layout: Layout,
+    pub(super) pieces: Arc<dyn Pieces>,
+    pub(super) upload: UploadLimit,
+    pub(super) packer: Packer,
+    pub(super) inputs: mpsc::Sender<TaskInput>,
+}
+
+/// Handle of a session in which this node and a peer exchange a blob. Queues messages and pieces
+/// for sending. Dropping this value ends the session.
+pub(super) struct Session {
+    pub(super) number: u64,
+    /// True if this node opened the session.
+    pub(super) ours: bool,
+    /// Number of pieces received in the session, for the log.
+    pub(super) taken: u32,
+    pub(super) degraded: bool,
+    pub(super) messages: mpsc::Sender<Message>,
+    /// Queue of encoded pieces to be sent to the peer. The exchange never sends more to one peer at
+    /// once.
+    pub(super) pieces_out: mpsc::Sender<(u32, Bytes)>,
+    tasks: [JoinHandle<()>; 2],
+    /// Permit that counts towards the peer's maximum number of open streams.
+    _share: Option<OwnedSemaphorePermit>,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
+    }
+}
+
+impl Session {
+    pub(super) fn start(
+        stream: Stream,
+        context: SessionContext,
+        ours: bool,
+        share: Option<OwnedSemaphorePermit>,
+    ) -> Session {
+        let (reading, writing) = stream.split();
+        let (messages, message_queue) = mpsc::channel(limits::SESSION_MESSAGES);
+        let (pieces_out, piece_queue) = mpsc::channel(limits::SESSION_PIECES);
+        let (reader, writer) = (context.clone(), context.clone());
+        let tasks = [
+            tokio::spawn(async move { reader.end(reader.read(reading).await).await }),
+            tokio::spawn(async move {
+                writer.end(writer.write(writing, !ours, message_queue, piece_queue).await).await;
+            }),
+        ];
+        Session {
+            number: context.number,
+            ours,
+            taken: 0,
+            degraded: false,
+            messages,
+            pieces_out,
+            tasks,
+            _share: share,
+        }
+    }
+}
+
+impl SessionContext {
+    async fn tell(&self, input: Input) -> io::Result<()> {
+        let told = self.inputs.send(TaskInput::Input(self.number, input)).await;
+        told.map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    async fn end(&self, ended: io::Result<()>) {
+        if let Err(error) = ended {
+            tracing::debug!(peer = %self.peer, %error, "a session about a blob broke");
+        }
+        let _ = self.inputs.send(TaskInput::Closed(self.peer, self.number)).await;
+    }
+
+    async fn read(&self, stream: impl AsyncRead + Unpin) -> io::Result<()> {
+        let mut stream = BufReader::with_capacity(limits::PART, stream);
+        let mut arriving: Option<(u32, Vec<u8>)> = None;
+        // Between frames a peer may be silent for any time. The exchange closes idle sessions.
+        while let Some([kind, len @ ..]) = read_head::<5>(&mut stream).await? {
+            let len = u32::from_be_bytes(len);
+            match kind {
+                MESSAGE => {
+                    let bytes = read_body(&mut stream, len, MESSAGE_BYTES).await?;
+                    let message: Message = decode(&bytes, MESSAGE_BYTES).map_err(invalid)?;
+                    self.tell(Input::Message { from: self.peer, message }).await?;
+                }
+                PART | LAST | LAST_PACKED if (5..=4 + limits::PART as u32).contains(&len) => {
+                    let len = len as usize - 4;
+                    let mut number = [0; 4];
+                    read_exact(&mut stream, &mut number).await?;
+                    let number = u32::from_be_bytes(number);
+                    let (piece, bytes) = arriving.get_or_insert_with(|| (number, Vec::new()));
+                    if *piece != number || bytes.len() + len > encoded_most(&self.layout) {
+                        return Err(invalid(
+                            "a part of another piece, or a piece that is too long",
+                        ));
+                    }
+                    self.read_part(&mut stream, bytes, len).await?;
+                    if let Some((piece, bytes)) = arriving.take_if(|_| kind != PART) {
+                        self.store(piece, bytes, kind == LAST_PACKED).await?;
+                    }
+                }
+                _ => return Err(invalid("a frame of unknown kind or wrong length")),
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a part of a blob piece from the peer, and reports the progress. These reports keep a
+    /// slow peer from counting as silent. They are limited in rate, because there are thousands of
+    /// small reads per second.
+    async fn read_part(
+        &self,
+        stream: &mut (impl AsyncRead + Unpin),
+        bytes: &mut Vec<u8>,
+        len: usize,
+    ) -> io::Result<()> {
+        let end = bytes.len() + len;
+        let (mut at, mut reported) = (bytes.len(), (bytes.len(), Instant::now()));
+        bytes.resize(end, 0);
+        while at < end {
+            match with_stall_timeout(stream.read(&mut bytes[at..])).await? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                n => at += n,
+            }
+            if at == end || reported.1.elapsed() >= limits::PROGRESS_INTERVAL {
+                self.tell(Input::BytesReceived {
+                    from: self.peer,
+                    bytes: (at - reported.0) as u64,
+                })
+                .await?;
+                reported = (at, Instant::now());
+            }
+        }
+        Ok(())
+    }
+
+    /// Verifies a received piece of a blob, and stores it.
+    async fn store(&self, piece: u32, bytes: Vec<u8>, is_packed: bool) -> io::Result<()> {
+        let (pieces, most) = (Arc::clone(&self.pieces), encoded_most(&self.layout));
+        let store = move || {
+            if !is_packed {
+                return pieces.write(piece, &bytes);
+            }
+            let mut plain = vec![0; most];
+            let len = unpack(&bytes, &mut plain).map_err(|_| PieceError::Wrong(piece))?;
+            pieces.write(piece, &plain[..len])
+        };
+        let kept = spawn_blocking(store).await.map_err(io::Error::other)?;
+        match kept {
+            Ok(()) => self.tell(Input::PieceReceived { from: self.peer, piece, valid: true }).await,
+            Err(PieceError::Wrong(_)) => {
+                self.tell(Input::PieceReceived { from: self.peer, piece, valid: false }).await
+            }
+            Err(error @ PieceError::Disk(..)) => {
+                let told = TaskInput::Disk(self.peer, self.number, error.to_string());
+                let _ = self.inputs.send(told).await;
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns a piece as it is to be sent, and the kind of its last part.
+    async fn pack(&self, piece: Bytes) -> io::Result<(Bytes, u8)> {
+        if !self.packer.is_reader(&self.peer) {
+            return Ok((piece, LAST));
+        }
+        let packer = self.packer.clone();
+        let pack = move || packer.pack(&piece).map_or((piece, LAST), |it| (it, LAST_PACKED));
+        spawn_blocking(pack).await.map_err(io::Error::other)
+    }
+
+    async fn write(
+        &self,
+        mut stream: WriteHalf<Stream>,
+        accept: bool,
+        mut messages: mpsc::Receiver<Message>,
+        mut pieces_out: mpsc::Receiver<(u32, Bytes)>,
+    ) -> io::Result<()> {
+        if accept {
+            write_all(&mut stream, &[1]).await?;
+            with_stall_timeout(stream.flush()).await?;
+        }
+        loop {
+            tokio::select! {
+                biased;
+                message = messages.recv() => match message {
+                    Some(message) => write_message(&mut stream, &message).await?,
+                    None => return with_stall_timeout(stream.close()).await,
+                },
+                Some((piece, bytes)) = pieces_out.recv() => {
+                    let (bytes, last) = self.pack(bytes).await?;
+                    let parts = bytes.len().div_ceil(limits::PART);
+                    for (at, part) in bytes.chunks(limits::PART).enumerate() {
+                        let mut permit = std::pin::pin!(self.upload.acquire(part.len()));
+                        loop {
+                            tokio::select! {
+                                biased;
+                                Some(message) = messages.recv() => write_message(&mut stream, &message).await?,
+                                () = &mut permit => break,
+                            }
+                        }
+                        let kind = if at + 1 == parts { last } else { PART };
+                        write_frame(&mut stream, kind, &[&piece.to_be_bytes(), part]).await?;
+                    }
+                    self.tell(Input::PieceSent { to: self.peer, piece, sent: true }).await?;
+                }
+            }
+        }
+    }
+}
+
+/// Decodes the frames received from a peer during a blob exchange. Stops at the end of `stream` or
+/// at the first error, and returns the number of inputs for the exchange. An entry point for fuzz
+/// targets.
+pub async fn decode_session(stream: &[u8], pieces: Arc<dyn Pieces>) -> usize {
+    let Some(layout) = Layout::of(pieces.name().len) else { return 0 };
+    let (inputs, mut received) = mpsc::channel(limits::EXCHANGE_INPUTS);
+    let (upload, packer) = (UploadLimit::new(None), Packer::default());
+    let context =
+        SessionContext { peer: NodeId([0; 32]), number: 0, layout, pieces, upload, packer, inputs };
+    let reader = async move {
+        let _ = context.read(stream).await;
+    };
+    let counter = async {
+        let mut count = 0;
+        while let Some(input) = received.recv().await {
+            count += usize::from(matches!(input, TaskInput::Input(..)));
+        }
+        count
+    };
+    tokio::join!(reader, counter).1
+}
+
+async fn write_message(stream: &mut WriteHalf<Stream>, message: &Message) -> io::Result<()> {
+    write_frame(stream, MESSAGE, &[&encode(message)]).await
+}
+
+/// Writes a frame to a peer, and fails if the stream stalls. A slow stream is no error as long as
+/// no write exceeds the stall timeout.
+async fn write_frame(
+    stream: &mut WriteHalf<Stream>,
+    kind: u8,
+    content: &[&[u8]],
+) -> io::Result<()> {
+    let len: usize = content.iter().map(|bytes| bytes.len()).sum();
+    let mut bytes = Vec::with_capacity(5 + len);
+    bytes.push(kind);
+    // The length is bounded by the limits of messages and parts.
+    bytes.extend_from_slice(&(len as u32).to_be_bytes());
+    content.iter().for_each(|content| bytes.extend_from_slice(content));
+    write_all(stream, &bytes).await?;
+    with_stall_timeout(stream.flush()).await
+}
+
+fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, error)
+}
