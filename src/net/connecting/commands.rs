@@ -5,16 +5,16 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use essaim_jobs::NodeId;
+use essaim_jobs::{NodeId, bounds};
 use futures::channel::oneshot;
 use libp2p::{Multiaddr, PeerId, Stream, kad};
+use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::streams::{Kind, OpenError, Opening};
-use crate::net::finding::cpu_adverts::Advert;
-use crate::net::swarm_task::behaviour::Topic;
-use crate::net::{PublishError, limits};
+use crate::net::limits;
+use crate::net::naming::topic::Topic;
 
 /// A peer connected to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +33,47 @@ pub struct PeerInfo {
     /// Software version reported by the peer. The text has the form of [`crate::net::agent`], and is
     /// empty until it is received.
     pub agent: String,
+}
+
+/// Description of a node's spare CPU, sent to peers on request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Advert {
+    /// Number of idle threads that the node lends.
+    pub cores_spare: u16,
+    /// Maximum number of threads that the node lends.
+    pub cores: u16,
+    /// Memory that the node lends for chunks, in bytes.
+    pub memory_bytes: u64,
+    /// Version tag of the node's WebAssembly engine, at most 96 bytes.
+    #[serde(deserialize_with = "bounds::text::<_, 96>")]
+    pub engine: String,
+    /// Number of chunks recently run per second, or 0 if not measured.
+    pub rate_hint: u32,
+    /// Version of essaim on the node, at most 32 bytes.
+    #[serde(deserialize_with = "bounds::text::<_, 32>")]
+    pub version: String,
+    /// True if the node lends its CPU to other nodes' jobs.
+    pub lends: bool,
+}
+
+/// Reason why a gossip message was not published.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PublishError {
+    /// The message is longer than [`limits::GOSSIP_BYTES`].
+    #[error("the message exceeds the limit of {} bytes", limits::GOSSIP_BYTES)]
+    TooLarge,
+    /// No connected peer subscribes to the topic. The message was sent to no peer.
+    #[error("no peer subscribes to the topic")]
+    NobodyListens,
+    /// The message queues to all peers are full. The message was sent to no peer.
+    #[error("the queues of published messages are full")]
+    Busy,
+    /// The message could not be signed or sent.
+    #[error("the message could not be published: {0}")]
+    Failed(String),
+    /// The node's network layer has been shut down.
+    #[error("the network is shut down")]
+    Closed,
 }
 
 /// Outcome of an attempt to connect to a peer.

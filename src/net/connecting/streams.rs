@@ -31,8 +31,8 @@ use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
 
 use super::hints::Hints;
 use crate::net::limits;
-use crate::net::naming::addr::{self, SwarmName};
-use crate::net::naming::reach;
+use crate::net::naming::swarm_key::SwarmName;
+use crate::net::naming::{addr, reach};
 
 /// Purpose of a stream between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -31,9 +31,8 @@ use tokio::time::timeout;
 use super::nat::OwnPort;
 use super::ordered::{Heard, Ordered};
 use crate::net::limits;
-use crate::net::naming::addr::{self, SwarmName};
-use crate::net::naming::reach;
-use crate::net::naming::swarm_key::Purpose;
+use crate::net::naming::swarm_key::{Purpose, SwarmName};
+use crate::net::naming::{addr, reach};
 
 /// First byte from the dialling side, the version of the proof. No libp2p protocol begins with this
 /// byte, so most strangers are refused after it.

@@ -13,41 +13,19 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use essaim_jobs::{BlobId, NodeId, bounds, decode, encode};
+use essaim_jobs::{BlobId, NodeId, decode, encode};
 use futures::StreamExt;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use futures::stream;
 use libp2p::{Multiaddr, PeerId, Stream, kad};
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::net::connecting::commands::{Client, Command, PeerInfo};
+use crate::net::connecting::commands::{Advert, Client, Command, PeerInfo};
 use crate::net::connecting::framing::{read_body, read_head, with_stall_timeout, write_all};
 use crate::net::connecting::streams::Kind;
 use crate::net::limits;
 use crate::net::naming::addr;
-
-/// Description of a node's spare CPU, sent to peers on request.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Advert {
-    /// Number of idle threads that the node lends.
-    pub cores_spare: u16,
-    /// Maximum number of threads that the node lends.
-    pub cores: u16,
-    /// Memory that the node lends for chunks, in bytes.
-    pub memory_bytes: u64,
-    /// Version tag of the node's WebAssembly engine, at most 96 bytes.
-    #[serde(deserialize_with = "bounds::text::<_, 96>")]
-    pub engine: String,
-    /// Number of chunks recently run per second, or 0 if not measured.
-    pub rate_hint: u32,
-    /// Version of essaim on the node, at most 32 bytes.
-    #[serde(deserialize_with = "bounds::text::<_, 32>")]
-    pub version: String,
-    /// True if the node lends its CPU to other nodes' jobs.
-    pub lends: bool,
-}
 
 /// A node that lends its CPU, found by a search.
 #[derive(Clone, Debug, PartialEq, Eq)]

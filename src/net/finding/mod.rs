@@ -6,6 +6,7 @@
 //! have a large blob (`blob_providers`).
 
 pub mod blob_providers;
+pub mod candidates;
 pub mod cpu_adverts;
 pub mod dht;
 pub mod failed_announcements;

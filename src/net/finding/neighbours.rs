@@ -11,15 +11,15 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
-use libp2p::{Multiaddr, PeerId};
+use libp2p::swarm::NetworkBehaviour;
+use libp2p::swarm::behaviour::toggle::Toggle;
+use libp2p::{PeerId, mdns};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 use tokio::time::Instant;
 
 use crate::net::limits;
-use crate::net::naming::{addr, reach};
-use crate::net::swarm_task::state::{PeerState, SwarmTask};
-use crate::net::swarm_task::upkeep::sample;
+use crate::net::naming::reach;
 
 /// Port of multicast DNS. The next two constants are its addresses.
 const PORT: u16 = 5353;
@@ -28,9 +28,36 @@ const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 /// DNS question for the nodes of libp2p. Its first two bytes may be any number.
 const QUESTION: &[u8] = b"\0\0\0\0\0\x01\0\0\0\0\0\0\x04_p2p\x04_udp\x05local\0\0\x0c\0\x01";
 
+/// Discovery of peers on the local network by multicast DNS. libp2p uses either IPv4 or IPv6.
+#[derive(NetworkBehaviour)]
+#[behaviour(to_swarm = "mdns::Event")]
+pub struct LocalDiscovery {
+    pub v4: Toggle<mdns::tokio::Behaviour>,
+    pub v6: Toggle<mdns::tokio::Behaviour>,
+}
+
+impl LocalDiscovery {
+    /// Creates the discovery on the local network, if it is wanted. A network without multicast has
+    /// none, and the node works without it.
+    pub fn new(me: PeerId, is_wanted: bool) -> LocalDiscovery {
+        let of = |enable_ipv6| {
+            let query_interval = limits::MDNS_QUERY;
+            let config = mdns::Config { enable_ipv6, query_interval, ..mdns::Config::default() };
+            let created = is_wanted.then(|| mdns::tokio::Behaviour::new(config, me)).transpose();
+            let created = created.unwrap_or_else(|error| {
+                tracing::warn!(%error, "no discovery on the local network");
+                None
+            });
+            Toggle::from(created)
+        };
+        LocalDiscovery { v4: of(false), v6: of(true) }
+    }
+}
+
 /// State of the search for neighbours.
 #[derive(Debug)]
 pub struct Neighbours {
+    started: Instant,
     /// Time until which this node needs peers, even if it has some.
     needed_until: Instant,
     /// Time at which this node may dial neighbours again.
@@ -54,12 +81,47 @@ struct Questions {
 impl Neighbours {
     pub fn new(now: Instant) -> Neighbours {
         let next_dials = now + limits::MDNS_SEEK;
-        Neighbours { needed_until: now, next_dials, dials_left: 0, questions: None }
+        Neighbours { started: now, needed_until: now, next_dials, dials_left: 0, questions: None }
     }
 
     /// Records that this node searches for spare CPU.
     pub fn on_needed(&mut self, now: Instant) {
         self.needed_until = now + limits::NEEDS_PEERS;
+    }
+
+    /// Searches the local network if it is due, while this node is alone or needs peers. `own` are
+    /// the addresses of this machine. Returns all known neighbours if some may be dialled again.
+    pub fn seek(
+        &mut self,
+        now: Instant,
+        discovery: &LocalDiscovery,
+        own: &HashSet<IpAddr>,
+        is_alone: bool,
+    ) -> Option<HashSet<PeerId>> {
+        let discovery = [&discovery.v4, &discovery.v6].map(|discovery| discovery.as_ref());
+        // libp2p asks for a new node.
+        let is_new = now < self.started + limits::MDNS_SEEK;
+        let is_wanted = is_alone || now < self.needed_until;
+        if !is_wanted || is_new || discovery.iter().all(Option::is_none) {
+            (self.questions, self.dials_left) = (None, 0);
+            return None;
+        }
+        let known = discovery.into_iter().flatten().flat_map(|found| found.discovered_nodes());
+        let known: HashSet<PeerId> = known.copied().collect();
+        let networks = own.iter().filter(|ip| !ip.is_loopback());
+        let networks =
+            networks.map(|ip| if ip.is_ipv4() { *ip } else { unspecified(*ip) }).collect();
+        let questions = self.questions.get_or_insert_with(Questions::new);
+        questions.ask(now, &networks, pause(known.len()));
+        (now >= self.next_dials).then(|| {
+            (self.next_dials, self.dials_left) = (now + limits::MDNS_SEEK, limits::MDNS_DIALS);
+            known
+        })
+    }
+
+    /// True if a new neighbour may be dialled now. The dial is counted.
+    pub fn take_dial(&mut self) -> bool {
+        self.dials_left.checked_sub(1).map(|left| self.dials_left = left).is_some()
     }
 }
 
@@ -92,53 +154,6 @@ impl Questions {
                 tracing::trace!(%network, ?socket, "asked the local network for nodes");
                 now
             });
-        }
-    }
-}
-
-impl SwarmTask {
-    /// Searches the local network if it is due, while this node is alone or needs peers.
-    pub fn seek_neighbours(&mut self, now: Instant) {
-        let discovery = &self.parts.swarm.behaviour().mdns;
-        let discovery = [&discovery.v4, &discovery.v6].map(|discovery| discovery.as_ref());
-        let own: HashSet<IpAddr> =
-            self.parts.addresses.borrow().iter().filter_map(addr::ip).collect();
-        let is_here = |peer: &PeerState| peer.ip().is_loopback() || own.contains(&peer.ip());
-        let is_alone = self.members().all(|(_, peer)| is_here(peer));
-        // libp2p asks for a new node.
-        let is_new = now < self.started + limits::MDNS_SEEK;
-        let is_wanted = is_alone || now < self.neighbours.needed_until;
-        if !is_wanted || is_new || discovery.iter().all(Option::is_none) {
-            (self.neighbours.questions, self.neighbours.dials_left) = (None, 0);
-            return;
-        }
-        let known = discovery.into_iter().flatten().flat_map(|found| found.discovered_nodes());
-        let known: HashSet<PeerId> = known.copied().collect();
-        let networks = own.iter().filter(|ip| !ip.is_loopback());
-        let networks =
-            networks.map(|ip| if ip.is_ipv4() { *ip } else { unspecified(*ip) }).collect();
-        let questions = self.neighbours.questions.get_or_insert_with(Questions::new);
-        questions.ask(now, &networks, pause(known.len()));
-        if now >= self.neighbours.next_dials {
-            self.neighbours.next_dials = now + limits::MDNS_SEEK;
-            self.neighbours.dials_left = limits::MDNS_DIALS;
-            // libp2p does not report the answer of a member that was cut off for a few minutes.
-            let mut lost = self.parts.swarm.behaviour_mut().dht.peers();
-            lost.retain(|peer| known.contains(peer) && !self.peers.contains_key(peer));
-            for peer in sample(lost, limits::MDNS_DIALS) {
-                self.choose(peer, Vec::new());
-            }
-        }
-    }
-
-    /// Handles a new neighbour. A node that needs peers dials a few, even if it has many members.
-    pub fn on_neighbour(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
-        let is_known = self.peers.contains_key(&peer) || self.strangers.contains(&peer);
-        if self.neighbours.dials_left > 0 && !is_known {
-            self.neighbours.dials_left -= 1;
-            self.choose(peer, addresses);
-        } else {
-            self.candidates.add(peer, addresses);
         }
     }
 }

@@ -13,11 +13,12 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, interval, sleep};
 
+use super::candidates::sample;
 use crate::net::connecting::commands::{Client, Command, Dialled};
 use crate::net::limits;
-use crate::net::naming::addr::{self, PeerAddr, SwarmName};
+use crate::net::naming::addr::{self, PeerAddr};
 use crate::net::naming::reach;
-use crate::net::swarm_task::upkeep::sample;
+use crate::net::naming::swarm_key::SwarmName;
 use crate::private_files;
 
 /// File in which this node publishes its addresses to other nodes on the same machine. The file is

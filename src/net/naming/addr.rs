@@ -1,4 +1,4 @@
-//! Parses swarm names, peer addresses and listen addresses entered by the user.
+//! Parses peer addresses and listen addresses entered by the user.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -8,65 +8,7 @@ use essaim_jobs::NodeId;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 
-use super::swarm_key::{self, SwarmKey};
 use crate::net::limits;
-
-/// The name of a swarm: 1 to 64 characters of `a-z 0-9 - _ .`. Peers of different swarms never
-/// meet. The name of a private swarm comes with the swarm's secret key.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct SwarmName {
-    pub(in crate::net) name: String,
-    /// Secret key of a private swarm. `None` if the swarm is public.
-    pub(in crate::net) key: Option<SwarmKey>,
-}
-
-impl SwarmName {
-    /// Returns the swarm's name as text, without its key.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        &self.name
-    }
-
-    /// Returns the swarm's identifier, which signed statements contain. It is a hash of the swarm's
-    /// name and key, and reveals neither.
-    #[must_use]
-    pub fn id(&self) -> [u8; 32] {
-        blake3::derive_key("essaim 2026 swarm v1", self.scope().as_bytes())
-    }
-}
-
-/// The default swarm name is `public`.
-impl Default for SwarmName {
-    fn default() -> SwarmName {
-        SwarmName { name: "public".to_owned(), key: None }
-    }
-}
-
-impl fmt::Display for SwarmName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.name)
-    }
-}
-
-impl FromStr for SwarmName {
-    type Err = AddrError;
-
-    fn from_str(text: &str) -> Result<SwarmName, AddrError> {
-        if swarm_key::may_be_key(text) {
-            return swarm_key::parse(text).ok_or(AddrError::SwarmKey);
-        }
-        let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || b"-_.".contains(&c);
-        // "." and ".." are excluded, since a swarm's name is also the name of a folder.
-        if (1..=64).contains(&text.len())
-            && text.bytes().all(fits)
-            && text.bytes().any(|c| c != b'.')
-        {
-            Ok(SwarmName { name: text.to_owned(), key: None })
-        } else {
-            Err(AddrError::SwarmName(text.to_owned()))
-        }
-    }
-}
 
 /// Error for text that is not a valid swarm name or address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -339,16 +281,6 @@ pub mod tests {
     }
 
     #[test]
-    fn swarm_names() {
-        for text in ["a", "lab-7_b.c", &"x".repeat(64)] {
-            assert_eq!(text.parse::<SwarmName>().map(|name| name.to_string()), Ok(text.to_owned()));
-        }
-        for text in ["", "A", "a/b", "é", "a b", ".", "..", &"x".repeat(65)] {
-            assert!(text.parse::<SwarmName>().is_err(), "{text:?}");
-        }
-    }
-
-    #[test]
     fn a_port_alone_means_all_interfaces_and_both_transports() {
         assert_eq!(
             parse_listen("4001"),
@@ -360,13 +292,6 @@ pub mod tests {
         );
         assert_eq!(parse_listen("/ip4/127.0.0.1/tcp/0"), Ok(addrs(&["/ip4/127.0.0.1/tcp/0"])));
         assert!(parse_listen("localhost:1").is_err());
-    }
-
-    #[test]
-    fn the_identifier_of_a_swarm_follows_from_its_name() {
-        let id = |name: &str| name.parse::<SwarmName>().expect("a name").id();
-        assert_eq!(id("lab"), id("lab"));
-        assert_ne!(id("lab"), id("lab2"));
     }
 
     #[test]

@@ -6,4 +6,5 @@ pub mod addr;
 pub mod peer_names;
 pub mod reach;
 pub mod swarm_key;
+pub mod topic;
 pub mod versions;

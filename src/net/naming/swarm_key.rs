@@ -1,4 +1,4 @@
-//! Keys of private swarms, and the text and files in which people pass them on.
+//! Names of swarms, keys of private ones, and the text and files in which people pass them on.
 //!
 //! Everything that a private swarm has of its own is derived from its name and key: the proof of
 //! membership (`swarm_proof`), the names of protocols and gossip topics, the keys of the DHT, and
@@ -10,11 +10,12 @@ use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, is_separator};
+use std::str::FromStr;
 
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
 use libp2p::kad;
 
-use super::addr::{AddrError, SwarmName};
+use super::addr::AddrError;
 use crate::private_files;
 
 /// Beginning of the text that contains a key. The digit is the version of the form.
@@ -28,9 +29,66 @@ const EXTENSION: &str = ".swarm";
 /// Maximum number of bytes read from a key file.
 const FILE_BYTES: u64 = 4_096;
 
+/// The name of a swarm: 1 to 64 characters of `a-z 0-9 - _ .`. Peers of different swarms never
+/// meet. The name of a private swarm comes with the swarm's secret key.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct SwarmName {
+    name: String,
+    /// Secret key of a private swarm. `None` if the swarm is public.
+    key: Option<SwarmKey>,
+}
+
+impl SwarmName {
+    /// Returns the swarm's name as text, without its key.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the swarm's identifier, which signed statements contain. It is a hash of the swarm's
+    /// name and key, and reveals neither.
+    #[must_use]
+    pub fn id(&self) -> [u8; 32] {
+        blake3::derive_key("essaim 2026 swarm v1", self.scope().as_bytes())
+    }
+}
+
+/// The default swarm name is `public`.
+impl Default for SwarmName {
+    fn default() -> SwarmName {
+        SwarmName { name: "public".to_owned(), key: None }
+    }
+}
+
+impl fmt::Display for SwarmName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+impl FromStr for SwarmName {
+    type Err = AddrError;
+
+    fn from_str(text: &str) -> Result<SwarmName, AddrError> {
+        if may_be_key(text) {
+            return parse(text).ok_or(AddrError::SwarmKey);
+        }
+        let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || b"-_.".contains(&c);
+        // "." and ".." are excluded, since a swarm's name is also the name of a folder.
+        if (1..=64).contains(&text.len())
+            && text.bytes().all(fits)
+            && text.bytes().any(|c| c != b'.')
+        {
+            Ok(SwarmName { name: text.to_owned(), key: None })
+        } else {
+            Err(AddrError::SwarmName(text.to_owned()))
+        }
+    }
+}
+
 /// Secret key of a private swarm. Its debug output does not contain the secret.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct SwarmKey([u8; 32]);
+struct SwarmKey([u8; 32]);
 
 impl fmt::Debug for SwarmKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -192,7 +250,7 @@ impl SwarmName {
 }
 
 /// True if `text` can only be meant as the key of a private swarm, or as a part of this text.
-pub fn may_be_key(text: &str) -> bool {
+fn may_be_key(text: &str) -> bool {
     let code = text.trim().rsplit('-').next().unwrap_or_default();
     let start = text.trim_start().get(..PREFIX.len() - 1).unwrap_or_default();
     start.eq_ignore_ascii_case(PREFIX.trim_end_matches('-')) || code.len() == CODE_CHARS
@@ -200,7 +258,7 @@ pub fn may_be_key(text: &str) -> bool {
 
 /// Parses the text that contains the name and the key of a private swarm. Ignores upper case, and
 /// white space at both ends. Returns `None` if a character is wrong or missing.
-pub fn parse(text: &str) -> Option<SwarmName> {
+fn parse(text: &str) -> Option<SwarmName> {
     let text = text.trim().to_ascii_lowercase();
     let (name, code) = text.strip_prefix(PREFIX)?.rsplit_once('-')?;
     if code.len() != CODE_CHARS || may_be_key(name) {
@@ -222,6 +280,23 @@ mod tests {
 
     fn lab() -> SwarmName {
         "my-lab.7".parse::<SwarmName>().expect("a name").with_key([7; 32])
+    }
+
+    #[test]
+    fn swarm_names() {
+        for text in ["a", "lab-7_b.c", &"x".repeat(64)] {
+            assert_eq!(text.parse::<SwarmName>().map(|name| name.to_string()), Ok(text.to_owned()));
+        }
+        for text in ["", "A", "a/b", "é", "a b", ".", "..", &"x".repeat(65)] {
+            assert!(text.parse::<SwarmName>().is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn the_identifier_of_a_swarm_follows_from_its_name() {
+        let id = |name: &str| name.parse::<SwarmName>().expect("a name").id();
+        assert_eq!(id("lab"), id("lab"));
+        assert_ne!(id("lab"), id("lab2"));
     }
 
     #[test]

@@ -19,8 +19,8 @@
 use libp2p::PeerId;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
 
-use super::Code;
-use crate::net::naming::addr::SwarmName;
+use super::code::Code;
+use crate::net::naming::swarm_key::SwarmName;
 
 /// Length of a SPAKE2 message in bytes: the role, and a point on the curve.
 pub(super) const POINT_BYTES: usize = 33;

@@ -29,13 +29,14 @@ use tokio::time::timeout;
 pub use self::code::{Code, CodeError};
 
 use self::exchange::{MAC_BYTES, POINT_BYTES, Taker, WrongCode};
+use super::connecting::listening::{self, NetError};
 use super::connecting::ordered::Heard;
 use super::connecting::streams::{self, Kind, OpenError, Opening, dial_error_text};
 use super::connecting::{connection_limits, swarm_proof};
+use super::finding::neighbours::LocalDiscovery;
 use super::limits;
-use super::naming::addr::{PeerAddr, SwarmName};
-use super::start::{self, NetError};
-use super::swarm_task::behaviour::LocalDiscovery;
+use super::naming::addr::PeerAddr;
+use super::naming::swarm_key::SwarmName;
 
 /// Time for which a code is valid.
 const VALID: Duration = Duration::from_secs(600);
@@ -170,7 +171,7 @@ impl Offer {
     pub async fn new(listen: &[Multiaddr], mdns: bool) -> Result<Offer, NetError> {
         let code = Code::random();
         let mut swarm = swarm(code.number(), mdns)?;
-        let early = start::listen(&mut swarm, listen, 0).await?;
+        let early = listening::listen(&mut swarm, listen, 0).await?;
         // Nobody knows the code yet, so only the addresses matter.
         let addresses = early.into_iter().filter_map(|event| match event {
             SwarmEvent::NewListenAddr { address, .. } => Some(address),

@@ -1,46 +1,25 @@
-//! Configuration of a node's libp2p protocols and gossip topics.
+//! Configuration of a node's libp2p protocols.
 
 use std::time::Duration;
 
-use essaim_jobs::JobId;
-use libp2p::gossipsub::{self, IdentTopic, TopicHash};
+use libp2p::gossipsub::{self, TopicHash};
 use libp2p::identity::Keypair;
 use libp2p::kad;
 use libp2p::swarm::NetworkBehaviour;
-use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::{
-    PeerId, StreamProtocol, Swarm, SwarmBuilder, identify, mdns, memory_connection_limits, ping,
+    PeerId, StreamProtocol, Swarm, SwarmBuilder, identify, memory_connection_limits, ping,
 };
 
+use crate::net::connecting::listening::NetError;
 use crate::net::connecting::nat::Protocols;
 use crate::net::connecting::ordered::Heard;
 use crate::net::connecting::{connection_limits, streams, swarm_proof};
 use crate::net::finding::dht::Dht;
+use crate::net::finding::neighbours::LocalDiscovery;
 use crate::net::finding::provider_store::ProviderStore;
 use crate::net::limits;
-use crate::net::naming::addr::SwarmName;
 use crate::net::naming::peer_names::MachineName;
-use crate::net::start::NetError;
-
-/// A gossip topic to which nodes subscribe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Topic {
-    /// Topic for announcing unfinished jobs to all nodes of the swarm.
-    Jobs,
-    /// Topic for messages among the nodes that work on the same job.
-    Job(JobId),
-}
-
-impl Topic {
-    /// Returns the name of the topic in gossipsub. The name contains the swarm's scope.
-    pub(in crate::net) fn name(&self, swarm: &SwarmName) -> IdentTopic {
-        let swarm = swarm.scope();
-        IdentTopic::new(match self {
-            Topic::Jobs => format!("/essaim/{swarm}/jobs/1"),
-            Topic::Job(job) => format!("/essaim/{swarm}/job/1/{job}"),
-        })
-    }
-}
+use crate::net::naming::swarm_key::SwarmName;
 
 type TopicFilter = gossipsub::MaxCountSubscriptionFilter<
     gossipsub::CallbackSubscriptionFilter<fn(&TopicHash) -> bool>,
@@ -60,14 +39,6 @@ pub struct Behaviour {
     pub dht: Dht,
     pub gossip: Gossip,
     pub mdns: LocalDiscovery,
-}
-
-/// Discovery of peers on the local network by multicast DNS. libp2p uses either IPv4 or IPv6.
-#[derive(NetworkBehaviour)]
-#[behaviour(to_swarm = "mdns::Event")]
-pub struct LocalDiscovery {
-    pub v4: Toggle<mdns::tokio::Behaviour>,
-    pub v6: Toggle<mdns::tokio::Behaviour>,
 }
 
 /// Creates a node's libp2p swarm, which does not listen for connections yet. `machine` is the name
@@ -121,24 +92,6 @@ pub fn swarm(
         })
         .build();
     Ok(swarm)
-}
-
-impl LocalDiscovery {
-    /// Creates the discovery on the local network, if it is wanted. A network without multicast has
-    /// none, and the node works without it.
-    pub fn new(me: PeerId, is_wanted: bool) -> LocalDiscovery {
-        let of = |enable_ipv6| {
-            let query_interval = limits::MDNS_QUERY;
-            let config = mdns::Config { enable_ipv6, query_interval, ..mdns::Config::default() };
-            let created = is_wanted.then(|| mdns::tokio::Behaviour::new(config, me)).transpose();
-            let created = created.unwrap_or_else(|error| {
-                tracing::warn!(%error, "no discovery on the local network");
-                None
-            });
-            Toggle::from(created)
-        };
-        LocalDiscovery { v4: of(false), v6: of(true) }
-    }
 }
 
 fn dht(me: PeerId, name: &SwarmName) -> Dht {
@@ -289,14 +242,5 @@ mod tests {
         let _inside = runtime.enter();
         let name = "test".parse().expect("a name");
         assert!(swarm(Keypair::generate_ed25519(), None, &name, false, Heard::default()).is_ok());
-    }
-
-    #[test]
-    fn the_longest_topic_fits_its_limit() {
-        let name: SwarmName = "x".repeat(64).parse().expect("a name");
-        for name in [name.with_new_key(), name] {
-            let longest = Topic::Job(JobId([0xff; 32])).name(&name);
-            assert!(longest.hash().as_str().len() <= limits::TOPIC_BYTES);
-        }
     }
 }

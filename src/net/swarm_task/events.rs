@@ -22,17 +22,19 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use super::behaviour::BehaviourEvent;
-use super::state::{Connection, Deferred, PeerState, Query, Reader, SwarmTask};
-use super::upkeep::Probe;
+use super::peer::{Connection, PeerState, Reader};
+use super::state::{Deferred, Query, SwarmTask};
+use crate::net::callbacks::Verdict;
 use crate::net::connecting::commands::Dialled;
 use crate::net::connecting::nat::dial_back;
+use crate::net::connecting::probe::Probe;
 use crate::net::connecting::streams::{self, Kind, dial_error_text};
 use crate::net::finding::cpu_adverts;
+use crate::net::limits;
 use crate::net::naming::reach::{self, Reach};
 use crate::net::naming::{addr, versions};
 use crate::net::transferring::event_queue::Event;
 use crate::net::transferring::{blob_fetch, direct_messages};
-use crate::net::{Verdict, limits};
 
 /// Maximum time that a peer's new message stream waits for the previous one to end.
 const TAKE_OVER: Duration = Duration::from_secs(1);

@@ -6,7 +6,9 @@
 //! ways to other networks (`nat_driver`).
 
 pub mod behaviour;
-pub mod events;
-pub mod nat_driver;
+mod events;
+mod nat_driver;
+pub mod nat_state;
+mod peer;
 pub mod state;
-pub mod upkeep;
+mod upkeep;

@@ -1,10 +1,6 @@
-//! The task that owns a node's libp2p swarm. The task never waits for the application, a stream or
-//! the disk; slow work runs in tasks of its own. This module executes the commands of handles;
-//! `swarm_events` handles the events of the network.
+//! State and main loop of the task that owns the libp2p swarm, and the commands that it executes.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_jobs::NodeId;
@@ -14,21 +10,25 @@ use libp2p::gossipsub::{PublishError as GossipError, TopicHash};
 use libp2p::swarm::ConnectionId;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::{Multiaddr, PeerId, Stream, Swarm, kad};
-use tokio::sync::{Semaphore, mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use super::behaviour::{self, Behaviour, Topic};
-use super::nat_driver::{Nat, Upgrade};
-use super::upkeep::{Candidates, Probe};
-use crate::net::connecting::commands::{Client, Command, Dialled, PeerInfo, View};
+use super::behaviour::{self, Behaviour};
+use super::nat_state::Nat;
+use super::peer::PeerState;
+use crate::net::callbacks::{Serve, Validate};
+use crate::net::connecting::commands::{Client, Command, Dialled, PublishError, View};
 use crate::net::connecting::ordered::Heard;
 use crate::net::connecting::streams::dial_error_text;
+use crate::net::finding::candidates::Candidates;
 use crate::net::finding::cpu_adverts;
 use crate::net::finding::failed_announcements::FailedAnnouncements;
 use crate::net::finding::neighbours::Neighbours;
-use crate::net::naming::addr::SwarmName;
+use crate::net::limits;
 use crate::net::naming::peer_names::PeerNames;
+use crate::net::naming::swarm_key::SwarmName;
+use crate::net::naming::topic::Topic;
 use crate::net::naming::versions::OtherVersions;
 use crate::net::transferring::direct_messages::Outboxes;
 use crate::net::transferring::event_queue::{Event, EventQueue};
@@ -37,7 +37,6 @@ use crate::net::transferring::pieces::Exchanges;
 use crate::net::transferring::quotas::ServingPlaces;
 use crate::net::transferring::shared_files::SharedFiles;
 use crate::net::transferring::upload_limit::UploadLimit;
-use crate::net::{PublishError, Serve, Validate, limits};
 
 /// Components needed to create the task that owns the libp2p swarm.
 pub struct Parts {
@@ -103,49 +102,6 @@ pub struct SwarmTask {
     pub serving: ServingPlaces,
     /// Tasks that answer requests from peers. Their number is bounded by the streams per peer.
     pub tasks: JoinSet<()>,
-}
-
-/// State of a connected peer.
-pub struct PeerState {
-    pub node: NodeId,
-    pub member: bool,
-    /// True if this node has dialled the peer to find members, and not because of a message.
-    pub is_chosen: bool,
-    /// Time at which the peer first connected.
-    pub since: Instant,
-    pub connections: HashMap<ConnectionId, Connection>,
-    /// Addresses announced by the peer.
-    pub claimed: Vec<Multiaddr>,
-    /// True if the peer has offered to relay connections between its peers.
-    pub is_relay: bool,
-    /// Software version reported by the peer.
-    pub agent: String,
-    pub rtt: Option<Duration>,
-    /// Permits that limit the number of streams opened by the peer.
-    pub streams: Arc<Semaphore>,
-    pub reader: Option<Reader>,
-    pub upgrade: Upgrade,
-    pub probe: Probe,
-}
-
-/// A connection to a peer.
-pub struct Connection {
-    /// Address of the peer at the other end of the connection.
-    pub address: Multiaddr,
-    /// True if this node opened the connection.
-    pub dialled: bool,
-    /// True if this node has dialled from the port on which it listens. For TCP, only libp2p
-    /// believes so.
-    pub is_own_port: bool,
-}
-
-/// The task that reads a peer's direct messages from a stream. The task is aborted on drop.
-pub struct Reader(pub JoinHandle<()>);
-
-impl Drop for Reader {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
 }
 
 /// A DHT query with a caller waiting for the result.
@@ -468,22 +424,6 @@ impl SwarmTask {
                 }
                 Deferred::Stream(peer, stream) => self.start_reader(peer, stream),
             }
-        }
-    }
-}
-
-impl PeerState {
-    fn info(&self) -> PeerInfo {
-        let ends = self.connections.values().map(|connection| &connection.address);
-        let addresses =
-            if self.claimed.is_empty() { ends.cloned().collect() } else { self.claimed.clone() };
-        PeerInfo {
-            node: self.node,
-            addresses,
-            rtt: self.rtt,
-            is_relayed: self.is_relayed(),
-            network: self.public_network(),
-            agent: self.agent.clone(),
         }
     }
 }

@@ -2,162 +2,23 @@
 //! part in no job has few connections (`trimming`), and looks after them seldom. A node that takes
 //! part in one closes none, and notices within seconds if one is dead.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use libp2p::multiaddr::Protocol;
-use libp2p::swarm::ConnectionId;
 use libp2p::swarm::dial_opts::DialOpts;
-use libp2p::{Multiaddr, PeerId, Stream};
+use libp2p::{Multiaddr, PeerId};
 use tokio::time::Instant;
 
-use super::behaviour::Topic;
-use super::state::{PeerState, Query, SwarmTask};
-use crate::net::connecting::streams::{Kind, OpenError, Opening};
+use super::peer::PeerState;
+use super::state::{Query, SwarmTask};
+use crate::net::connecting::probe::{Probe, Step};
+use crate::net::connecting::streams::{Kind, Opening};
 use crate::net::connecting::trimming::{Link, missing, surplus};
+use crate::net::finding::candidates::sample;
 use crate::net::limits;
-use crate::net::naming::addr;
-use crate::net::naming::reach::{self, Reach};
-
-/// Peers to which this node can connect if it has few members.
-#[derive(Debug)]
-pub struct Candidates {
-    /// Peers found on the local network, each with its addresses. Some of them belong to other
-    /// swarms. There are at most [`limits::STRANGERS`].
-    near: VecDeque<(PeerId, Vec<Multiaddr>)>,
-    /// Time of the next search in the DHT's routing table, and the pause after that search.
-    next: (Instant, Duration),
-    /// Number of members that this node lacked at the latest check.
-    missing: usize,
-    /// Unfinished dials of addresses that may be out of date.
-    pub tried: HashSet<ConnectionId>,
-}
-
-impl Candidates {
-    pub fn new(now: Instant) -> Candidates {
-        let (shortest, _) = limits::SEEK_PAUSE;
-        Candidates {
-            near: VecDeque::new(),
-            next: (now + shortest, shortest),
-            missing: 0,
-            tried: HashSet::new(),
-        }
-    }
-
-    /// Adds a peer of the local network. If there are too many, forgets the one found first.
-    pub fn add(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
-        self.near.retain(|(other, _)| *other != peer);
-        if self.near.len() >= limits::STRANGERS {
-            self.near.pop_front();
-        }
-        self.near.push_back((peer, addresses));
-    }
-
-    /// True if it is time to search the DHT's routing table. This node lacks `missing` members.
-    fn is_due(&mut self, now: Instant, missing: usize) -> bool {
-        let (shortest, longest) = limits::SEEK_PAUSE;
-        let has_lost = missing > std::mem::replace(&mut self.missing, missing);
-        let (at, pause) = match self.next {
-            _ if missing == 0 => (now + shortest, shortest),
-            (at, _) if has_lost => (at.min(now + shortest), shortest),
-            next => next,
-        };
-        let is_due = missing > 0 && now >= at;
-        self.next = if is_due { (now + pause, longest.min(2 * pause)) } else { (at, pause) };
-        is_due
-    }
-}
-
-/// Question to a peer if it is still there. Only peers that take part in a job ask it.
-#[derive(Debug, Default)]
-pub struct Probe {
-    asked: Option<Instant>,
-    /// Connection on which the peer was asked.
-    connection: Option<ConnectionId>,
-    answer: Option<oneshot::Receiver<Result<Stream, OpenError>>>,
-    /// Time of the latest step.
-    stepped: Option<Instant>,
-}
-
-/// Next step of a [`Probe`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Wait,
-    Ask,
-    /// The peer has not answered in time.
-    Close,
-}
-
-impl Probe {
-    /// Returns the next step. A peer is asked once, and again and again if `is_used` is true.
-    fn step(&mut self, now: Instant, is_used: bool) -> Step {
-        let before = self.stepped.replace(now);
-        if before.is_some_and(|before| now >= before + limits::PROBE) {
-            // This node has stood still itself, and has perhaps not read the answer yet.
-            (self.asked, self.answer) = (None, None);
-        }
-        let Some(answer) = &mut self.answer else {
-            let is_due = self.asked.is_none_or(|at| is_used && now >= at + limits::PROBE);
-            return if is_due { Step::Ask } else { Step::Wait };
-        };
-        let is_late = self.asked.is_none_or(|at| now >= at + limits::PROBE_ANSWER);
-        let step = match answer.try_recv() {
-            Ok(None) if !is_late => return Step::Wait,
-            Ok(None) => Step::Close,
-            Ok(Some(Err(OpenError::TimedOut))) => Step::Close,
-            // Even a refusal is a sign of life.
-            _ => Step::Wait,
-        };
-        self.answer = None;
-        step
-    }
-}
-
-impl PeerState {
-    /// True if the peer has open streams to this node, for messages or files.
-    fn has_streams(&self) -> bool {
-        self.streams.available_permits() < limits::STREAMS_PER_PEER
-    }
-
-    /// Returns the connection on which this node opens streams to the peer: the latest direct one.
-    fn latest_connection(&self) -> Option<ConnectionId> {
-        let all = self.connections.iter();
-        let latest = all.map(|(id, end)| (!reach::is_relayed(&end.address), *id)).max();
-        latest.map(|(_, id)| id)
-    }
-
-    /// Returns the connections that are dead if the peer has not answered. Later ones may be alive,
-    /// as the peer connects anew after it has got another address.
-    fn silent_connections(&self) -> impl Iterator<Item = ConnectionId> {
-        self.connections.keys().copied().filter(|id| Some(*id) <= self.probe.connection)
-    }
-
-    /// True if a connection to the peer can be dead without the system noticing it.
-    fn can_vanish(&self) -> bool {
-        let mut ends = self.connections.values().map(|connection| &connection.address);
-        ends.any(|end| Reach::of(end) > Reach::Machine || !reach::is_tcp(end))
-    }
-
-    /// Takes bytes that have arrived on an ordered connection for the answer to the question, which
-    /// may wait behind a file. They say nothing about a connection by QUIC, nor about one that the peer
-    /// has replaced by a later one.
-    fn on_heard(&mut self, now: Instant) {
-        let asked_on = self.probe.connection.or_else(|| self.latest_connection());
-        let end = asked_on.and_then(|id| self.connections.get(&id)).map(|end| &end.address);
-        let is_ordered = |end: &Multiaddr| reach::is_tcp(end) || reach::is_relayed(end);
-        let mut later = self.connections.iter().filter(|(id, _)| Some(**id) > asked_on);
-        if end.is_some_and(is_ordered) && !later.any(|(_, end)| is_ordered(&end.address)) {
-            self.probe = Probe { asked: Some(now), ..Probe::default() };
-        }
-    }
-
-    /// True if others connect to the peer through this node, `me`.
-    fn is_relayed_by(&self, me: PeerId) -> bool {
-        let is_here = |at: &Multiaddr| at.iter().any(|part| part == Protocol::P2p(me));
-        self.claimed.iter().any(|at| reach::is_relayed(at) && is_here(at))
-    }
-}
+use crate::net::naming::topic::Topic;
+use crate::net::naming::{addr, reach};
 
 impl SwarmTask {
     /// Does what is due for the connections to members. Called several times per second, or every
@@ -207,6 +68,33 @@ impl SwarmTask {
             for peer in sample(others, wanted) {
                 self.choose(peer, Vec::new());
             }
+        }
+    }
+
+    /// Searches the local network if it is due, and dials some neighbours that this node has lost.
+    fn seek_neighbours(&mut self, now: Instant) {
+        let own: HashSet<_> = self.parts.addresses.borrow().iter().filter_map(addr::ip).collect();
+        let is_here = |peer: &PeerState| peer.ip().is_loopback() || own.contains(&peer.ip());
+        let is_alone = self.members().all(|(_, peer)| is_here(peer));
+        let behaviour = self.parts.swarm.behaviour_mut();
+        let Some(known) = self.neighbours.seek(now, &behaviour.mdns, &own, is_alone) else {
+            return;
+        };
+        // libp2p does not report the answer of a member that was cut off for a few minutes.
+        let mut lost = behaviour.dht.peers();
+        lost.retain(|peer| known.contains(peer) && !self.peers.contains_key(peer));
+        for peer in sample(lost, limits::MDNS_DIALS) {
+            self.choose(peer, Vec::new());
+        }
+    }
+
+    /// Handles a new neighbour. A node that needs peers dials a few, even if it has many members.
+    pub fn on_neighbour(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
+        let is_known = self.peers.contains_key(&peer) || self.strangers.contains(&peer);
+        if !is_known && self.neighbours.take_dial() {
+            self.choose(peer, addresses);
+        } else {
+            self.candidates.add(peer, addresses);
         }
     }
 
@@ -319,169 +207,5 @@ impl SwarmTask {
         for connection in dead {
             self.parts.swarm.close_connection(connection);
         }
-    }
-}
-
-/// Chooses up to `count` of the items at random. The nodes of a swarm thus choose different peers.
-pub fn sample<T>(mut items: Vec<T>, count: usize) -> Vec<T> {
-    items.sort_by_cached_key(|_| rand::random::<u64>());
-    items.truncate(count);
-    items
-}
-
-#[cfg(test)]
-pub mod tests {
-    use std::sync::Arc;
-
-    use essaim_jobs::NodeId;
-    use tokio::sync::Semaphore;
-
-    use super::*;
-    use crate::net::naming::addr::tests::addrs;
-    use crate::net::swarm_task::nat_driver::Nat;
-    use crate::net::swarm_task::state::Connection;
-
-    /// Creates a member that was dialled at the given addresses. The connections have the numbers
-    /// 0, 1, and so on.
-    pub(in crate::net) fn member(ends: &[&str]) -> PeerState {
-        let connections = addrs(ends).into_iter().enumerate().map(|(number, address)| {
-            let end = Connection { address, dialled: true, is_own_port: true };
-            (ConnectionId::new_unchecked(number), end)
-        });
-        PeerState {
-            node: NodeId([1; 32]),
-            member: true,
-            is_chosen: false,
-            since: Instant::now(),
-            connections: connections.collect(),
-            claimed: Vec::new(),
-            is_relay: false,
-            agent: String::new(),
-            rtt: None,
-            streams: Arc::new(Semaphore::new(1)),
-            reader: None,
-            upgrade: Nat::new().on_connected(&PeerId::random()),
-            probe: Probe::default(),
-        }
-    }
-
-    #[test]
-    fn a_node_with_few_members_searches_ever_less_often_until_it_has_enough() {
-        let began = Instant::now();
-        let mut candidates = Candidates::new(began);
-        let mut searches = |seconds: std::ops::Range<u64>, missing| -> Vec<u64> {
-            let at = |second: &u64| began + Duration::from_secs(*second);
-            seconds.filter(|second| candidates.is_due(at(second), missing)).collect()
-        };
-        assert_eq!(searches(0..100, 1), [5, 10, 20, 40, 80]);
-        assert_eq!(searches(100..200, 0), [0_u64; 0]);
-        assert_eq!(searches(200..220, 1), [204, 209, 219]);
-        assert_eq!(searches(220..240, 2), [225, 230], "it has lost another member");
-        // A member that comes and goes cannot put the search off.
-        let each = (240..260).zip([1, 2].into_iter().cycle());
-        let found: Vec<u64> =
-            each.flat_map(|(at, missing)| searches(at..at + 1, missing)).collect();
-        assert_eq!(found, [240, 246, 251, 256]);
-    }
-
-    #[test]
-    fn peers_found_on_the_local_network_are_remembered_within_bounds() {
-        let mut candidates = Candidates::new(Instant::now());
-        let peers: Vec<PeerId> =
-            std::iter::repeat_with(PeerId::random).take(limits::STRANGERS + 1).collect();
-        for peer in peers.iter().chain(&peers) {
-            candidates.add(*peer, Vec::new());
-        }
-        assert_eq!(candidates.near.len(), limits::STRANGERS);
-        assert_eq!(candidates.near.back(), Some(&(peers[limits::STRANGERS], Vec::new())));
-    }
-
-    #[test]
-    fn only_a_peer_that_does_not_answer_is_disconnected() {
-        let began = Instant::now();
-        let later = began + limits::PROBE;
-        for (answer, next) in [
-            (Some(OpenError::TimedOut), Step::Close),
-            (Some(OpenError::NotSpoken), Step::Wait),
-            (None, Step::Wait),
-        ] {
-            let mut probe = Probe::default();
-            assert_eq!(probe.step(began, false), Step::Ask, "a new connection may be dead");
-            let (reply, answered) = oneshot::channel();
-            probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-            assert_eq!(probe.step(later, true), Step::Wait, "the peer has time to answer");
-            match answer {
-                Some(error) => drop(reply.send(Err(error))),
-                None => drop(reply),
-            }
-            assert_eq!(probe.step(later, true), next);
-            assert_eq!(probe.step(later, false), Step::Wait, "the connection is not used");
-            assert_eq!(probe.step(later, true), Step::Ask);
-        }
-        let (_reply, answered) = oneshot::channel();
-        let late = began + limits::PROBE_ANSWER;
-        let mut probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-        assert_eq!(probe.step(late - limits::PROBE / 2, true), Step::Wait);
-        assert_eq!(probe.step(late, true), Step::Close);
-    }
-
-    #[test]
-    fn a_peer_whose_answer_waits_behind_a_file_is_not_disconnected() {
-        let relay = "p2p/12D3KooW9xk7Zp1gejwfwNpfm6L9zH5NL4Bx5rm94LRYJJHJuARZ/p2p-circuit";
-        let relayed = format!("/ip4/203.0.113.9/udp/1/quic-v1/{relay}");
-        let (quic, tcp) = ("/ip4/203.0.113.8/udp/1/quic-v1", "/ip4/203.0.113.8/tcp/1");
-        for (ends, next) in [
-            (&[&*relayed][..], Step::Wait),
-            (&[tcp], Step::Wait),
-            (&[quic], Step::Close),
-            (&[tcp, &relayed], Step::Close),
-        ] {
-            let (mut peer, began) = (member(ends), Instant::now());
-            let (_reply, answered) = oneshot::channel();
-            peer.probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-            peer.on_heard(began + limits::PROBE_ANSWER);
-            assert_eq!(peer.probe.step(began + limits::PROBE_ANSWER, true), next, "{ends:?}");
-        }
-    }
-
-    #[test]
-    fn a_node_that_has_stood_still_asks_again() {
-        let began = Instant::now();
-        let (reply, answered) = oneshot::channel();
-        let mut probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-        assert_eq!(probe.step(began, true), Step::Wait);
-        drop(reply.send(Err(OpenError::TimedOut)));
-        assert_eq!(probe.step(began + limits::PROBE_ANSWER, true), Step::Ask);
-    }
-
-    #[test]
-    fn a_peer_that_has_connected_anew_since_the_question_keeps_that_connection() {
-        let id = ConnectionId::new_unchecked;
-        let relay = "p2p/12D3KooW9xk7Zp1gejwfwNpfm6L9zH5NL4Bx5rm94LRYJJHJuARZ/p2p-circuit";
-        let relayed = format!("/ip4/203.0.113.9/udp/1/quic-v1/{relay}");
-        let direct = "/ip4/203.0.113.8/udp/1/quic-v1";
-        let mut peer = member(&[direct, direct, &relayed, direct]);
-        let new = peer.connections.remove(&id(3)).unwrap();
-        peer.probe.connection = peer.latest_connection();
-        assert_eq!(peer.probe.connection, Some(id(1)), "the latest direct one");
-        peer.connections.insert(id(3), new);
-        let silent: HashSet<ConnectionId> = peer.silent_connections().collect();
-        assert_eq!(silent, HashSet::from([id(0), id(1)]));
-    }
-
-    #[test]
-    fn a_peer_with_a_place_at_this_node_is_known_by_its_address() {
-        let (me, end) = (PeerId::random(), "/ip4/198.51.100.7/tcp/1");
-        let told = addrs(&[end, &format!("/ip4/203.0.113.9/tcp/1/p2p/{me}/p2p-circuit")]);
-        let mut peer = member(&[end]);
-        peer.claimed = reach::worth_dialling(&told, &told[0]);
-        assert!(peer.is_relayed_by(me) && !peer.is_relayed_by(PeerId::random()));
-    }
-
-    #[test]
-    fn a_sample_has_the_wanted_size_and_differs_from_node_to_node() {
-        let samples: HashSet<Vec<u32>> = (0..9).map(|_| sample((0..99).collect(), 8)).collect();
-        assert!(samples.len() > 1 && samples.iter().all(|sample| sample.len() == 8));
-        assert_eq!(sample(vec![1], 8), [1]);
     }
 }

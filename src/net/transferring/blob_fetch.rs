@@ -29,13 +29,14 @@ use super::rate_floor::RateFloor;
 use super::upload_limit::UploadLimit;
 use crate::blob::Blob;
 use crate::keyed_semaphore::KeyedSemaphore;
+use crate::net::callbacks::Serve;
 use crate::net::connecting::commands::Client;
 use crate::net::connecting::framing::{
     decode_blob_ref, encode_blob_ref, read_exact, read_head, with_stall_timeout, write_all,
 };
 use crate::net::connecting::streams::{Kind, OpenError};
+use crate::net::limits;
 use crate::net::naming::addr;
-use crate::net::{Serve, limits};
 
 /// Reason why a blob was not fetched.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -7,7 +7,7 @@ use essaim_jobs::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::net::limits;
-use crate::net::swarm_task::behaviour::Topic;
+use crate::net::naming::topic::Topic;
 
 /// Network event, such as a new connection or a received message.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -36,10 +36,11 @@ use tokio::time::{sleep, timeout};
 
 use super::shared_files::SharedFiles;
 use crate::blob::Blob;
+use crate::net::callbacks::Serve;
 use crate::net::connecting::commands::Client;
 use crate::net::connecting::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref};
-use crate::net::naming::addr::SwarmName;
-use crate::net::{Serve, limits};
+use crate::net::limits;
+use crate::net::naming::swarm_key::SwarmName;
 use crate::private_files;
 
 /// Flags for receiving an open file. On Linux, child processes do not inherit the file. Elsewhere

@@ -24,38 +24,6 @@ pub mod router_answers;
 mod tests;
 pub mod traversal;
 
-use serde::{Deserialize, Serialize};
-
 pub use own_port::OwnPort;
 pub use port_forwarding::keep_forwarded;
 pub use protocols::{Protocols, ProtocolsEvent};
-
-/// Way in which peers in other networks can connect to a node. Relays are named by their
-/// identifiers, in hexadecimal.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Reachability {
-    /// No peer in another network has tried to connect yet.
-    #[default]
-    Unknown,
-    /// Peers can dial the node on these transports.
-    Direct {
-        /// True if peers can dial the node by QUIC.
-        quic: bool,
-        /// True if peers can dial the node by TCP.
-        tcp: bool,
-    },
-    /// The router blocks unexpected connections, but a direct connection to most peers is possible
-    /// after a first contact through a relay.
-    HolePunching {
-        /// Relays at which the node has a place.
-        relays: Vec<String>,
-    },
-    /// The router blocks unexpected connections, and most peers stay connected through a relay.
-    Relayed {
-        /// Relays at which the node has a place.
-        relays: Vec<String>,
-    },
-    /// Peers cannot dial the node, and no connected peer is a relay.
-    Unreachable,
-}

@@ -6,13 +6,12 @@
 use bytes::Bytes;
 use essaim_jobs::BlobRef;
 
-use super::Reachability;
 use crate::blob::Blob;
 use crate::net::connecting::commands::{Command, Dialled};
 use crate::net::naming::addr;
 use crate::net::naming::reach::is_relayed;
 use crate::net::tests::{Node, config, eventually, serving};
-use crate::net::{Config, Multiaddr, PeerAddr, SwarmName};
+use crate::net::{Config, Multiaddr, PeerAddr, Reachability, SwarmName};
 
 /// Starts a relay, and a node with a place at it. Returns also the address of the node there.
 async fn relayed(config: impl Fn(Vec<PeerAddr>) -> Config) -> (Node, Node, PeerAddr) {

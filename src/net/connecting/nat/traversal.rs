@@ -9,13 +9,43 @@ use std::net::IpAddr;
 
 use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId};
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::Reachability;
 use super::relay_places::{Places, Relay};
 use crate::net::limits;
 use crate::net::naming::addr::{ip, node_id};
 use crate::net::naming::reach::{Reach, is_relayed, is_tcp, widest};
+
+/// Way in which peers in other networks can connect to a node. Relays are named by their
+/// identifiers, in hexadecimal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Reachability {
+    /// No peer in another network has tried to connect yet.
+    #[default]
+    Unknown,
+    /// Peers can dial the node on these transports.
+    Direct {
+        /// True if peers can dial the node by QUIC.
+        quic: bool,
+        /// True if peers can dial the node by TCP.
+        tcp: bool,
+    },
+    /// The router blocks unexpected connections, but a direct connection to most peers is possible
+    /// after a first contact through a relay.
+    HolePunching {
+        /// Relays at which the node has a place.
+        relays: Vec<String>,
+    },
+    /// The router blocks unexpected connections, and most peers stay connected through a relay.
+    Relayed {
+        /// Relays at which the node has a place.
+        relays: Vec<String>,
+    },
+    /// Peers cannot dial the node, and no connected peer is a relay.
+    Unreachable,
+}
 
 /// What a node knows of its place in the network.
 #[derive(Debug, Default)]

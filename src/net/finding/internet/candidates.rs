@@ -6,12 +6,20 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddrV4;
 
-use libp2p::PeerId;
+use libp2p::multiaddr::Protocol;
+use libp2p::{Multiaddr, PeerId};
 
-use super::{Named, quic};
 use crate::net::connecting::commands::Dialled;
 use crate::net::limits;
 use crate::net::naming::reach;
+
+/// Addresses of peers, each with the number of DHT nodes that have named it.
+pub type Named = HashMap<SocketAddrV4, usize>;
+
+/// Returns the address of a peer that listens on QUIC.
+pub fn quic(address: SocketAddrV4) -> Multiaddr {
+    Multiaddr::from(*address.ip()).with(Protocol::Udp(address.port())).with(Protocol::QuicV1)
+}
 
 /// Attempts to connect to the addresses that the DHT has named.
 #[derive(Debug, Default)]

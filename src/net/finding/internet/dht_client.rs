@@ -13,7 +13,7 @@ use tokio::net::lookup_host;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use super::{Named, quic};
+use super::candidates::{Named, quic};
 use crate::net::limits;
 use crate::net::naming::reach::{self, Reach};
 

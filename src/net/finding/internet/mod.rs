@@ -18,10 +18,8 @@ mod schedule;
 mod tests;
 
 use std::array;
-use std::collections::HashMap;
 use std::iter;
 use std::mem;
-use std::net::SocketAddrV4;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -32,14 +30,14 @@ use mainline::Id;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use self::candidates::Candidates;
+use self::candidates::{Candidates, Named, quic};
 use self::dht_client::DhtClient;
 use self::remembered::RememberedPeers;
 use self::schedule::Schedule;
 use crate::net::connecting::commands::{Client, Command, PeerInfo};
 use crate::net::limits;
-use crate::net::naming::addr::SwarmName;
 use crate::net::naming::reach::{self, Reach};
+use crate::net::naming::swarm_key::SwarmName;
 
 /// Settings of the search for peers all over the internet.
 ///
@@ -54,9 +52,6 @@ pub struct Internet {
     /// none are remembered.
     pub peers_dir: Option<PathBuf>,
 }
-
-/// Addresses of peers, each with the number of DHT nodes that have named it.
-type Named = HashMap<SocketAddrV4, usize>;
 
 /// Starts to search for peers, and to keep this node announced. Both end with the network layer.
 /// Does nothing if `config` is `None`. Returns a channel that contains false while no node of
@@ -183,11 +178,6 @@ impl Search {
             }
         }
     }
-}
-
-/// Returns the address of a peer that listens on QUIC.
-fn quic(address: SocketAddrV4) -> Multiaddr {
-    Multiaddr::from(*address.ip()).with(Protocol::Udp(address.port())).with(Protocol::QuicV1)
 }
 
 /// Returns the port on which this node listens for QUIC over IPv4. Prefers the port of an address

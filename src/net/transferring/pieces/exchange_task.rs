@@ -15,7 +15,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::check_times::CheckTimes;
-use super::session::{self, Session, SessionContext};
+use super::session::{self, Session, SessionContext, TaskInput};
 use crate::blob::Pieces;
 use crate::net::connecting::commands::Client;
 use crate::net::connecting::streams::Kind;
@@ -24,28 +24,6 @@ use crate::net::naming::addr;
 use crate::net::transferring::blob_fetch::FetchError;
 use crate::net::transferring::packing::Packer;
 use crate::net::transferring::upload_limit::UploadLimit;
-
-/// Event for the task that exchanges one blob with peers.
-pub(super) enum TaskInput {
-    /// A caller wants to download the whole blob. Contains the number of the download, and the
-    /// storage for the blob.
-    Wanted(u64, Arc<dyn Pieces>, oneshot::Sender<Result<(), FetchError>>),
-    /// A peer may have parts of the blob.
-    Source(NodeId),
-    /// No further sources of the blob will be added to a download. Contains the number of the
-    /// download.
-    NoMoreSources(u64),
-    /// A peer has opened a session to exchange the blob.
-    Inbound(NodeId, Stream, OwnedSemaphorePermit),
-    /// Event in a session with a peer, such as the arrival of a piece. The event is an input of the
-    /// exchange's state machine. Contains the number of the session.
-    Input(u64, Input),
-    /// A session with a peer has ended. Contains the number of the session.
-    Closed(NodeId, u64),
-    /// A piece of the blob could not be written to disk. Contains the number of the session with
-    /// the peer that sent the piece.
-    Disk(NodeId, u64, String),
-}
 
 /// Components needed to create the task that exchanges one blob.
 pub(super) struct Parts {

@@ -22,9 +22,11 @@ use super::blob_fetch::FetchError;
 use super::packing::Packer;
 use super::upload_limit::UploadLimit;
 use crate::blob::Pieces;
+use crate::net::callbacks::ServePieces;
 use crate::net::connecting::commands::Client;
-use crate::net::{ServePieces, limits};
-use exchange_task::{Parts, Task, TaskInput};
+use crate::net::limits;
+use exchange_task::{Parts, Task};
+use session::TaskInput;
 pub use session::decode_session;
 
 /// Blob exchanges in progress on this node. Cheap to clone.

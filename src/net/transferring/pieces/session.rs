@@ -12,19 +12,20 @@ use std::sync::Arc;
 use blob_exchange::{Input, Layout, MESSAGE_BYTES, Message};
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, NodeId, decode, encode};
+use futures::channel::oneshot;
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, WriteHalf};
 use libp2p::Stream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 
-use super::exchange_task::TaskInput;
 use crate::blob::{PieceError, Pieces, encoded_most};
 use crate::net::connecting::framing::{
     BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_body, read_exact, read_head,
     with_stall_timeout, write_all,
 };
 use crate::net::limits;
+use crate::net::transferring::blob_fetch::FetchError;
 use crate::net::transferring::packing::{Packer, unpack};
 use crate::net::transferring::upload_limit::UploadLimit;
 
@@ -47,6 +48,28 @@ pub(super) async fn proposed(stream: &mut Stream) -> io::Result<BlobRef> {
     let mut proposal = [0; BLOB_REF_BYTES];
     read_exact(stream, &mut proposal).await?;
     Ok(decode_blob_ref(&proposal))
+}
+
+/// Event for the task that exchanges one blob with peers.
+pub(super) enum TaskInput {
+    /// A caller wants to download the whole blob. Contains the number of the download, and the
+    /// storage for the blob.
+    Wanted(u64, Arc<dyn Pieces>, oneshot::Sender<Result<(), FetchError>>),
+    /// A peer may have parts of the blob.
+    Source(NodeId),
+    /// No further sources of the blob will be added to a download. Contains the number of the
+    /// download.
+    NoMoreSources(u64),
+    /// A peer has opened a session to exchange the blob.
+    Inbound(NodeId, Stream, OwnedSemaphorePermit),
+    /// Event in a session with a peer, such as the arrival of a piece. The event is an input of the
+    /// exchange's state machine. Contains the number of the session.
+    Input(u64, Input),
+    /// A session with a peer has ended. Contains the number of the session.
+    Closed(NodeId, u64),
+    /// A piece of the blob could not be written to disk. Contains the number of the session with
+    /// the peer that sent the piece.
+    Disk(NodeId, u64, String),
 }
 
 /// Data needed by a session to exchange a blob with a peer.

@@ -1,0 +1,388 @@
+//! Handle by which the application commands a node's network layer.
+
+use std::collections::HashSet;
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use essaim_jobs::{BlobId, BlobRef, NodeId};
+use libp2p::Multiaddr;
+use libp2p::multiaddr::Protocol;
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use super::connecting::commands::{Advert, Client, Command, PeerInfo, PublishError};
+use super::connecting::nat::traversal::Reachability;
+use super::finding::blob_providers;
+use super::finding::cpu_adverts::{self, Found};
+use super::finding::rendezvous::{self, Unreached};
+use super::limits::{self, BLOBS_PROVIDED, GOSSIP_BYTES, GREETING_BYTES, GREETINGS};
+use super::naming::addr::{self, PeerAddr};
+use super::naming::peer_names::PeerNames;
+use super::naming::reach;
+use super::naming::topic::Topic;
+use super::naming::versions::OtherVersions;
+use super::swarm_task::nat_state::NatStatus;
+use super::transferring::blob_fetch::{self, FetchError};
+use super::transferring::direct_messages::{self, SendError};
+use super::transferring::{pieces, upload_limit};
+use crate::blob::Pieces;
+
+/// Error for greetings (messages to newly connected peers) that are too many or too long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("at most {GREETINGS} greetings of {GREETING_BYTES} bytes in total can be set")]
+pub struct TooManyGreetings;
+
+/// Handle to a node's network layer. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Handle {
+    pub(super) node: NodeId,
+    pub(super) names: PeerNames,
+    pub(super) other_versions: watch::Receiver<OtherVersions>,
+    pub(super) client: Client,
+    pub(super) outboxes: direct_messages::Outboxes,
+    pub(super) fetcher: blob_fetch::Fetcher,
+    pub(super) exchanges: pieces::Exchanges,
+    pub(super) upload: upload_limit::UploadLimit,
+    /// Folder in which the swarm's nodes on this machine publish their addresses.
+    pub(super) rendezvous: Option<Arc<Path>>,
+    pub(super) addresses: watch::Receiver<Vec<Multiaddr>>,
+    pub(super) nat: watch::Receiver<NatStatus>,
+    pub(super) members: watch::Receiver<usize>,
+    pub(super) joined: watch::Receiver<bool>,
+    pub(super) announced: watch::Receiver<bool>,
+    pub(super) namesake: watch::Receiver<Option<Multiaddr>>,
+    pub(super) unreached: watch::Receiver<Vec<Unreached>>,
+    pub(super) searchable: watch::Receiver<bool>,
+    /// Channel that is closed unless the router may forward ports to this node.
+    pub(super) forwarding: watch::Receiver<()>,
+}
+
+impl Handle {
+    /// Returns the identity of this node.
+    #[must_use]
+    pub fn node(&self) -> NodeId {
+        self.node
+    }
+
+    /// Returns the names of this node and of the peers that it has met.
+    #[must_use]
+    pub fn names(&self) -> &PeerNames {
+        &self.names
+    }
+
+    /// Returns the peers of this swarm with whose version of essaim this node cannot work. The list
+    /// only grows.
+    #[must_use]
+    pub fn other_versions(&self) -> watch::Receiver<OtherVersions> {
+        self.other_versions.clone()
+    }
+
+    /// Returns the addresses on which this node listens, each with the node's identity.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<Multiaddr> {
+        self.with_identity(&self.addresses.borrow())
+    }
+
+    /// Returns the addresses at which other nodes can connect to this node, the best first, each
+    /// with the node's identity. Some lead through the router of this network or through a relay.
+    #[must_use]
+    pub fn contact_addresses(&self) -> Vec<Multiaddr> {
+        self.with_identity(&self.nat.borrow().addresses)
+    }
+
+    fn with_identity(&self, addresses: &[Multiaddr]) -> Vec<Multiaddr> {
+        let me = Protocol::P2p(addr::peer_id(self.node));
+        addresses.iter().map(|address| address.clone().with(me.clone())).collect()
+    }
+
+    /// Returns the address by which peers in other networks can most likely connect to this node.
+    /// Returns `None` if only neighbours can.
+    #[must_use]
+    pub fn outside_address(&self) -> Option<PeerAddr> {
+        reach::outside_address(&self.contact_addresses())
+    }
+
+    /// Returns the way in which peers in other networks can connect to this node.
+    #[must_use]
+    pub fn reachability(&self) -> Reachability {
+        self.nat.borrow().reachability.clone()
+    }
+
+    /// True if a peer is connected only through a relay, which is slower than a direct connection.
+    #[must_use]
+    pub fn is_relayed(&self, peer: &NodeId) -> bool {
+        self.nat.borrow().relayed.contains(peer)
+    }
+
+    /// Sends a direct message to one peer, after connecting to the peer if necessary. Returns once
+    /// the node is connected and the message is queued, so the caller waits while the node is slow
+    /// (back-pressure). Messages to one node arrive in the order in which they were accepted. A
+    /// later loss is reported by [`Event::Unreachable`](super::Event::Unreachable), or by [`Event::Down`](super::Event::Down) if the connection
+    /// broke.
+    ///
+    /// # Errors
+    /// Returns [`SendError`], but not [`SendError::Full`] because of one slow node.
+    pub async fn send(&self, to: NodeId, message: Bytes) -> Result<(), SendError> {
+        self.outboxes.send(to, message).await
+    }
+
+    /// Queues a direct message to one peer without waiting. Intended for a loop that must not
+    /// block. The node is dialled in the background; a failure is reported by
+    /// [`Event::Unreachable`](super::Event::Unreachable).
+    ///
+    /// # Errors
+    /// Returns [`SendError`]; [`SendError::Full`] if the queue of this node is full.
+    pub fn post(&self, to: NodeId, message: Bytes) -> Result<(), SendError> {
+        self.outboxes.post(to, message)
+    }
+
+    /// Waits until the task that owns the libp2p swarm has ended.
+    pub async fn ended(&self) {
+        self.client.ended().await;
+    }
+
+    /// Waits until another node with this node's key is found, and returns an address of that node.
+    /// One of the two has a copied home folder. Peers take the two for one, and lose messages.
+    pub fn namesake(&self) -> impl Future<Output = Multiaddr> + Send + use<> {
+        let mut found = self.namesake.clone();
+        async move {
+            let found = found.wait_for(Option::is_some).await.map(|found| found.clone());
+            match found {
+                Ok(Some(address)) => address,
+                // Nobody searches for such a node.
+                _ => std::future::pending().await,
+            }
+        }
+    }
+
+    /// Subscribes this node to a gossip topic. Beyond [`TOPICS`](limits::TOPICS) topics, nothing happens except an
+    /// [`Event::Note`](super::Event::Note).
+    pub async fn subscribe(&self, topic: Topic) {
+        self.client.tell(Command::Subscribe(topic)).await;
+    }
+
+    /// Unsubscribes this node from a gossip topic.
+    pub async fn unsubscribe(&self, topic: Topic) {
+        self.client.tell(Command::Unsubscribe(topic)).await;
+    }
+
+    /// Publishes a message to all subscribers of a gossip topic. The publisher need not be a
+    /// subscriber.
+    ///
+    /// # Errors
+    /// Returns [`PublishError`] if the message was not published.
+    pub async fn publish(&self, topic: Topic, message: Bytes) -> Result<(), PublishError> {
+        if message.len() > GOSSIP_BYTES {
+            return Err(PublishError::TooLarge);
+        }
+        let published = self.client.ask(|reply| Command::Publish(topic, message, reply)).await;
+        published.unwrap_or(Err(PublishError::Closed))
+    }
+
+    /// Sets the greetings: messages sent to every newly connected peer.
+    ///
+    /// # Errors
+    /// Returns [`TooManyGreetings`] if the greetings exceed their limits.
+    pub async fn set_greetings(&self, greetings: Vec<Bytes>) -> Result<(), TooManyGreetings> {
+        if greetings.len() > GREETINGS
+            || greetings.iter().map(Bytes::len).sum::<usize>() > GREETING_BYTES
+        {
+            return Err(TooManyGreetings);
+        }
+        self.client.tell(Command::Greetings(greetings)).await;
+        Ok(())
+    }
+
+    /// Returns a handle for fetches that share `places`. While no place is free, a fetch fails if
+    /// its peer sends less than [`SLOWEST`](limits::SLOWEST) bytes per second on average.
+    #[must_use]
+    pub fn sharing(&self, places: Arc<Semaphore>) -> Handle {
+        Handle { fetcher: self.fetcher.sharing(places), ..self.clone() }
+    }
+
+    /// True if fetches try to copy the files of `peer` before they use the network. The peer
+    /// belongs to the same user and runs on the same machine as this node, or has crashed there. With
+    /// a shared folder, this is true for all peers.
+    #[must_use]
+    pub fn is_local(&self, peer: &NodeId) -> bool {
+        self.fetcher.is_local(peer)
+    }
+
+    /// Copies a blob from a file of a local peer ([`Handle::is_local`]) to the beginning of `file`,
+    /// and verifies the copy. Returns false if that is not possible. The file may contain anything
+    /// then.
+    pub async fn copy_to(&self, from: NodeId, blob: BlobRef, file: &Arc<File>) -> bool {
+        self.fetcher.copy_to(from, blob, file).await
+    }
+
+    /// Fetches a blob from one node, and verifies the received bytes.
+    ///
+    /// # Errors
+    /// Returns [`FetchError`] if the blob was not fetched.
+    pub async fn fetch(&self, from: NodeId, blob: BlobRef) -> Result<Bytes, FetchError> {
+        self.fetcher.fetch(from, blob).await
+    }
+
+    /// Fetches a blob from one peer into `file`, without holding the whole blob in memory. The blob
+    /// begins at offset 0. After a failure, the file may contain anything.
+    ///
+    /// # Errors
+    /// Returns the file's error; inside, the error of the fetch.
+    pub async fn fetch_to(
+        &self,
+        from: NodeId,
+        blob: BlobRef,
+        file: Arc<File>,
+    ) -> io::Result<Result<(), FetchError>> {
+        self.fetcher.fetch_to(from, blob, file).await
+    }
+
+    /// Downloads a blob in pieces from several peers at once. The peers are all `sources`, and
+    /// further peers that open sessions about the blob. Meanwhile, and for a while after, uploads
+    /// the pieces to all of them. Sources may be named at any time, and again after they were lost;
+    /// they need not have the whole blob, or any of it yet. Waits as long as more sources may be
+    /// named; dropping the future stops the download.
+    ///
+    /// # Errors
+    /// Returns [`FetchError::NoSource`] once `sources` is closed and no session is left,
+    /// [`FetchError::Disk`], [`FetchError::Elsewhere`], [`FetchError::TooLarge`] or
+    /// [`FetchError::Busy`].
+    pub async fn download(
+        &self,
+        blob: BlobRef,
+        into: Arc<dyn Pieces>,
+        sources: mpsc::Receiver<NodeId>,
+    ) -> Result<(), FetchError> {
+        self.exchanges.download(blob, into, sources).await
+    }
+
+    /// Announces on the DHT that this node provides the given blobs. Only the first
+    /// [`BLOBS_PROVIDED`] blobs are announced. Earlier announcements are not renewed, so they
+    /// expire within 45 minutes.
+    pub async fn provide(&self, blobs: impl IntoIterator<Item = BlobId>) {
+        let keys =
+            blobs.into_iter().take(BLOBS_PROVIDED).map(|blob| blob_providers::key(&blob)).collect();
+        self.client.tell(Command::Provide(keys)).await;
+    }
+
+    /// Searches the DHT for peers that have a whole blob. Returns a few peers, which are being
+    /// dialled.
+    pub async fn providers(&self, blob: BlobId) -> HashSet<NodeId> {
+        blob_providers::find(&self.client, self.node, &blob).await
+    }
+
+    /// Sets the description of this node's spare CPU that peers can request. If the node lends CPU,
+    /// it is also announced on the DHT.
+    pub async fn advertise(&self, advert: Advert) {
+        self.client.tell(Command::Advertise(advert)).await;
+    }
+
+    /// True unless this node's latest announcements on the DHT have failed. Without announcements,
+    /// only the connected peers know this node and its blobs.
+    #[must_use]
+    pub fn is_announced(&self) -> bool {
+        *self.announced.borrow()
+    }
+
+    /// Returns a channel with the peers named by the user that this node cannot reach. Each is tried
+    /// again while the node has no peer.
+    #[must_use]
+    pub fn unreached(&self) -> watch::Receiver<Vec<Unreached>> {
+        self.unreached.clone()
+    }
+
+    /// Returns a channel that contains false while no node of BitTorrent's DHT answers this node.
+    /// Then this node finds no peers on the internet. It continues to search.
+    #[must_use]
+    pub fn searchable(&self) -> watch::Receiver<bool> {
+        self.searchable.clone()
+    }
+
+    /// Finds peers that lend CPU, and sorts them by response time, the fastest first. All peers of
+    /// a small swarm are asked, and a random sample of a large one. Takes milliseconds, or seconds
+    /// if some of them have vanished.
+    pub async fn find_spare(&self) -> Vec<Found> {
+        cpu_adverts::find(&self.client, self.node, self.members.clone(), self.joined.clone()).await
+    }
+
+    /// Waits until this node has joined the DHT, for a few seconds at most. Returns true if it then
+    /// has fewer members than a node of a large swarm.
+    pub async fn has_few_peers(&self) -> bool {
+        let mut joined = self.joined.clone();
+        let most = limits::DHT_DELAY + limits::JOIN;
+        let _ = tokio::time::timeout(most, joined.wait_for(|joined| *joined)).await;
+        *self.members.borrow() < limits::MEMBERS_LOW
+    }
+
+    /// Estimates the number of cores that all peers lend together. Takes no longer than
+    /// [`Handle::find_spare`], and makes few connections.
+    pub async fn estimate_cores(&self) -> u32 {
+        let (members, joined) = (self.members.clone(), self.joined.clone());
+        cpu_adverts::estimate_cores(&self.client, self.node, members, joined).await
+    }
+
+    /// Searches the DHT for peers that lend CPU. The peers themselves are not asked.
+    pub async fn spare_providers(&self) -> HashSet<NodeId> {
+        let Some(view) = self.client.ask(Command::View).await else { return HashSet::new() };
+        let found = cpu_adverts::providers(&self.client, view.size).await;
+        found.iter().filter_map(addr::node_id).collect()
+    }
+
+    /// Returns the estimated number of nodes in the swarm, including this one.
+    pub async fn swarm_size(&self) -> usize {
+        self.client.ask(Command::View).await.map_or(1, |view| view.size)
+    }
+
+    /// Returns the number of this user's nodes of the swarm on this machine, including this one. A
+    /// crashed node counts until another one fails to dial it.
+    pub async fn nodes_on_machine(&self) -> usize {
+        let Some(folder) = self.rendezvous.clone() else { return 1 };
+        let count = tokio::task::spawn_blocking(move || rendezvous::published(&folder).count());
+        count.await.unwrap_or(1).max(1)
+    }
+
+    /// Remembers a peer's addresses for later dials. The peer has announced the addresses, perhaps
+    /// through other peers. Those that it could not know are ignored.
+    pub async fn add_address(&self, node: NodeId, addresses: Vec<Multiaddr>) {
+        self.add_address_from(node, node, addresses).await;
+    }
+
+    /// Remembers addresses that the peer `witness` names for a peer. Those that the witness could
+    /// not know are ignored.
+    pub(crate) async fn add_address_from(
+        &self,
+        witness: NodeId,
+        node: NodeId,
+        addresses: Vec<Multiaddr>,
+    ) {
+        let [witness, peer] = [witness, node].map(addr::peer_id);
+        self.client.tell(Command::Hint { witness, peer, addresses }).await;
+    }
+
+    /// Dials addresses at which members have been. The search for members does not wait for them.
+    pub(crate) async fn try_addresses(&self, addresses: Vec<Multiaddr>) {
+        self.client.tell(Command::Try(addresses)).await;
+    }
+
+    /// Returns the number of bytes of blobs that this node has sent.
+    pub(crate) fn uploaded(&self) -> u64 {
+        self.upload.passed()
+    }
+
+    /// Returns the connected peers that belong to this swarm.
+    pub async fn peers(&self) -> Vec<PeerInfo> {
+        self.client.ask(Command::Peers).await.unwrap_or_default()
+    }
+
+    /// Shuts the network layer down, and closes all connections. Sent messages have half a second
+    /// to arrive, and the router has two seconds to close the ports that it forwards. All other
+    /// handles become unusable.
+    pub async fn shutdown(mut self) {
+        self.exchanges.close();
+        self.outboxes.close(limits::FLUSH).await;
+        self.client.ask(Command::Shutdown).await;
+        let _ = self.forwarding.changed().await;
+    }
+}
