@@ -27,6 +27,7 @@ use super::swarm_task::nat_state::NatStatus;
 use super::transferring::blob_fetch::{self, FetchError};
 use super::transferring::direct_messages::{self, SendError};
 use super::transferring::{pieces, upload_limit};
+use super::tuning::{DHT, TRANSFERS};
 use crate::blob::Pieces;
 
 /// Error for greetings (messages to newly connected peers) that are too many or too long.
@@ -311,7 +312,7 @@ impl Handle {
     /// has fewer members than a node of a large swarm.
     pub async fn has_few_peers(&self) -> bool {
         let mut joined = self.joined.clone();
-        let most = limits::DHT_DELAY + limits::JOIN;
+        let most = DHT.delay + DHT.join;
         let _ = tokio::time::timeout(most, joined.wait_for(|joined| *joined)).await;
         *self.members.borrow() < limits::MEMBERS_LOW
     }
@@ -381,7 +382,7 @@ impl Handle {
     /// handles become unusable.
     pub async fn shutdown(mut self) {
         self.exchanges.close();
-        self.outboxes.close(limits::FLUSH).await;
+        self.outboxes.close(TRANSFERS.flush).await;
         self.client.ask(Command::Shutdown).await;
         let _ = self.forwarding.changed().await;
     }

@@ -30,6 +30,7 @@ mod swarm_task;
 #[cfg(test)]
 mod tests;
 mod transferring;
+mod tuning;
 
 pub use callbacks::{Serve, ServePieces, Validate, Verdict};
 pub use connecting::commands::{Advert, PeerInfo, PublishError};

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::streams::{Kind, OpenError, Opening};
 use crate::net::limits;
 use crate::net::naming::topic::Topic;
+use crate::net::tuning::CONNECTIONS;
 
 /// A peer connected to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -183,7 +184,7 @@ impl Client {
                 opened => opened,
             }
         };
-        timeout(limits::OPEN, opened).await.unwrap_or(Err(OpenError::TimedOut))
+        timeout(CONNECTIONS.open, opened).await.unwrap_or(Err(OpenError::TimedOut))
     }
 
     async fn open_to_known(&self, peer: PeerId, kind: Kind) -> Result<Stream, OpenError> {

@@ -11,7 +11,7 @@ use essaim_jobs::{BlobId, BlobRef};
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::net::limits;
+use crate::net::tuning::TRANSFERS;
 
 /// Number of bytes read from or written to a stream in one step. The memory of an arriving body
 /// grows by this number.
@@ -20,9 +20,9 @@ const STEP: usize = 64 << 10;
 /// Total size of a blob's encoded hash and length, in bytes.
 pub const BLOB_REF_BYTES: usize = 40;
 
-/// Runs the I/O operation `work` with a timeout of [`limits::STALL`].
+/// Runs the I/O operation `work` with a timeout of `TRANSFERS.stall`.
 pub async fn with_stall_timeout<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(limits::STALL, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    timeout(TRANSFERS.stall, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
 /// Reads the first `N` bytes (the head) of a message from a stream. Returns none if the stream ends

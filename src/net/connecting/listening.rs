@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use crate::net::limits;
 use crate::net::naming::{addr, reach};
+use crate::net::tuning::CONNECTIONS;
 
 /// Reason why a node's networking could not be started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -99,7 +100,7 @@ pub async fn listen<B: NetworkBehaviour>(
         && early.len() < limits::EARLY_EVENTS
     {
         let failed = |reason: String| NetError::CannotListen { addr: pending.clone(), reason };
-        let Ok(event) = timeout(limits::LISTEN, swarm.select_next_some()).await else {
+        let Ok(event) = timeout(CONNECTIONS.listen, swarm.select_next_some()).await else {
             return Err(failed("the system did not confirm in time".to_owned()));
         };
         match &event {

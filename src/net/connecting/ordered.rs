@@ -19,6 +19,7 @@ use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, Substr
 use tokio::time::{Sleep, sleep};
 
 use crate::net::limits;
+use crate::net::tuning::CONNECTIONS;
 
 /// Peers from which bytes have arrived on an ordered connection since the latest [`Heard::take`].
 /// All clones share the same set.
@@ -82,7 +83,7 @@ impl StreamMuxer for Ordered {
         if let Poll::Ready(closed) = Pin::new(&mut self.muxer).poll_close(cx) {
             return Poll::Ready(closed);
         }
-        let late = self.closing.get_or_insert_with(|| Box::pin(sleep(limits::CLOSE)));
+        let late = self.closing.get_or_insert_with(|| Box::pin(sleep(CONNECTIONS.close)));
         late.as_mut().poll(cx).map(|()| Err(ErrorKind::TimedOut.into()))
     }
 

@@ -6,7 +6,7 @@ use libp2p::swarm::ConnectionId;
 use tokio::time::Instant;
 
 use super::streams::OpenError;
-use crate::net::limits;
+use crate::net::tuning::CONNECTIONS;
 
 /// Question to a peer if it is still there. Only peers that take part in a job ask it.
 #[derive(Debug, Default)]
@@ -32,15 +32,15 @@ impl Probe {
     /// Returns the next step. A peer is asked once, and again and again if `is_used` is true.
     pub fn step(&mut self, now: Instant, is_used: bool) -> Step {
         let before = self.stepped.replace(now);
-        if before.is_some_and(|before| now >= before + limits::PROBE) {
+        if before.is_some_and(|before| now >= before + CONNECTIONS.probe) {
             // This node has stood still itself, and has perhaps not read the answer yet.
             (self.asked, self.answer) = (None, None);
         }
         let Some(answer) = &mut self.answer else {
-            let is_due = self.asked.is_none_or(|at| is_used && now >= at + limits::PROBE);
+            let is_due = self.asked.is_none_or(|at| is_used && now >= at + CONNECTIONS.probe);
             return if is_due { Step::Ask } else { Step::Wait };
         };
-        let is_late = self.asked.is_none_or(|at| now >= at + limits::PROBE_ANSWER);
+        let is_late = self.asked.is_none_or(|at| now >= at + CONNECTIONS.probe_answer);
         let step = match answer.try_recv() {
             Ok(None) if !is_late => return Step::Wait,
             Ok(None) => Step::Close,
@@ -60,7 +60,7 @@ mod tests {
     #[test]
     fn only_a_peer_that_does_not_answer_is_disconnected() {
         let began = Instant::now();
-        let later = began + limits::PROBE;
+        let later = began + CONNECTIONS.probe;
         for (answer, next) in [
             (Some(OpenError::TimedOut), Step::Close),
             (Some(OpenError::NotSpoken), Step::Wait),
@@ -80,9 +80,9 @@ mod tests {
             assert_eq!(probe.step(later, true), Step::Ask);
         }
         let (_reply, answered) = oneshot::channel();
-        let late = began + limits::PROBE_ANSWER;
+        let late = began + CONNECTIONS.probe_answer;
         let mut probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-        assert_eq!(probe.step(late - limits::PROBE / 2, true), Step::Wait);
+        assert_eq!(probe.step(late - CONNECTIONS.probe / 2, true), Step::Wait);
         assert_eq!(probe.step(late, true), Step::Close);
     }
 
@@ -93,6 +93,6 @@ mod tests {
         let mut probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
         assert_eq!(probe.step(began, true), Step::Wait);
         drop(reply.send(Err(OpenError::TimedOut)));
-        assert_eq!(probe.step(began + limits::PROBE_ANSWER, true), Step::Ask);
+        assert_eq!(probe.step(began + CONNECTIONS.probe_answer, true), Step::Ask);
     }
 }

@@ -33,6 +33,7 @@ use super::hints::Hints;
 use crate::net::limits;
 use crate::net::naming::swarm_key::SwarmName;
 use crate::net::naming::{addr, reach};
+use crate::net::tuning::CONNECTIONS;
 
 /// Purpose of a stream between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -369,7 +370,8 @@ impl ConnectionHandler for Handler {
     type OutboundOpenInfo = Option<Opening>;
 
     fn listen_protocol(&self) -> SubstreamProtocol<Inbound> {
-        SubstreamProtocol::new(Inbound(self.protocols.clone()), ()).with_timeout(limits::NEGOTIATE)
+        SubstreamProtocol::new(Inbound(self.protocols.clone()), ())
+            .with_timeout(CONNECTIONS.negotiate)
     }
 
     fn poll(
@@ -383,7 +385,7 @@ impl ConnectionHandler for Handler {
         let kind = opening.as_ref().map_or(Kind::Hello, |opening| opening.kind);
         let protocol = SubstreamProtocol::new(Outbound(self.protocols.name(kind)), opening);
         Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
-            protocol: protocol.with_timeout(limits::NEGOTIATE),
+            protocol: protocol.with_timeout(CONNECTIONS.negotiate),
         })
     }
 

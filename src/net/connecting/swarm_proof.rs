@@ -33,6 +33,7 @@ use super::ordered::{Heard, Ordered};
 use crate::net::limits;
 use crate::net::naming::swarm_key::{Purpose, SwarmName};
 use crate::net::naming::{addr, reach};
+use crate::net::tuning::CONNECTIONS;
 
 /// First byte from the dialling side, the version of the proof. No libp2p protocol begins with this
 /// byte, so most strangers are refused after it.
@@ -64,8 +65,8 @@ pub fn transport(
             (peer, StreamMuxerBox::new(Ordered::new(StreamMuxerBox::new(muxer), peer, heard)))
         });
     let mut config = quic::Config::new(key);
-    config.max_idle_timeout = limits::SILENCE.as_millis() as u32;
-    config.keep_alive_interval = limits::KEEP_ALIVE;
+    config.max_idle_timeout = CONNECTIONS.silence.as_millis() as u32;
+    config.keep_alive_interval = CONNECTIONS.keep_alive;
     let quic = quic::tokio::Transport::new(config)
         .map(|(peer, connection), _| (peer, StreamMuxerBox::new(connection)));
     let both = tcp.or_transport(quic).map(|connected, _| connected.into_inner());
@@ -78,7 +79,7 @@ pub fn transport(
         .and_then(move |(peer, muxer), endpoint| {
             Box::pin(async move {
                 let proof = Proof::new(secret, me, peer, &endpoint);
-                let proven = timeout(limits::PROOF, proof.exchange(muxer)).await;
+                let proven = timeout(CONNECTIONS.proof, proof.exchange(muxer)).await;
                 let muxer = proven.unwrap_or_else(|late| Err(late.into())).map_err(|error| {
                     tracing::debug!(%peer, %error, "a peer without the key of the swarm");
                     let refused = format!("the peer has not proved the key of the swarm {name}");
@@ -109,7 +110,7 @@ fn as_dialled(connected: Connected, endpoint: &ConnectedPoint) -> io::Result<Con
 
 /// Closes incoming connections that are not established in time.
 fn in_time(transport: Boxed<Connected>) -> Boxed<Connected> {
-    TransportTimeout::with_ingoing_timeout(transport, limits::HANDSHAKE).boxed()
+    TransportTimeout::with_ingoing_timeout(transport, CONNECTIONS.handshake).boxed()
 }
 
 /// Proof for one connection, as seen from one of its ends.

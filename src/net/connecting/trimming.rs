@@ -18,6 +18,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::net::limits;
+use crate::net::tuning::CONNECTIONS;
 
 /// Connection to a member of the swarm, named by `P`.
 #[derive(Clone, Debug)]
@@ -56,7 +57,7 @@ pub fn surplus<P: Copy>(links: &[Link<P>]) -> Vec<P> {
     let mut others: Vec<&Link<P>> = first.into_iter().chain(further).collect();
     others.sort_by_key(|link| !link.is_chosen);
     let closed = others.into_iter().skip(kept);
-    closed.filter(|link| link.age >= limits::NEW_LINK).map(|link| link.peer).collect()
+    closed.filter(|link| link.age >= CONNECTIONS.new_link).map(|link| link.peer).collect()
 }
 
 #[cfg(test)]
@@ -82,7 +83,7 @@ mod tests {
             is_needed: peer == 0,
             is_chosen: false,
             network: network.map(|last| IpAddr::from([203, 0, 113, last])),
-            age: limits::NEW_LINK + Duration::from_secs(100 - peer),
+            age: CONNECTIONS.new_link + Duration::from_secs(100 - peer),
         };
         let high = limits::MEMBERS_HIGH as u64;
         let mut links: Vec<_> = (0..high).map(|peer| link(peer, None)).collect();
@@ -94,7 +95,7 @@ mod tests {
         assert_eq!(surplus(&links), [2], "its network has another member");
         links[2].is_needed = true;
         assert_eq!(surplus(&links), [1], "likewise");
-        links[1].age = limits::NEW_LINK / 2;
+        links[1].age = CONNECTIONS.new_link / 2;
         assert_eq!(surplus(&links), [0_u64; 0], "it is new");
     }
 
@@ -107,7 +108,7 @@ mod tests {
             is_needed: is_needed && peer >= chosen,
             is_chosen: peer < chosen,
             network: Some(IpAddr::from([203, 0, 113, peer.max(chosen) as u8])),
-            age: limits::NEW_LINK + Duration::from_secs(peer),
+            age: CONNECTIONS.new_link + Duration::from_secs(peer),
         };
         let closed = |is_needed| surplus(&(0..99).map(|n| link(n, is_needed)).collect::<Vec<_>>());
         assert_eq!(closed(true), [0_u64; 0], "the strangers claim to need their connections");
@@ -211,7 +212,7 @@ mod tests {
                     is_needed: end.is_in_mesh,
                     is_chosen: end.is_chosen,
                     network: None,
-                    age: limits::NEW_LINK * (self.minute - end.since),
+                    age: CONNECTIONS.new_link * (self.minute - end.since),
                 };
                 let links: Vec<_> = self.nodes[node].iter().map(link).collect();
                 for peer in surplus(&links) {

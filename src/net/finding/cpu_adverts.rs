@@ -26,6 +26,7 @@ use crate::net::connecting::framing::{read_body, read_head, with_stall_timeout, 
 use crate::net::connecting::streams::Kind;
 use crate::net::limits;
 use crate::net::naming::addr;
+use crate::net::tuning::DHT;
 
 /// A node that lends its CPU, found by a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,8 +103,8 @@ pub async fn find(
     mut joined: watch::Receiver<bool>,
 ) -> Vec<Found> {
     client.tell(Command::NeedsPeers).await;
-    let _ = timeout(limits::JOIN, members.wait_for(|members| *members > 0)).await;
-    let _ = timeout(limits::JOIN, joined.wait_for(|joined| *joined)).await;
+    let _ = timeout(DHT.join, members.wait_for(|members| *members > 0)).await;
+    let _ = timeout(DHT.join, joined.wait_for(|joined| *joined)).await;
     let Some(view) = client.ask(Command::View).await else { return Vec::new() };
     let mut candidates = providers(client, view.size).await;
     let room = limits::ASKED.saturating_sub(candidates.len());
@@ -131,10 +132,10 @@ pub async fn estimate_cores(
     mut members: watch::Receiver<usize>,
     mut joined: watch::Receiver<bool>,
 ) -> u32 {
-    let _ = timeout(limits::JOIN, members.wait_for(|members| *members > 0)).await;
+    let _ = timeout(DHT.join, members.wait_for(|members| *members > 0)).await;
     let has_enough = tokio::select! {
         biased;
-        _ = timeout(limits::JOIN, joined.wait_for(|joined| *joined)) => false,
+        _ = timeout(DHT.join, joined.wait_for(|joined| *joined)) => false,
         _ = members.wait_for(|members| *members >= limits::MEMBERS_LOW) => true,
     };
     let size = client.ask(Command::View).await.map_or(0, |view| view.size);
@@ -158,7 +159,7 @@ fn scaled(cores: u32, asked: usize, all: usize) -> u32 {
 /// Asks peers about their spare CPU. Returns those that lend some.
 async fn ask_each(client: &Client, peers: HashSet<PeerId>) -> Vec<Found> {
     let questions = peers.into_iter().map(|peer| async move {
-        let answered = timeout(limits::ASK, ask_somewhere(client, peer)).await.ok()?;
+        let answered = timeout(DHT.ask, ask_somewhere(client, peer)).await.ok()?;
         let (advert, rtt) =
             answered.inspect_err(|error| tracing::debug!(%peer, %error, "no advert")).ok()?;
         let node = addr::node_id(&peer)?;

@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::neighbours;
-use crate::net::limits;
 use crate::net::naming::reach;
+use crate::net::tuning::DISCOVERY;
 
 /// Maximum length of a packet of multicast DNS, in bytes.
 const PACKET_BYTES: usize = 9_000;
@@ -38,7 +38,7 @@ pub async fn listen(
         let Some(address) = named.find(|address| !own.borrow().contains(address)) else { continue };
         match &suspect {
             Some((heard, since)) if *heard == address => {
-                if since.elapsed() >= limits::RENDEZVOUS {
+                if since.elapsed() >= DISCOVERY.rendezvous {
                     found.send_replace(Some(address));
                     return;
                 }

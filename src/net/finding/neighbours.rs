@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::net::limits;
 use crate::net::naming::reach;
+use crate::net::tuning::DISCOVERY;
 
 /// Port of multicast DNS. The next two constants are its addresses.
 const PORT: u16 = 5353;
@@ -41,7 +42,7 @@ impl LocalDiscovery {
     /// none, and the node works without it.
     pub fn new(me: PeerId, is_wanted: bool) -> LocalDiscovery {
         let of = |enable_ipv6| {
-            let query_interval = limits::MDNS_QUERY;
+            let query_interval = DISCOVERY.mdns_query;
             let config = mdns::Config { enable_ipv6, query_interval, ..mdns::Config::default() };
             let created = is_wanted.then(|| mdns::tokio::Behaviour::new(config, me)).transpose();
             let created = created.unwrap_or_else(|error| {
@@ -80,13 +81,13 @@ struct Questions {
 
 impl Neighbours {
     pub fn new(now: Instant) -> Neighbours {
-        let next_dials = now + limits::MDNS_SEEK;
+        let next_dials = now + DISCOVERY.mdns_seek;
         Neighbours { started: now, needed_until: now, next_dials, dials_left: 0, questions: None }
     }
 
     /// Records that this node searches for spare CPU.
     pub fn on_needed(&mut self, now: Instant) {
-        self.needed_until = now + limits::NEEDS_PEERS;
+        self.needed_until = now + DISCOVERY.needs_peers;
     }
 
     /// Searches the local network if it is due, while this node is alone or needs peers. `own` are
@@ -100,7 +101,7 @@ impl Neighbours {
     ) -> Option<HashSet<PeerId>> {
         let discovery = [&discovery.v4, &discovery.v6].map(|discovery| discovery.as_ref());
         // libp2p asks for a new node.
-        let is_new = now < self.started + limits::MDNS_SEEK;
+        let is_new = now < self.started + DISCOVERY.mdns_seek;
         let is_wanted = is_alone || now < self.needed_until;
         if !is_wanted || is_new || discovery.iter().all(Option::is_none) {
             (self.questions, self.dials_left) = (None, 0);
@@ -114,7 +115,7 @@ impl Neighbours {
         let questions = self.questions.get_or_insert_with(Questions::new);
         questions.ask(now, &networks, pause(known.len()));
         (now >= self.next_dials).then(|| {
-            (self.next_dials, self.dials_left) = (now + limits::MDNS_SEEK, limits::MDNS_DIALS);
+            (self.next_dials, self.dials_left) = (now + DISCOVERY.mdns_seek, limits::MDNS_DIALS);
             known
         })
     }
@@ -160,7 +161,7 @@ impl Questions {
 
 /// Returns the pause between two questions to which the given number of `neighbours` answer.
 fn pause(neighbours: usize) -> Duration {
-    limits::MDNS_SEEK.mul_f64((neighbours as f64 / limits::MDNS_CROWD as f64).max(1.0))
+    DISCOVERY.mdns_seek.mul_f64((neighbours as f64 / limits::MDNS_CROWD as f64).max(1.0))
 }
 
 /// Returns the address from which this node asks in the network of the machine `other`. With IPv6,
@@ -200,6 +201,7 @@ pub fn open(group: IpAddr) -> io::Result<UdpSocket> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::net::tuning::CONNECTIONS;
 
     #[test]
     fn a_network_of_any_size_sends_at_most_four_answers_per_second() {
@@ -207,6 +209,6 @@ mod tests {
             assert!(neighbours as f64 / pause(neighbours).as_secs_f64() < 4.001, "{neighbours}");
         }
         // A question of another node is noticed at the next check, and so is the end of the pause.
-        assert!(pause(32) + 2 * limits::IDLE_CHECK < Duration::from_secs(15));
+        assert!(pause(32) + 2 * CONNECTIONS.idle_check < Duration::from_secs(15));
     }
 }

@@ -19,6 +19,7 @@ use crate::net::limits;
 use crate::net::naming::addr::{self, PeerAddr};
 use crate::net::naming::reach;
 use crate::net::naming::swarm_key::SwarmName;
+use crate::net::tuning::DISCOVERY;
 use crate::private_files;
 
 /// File in which this node publishes its addresses to other nodes on the same machine. The file is
@@ -117,7 +118,7 @@ fn others(folder: &Path, me: PeerId, count: usize) -> Vec<(PathBuf, PeerId, Vec<
 fn has_changed(folder: &Path) -> bool {
     let changed = fs::metadata(folder).and_then(|about| about.modified());
     let age = changed.ok().and_then(|changed| changed.elapsed().ok());
-    age.is_none_or(|age| age < 3 * limits::RENDEZVOUS)
+    age.is_none_or(|age| age < 3 * DISCOVERY.rendezvous)
 }
 
 /// Keeps the file with this node's addresses up to date. Dials other local nodes while this node
@@ -132,7 +133,7 @@ pub async fn keep(
     namesake: watch::Sender<Option<Multiaddr>>,
 ) {
     let Some(folder) = own.path.parent().map(Path::to_owned) else { return };
-    let mut ticks = interval(limits::RENDEZVOUS);
+    let mut ticks = interval(DISCOVERY.rendezvous);
     let mut before = 0;
     loop {
         ticks.tick().await;
@@ -190,7 +191,7 @@ pub async fn seek(
     mut members: watch::Receiver<usize>,
     unreached: watch::Sender<Vec<Unreached>>,
 ) {
-    let (first, longest) = limits::REDIAL;
+    let (first, longest) = DISCOVERY.redial;
     let mut wait = first;
     loop {
         let began = Instant::now();
@@ -219,7 +220,7 @@ async fn reach(
     unreached: &watch::Sender<Vec<Unreached>>,
 ) {
     let mut dialling = pin!(dial(peer, swarm, client));
-    let done = match tokio::time::timeout(limits::ANSWER, &mut dialling).await {
+    let done = match tokio::time::timeout(DISCOVERY.answer, &mut dialling).await {
         Ok(done) => done,
         Err(_) => {
             record(unreached, peer, Some("there is no answer".to_owned()));
@@ -265,7 +266,7 @@ async fn dial(peer: &PeerAddr, swarm: &SwarmName, client: &Client) -> Result<(),
             }
             Some(Dialled::Connected(peer)) => {
                 // The peers prove their membership to each other right after the connection.
-                sleep(limits::NEWCOMER).await;
+                sleep(DISCOVERY.newcomer).await;
                 Some(peer)
             }
             Some(Dialled::Needless) | None => id,

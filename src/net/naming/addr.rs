@@ -8,7 +8,7 @@ use essaim_jobs::NodeId;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 
-use crate::net::limits;
+use crate::net::tuning::CONNECTIONS;
 
 /// Error for text that is not a valid swarm name or address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -125,7 +125,7 @@ impl PeerAddr {
     /// # Errors
     /// Returns [`AddrError::Unresolved`] if the resolver finds no address.
     pub async fn check(&self) -> Result<(), AddrError> {
-        match tokio::time::timeout(limits::RESOLVE, self.resolve()).await {
+        match tokio::time::timeout(CONNECTIONS.resolve, self.resolve()).await {
             Ok(Err(error)) => {
                 Err(AddrError::Unresolved { peer: self.to_string(), reason: error.to_string() })
             }

@@ -16,7 +16,6 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 use std::pin::pin;
-use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::{AsyncReadExt, AsyncWriteExt, StreamExt};
@@ -37,13 +36,7 @@ use super::finding::neighbours::LocalDiscovery;
 use super::limits;
 use super::naming::addr::PeerAddr;
 use super::naming::swarm_key::SwarmName;
-
-/// Time for which a code is valid.
-const VALID: Duration = Duration::from_secs(600);
-/// Maximum time to search for the machine that shows the code.
-const SEARCH: Duration = Duration::from_secs(30);
-/// Maximum duration of each half of an exchange: before and after the key is saved.
-const EXCHANGE: Duration = Duration::from_secs(20);
+use super::tuning::{CONNECTIONS, PAIRING};
 
 /// Reason why two machines were not paired.
 #[derive(Debug, thiserror::Error)]
@@ -145,7 +138,9 @@ fn swarm(number: u8, mdns: bool) -> Result<Swarm<Behaviour>, NetError> {
         .map_err(|error| failed(error.to_string()))?
         .with_behaviour(|_| behaviour)
         .map_err(|error| failed(error.to_string()))?
-        .with_swarm_config(|config| config.with_idle_connection_timeout(limits::IDLE_CONNECTION))
+        .with_swarm_config(|config| {
+            config.with_idle_connection_timeout(CONNECTIONS.idle_connection)
+        })
         .build())
 }
 
@@ -211,7 +206,8 @@ impl Offer {
             }
         };
         // Only the first stream is answered: there is one guess per code.
-        let (taker, stream) = timeout(VALID, first).await.map_err(|_| PairError::Expired)?;
+        let (taker, stream) =
+            timeout(PAIRING.valid, first).await.map_err(|_| PairError::Expired)?;
         run(&mut swarm, give_to(stream, &code, [taker, me], shared, file)).await
     }
 }
@@ -272,7 +268,7 @@ pub async fn take(code: &Code, peers: &[PeerAddr], file: &Path) -> Result<SwarmN
         }
         None
     };
-    let found = timeout(SEARCH, search).await.ok().flatten();
+    let found = timeout(PAIRING.search, search).await.ok().flatten();
     let giver = found.ok_or(PairError::NotFound { number, reason })?;
     let me = *swarm.local_peer_id();
     let (reply, opened) = oneshot::channel();
@@ -293,7 +289,7 @@ async fn run<T>(swarm: &mut Swarm<Behaviour>, exchange: impl Future<Output = T>)
 
 async fn in_time<T>(exchange: impl Future<Output = Result<T, PairError>>) -> Result<T, PairError> {
     let late = |_| Err(PairError::Lost(io::ErrorKind::TimedOut.into()));
-    timeout(EXCHANGE, exchange).await.unwrap_or_else(late)
+    timeout(PAIRING.exchange, exchange).await.unwrap_or_else(late)
 }
 
 fn save(swarm: &SwarmName, file: &Path) -> Result<(), PairError> {

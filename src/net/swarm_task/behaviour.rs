@@ -1,7 +1,5 @@
 //! Configuration of a node's libp2p protocols.
 
-use std::time::Duration;
-
 use libp2p::gossipsub::{self, TopicHash};
 use libp2p::identity::Keypair;
 use libp2p::kad;
@@ -20,6 +18,7 @@ use crate::net::finding::provider_store::ProviderStore;
 use crate::net::limits;
 use crate::net::naming::peer_names::MachineName;
 use crate::net::naming::swarm_key::SwarmName;
+use crate::net::tuning::{CONNECTIONS, DHT, GOSSIP};
 
 type TopicFilter = gossipsub::MaxCountSubscriptionFilter<
     gossipsub::CallbackSubscriptionFilter<fn(&TopicHash) -> bool>,
@@ -61,14 +60,16 @@ pub fn swarm(
         identify: identify::Behaviour::new(
             identify::Config::new(format!("/essaim/{}", name.scope()), key.public())
                 .with_agent_version(MachineName::agent_with(machine))
-                .with_interval(limits::IDENTIFY)
+                .with_interval(CONNECTIONS.identify)
                 // Peers learn only the addresses at which others can connect to this node.
                 .with_hide_listen_addrs(true)
                 // Addresses enter the DHT's routing table through this module's own filter instead.
                 .with_cache_size(0),
         ),
         ping: ping::Behaviour::new(
-            ping::Config::new().with_interval(limits::PING).with_timeout(limits::PING_ANSWER),
+            ping::Config::new()
+                .with_interval(CONNECTIONS.ping)
+                .with_timeout(CONNECTIONS.ping_answer),
         ),
         dht: dht(me, name),
         gossip: gossip_config(name)
@@ -84,7 +85,7 @@ pub fn swarm(
         .map_err(|error| transport(error.to_string()))?
         .with_swarm_config(|config| {
             config
-                .with_idle_connection_timeout(limits::IDLE_CONNECTION)
+                .with_idle_connection_timeout(CONNECTIONS.idle_connection)
                 // On the internet, QUIC has a head start over TCP, and both have one over relays.
                 .with_smart_dial()
                 // Every stream is read from the beginning, so that no bytes pile up.
@@ -97,17 +98,17 @@ pub fn swarm(
 fn dht(me: PeerId, name: &SwarmName) -> Dht {
     let protocol = StreamProtocol::try_from_owned(format!("/essaim/{}/kad/1", name.scope()))
         .expect("the protocol name begins with a slash");
-    let (shortest, longest) = limits::PROVIDE;
+    let (shortest, longest) = DHT.provide;
     let mut config = kad::Config::new(protocol);
     config
-        .set_query_timeout(limits::QUERY_FAILS)
+        .set_query_timeout(DHT.query_fails)
         .set_max_packet_size(limits::DHT_MESSAGE_BYTES)
         // Several paths that share no peer (S/Kademlia, Baumgart and Mies, 2007), so that a single
         // liar cannot lead a whole query astray.
         .disjoint_query_paths(true)
-        .set_provider_record_ttl(Some(limits::PROVIDED_FOR))
+        .set_provider_record_ttl(Some(DHT.provided_for))
         .set_provider_publication_interval(Some(rand::random_range(shortest..longest)))
-        .set_periodic_bootstrap_interval(Some(limits::DHT_REFRESH))
+        .set_periodic_bootstrap_interval(Some(DHT.refresh))
         // No record has a value, so the swarm task stores provider records only.
         .set_record_filtering(kad::StoreInserts::FilterBoth)
         .set_replication_interval(None)
@@ -129,13 +130,13 @@ pub fn gossip_config(name: &SwarmName) -> Result<gossipsub::Config, &'static str
         .max_control_message_size(limits::CONTROL_BYTES)
         .max_control_messages_sent(limits::GOSSIP_IDS)
         .flood_publish(true)
-        .heartbeat_initial_delay(Duration::from_millis(100))
-        .heartbeat_interval(Duration::from_secs(1))
+        .heartbeat_initial_delay(GOSSIP.first_heartbeat)
+        .heartbeat_interval(GOSSIP.heartbeat)
         .mesh_n(6)
         .mesh_n_low(4)
         .mesh_n_high(12)
         .mesh_outbound_min(2)
-        .duplicate_cache_time(Duration::from_secs(60))
+        .duplicate_cache_time(GOSSIP.duplicates)
         .build()
         .map_err(|_| "the gossip settings contradict each other")
 }
@@ -160,7 +161,7 @@ pub fn gossip(key: &Keypair, config: gossipsub::Config) -> Result<Gossip, &'stat
 /// busy machines.
 fn scores() -> gossipsub::PeerScoreParams {
     gossipsub::PeerScoreParams {
-        decay_interval: limits::SCORE_DECAY,
+        decay_interval: GOSSIP.score_decay,
         ip_colocation_factor_weight: 0.0,
         behaviour_penalty_weight: 0.0,
         slow_peer_weight: 0.0,

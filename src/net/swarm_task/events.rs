@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_jobs::printable_line;
@@ -35,9 +34,7 @@ use crate::net::naming::reach::{self, Reach};
 use crate::net::naming::{addr, versions};
 use crate::net::transferring::event_queue::Event;
 use crate::net::transferring::{blob_fetch, direct_messages};
-
-/// Maximum time that a peer's new message stream waits for the previous one to end.
-const TAKE_OVER: Duration = Duration::from_secs(1);
+use crate::net::tuning::TRANSFERS;
 
 impl SwarmTask {
     pub fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
@@ -515,7 +512,7 @@ impl SwarmTask {
         }
         peer.reader = Some(Reader(tokio::spawn(async move {
             if let Some(mut before) = before {
-                let _ = timeout(TAKE_OVER, &mut before.0).await;
+                let _ = timeout(TRANSFERS.take_over, &mut before.0).await;
             }
             direct_messages::read(stream, node, events).await;
             drop(share);

@@ -17,9 +17,9 @@ use crate::net::connecting::nat::relay_places::{Relay, circuit};
 use crate::net::connecting::nat::traversal::Reachability;
 use crate::net::connecting::nat::{ProtocolsEvent, dial_back};
 use crate::net::connecting::streams::{Kind, Opening};
-use crate::net::limits;
 use crate::net::naming::reach::{Reach, is_relayed, is_tcp};
 use crate::net::transferring::event_queue::Event;
+use crate::net::tuning::NAT;
 
 impl SwarmTask {
     /// Does what is due for the connections to other networks. Called several times per second.
@@ -202,7 +202,7 @@ impl SwarmTask {
                     self.parts.outboxes.reopen(peer.node);
                     ends.push(Event::Address(peer.node, ip));
                 }
-                (Some(_), Some(since)) if now >= since + limits::RELAYED_KEPT => {
+                (Some(_), Some(since)) if now >= since + NAT.relayed_kept => {
                     for connection in relayed {
                         self.parts.swarm.close_connection(connection);
                     }

@@ -16,6 +16,7 @@ use crate::net::connecting::nat::traversal::{Reachability, Traversal};
 use crate::net::limits;
 use crate::net::naming::addr;
 use crate::net::naming::reach::{self, is_relayed, is_tcp};
+use crate::net::tuning::NAT;
 
 /// NAT traversal in the swarm task.
 pub struct Nat {
@@ -106,7 +107,7 @@ impl Nat {
                 lost.push(member);
             }
         }
-        *until = now + limits::RECONNECT;
+        *until = now + NAT.reconnect;
     }
 
     /// True if the machine has slept, or has lost the address that it used for connections to the
@@ -119,7 +120,7 @@ impl Nat {
         let is_gone = |ip: &IpAddr| listening.iter().all(|at| addr::ip(at) != Some(*ip));
         let left = reach::outgoing_ip()
             .and_then(|new| self.traversal.outgoing.replace(new).filter(|old| *old != new));
-        passed >= limits::SLEPT || left.as_ref().is_some_and(is_gone)
+        passed >= NAT.slept || left.as_ref().is_some_and(is_gone)
     }
 }
 

@@ -189,6 +189,7 @@ pub mod tests {
     use super::*;
     use crate::net::connecting::probe::Step;
     use crate::net::naming::addr::tests::addrs;
+    use crate::net::tuning::CONNECTIONS;
 
     /// Creates a member that was dialled at the given addresses. The connections have the numbers
     /// 0, 1, and so on.
@@ -228,8 +229,8 @@ pub mod tests {
             let (mut peer, began) = (member(ends), Instant::now());
             let (_reply, answered) = oneshot::channel();
             peer.probe = Probe { asked: Some(began), answer: Some(answered), ..Probe::default() };
-            peer.on_heard(began + limits::PROBE_ANSWER);
-            assert_eq!(peer.probe.step(began + limits::PROBE_ANSWER, true), next, "{ends:?}");
+            peer.on_heard(began + CONNECTIONS.probe_answer);
+            assert_eq!(peer.probe.step(began + CONNECTIONS.probe_answer, true), next, "{ends:?}");
         }
     }
 

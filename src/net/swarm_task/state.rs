@@ -37,6 +37,7 @@ use crate::net::transferring::pieces::Exchanges;
 use crate::net::transferring::quotas::ServingPlaces;
 use crate::net::transferring::shared_files::SharedFiles;
 use crate::net::transferring::upload_limit::UploadLimit;
+use crate::net::tuning::{CONNECTIONS, DHT};
 
 /// Components needed to create the task that owns the libp2p swarm.
 pub struct Parts {
@@ -155,7 +156,7 @@ impl SwarmTask {
     /// Handles commands and network events until the application shuts the network down. Also ends
     /// if the application drops the event queue.
     pub async fn run(mut self) {
-        let mut check = interval(limits::CHECK);
+        let mut check = interval(CONNECTIONS.check);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             self.flush_deferred();
@@ -163,7 +164,7 @@ impl SwarmTask {
             tokio::select! {
                 command = self.parts.commands.recv() => match command {
                     Some(Command::Shutdown(done)) => {
-                        let _ = timeout(limits::FAREWELL, self.disconnect_all()).await;
+                        let _ = timeout(CONNECTIONS.farewell, self.disconnect_all()).await;
                         drop(self);
                         let _ = done.send(());
                         return;
@@ -178,7 +179,7 @@ impl SwarmTask {
                 _ = check.tick() => {
                     self.disconnect_unproven();
                     let dht = &mut self.parts.swarm.behaviour_mut().dht;
-                    dht.end_late_queries(limits::QUERY);
+                    dht.end_late_queries(DHT.query);
                     dht.store_mut().remove_expired(Instant::now().into_std());
                     self.provide();
                     self.traverse();
@@ -191,7 +192,7 @@ impl SwarmTask {
 
     /// Disconnects peers that have not proved their swarm membership in time.
     fn disconnect_unproven(&mut self) {
-        let late = |peer: &PeerState| !peer.member && peer.since.elapsed() > limits::PROBATION;
+        let late = |peer: &PeerState| !peer.member && peer.since.elapsed() > CONNECTIONS.probation;
         let late: Vec<PeerId> =
             self.peers.iter().filter(|(_, peer)| late(peer)).map(|(id, _)| *id).collect();
         for peer in late {

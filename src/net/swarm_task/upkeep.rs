@@ -19,6 +19,7 @@ use crate::net::finding::candidates::sample;
 use crate::net::limits;
 use crate::net::naming::topic::Topic;
 use crate::net::naming::{addr, reach};
+use crate::net::tuning::{CONNECTIONS, DHT};
 
 impl SwarmTask {
     /// Does what is due for the connections to members. Called several times per second, or every
@@ -39,8 +40,8 @@ impl SwarmTask {
 
     /// Returns the time until the next call of [`SwarmTask::tend`].
     pub fn check_interval(&self) -> Duration {
-        let is_quiet = !self.is_working() && self.moved.elapsed() >= limits::SETTLED;
-        if is_quiet { limits::IDLE_CHECK } else { limits::CHECK }
+        let is_quiet = !self.is_working() && self.moved.elapsed() >= CONNECTIONS.settled;
+        if is_quiet { CONNECTIONS.idle_check } else { CONNECTIONS.check }
     }
 
     /// True if this node takes part in a job.
@@ -103,7 +104,7 @@ impl SwarmTask {
     pub fn join_dht_if_due(&mut self) {
         let peers = self.peers.len() + self.pending_dials();
         let is_lonely = self.joining.is_some() && peers < limits::MEMBERS_LOW;
-        if is_lonely || self.started.elapsed() >= limits::DHT_DELAY {
+        if is_lonely || self.started.elapsed() >= DHT.delay {
             self.parts.swarm.behaviour_mut().dht.allow_dials();
         }
     }

@@ -37,6 +37,7 @@ use crate::net::connecting::framing::{
 use crate::net::connecting::streams::{Kind, OpenError};
 use crate::net::limits;
 use crate::net::naming::addr;
+use crate::net::tuning::TRANSFERS;
 
 /// Reason why a blob was not fetched.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -318,7 +319,7 @@ impl Idle {
         if waiting.streams.len() >= limits::IDLE_BLOBS {
             waiting.streams.pop_front();
         }
-        waiting.streams.push_back((node, stream, Instant::now() + limits::IDLE_BLOB));
+        waiting.streams.push_back((node, stream, Instant::now() + TRANSFERS.idle_blob));
         if !std::mem::replace(&mut waiting.is_watched, true) {
             tokio::spawn(self.clone().close());
         }

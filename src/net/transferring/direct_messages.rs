@@ -23,6 +23,7 @@ use crate::net::connecting::framing::{read_body, read_head, with_stall_timeout, 
 use crate::net::connecting::streams::Kind;
 use crate::net::limits;
 use crate::net::naming::addr;
+use crate::net::tuning::TRANSFERS;
 
 /// Reason why a message was not sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -269,13 +270,13 @@ impl Writer {
                 _ = back.read(&mut byte) => return Err(io::ErrorKind::ConnectionReset.into()),
                 () = self.moved.notified() => {
                     // The previous connection may be dead. Then the messages on it are lost.
-                    let arrived = timeout(limits::MOVE, arrived(out, back)).await;
+                    let arrived = timeout(TRANSFERS.moving, arrived(out, back)).await;
                     if !matches!(arrived, Ok(Ok(()))) {
                         self.shared.events.put(Event::Unreachable(self.node)).await;
                     }
                     return Ok(End::Moved);
                 }
-                () = tokio::time::sleep(limits::OUTBOX_IDLE) => {
+                () = tokio::time::sleep(TRANSFERS.outbox_idle) => {
                     // Messages queued at this very moment are still written before the task ends.
                     self.unlist();
                     continue;
@@ -334,7 +335,8 @@ async fn put(out: &mut BufWriter<WriteHalf<Stream>>, frame: Frame) -> io::Result
 /// Runs the transfer of a message of `len` bytes, and fails if its average rate is too low. A peer
 /// that reads or writes a byte now and then would otherwise hold the message's memory for ever.
 async fn in_time<T>(len: u32, transfer: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let most = limits::STALL + Duration::from_secs(u64::from(len) / limits::SLOWEST_MESSAGE as u64);
+    let most =
+        TRANSFERS.stall + Duration::from_secs(u64::from(len) / limits::SLOWEST_MESSAGE as u64);
     timeout(most, transfer).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 

@@ -41,6 +41,7 @@ use crate::net::connecting::commands::Client;
 use crate::net::connecting::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref};
 use crate::net::limits;
 use crate::net::naming::swarm_key::SwarmName;
+use crate::net::tuning::TRANSFERS;
 use crate::private_files;
 
 /// Flags for receiving an open file. On Linux, child processes do not inherit the file. Elsewhere
@@ -123,7 +124,7 @@ impl LocalNodes {
             (None, Some((shared, client))) => Either::Right(shared.request(client, from, name)),
             (None, None) => return None,
         };
-        let requested = timeout(limits::LOCAL_REQUEST, requested).await;
+        let requested = timeout(TRANSFERS.local_request, requested).await;
         let copied = match requested.unwrap_or_else(|late| Err(late.into())) {
             Ok(blob) => spawn_blocking(move || copy(blob))
                 .await
@@ -248,10 +249,10 @@ impl Socket {
                     match accepted {
                         Ok((stream, _)) => {
                             let answer = pass_file(stream, full_name, Serve::clone(&serve));
-                            answers.spawn(timeout(limits::LOCAL_REQUEST, answer));
+                            answers.spawn(timeout(TRANSFERS.local_request, answer));
                         }
                         // No file descriptor may be free, for example.
-                        Err(_) => sleep(limits::LOCAL_PAUSE).await,
+                        Err(_) => sleep(TRANSFERS.local_pause).await,
                     }
                 }
             }

@@ -6,19 +6,18 @@
 use std::collections::HashSet;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use essaim_jobs::{NodeId, ability};
 
 use crate::net::naming::versions;
+use crate::net::tuning::TRANSFERS;
 
 /// Fastest level that still codes the entropy. It compresses some 300 MB of text per second.
 const LEVEL: i32 = 1;
 /// Part of the time in which a node may compress, as a divisor.
 const PART: u32 = 10;
-/// Time whose part a node may use in advance.
-const AHEAD: Duration = Duration::from_secs(1);
 /// Size below which a piece is not compressed, in bytes. It fits in one packet anyway.
 const LEAST: usize = 1_024;
 
@@ -62,7 +61,7 @@ impl Packer {
     /// thread.
     pub fn pack(&self, piece: &[u8]) -> Option<Bytes> {
         let began = Instant::now();
-        if piece.len() < LEAST || self.state().used_until > Some(began + AHEAD) {
+        if piece.len() < LEAST || self.state().used_until > Some(began + TRANSFERS.pack_ahead) {
             return None;
         }
         let packed = zstd::bulk::compress(piece, LEVEL).ok();
@@ -97,7 +96,7 @@ mod tests {
     fn noise_stays_as_it_is_and_so_does_everything_once_the_time_is_used_up() {
         let packer = Packer::default();
         assert_eq!(packer.pack(&noise(100_000)), None);
-        packer.state().used_until = Some(Instant::now() + 1_000 * AHEAD);
+        packer.state().used_until = Some(Instant::now() + 1_000 * TRANSFERS.pack_ahead);
         assert_eq!(packer.pack(&[7; 100_000]), None);
     }
 

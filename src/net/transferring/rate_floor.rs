@@ -15,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
 use crate::net::limits;
+use crate::net::tuning::TRANSFERS;
 
 /// Leaky bucket that checks the average rate of one transfer. Only the time that this node waits
 /// for the peer counts, but not the time for the disk or for this node's own upload limit.
@@ -28,7 +29,7 @@ pub struct RateFloor {
 
 impl RateFloor {
     pub fn new(places: &Arc<Semaphore>) -> RateFloor {
-        RateFloor { places: Arc::clone(places), patience: limits::GRACE }
+        RateFloor { places: Arc::clone(places), patience: TRANSFERS.grace }
     }
 
     /// Fills `bytes` from a peer's stream, and fails if the peer is too slow.
@@ -76,7 +77,9 @@ impl RateFloor {
             Err(_) if self.places.available_permits() == 0 => {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            Err(_) => timeout(limits::STALL, step).await.map_err(|_| io::ErrorKind::TimedOut)??,
+            Err(_) => {
+                timeout(TRANSFERS.stall, step).await.map_err(|_| io::ErrorKind::TimedOut)??
+            }
         };
         self.on_progress(bytes, began.elapsed());
         Ok(bytes)
@@ -84,7 +87,7 @@ impl RateFloor {
 
     fn on_progress(&mut self, bytes: usize, took: Duration) {
         let earned = Duration::from_micros(bytes as u64 * 1_000_000 / limits::SLOWEST);
-        self.patience = (self.patience.saturating_sub(took) + earned).min(limits::PATIENCE);
+        self.patience = (self.patience.saturating_sub(took) + earned).min(TRANSFERS.patience);
     }
 }
 
@@ -126,7 +129,7 @@ mod tests {
         assert!(!survives([(WINDOW, Duration::ZERO), drip, drip]));
         assert!(!survives([(1, SECOND * 6); 2]));
         // A fast beginning allows for no long pause.
-        assert!(!survives([(64 << 20, Duration::ZERO), (1, limits::PATIENCE + SECOND)]));
+        assert!(!survives([(64 << 20, Duration::ZERO), (1, TRANSFERS.patience + SECOND)]));
     }
 
     #[tokio::test]

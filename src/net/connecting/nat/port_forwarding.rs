@@ -14,6 +14,7 @@ use super::router::{Refusal, Router};
 use crate::net::connecting::commands::{Client, Command};
 use crate::net::limits;
 use crate::net::naming::{addr, reach};
+use crate::net::tuning::NAT;
 
 /// Address at which the routers of a local network receive searches.
 const ROUTERS: (Ipv4Addr, u16) = (Ipv4Addr::new(239, 255, 255, 250), 1_900);
@@ -29,21 +30,21 @@ pub async fn keep_forwarded(
     let keep = async {
         loop {
             // A command that soon ends needs no forwarded port.
-            sleep(limits::FORWARD_AFTER).await;
+            sleep(NAT.forward_after).await;
             let is_private = |own: &IpAddr| matches!(own, IpAddr::V4(own) if own.is_private());
             let (ip, mut own) = (reach::outgoing_ip(), listening.borrow_and_update().clone());
             own.retain(|at| addr::ip(at).is_some_and(|at| Some(at) == ip && is_private(&at)));
             let forwarded = mappings.renew(&own, ROUTERS.into()).await.unwrap_or_default();
             tracing::debug!(?forwarded, "asked the router to forward ports");
             client.tell(Command::Forwarded(forwarded)).await;
-            let _ = timeout(limits::FORWARDED_FOR / 2, listening.changed()).await;
+            let _ = timeout(NAT.forwarded_for / 2, listening.changed()).await;
         }
     };
     tokio::select! {
         () = client.ended() => {}
         () = keep => {}
     }
-    let _ = timeout(limits::ROUTER_FAREWELL, mappings.remove_all_except(&[])).await;
+    let _ = timeout(NAT.router_farewell, mappings.remove_all_except(&[])).await;
     drop(running);
 }
 
@@ -82,7 +83,7 @@ impl Mapping {
     async fn add(&self) -> Result<(), Refusal> {
         let (router, Port { protocol, address }) = (&self.router, self.inner);
         let add = async || {
-            let seconds = limits::FORWARDED_FOR.as_secs();
+            let seconds = NAT.forwarded_for.as_secs();
             match router.forward(protocol, self.outer, address, seconds).await {
                 Err(Refusal::OnlyForEver) => router.forward(protocol, self.outer, address, 0).await,
                 outcome => outcome,

@@ -14,6 +14,7 @@ use libp2p::swarm::{
 use libp2p::{Multiaddr, PeerId, dcutr, relay};
 
 use crate::net::limits;
+use crate::net::tuning::NAT;
 
 /// The libp2p behaviours for NAT traversal.
 #[derive(NetworkBehaviour)]
@@ -32,17 +33,17 @@ impl Protocols {
             max_reservations: limits::INBOUND,
             // A place ends with its connection. libp2p panics if the time of a place is over while
             // a peer that does not read is renewing it, so that time is never over.
-            reservation_duration: limits::PLACE,
+            reservation_duration: NAT.place,
             max_circuits: limits::CIRCUITS,
             max_circuits_per_peer: limits::CIRCUITS_PER_PEER,
-            max_circuit_duration: limits::CIRCUIT,
+            max_circuit_duration: NAT.circuit,
             max_circuit_bytes: limits::CIRCUIT_BYTES,
             circuit_src_rate_limiters: Vec::new(),
             // The default would leave out all but 60 of the nodes behind one router.
             reservation_rate_limiters: Vec::new(),
             ..relay::Config::default()
         };
-        let (burst, pause) = limits::CIRCUIT_RATE;
+        let (burst, pause) = NAT.circuit_rate;
         let config = config.reservation_rate_per_peer(burst, pause);
         let mut protocols = Protocols {
             relay: relay::Behaviour::new(me, config.circuit_src_per_peer(burst, pause)),

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::net::limits;
 use crate::net::naming::reach::is_tcp;
+use crate::net::tuning::NAT;
 
 /// A connected member that passes on connections to its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,8 +48,8 @@ impl Places {
     /// `wanted` places. The results go to [`Places::on_held`] and [`Places::on_lost`].
     pub fn choose(&mut self, now: Instant, mut relays: Vec<Relay>, wanted: usize) -> Vec<Relay> {
         for place in self.0.values_mut() {
-            if matches!(place.state, State::Asked(since) if now >= since + limits::RELAY_ANSWER) {
-                place.state = State::Refused(now + limits::RELAY_AGAIN);
+            if matches!(place.state, State::Asked(since) if now >= since + NAT.relay_answer) {
+                place.state = State::Refused(now + NAT.relay_again);
             }
         }
         self.0.retain(|_, place| !matches!(place.state, State::Refused(until) if now >= until));
@@ -79,7 +80,7 @@ impl Places {
     pub fn on_lost(&mut self, now: Instant, relay: &PeerId, is_refused: bool) {
         let Some(place) = self.0.get_mut(relay) else { return };
         if is_refused || place.state != State::Held {
-            place.state = State::Refused(now + limits::RELAY_AGAIN);
+            place.state = State::Refused(now + NAT.relay_again);
         } else {
             self.0.remove(relay);
         }
@@ -168,10 +169,7 @@ pub mod tests {
             "the connection is another one"
         );
         places.on_lost(now, &far.peer, true);
-        assert_eq!(
-            places.choose(now + limits::RELAY_AGAIN, all(), 2),
-            std::slice::from_ref(&middle)
-        );
+        assert_eq!(places.choose(now + NAT.relay_again, all(), 2), std::slice::from_ref(&middle));
     }
 
     #[test]
@@ -182,7 +180,7 @@ pub mod tests {
         let all = || vec![near.clone(), twin.clone(), far.clone()];
         assert_eq!(places.choose(now, all(), 2), [near.clone(), far.clone()]);
         places.on_held(&far.peer);
-        let later = now + limits::RELAY_ANSWER;
+        let later = now + NAT.relay_answer;
         assert_eq!(places.choose(later, all(), 2), [], "another identity at the same address");
         assert_eq!(places.choose(later, vec![twin.clone(), further.clone()], 2), [further]);
     }

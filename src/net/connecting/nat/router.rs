@@ -23,6 +23,7 @@ use tokio::time::{interval, timeout};
 use super::router_answers::{Service, Url, location, services, value};
 use crate::net::limits;
 use crate::net::naming::reach::{self, Reach};
+use crate::net::tuning::NAT;
 
 /// A router's service that forwards ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +48,7 @@ impl Router {
     /// and returns both. `routers` is the address at which routers receive searches.
     pub(super) async fn find(own: IpAddr, routers: SocketAddr) -> Option<(Router, IpAddr)> {
         let socket = UdpSocket::bind((own, 0)).await.ok()?;
-        let (mut again, mut searches) = (interval(limits::ROUTER_SEARCH_AGAIN), 0);
+        let (mut again, mut searches) = (interval(NAT.router_search_again), 0);
         // A machine that answers slowly does not hide the router.
         let (mut named, mut asked) = (Vec::new(), FuturesUnordered::new());
         let mut answer = [0; 1_500];
@@ -78,7 +79,7 @@ impl Router {
                 }
             }
         };
-        timeout(limits::ROUTER_SEARCH, search).await.ok()?
+        timeout(NAT.router_search, search).await.ok()?
     }
 
     /// Reads the description of the router at `ip`, and chooses one of its services. A router
@@ -211,6 +212,6 @@ async fn request(
             end = connection.then(|_| pending::<Option<()>>()) => end,
         }
     };
-    let _ = timeout(limits::ROUTER, exchange).await;
+    let _ = timeout(NAT.router, exchange).await;
     answer
 }

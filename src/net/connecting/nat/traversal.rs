@@ -16,6 +16,7 @@ use super::relay_places::{Places, Relay};
 use crate::net::limits;
 use crate::net::naming::addr::{ip, node_id};
 use crate::net::naming::reach::{Reach, is_relayed, is_tcp, widest};
+use crate::net::tuning::NAT;
 
 /// Way in which peers in other networks can connect to a node. Relays are named by their
 /// identifiers, in hexadecimal.
@@ -123,7 +124,7 @@ impl Traversal {
                 continue;
             }
             check.is_open = check.until.map(|_| false);
-            if check.until.is_some_and(|until| now >= until + limits::DIAL_BACK_AGAIN) {
+            if check.until.is_some_and(|until| now >= until + NAT.dial_back_again) {
                 // The network may have been down, or all of the peers dishonest.
                 check.asked.clear();
             }
@@ -136,7 +137,7 @@ impl Traversal {
                 && check.asked.len() < limits::DIAL_BACKS
             {
                 check.asked.push((*peer, *network));
-                check.until = Some(now + limits::DIAL_BACK);
+                check.until = Some(now + NAT.dial_back);
                 next.push((*peer, address));
             }
         }
@@ -346,7 +347,7 @@ mod tests {
     /// Lets a peer try all addresses that may be open, in vain.
     fn close(node: &mut Traversal, now: Instant) {
         assert!(!node.next_checks(now, &[(peer(99), network(99))]).is_empty());
-        node.next_checks(now + limits::DIAL_BACK, &[]);
+        node.next_checks(now + NAT.dial_back, &[]);
     }
 
     #[test]
@@ -411,7 +412,7 @@ mod tests {
             let next = node.next_checks(now, &helpers);
             assert!(next.len() == 1 && next[0].1 == tcp && asked.insert(next[0].0));
             assert_eq!(node.next_checks(now, &helpers), [], "one peer at a time");
-            now += limits::DIAL_BACK;
+            now += NAT.dial_back;
         }
         assert_eq!(node.next_checks(now, &helpers), []);
         assert_eq!(node.reachability(), Reachability::Unreachable);
@@ -429,10 +430,10 @@ mod tests {
             node.next_checks(now, helpers).len()
         };
         let one_liar = [1, 2, 3].map(|number| (peer(number), network(1)));
-        assert_eq!([(); 3].map(|()| asks(&one_liar, limits::DIAL_BACK)), [1, 0, 0]);
+        assert_eq!([(); 3].map(|()| asks(&one_liar, NAT.dial_back)), [1, 0, 0]);
         let others = [4, 5, 6].map(|number| (peer(number), network(number)));
-        assert_eq!([(); 3].map(|()| asks(&others, limits::DIAL_BACK)), [1, 1, 0]);
-        assert_eq!(asks(&others, limits::DIAL_BACK_AGAIN), 1);
+        assert_eq!([(); 3].map(|()| asks(&others, NAT.dial_back)), [1, 1, 0]);
+        assert_eq!(asks(&others, NAT.dial_back_again), 1);
     }
 
     #[test]

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 use super::candidates::{Named, quic};
 use crate::net::limits;
 use crate::net::naming::reach::{self, Reach};
+use crate::net::tuning::{CONNECTIONS, DISCOVERY};
 
 #[derive(Debug)]
 pub(super) struct DhtClient {
@@ -48,13 +49,13 @@ impl DhtClient {
     /// there that this machine listens on `port`. Returns `None` if no node of the DHT has
     /// answered. The client keeps running for the next lookup, until [`DhtClient::stop`].
     pub(super) async fn meet(&mut self, key: Id, port: Option<u16>) -> Option<Named> {
-        let is_young = |running: &Running| running.since.elapsed() < limits::MAINLINE_CLIENT;
+        let is_young = |running: &Running| running.since.elapsed() < DISCOVERY.mainline_client;
         let running = match self.running.take().filter(is_young) {
             Some(running) => running,
             None => Running::start(&self.bootstrap).await?,
         };
         let mut named = Named::new();
-        match timeout(limits::MAINLINE_LOOKUP, running.meet(key, port, &mut named)).await {
+        match timeout(DISCOVERY.mainline_lookup, running.meet(key, port, &mut named)).await {
             Ok(Some(0)) => return None,
             Ok(Some(_)) => self.running = Some(running),
             // Only hostile nodes answer so often, or keep a lookup busy for so long. The client
@@ -71,7 +72,7 @@ impl DhtClient {
 
 impl Running {
     async fn start(bootstrap: &[String]) -> Option<Running> {
-        let resolve = |name| timeout(limits::RESOLVE, lookup_host(name));
+        let resolve = |name| timeout(CONNECTIONS.resolve, lookup_host(name));
         let resolved = join_all(bootstrap.iter().map(resolve)).await;
         let addresses = resolved.into_iter().flatten().flatten().flatten();
         let addresses = addresses.filter_map(|address| match address {

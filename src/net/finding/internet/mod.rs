@@ -35,9 +35,9 @@ use self::dht_client::DhtClient;
 use self::remembered::RememberedPeers;
 use self::schedule::Schedule;
 use crate::net::connecting::commands::{Client, Command, PeerInfo};
-use crate::net::limits;
 use crate::net::naming::reach::{self, Reach};
 use crate::net::naming::swarm_key::SwarmName;
+use crate::net::tuning::DISCOVERY;
 
 /// Settings of the search for peers all over the internet.
 ///
@@ -124,15 +124,15 @@ impl Search {
                     schedule.on_news(now);
                 }
             }
-            if schedule.pause() > limits::MAINLINE_IDLE {
+            if schedule.pause() > DISCOVERY.mainline_idle {
                 self.dht.stop();
             }
             let dials = schedule.is_lonely() && (is_due || now >= next_dials);
             if dials {
-                next_dials = Instant::now() + limits::DIAL_AGAIN;
+                next_dials = Instant::now() + DISCOVERY.dial_again;
                 self.dial(&named).await;
             }
-            sleep_until(now + limits::SEARCH_PAUSE.0).await;
+            sleep_until(now + DISCOVERY.search_pause.0).await;
             if is_due || dials {
                 self.remembered.update(self.peers().await).await;
             }
@@ -209,8 +209,8 @@ fn days(since_1970: Duration) -> impl Iterator<Item = u64> {
     let day = |time: Duration| time.as_secs() / (24 * 60 * 60);
     let today = day(since_1970);
     let neighbours = [
-        day(since_1970.saturating_sub(limits::CLOCK_DIFFERENCE)),
-        day(since_1970 + limits::CLOCK_DIFFERENCE),
+        day(since_1970.saturating_sub(DISCOVERY.clock_difference)),
+        day(since_1970 + DISCOVERY.clock_difference),
     ];
     iter::once(today).chain(neighbours.into_iter().filter(move |day| *day != today))
 }

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use crate::net::connecting::commands::{Client, Command, PeerInfo};
 use crate::net::limits;
 use crate::net::naming::{addr, reach};
+use crate::net::tuning::DISCOVERY;
 use crate::private_files;
 
 #[derive(Debug)]
@@ -51,7 +52,7 @@ impl RememberedPeers {
             client.ask(move |reply| Command::Dial(Some(*peer), addresses.clone(), reply))
         });
         // The attempts go on after this time.
-        let _ = timeout(limits::REMEMBERED_FIRST, join_all(dials)).await;
+        let _ = timeout(DISCOVERY.remembered_first, join_all(dials)).await;
     }
 
     /// Remembers the connected peers and their addresses, and writes the file if there is news.

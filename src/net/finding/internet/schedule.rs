@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::net::limits;
+use crate::net::tuning::DISCOVERY;
 
 /// Schedule of the lookups in the DHT. Each lookup also announces this node.
 #[derive(Debug)]
@@ -49,12 +50,12 @@ impl Schedule {
     /// Returns the pause after the latest lookup: a quarter of the time without news. So a newcomer
     /// waits for this node at most a quarter as long as this node has waited for it.
     pub(super) fn pause(&self) -> Duration {
-        let (shortest, alone) = limits::SEARCH_PAUSE;
+        let (shortest, alone) = DISCOVERY.search_pause;
         let quiet = self.looked.map_or(Duration::ZERO, |looked| looked.duration_since(self.news));
         match self.members {
             0 => (quiet / 4).clamp(shortest, alone),
-            _ if self.is_lonely() => (quiet / 4).clamp(shortest, limits::MAINLINE_ANNOUNCE),
-            _ => limits::MAINLINE_ANNOUNCE,
+            _ if self.is_lonely() => (quiet / 4).clamp(shortest, DISCOVERY.mainline_announce),
+            _ => DISCOVERY.mainline_announce,
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use blob_exchange::Input;
 
-use crate::net::limits;
+use crate::net::tuning::TRANSFERS;
 
 /// Times of the latest events of one exchange, counted from its start.
 #[derive(Debug, Default)]
@@ -27,8 +27,8 @@ impl CheckTimes {
 
     /// Returns the time of the next check. The state machine wants it at the time `due`.
     pub(super) fn next(&self, now: Duration, due: Duration) -> Duration {
-        let is_quiet = now >= self.news + limits::QUIET;
-        if is_quiet { due.max(self.checked + limits::QUIET_CHECK) } else { due }
+        let is_quiet = now >= self.news + TRANSFERS.quiet;
+        if is_quiet { due.max(self.checked + TRANSFERS.quiet_check) } else { due }
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
             });
             due.take_while(|at| *at <= Duration::from_secs(to)).count()
         };
-        let quiet_after = limits::QUIET.as_secs();
+        let quiet_after = TRANSFERS.quiet.as_secs();
         assert_eq!(checks(0, quiet_after), 10 * quiet_after as usize);
         assert_eq!(checks(100, 160 + quiet_after), 10 * quiet_after as usize + 60);
     }

@@ -24,6 +24,7 @@ use crate::net::naming::addr;
 use crate::net::transferring::blob_fetch::FetchError;
 use crate::net::transferring::packing::Packer;
 use crate::net::transferring::upload_limit::UploadLimit;
+use crate::net::tuning::TRANSFERS;
 
 /// Components needed to create the task that exchanges one blob.
 pub(super) struct Parts {
@@ -126,8 +127,8 @@ impl Task {
                     self.watch();
                 }
                 // A waiting caller may have been dropped without notice.
-                () = sleep(limits::WAITING_CHECK), if !self.waiting.is_empty() => {}
-                () = sleep(limits::LINGER), if idle => return,
+                () = sleep(TRANSFERS.waiting_check), if !self.waiting.is_empty() => {}
+                () = sleep(TRANSFERS.linger), if idle => return,
             }
         }
     }

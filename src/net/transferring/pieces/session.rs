@@ -28,6 +28,7 @@ use crate::net::limits;
 use crate::net::transferring::blob_fetch::FetchError;
 use crate::net::transferring::packing::{Packer, unpack};
 use crate::net::transferring::upload_limit::UploadLimit;
+use crate::net::tuning::TRANSFERS;
 
 const MESSAGE: u8 = 0;
 const PART: u8 = 1;
@@ -203,7 +204,7 @@ impl SessionContext {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 n => at += n,
             }
-            if at == end || reported.1.elapsed() >= limits::PROGRESS_INTERVAL {
+            if at == end || reported.1.elapsed() >= TRANSFERS.progress_interval {
                 self.tell(Input::BytesReceived {
                     from: self.peer,
                     bytes: (at - reported.0) as u64,
