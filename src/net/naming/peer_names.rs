@@ -125,6 +125,12 @@ impl PeerNames {
     }
 }
 
+/// Returns the span of the log for all that concerns one peer. It has no parent, because a
+/// connection outlives the job that has caused it.
+pub fn span(peer: NodeId) -> tracing::Span {
+    tracing::debug_span!(parent: None, "peer", id = %peer.short())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

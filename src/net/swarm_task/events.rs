@@ -19,6 +19,7 @@ use libp2p::swarm::{ConnectionId, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Stream, mdns, ping, relay};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
+use tracing::Instrument;
 
 use super::behaviour::BehaviourEvent;
 use super::peer::{Connection, PeerState, Reader};
@@ -30,6 +31,7 @@ use crate::net::connecting::probe::Probe;
 use crate::net::connecting::streams::{self, Kind, dial_error_text};
 use crate::net::finding::cpu_adverts;
 use crate::net::limits;
+use crate::net::naming::peer_names::span;
 use crate::net::naming::reach::{self, Reach};
 use crate::net::naming::{addr, versions};
 use crate::net::transferring::event_queue::Event;
@@ -156,6 +158,7 @@ impl SwarmTask {
         let is_own_port =
             matches!(endpoint, ConnectedPoint::Dialer { port_use: PortUse::Reuse, .. });
         let (address, dialled) = (reach::far_end(endpoint).clone(), endpoint.is_dialer());
+        tracing::debug!(parent: span(node), %address, dialled, "connected");
         let state = Connection { address, dialled, is_own_port };
         peer.connections.insert(connection, state);
     }
@@ -178,6 +181,7 @@ impl SwarmTask {
             return;
         }
         let Some(peer) = self.peers.remove(&id) else { return };
+        tracing::debug!(parent: span(peer.node), "disconnected");
         self.parts.packer.forget(&peer.node);
         if peer.member {
             self.update_members();
@@ -314,7 +318,7 @@ impl SwarmTask {
             Err(ping::Failure::Unsupported) => {}
             // libp2p does not report the first failure after a success.
             Err(error) => {
-                tracing::debug!(peer = %event.peer, %error, "a connection is closed after missed pings");
+                tracing::debug!(parent: span(peer.node), %error, "a connection is closed after missed pings");
                 self.parts.swarm.close_connection(event.connection);
             }
         }
@@ -368,7 +372,7 @@ impl SwarmTask {
                 let network = peer.public_network();
                 let store = self.parts.swarm.behaviour_mut().dht.store_mut();
                 if let Err(error) = store.add(record, network) {
-                    tracing::debug!(node = %peer.node, %error, "an announcement was not stored");
+                    tracing::debug!(parent: span(peer.node), %error, "an announcement was not stored");
                 }
             }
             kad::Event::OutboundQueryProgressed { id, result, step, stats } => {
@@ -471,11 +475,12 @@ impl SwarmTask {
         let Ok(share) = peer.streams.clone().try_acquire_owned() else { return };
         if kind == Kind::Pieces {
             let (exchanges, node) = (self.parts.exchanges.clone(), peer.node);
-            self.tasks.spawn(async move {
+            let answer = async move {
                 if let Err(error) = exchanges.answer(node, stream, share).await {
-                    tracing::debug!(peer = %id, %error, "a session about a blob was not accepted");
+                    tracing::debug!(%error, "a session about a blob was not accepted");
                 }
-            });
+            };
+            self.tasks.spawn(answer.instrument(span(node)));
             return;
         }
         let (serve, advert, upload) =
@@ -483,7 +488,7 @@ impl SwarmTask {
         let (client, shared) = (self.parts.client.clone(), self.parts.shared_files.clone());
         let packer = Some(self.parts.packer.clone()).filter(|it| it.is_reader(&peer.node));
         let places = self.serving.of(peer.node, peer.public_network());
-        self.tasks.spawn(async move {
+        let answer = async move {
             let answered: io::Result<()> = match kind {
                 Kind::Blob => blob_fetch::answer(stream, serve, places, upload, packer).await,
                 Kind::DialBack => dial_back::answer(stream, id, client).await,
@@ -494,10 +499,11 @@ impl SwarmTask {
                 _ => cpu_adverts::answer(stream, advert).await,
             };
             if let Err(error) = answered {
-                tracing::debug!(peer = %id, ?kind, %error, "a request was not answered");
+                tracing::debug!(?kind, %error, "a request was not answered");
             }
             drop(share);
-        });
+        };
+        self.tasks.spawn(answer.instrument(span(peer.node)));
     }
 
     /// Starts reading a peer's stream of direct messages. A peer has one such stream: a new one
@@ -514,7 +520,7 @@ impl SwarmTask {
             if let Some(mut before) = before {
                 let _ = timeout(TRANSFERS.take_over, &mut before.0).await;
             }
-            direct_messages::read(stream, node, events).await;
+            direct_messages::read(stream, node, events).instrument(span(node)).await;
             drop(share);
         })));
     }

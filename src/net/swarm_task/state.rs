@@ -26,7 +26,7 @@ use crate::net::finding::cpu_adverts;
 use crate::net::finding::failed_announcements::FailedAnnouncements;
 use crate::net::finding::neighbours::Neighbours;
 use crate::net::limits;
-use crate::net::naming::peer_names::PeerNames;
+use crate::net::naming::peer_names::{PeerNames, span};
 use crate::net::naming::swarm_key::SwarmName;
 use crate::net::naming::topic::Topic;
 use crate::net::naming::versions::OtherVersions;
@@ -402,7 +402,7 @@ impl SwarmTask {
     pub fn greet(&mut self, node: NodeId) {
         for greeting in &self.greetings {
             if let Err(error) = self.parts.outboxes.post(node, greeting.clone()) {
-                tracing::debug!(%node, %error, "a greeting was not sent");
+                tracing::debug!(parent: span(node), %error, "a greeting was not sent");
             }
         }
     }

@@ -17,6 +17,7 @@ use crate::net::connecting::streams::{Kind, Opening};
 use crate::net::connecting::trimming::{Link, missing, surplus};
 use crate::net::finding::candidates::sample;
 use crate::net::limits;
+use crate::net::naming::peer_names::span;
 use crate::net::naming::topic::Topic;
 use crate::net::naming::{addr, reach};
 use crate::net::tuning::{CONNECTIONS, DHT};
@@ -200,7 +201,7 @@ impl SwarmTask {
                     self.parts.swarm.behaviour_mut().streams.open(*id, opening);
                 }
                 Step::Close => {
-                    tracing::debug!(peer = %id, "a peer does not answer: disconnecting");
+                    tracing::debug!(parent: span(peer.node), "a peer does not answer: disconnecting");
                     dead.extend(peer.silent_connections());
                 }
             }

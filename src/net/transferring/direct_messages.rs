@@ -16,6 +16,7 @@ use futures::io::{
 use libp2p::{PeerId, Stream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::timeout;
+use tracing::Instrument;
 
 use super::event_queue::{Event, EventQueue};
 use crate::net::connecting::commands::Client;
@@ -23,6 +24,7 @@ use crate::net::connecting::framing::{read_body, read_head, with_stall_timeout, 
 use crate::net::connecting::streams::Kind;
 use crate::net::limits;
 use crate::net::naming::addr;
+use crate::net::naming::peer_names::span;
 use crate::net::tuning::TRANSFERS;
 
 /// Reason why a message was not sent.
@@ -204,7 +206,7 @@ impl Outboxes {
         state.boxes.insert(peer, outbox.clone());
         let writer = Writer { shared: self.0.clone(), node: to, peer, frames, told, moved };
         tokio::spawn(async move {
-            writer.run().await;
+            writer.run().instrument(span(to)).await;
             drop(running);
         });
         Ok(outbox)
@@ -313,7 +315,7 @@ impl Writer {
             lost = true;
         }
         if let Some(reason) = reason {
-            tracing::debug!(node = %self.node, reason, "direct messages end");
+            tracing::debug!(reason, "direct messages end");
             self.told.send_replace(Stage::Failed(reason));
         }
         if lost {
@@ -384,7 +386,7 @@ pub async fn read(stream: Stream, from: NodeId, events: EventQueue) {
                 return;
             }
             Err(error) => {
-                tracing::debug!(%from, %error, "a stream of direct messages broke");
+                tracing::debug!(%error, "a stream of direct messages broke");
                 return;
             }
         }

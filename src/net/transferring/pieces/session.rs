@@ -25,6 +25,7 @@ use crate::net::connecting::framing::{
     with_stall_timeout, write_all,
 };
 use crate::net::limits;
+use crate::net::naming::peer_names::span;
 use crate::net::transferring::blob_fetch::FetchError;
 use crate::net::transferring::packing::{Packer, unpack};
 use crate::net::transferring::upload_limit::UploadLimit;
@@ -148,7 +149,7 @@ impl SessionContext {
 
     async fn end(&self, ended: io::Result<()>) {
         if let Err(error) = ended {
-            tracing::debug!(peer = %self.peer, %error, "a session about a blob broke");
+            tracing::debug!(parent: span(self.peer), %error, "a session about a blob broke");
         }
         let _ = self.inputs.send(TaskInput::Closed(self.peer, self.number)).await;
     }
