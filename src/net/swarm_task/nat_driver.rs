@@ -11,7 +11,7 @@ use libp2p::{Multiaddr, PeerId, kad, relay};
 use tokio::time::Instant;
 
 use super::nat_state::NatStatus;
-use super::peer::{Connection, PeerState};
+use super::peer::Connection;
 use super::state::SwarmTask;
 use crate::net::connecting::nat::relay_places::{Relay, circuit};
 use crate::net::connecting::nat::traversal::Reachability;

@@ -15,7 +15,7 @@ use crate::net::limits;
 use crate::net::naming::reach::{self, is_relayed};
 
 /// Asks the peer at the other end of `stream` to dial this node at `address`.
-pub(super) async fn ask(mut stream: Stream, address: Multiaddr) -> io::Result<()> {
+pub async fn ask(mut stream: Stream, address: Multiaddr) -> io::Result<()> {
     with_stall_timeout(async {
         stream.write_all(&address.to_vec()).await?;
         stream.close().await
@@ -35,10 +35,7 @@ pub async fn answer(stream: Stream, peer: PeerId, client: Client) -> io::Result<
 
 /// True if `address` has the public IP address of a peer whose direct connections end at `ends`. A
 /// peer could otherwise make this node dial others.
-pub(super) fn is_own<'a>(
-    address: &Multiaddr,
-    mut ends: impl Iterator<Item = &'a Multiaddr>,
-) -> bool {
+pub fn is_own<'a>(address: &Multiaddr, mut ends: impl Iterator<Item = &'a Multiaddr>) -> bool {
     let network = reach::public_network(address);
     let is_direct = reach::is_endpoint(address) && !is_relayed(address);
     is_direct && network.is_some() && ends.any(|end| reach::public_network(end) == network)

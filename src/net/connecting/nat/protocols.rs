@@ -56,13 +56,13 @@ impl Protocols {
 
     /// Makes this node a relay, or an ordinary node again. Must not be called while there is a
     /// relayed connection: libp2p 0.57 would panic.
-    pub(super) fn set_relay(&mut self, is_relay: bool) {
+    pub fn set_relay(&mut self, is_relay: bool) {
         let status = if is_relay { relay::Status::Enable } else { relay::Status::Disable };
         self.relay.set_status(Some(status));
     }
 
     /// Adds an address at which peers dial this node for hole punching.
-    pub(super) fn punch_at(&mut self, addr: &Multiaddr) {
+    pub fn punch_at(&mut self, addr: &Multiaddr) {
         let candidate = NewExternalAddrCandidate { addr };
         self.upgrades.behaviour.on_swarm_event(FromSwarm::NewExternalAddrCandidate(candidate));
     }
