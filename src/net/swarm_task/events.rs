@@ -161,6 +161,9 @@ impl SwarmTask {
         tracing::debug!(parent: span(node), %address, dialled, "connected");
         let state = Connection { address, dialled, is_own_port };
         peer.connections.insert(connection, state);
+        if !peer.member && !self.greetings.is_empty() {
+            self.parts.outboxes.prepare(node);
+        }
     }
 
     /// Reports the outcome of a connection attempt. Returns true if it was made to find members.
@@ -516,6 +519,8 @@ impl SwarmTask {
         if before.as_ref().is_some_and(|reader| !reader.0.is_finished()) {
             self.parts.outboxes.reopen(node);
         }
+        // Most messages get an answer.
+        self.parts.outboxes.prepare(node);
         peer.reader = Some(Reader(tokio::spawn(async move {
             if let Some(mut before) = before {
                 let _ = timeout(TRANSFERS.take_over, &mut before.0).await;

@@ -91,7 +91,7 @@ pub struct SwarmTask {
     provided: HashSet<kad::RecordKey>,
     provided_at: usize,
     pub failed_announcements: FailedAnnouncements,
-    greetings: Vec<Bytes>,
+    pub greetings: Vec<Bytes>,
     pub nat: Nat,
     pub candidates: Candidates,
     pub neighbours: Neighbours,

@@ -166,6 +166,12 @@ impl Outboxes {
         }
     }
 
+    /// Opens the stream to a peer ahead of the first message, which saves that one a round trip.
+    pub fn prepare(&self, to: NodeId) {
+        // The first message meets the same error.
+        let _ = self.outbox(to);
+    }
+
     /// Continues the messages to a peer on the best connection to it. Intended for a peer with a
     /// new connection that is better than the previous ones.
     pub fn reopen(&self, to: NodeId) {
@@ -390,5 +396,21 @@ pub async fn read(stream: Stream, from: NodeId, events: EventQueue) {
                 return;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::net::tests::Node;
+
+    #[tokio::test]
+    async fn the_stream_for_an_answer_is_opened_before_the_question_is_read() {
+        let (one, mut other) = Node::pair().await;
+        let streams = |node: &Node| node.net.outboxes.0.lock().boxes.len();
+        assert_eq!((streams(&one), streams(&other)), (0, 0), "silent peers need none");
+        assert_eq!(one.net.post(other.id(), Bytes::from_static(b"a question")), Ok(()));
+        other.direct().await;
+        assert_eq!((streams(&one), streams(&other)), (1, 1));
     }
 }
