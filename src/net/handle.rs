@@ -5,15 +5,19 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_jobs::{BlobId, BlobRef, NodeId};
+use futures::future::join_all;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::time::{sleep, timeout};
 
 use super::connecting::commands::{Advert, Client, Command, PeerInfo, PublishError};
 use super::connecting::nat::traversal::Reachability;
+use super::connecting::streams::Kind;
 use super::finding::blob_providers;
 use super::finding::cpu_adverts::{self, Found};
 use super::finding::rendezvous::{self, Unreached};
@@ -27,7 +31,7 @@ use super::swarm_task::nat_state::NatStatus;
 use super::transferring::blob_fetch::{self, FetchError};
 use super::transferring::direct_messages::{self, SendError};
 use super::transferring::{pieces, upload_limit};
-use super::tuning::{DHT, TRANSFERS};
+use super::tuning::{CONNECTIONS, DHT, TRANSFERS};
 use crate::blob::Pieces;
 
 /// Error for greetings (messages to newly connected peers) that are too many or too long.
@@ -313,7 +317,7 @@ impl Handle {
     pub async fn has_few_peers(&self) -> bool {
         let mut joined = self.joined.clone();
         let most = DHT.delay + DHT.join;
-        let _ = tokio::time::timeout(most, joined.wait_for(|joined| *joined)).await;
+        let _ = timeout(most, joined.wait_for(|joined| *joined)).await;
         *self.members.borrow() < limits::MEMBERS_LOW
     }
 
@@ -375,6 +379,18 @@ impl Handle {
     /// Returns the connected peers that belong to this swarm.
     pub async fn peers(&self) -> Vec<PeerInfo> {
         self.client.ask(Command::Peers).await.unwrap_or_default()
+    }
+
+    /// Waits until a peer answers in less than `round_trip`, or until the network has ended.
+    pub(crate) async fn near_peer(&self, round_trip: Duration) {
+        while let Some(peers) = self.client.ask(Command::Peers).await {
+            let hello = |peer: &PeerInfo| self.client.open(addr::peer_id(peer.node), Kind::Hello);
+            let answers = peers.iter().map(|peer| timeout(round_trip, hello(peer)));
+            if join_all(answers).await.iter().any(|answer| matches!(answer, Ok(Ok(_)))) {
+                return;
+            }
+            sleep(CONNECTIONS.probe).await;
+        }
     }
 
     /// Shuts the network layer down, and closes all connections. Sent messages have half a second

@@ -44,7 +44,7 @@ pub struct Bottleneck {
     pub limit: Limit,
     /// Speed of the line that limits the job; `None` if no line does, or if it is not known.
     pub bytes_per_second: Option<u64>,
-    /// Number of peers that have lent cores to the job.
+    /// Number of peers that have lent cores to the job, or else of those that it was withheld from.
     pub peers: u32,
     /// Number of peers that the job keeps busy on average, rounded. At least 1 if any has helped.
     pub helping: u32,
@@ -105,6 +105,8 @@ pub struct Usage {
     uploaded: u64,
     /// Size of the outputs that were fetched from peers, in bytes.
     pub downloaded: u64,
+    /// Number of connected peers from which the job was withheld at its start.
+    pub uninvited: u32,
     /// Latest state of each peer that has lent cores. The core bounds their number.
     peers: BTreeMap<NodeId, Lender>,
 }
@@ -160,7 +162,8 @@ impl Usage {
         checked: u64,
         cores: u16,
     ) -> Option<Bottleneck> {
-        if self.elapsed < MEASURABLE || self.lent == 0.0 {
+        let is_withheld = self.uninvited > 0 && 2 * self.withheld > self.elapsed;
+        if self.elapsed < MEASURABLE || self.lent == 0.0 && !is_withheld {
             return None;
         }
         let (seconds, sealed) = (self.elapsed.as_secs_f64(), f64::from(work.chunks()));
@@ -182,7 +185,7 @@ impl Usage {
             (Limit::Download, Some(self.downloaded))
         } else if chunks < threads {
             (Limit::Chunks, None)
-        } else if ran >= BUSY * self.lent {
+        } else if self.lent > 0.0 && ran >= BUSY * self.lent {
             (Limit::Cores, None)
         } else if is_starved && self.uploaded as f64 >= SLOWEST_LINE * seconds {
             (Limit::Upload, Some(self.uploaded))
@@ -194,12 +197,12 @@ impl Usage {
         } else {
             (Limit::Idleness, None)
         };
-        let peers = self.peers.len() as u32;
-        let helping = ((ran / self.lent).min(1.0) * f64::from(peers)).round() as u32;
+        let members = self.peers.len() as u32;
+        let helping = ((ran / self.lent).min(1.0) * f64::from(members)).round() as u32;
         Some(Bottleneck {
             limit,
             bytes_per_second: bytes.map(|bytes| (bytes as f64 / seconds) as u64),
-            peers,
+            peers: if members == 0 { self.uninvited } else { members },
             helping: helping.max(has_helped.into()),
             gain: work.chunk_time().as_secs_f64() * sealed / f64::from(cores.max(1)) / seconds,
         })

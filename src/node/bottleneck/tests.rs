@@ -18,6 +18,8 @@ struct Job {
     chunks: u32,
     /// Number of chunks that each peer reports as running.
     running: u32,
+    /// True if the peers have not heard of the job.
+    is_withheld: bool,
 }
 
 const JOB: Job = Job {
@@ -28,11 +30,13 @@ const JOB: Job = Job {
     is_upload_full: false,
     chunks: 1_000,
     running: 0,
+    is_withheld: false,
 };
 
 impl Job {
     fn line(&self, seconds: u32) -> Option<String> {
         let (mut usage, mut work) = (Usage::default(), WorkDone::default());
+        usage.uninvited = if self.is_withheld { 8 } else { 0 };
         let bytes = |second| (f64::from(second) * self.megabytes_per_second * 1e6) as u64;
         for second in 0..=seconds {
             let member = |number| MemberView {
@@ -49,7 +53,7 @@ impl Job {
                 silent: Duration::ZERO,
                 behind: second * SECOND,
             };
-            let members: Vec<MemberView> = (0..=8).map(member).collect();
+            let members: Vec<MemberView> = (0..=8 - usage.uninvited as u8).map(member).collect();
             usage.sample(
                 second * SECOND,
                 &members,
@@ -98,6 +102,13 @@ fn the_line_names_the_limit_and_the_gain() {
     ] {
         assert_eq!(job.line(10), Some(expected));
     }
+}
+
+#[test]
+fn the_upload_limits_a_job_that_is_withheld_from_its_peers() {
+    let job = Job { each: 0, is_withheld: true, is_upload_full: true, ..JOB };
+    assert_eq!(job.line(10).unwrap(), "the upload limits this job: 0 of 8 peers can help");
+    assert_eq!(Job { is_upload_full: false, ..job }.line(10), None);
 }
 
 #[test]

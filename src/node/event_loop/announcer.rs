@@ -2,10 +2,13 @@
 //! that connect are greeted with the announcements. It also subscribes to the topics of the jobs.
 
 use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
 
 use bytes::Bytes;
+use coordinator_free::Tuning;
 use essaim_jobs::bounds::Text;
 use essaim_jobs::{BlobId, JobId, NodeId, Signed, encode};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -29,6 +32,9 @@ const OWN_TOPICS: usize = net::PORTABLE_TOPICS - MAX_JOBS - 1;
 /// turns, because every node of the swarm verifies each announcement.
 const ANNOUNCED: usize = 128;
 
+/// Mean size of a job's inputs up to which the author's upload always has room for one, in bytes.
+const SMALL_INPUT: u64 = 256 << 10;
+
 /// Record of the jobs and blobs that this node announces.
 #[derive(Default)]
 pub(super) struct Announcer {
@@ -44,6 +50,10 @@ pub(super) struct Announcer {
     announced: Option<JobId>,
     /// Waiting job that was last offered to the members of an ended one.
     offered: Option<JobId>,
+    /// Jobs of this node's user that are not announced yet, because no peer could help.
+    withheld: BTreeSet<JobId>,
+    /// Task that ends when a near peer answers. It runs while jobs are withheld.
+    near_peer: JoinSet<()>,
     /// The only peers that hear of the jobs of this node's user. All of them are invited.
     pub(super) only: Option<HashSet<NodeId>>,
 }
@@ -86,14 +96,47 @@ impl Announcer {
         }
     }
 
-    /// Creates a signed announcement of a job submitted by this node's user.
+    /// Withholds a new job of this node's user if its inputs are large and all peers are far away.
+    /// They would join and get no chunk, and their messages would take time from this node's chunks.
+    pub(super) async fn withhold(&mut self, node: &LocalNode, jobs: &mut JobTable, job: JobId) {
+        if self.only.is_some() || !jobs.get(&job).is_some_and(needs_near_peers) {
+            return;
+        }
+        // The core assumes the speed of this round trip until a nearer member shows a higher one.
+        let (near, peers) = (Tuning::default().rtt_start, node.net.peers().await);
+        if are_far(peers.iter().map(|peer| peer.rtt), near)
+            && let Some(author) = jobs.author_mut(&job)
+        {
+            author.usage.uninvited = peers.len() as u32;
+            self.withheld.insert(job);
+            if self.near_peer.is_empty() {
+                let net = node.net.clone();
+                self.near_peer.spawn(async move { net.near_peer(near).await });
+            }
+        }
+    }
+
+    /// Announces the withheld jobs with which a peer may be able to help now.
+    pub(super) async fn release(&mut self, node: &LocalNode, jobs: &JobTable) {
+        let is_near = self.near_peer.try_join_next().is_some();
+        let is_due = |job: &JobId| is_near || !jobs.get(job).is_some_and(needs_near_peers);
+        for job in self.withheld.extract_if(.., is_due).collect::<Vec<_>>() {
+            self.greet(node, jobs).await;
+            self.announce(node, jobs, job).await;
+        }
+        if self.withheld.is_empty() {
+            self.near_peer = JoinSet::new();
+        }
+    }
+
+    /// Creates a signed announcement of a job submitted by this node's user, unless it is withheld.
     pub(super) fn announcement(
         &self,
         node: &LocalNode,
         jobs: &JobTable,
         job: JobId,
     ) -> Option<Announcement> {
-        let state = jobs.get(&job)?;
+        let state = jobs.get(&job).filter(|_| !self.withheld.contains(&job))?;
         let author = state.author.as_ref()?;
         let until = since_1970() + keep_time(&author.manifest.body.options);
         let addresses = node.net.contact_addresses();
@@ -236,5 +279,32 @@ impl Announcer {
         if let Err(error) = node.net.set_greetings(greetings).await {
             warn!(%error, "peers that connect are not told of open jobs");
         }
+    }
+}
+
+/// True if a job of this node's user can do without peers, and its inputs would reach a far one too
+/// late. Until the program is loaded, only the size of the inputs is known.
+fn needs_near_peers(state: &JobState) -> bool {
+    let (member, author) = (&state.member, state.author.as_ref());
+    let is_large = || author.is_some_and(|author| author.inputs.mean_bytes() > SMALL_INPUT);
+    let is_loading = member.load().threads == 0;
+    member.invitation().needed == 0 && (is_loading && is_large() || member.upload_room() == 0)
+}
+
+/// True if some round trips to peers are known, and none of them is shorter than `near`.
+fn are_far(round_trips: impl Iterator<Item = Option<Duration>>, near: Duration) -> bool {
+    round_trips.flatten().min().is_some_and(|shortest| shortest >= near)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_near_peer_or_no_measurement_lets_a_job_be_announced() {
+        let ms = Duration::from_millis;
+        let far = |all: &[Option<u64>]| are_far(all.iter().map(|it| it.map(ms)), ms(50));
+        assert!(far(&[Some(60), None, Some(50)]));
+        assert!(!far(&[Some(60), Some(49)]) && !far(&[None]) && !far(&[]));
     }
 }

@@ -408,6 +408,7 @@ impl EventLoop {
                 }
             });
         }
+        self.announcer.release(&self.node, &self.jobs).await;
         if !self.connected.is_empty() {
             self.announcer.repeat_unheard(&self.node, &self.jobs).await;
         }

@@ -83,6 +83,9 @@ impl EventLoop {
             invitation: Invitation::default(),
         };
         self.open(&manifest, location, None, assets, Some(author)).await;
+        if !is_resumed {
+            self.announcer.withhold(&self.node, &mut self.jobs, job).await;
+        }
         self.announcer.greet(&self.node, &self.jobs).await;
         // The job may end before it can use more peers than the connected ones. The next regular
         // announcement reaches the whole swarm, if no invitation comes before it.
