@@ -6,13 +6,12 @@ use std::time::Duration;
 use essaim_jobs::NodeId;
 
 use crate::context::Context;
-use crate::message::{Contact, Load, Record};
-use crate::work_stealing::UNKNOWN_MICROS;
+use crate::directory::BELIEVED;
+use crate::load::left_ms;
+use crate::message::{Contact, Record};
 
 /// Maximum number of remembered members of other groups.
 const KNOWN: usize = 64;
-/// Age from which a report about a member of another group no longer counts.
-pub(crate) const BELIEVED: Duration = Duration::from_secs(10);
 
 /// Members of other groups known to this member.
 #[derive(Clone, Debug, Default)]
@@ -90,26 +89,5 @@ impl Contact {
             left_ms => left_ms.saturating_sub(u32::try_from(age.as_millis()).unwrap_or(u32::MAX)),
         };
         Contact { left_ms, ..self }
-    }
-}
-
-/// Returns the time in milliseconds until a member has run all its queued chunks. Returns the
-/// maximum if the member cannot run all of the queue itself.
-pub(crate) fn left_ms(record: &Record) -> u32 {
-    if record.leaving.is_some() { 0 } else { left_of(&record.load) }
-}
-
-/// Returns the time in milliseconds until a member with this load has run all its queued chunks.
-/// Returns `u32::MAX` if the member cannot run all of the queue itself.
-pub(crate) fn left_of(load: &Load) -> u32 {
-    let micros = if load.chunk_micros == 0 { UNKNOWN_MICROS } else { load.chunk_micros };
-    match (load.queued, load.threads) {
-        (0, _) => 0,
-        (_, 0) => u32::MAX,
-        _ if load.blocked > 0 => u32::MAX,
-        (queued, threads) => {
-            let left = u64::from(queued) * u64::from(micros) / u64::from(threads) / 1_000;
-            u32::try_from(left).unwrap_or(u32::MAX - 1)
-        }
     }
 }

@@ -14,7 +14,7 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use crate::config::Config;
-use crate::directory::Directory;
+use crate::directory::{Directory, FIRST_GROUP};
 use crate::exclusions::Exclusions;
 use crate::io::{Notice, Output};
 use crate::ledger::{Ledger, Rejection};
@@ -22,8 +22,6 @@ use crate::message::{MEMBERS, Message, Record};
 use crate::peer::Peer;
 use crate::run_reports::RunReports;
 
-/// Identifier of the author's group, in which every member starts.
-pub(crate) const FIRST_GROUP: u64 = 0;
 /// Maximum number of peers remembered by the author's node, across all groups.
 const ROSTER: usize = 65_536;
 /// Probability of sending a group message to a member that seems dead.

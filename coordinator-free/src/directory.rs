@@ -8,9 +8,13 @@ use std::time::Duration;
 use essaim_jobs::{NodeId, Signed};
 
 use crate::config::{GroupSize, Tuning};
-use crate::contacts::{BELIEVED, left_ms};
-use crate::context::FIRST_GROUP;
+use crate::load::left_ms;
 use crate::message::{CONTACTS, Contact, Record};
+
+/// Identifier of the author's group, in which every member starts.
+pub(crate) const FIRST_GROUP: u64 = 0;
+/// Age from which a report about a member of another group no longer counts.
+pub(crate) const BELIEVED: Duration = Duration::from_secs(10);
 
 /// Directory of the members of other groups, kept at the author's node. Empty at every other
 /// member.

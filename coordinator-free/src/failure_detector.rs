@@ -13,9 +13,9 @@ use essaim_jobs::NodeId;
 
 use crate::chunks::Chunks;
 use crate::context::Context;
+use crate::load::UNKNOWN_MICROS;
 use crate::message::Record;
 use crate::peer::Peer;
-use crate::work_stealing::UNKNOWN_MICROS;
 
 /// Interval between searches for chunks that no member holds.
 pub(crate) const SEARCH_GAP: Duration = Duration::from_secs(1);
@@ -30,103 +30,6 @@ const GROUP: usize = 4;
 const STRANGER: Duration = Duration::from_secs(30);
 /// Minimum timer delay that indicates a suspension of this node.
 const SLEPT: Duration = Duration::from_millis(250);
-/// Duration of silence after which the failure detector asks a member for a sign of life.
-const PROBE_AFTER: Duration = Duration::from_secs(2);
-
-/// Latest signs of life and progress from one peer.
-#[derive(Clone, Debug)]
-pub(crate) struct Liveness {
-    /// True if this node has ever received a message or a connection from the peer itself. Until
-    /// then the peer is known only from other members, and may be long gone.
-    met: bool,
-    heard: Duration,
-    /// Duration of silence after which the peer counts as dead.
-    limit: Duration,
-    /// Time at which the last connection to the peer closed; `None` after a later sign of life.
-    down: Option<Duration>,
-    /// Time at which the peer was declared dead; `None` if the peer is alive.
-    dead: Option<Duration>,
-    /// Time at which the peer was last asked for a sign of life.
-    probed: Duration,
-    /// True if the author has banned the peer.
-    banned: bool,
-    /// Time at which the peer last made progress, or had nothing to do.
-    progress: Duration,
-    /// True if the peer is alive but makes no progress, so that others take over its chunks.
-    stalled: bool,
-}
-
-impl Liveness {
-    pub(crate) fn new(now: Duration, limit: Duration) -> Liveness {
-        Liveness {
-            met: false,
-            heard: now,
-            limit,
-            down: None,
-            dead: None,
-            probed: Duration::ZERO,
-            banned: false,
-            progress: now,
-            stalled: false,
-        }
-    }
-
-    /// True if the peer is neither dead nor banned.
-    pub(crate) fn is_alive(&self) -> bool {
-        self.dead.is_none() && !self.banned
-    }
-
-    pub(crate) fn is_stalled(&self) -> bool {
-        self.stalled
-    }
-
-    pub(crate) fn is_banned(&self) -> bool {
-        self.banned
-    }
-
-    pub(crate) fn ban(&mut self) {
-        self.banned = true;
-    }
-
-    pub(crate) fn is_met(&self) -> bool {
-        self.met
-    }
-
-    pub(crate) fn meet(&mut self) {
-        self.met = true;
-    }
-
-    /// True if the last connection to the peer has closed and there was no sign of life since.
-    pub(crate) fn is_down(&self) -> bool {
-        self.down.is_some()
-    }
-
-    pub(crate) fn disconnected(&mut self, now: Duration) {
-        self.down.get_or_insert(now);
-    }
-
-    /// Returns the time of the peer's latest sign of life.
-    pub(crate) fn heard_at(&self) -> Duration {
-        self.heard
-    }
-
-    /// Returns the time at which the peer was declared dead, or `None` if the peer is alive.
-    pub(crate) fn dead_since(&self) -> Option<Duration> {
-        self.dead
-    }
-
-    /// Returns the time at which the peer last made progress, or had nothing to do.
-    pub(crate) fn progress_at(&self) -> Duration {
-        self.progress
-    }
-
-    /// Records a sign of life from the peer.
-    pub(crate) fn heard(&mut self, now: Duration) {
-        self.heard = now;
-        self.down = None;
-        self.dead = None;
-    }
-}
 
 /// Failure detector used by one member to watch the others.
 #[derive(Clone, Debug)]
@@ -169,11 +72,7 @@ impl FailureDetector {
     /// was not their fault.
     pub(crate) fn excuse(&self, ctx: &mut Context, slept: Duration) {
         let now = ctx.now;
-        for Peer { liveness: peer, .. } in ctx.peers.values_mut() {
-            peer.heard = now.min(peer.heard + slept);
-            peer.progress = now.min(peer.progress + slept);
-            peer.down = peer.down.map(|since| now.min(since + slept));
-        }
+        ctx.peers.values_mut().for_each(|peer| peer.liveness.excuse(now, slept));
     }
 
     /// True if the author has been silent too long for this member to stay in the job.
@@ -183,8 +82,9 @@ impl FailureDetector {
             return ctx.now >= ctx.author_absent_since + silence;
         }
         let author = ctx.peers.get(&ctx.config.author_node);
-        author
-            .is_some_and(|Peer { liveness, .. }| ctx.now >= liveness.heard.max(self.born) + silence)
+        author.is_some_and(|Peer { liveness, .. }| {
+            ctx.now >= liveness.heard_at().max(self.born) + silence
+        })
     }
 
     /// Returns the peers that have died since the previous call. A closed connection counts after
@@ -192,13 +92,11 @@ impl FailureDetector {
     pub(crate) fn find_dead(&self, ctx: &Context, patience: Duration) -> Vec<NodeId> {
         let now = ctx.now;
         let dead = |(node, Peer { liveness: peer, .. }): &(&NodeId, &Peer)| {
-            let down = peer.down.is_some_and(|since| now >= since + patience);
             // A member of another group is heard of less often; a fellow was asked for a sign of
             // life.
             let fellow = ctx.is_fellow(node);
             let more = if fellow { Duration::ZERO } else { 2 * ctx.config.tuning.tell_gap };
-            let asked = fellow && now < peer.probed + patience;
-            peer.is_alive() && (down || (now >= peer.heard + peer.limit + more && !asked))
+            peer.is_overdue(now, patience, more, fellow)
         };
         ctx.peers.iter().filter(dead).map(|(node, _)| *node).collect()
     }
@@ -208,8 +106,8 @@ impl FailureDetector {
         let now = ctx.now;
         let mut met = false;
         if let Some(Peer { liveness, .. }) = ctx.peers.get_mut(&node) {
-            liveness.dead = Some(now);
-            met = liveness.met;
+            liveness.die(now);
+            met = liveness.is_met();
         }
         // A fellow known by hearsay only may have been dead for any time.
         if met && ctx.is_fellow(&node) {
@@ -229,7 +127,7 @@ impl FailureDetector {
     pub(crate) fn find_forgotten(&self, ctx: &Context) -> Vec<NodeId> {
         let author = ctx.config.author_node;
         let forgotten = |(node, peer): &(&NodeId, &Peer)| {
-            ctx.now >= peer.liveness.heard + STRANGER
+            ctx.now >= peer.liveness.heard_at() + STRANGER
                 && **node != author
                 && ctx.record_of(node).is_none()
         };
@@ -238,15 +136,13 @@ impl FailureDetector {
 
     /// Returns the silent members of the group to ask for a sign of life.
     pub(crate) fn find_silent(&self, ctx: &mut Context) -> Vec<NodeId> {
-        let silent = |(node, Peer { liveness: peer, .. }): &(&NodeId, &Peer)| {
-            let last = peer.heard.max(peer.probed);
-            let due = ctx.now >= last + PROBE_AFTER.min(peer.limit * 3 / 4);
-            peer.is_alive() && peer.down.is_none() && due && ctx.is_fellow(node)
+        let silent = |(node, peer): &(&NodeId, &Peer)| {
+            peer.liveness.needs_probe(ctx.now) && ctx.is_fellow(node)
         };
         let silent: Vec<NodeId> = ctx.peers.iter().filter(silent).map(|(node, _)| *node).collect();
         for node in &silent {
             if let Some(peer) = ctx.peers.get_mut(node) {
-                peer.liveness.probed = ctx.now;
+                peer.liveness.probe(ctx.now);
             }
         }
         silent
@@ -260,8 +156,8 @@ impl FailureDetector {
         let idle = open.difference(ctx.ledger.sealed()).is_empty();
         let now = ctx.now;
         if let Some(peer) = ctx.peers.get_mut(&owner).filter(|_| ran || idle) {
-            peer.liveness.progress = now;
-            peer.liveness.stalled = false;
+            peer.liveness.expect_progress(now);
+            peer.liveness.set_stalled(false);
             peer.inherited.clear();
         }
     }
@@ -276,7 +172,7 @@ impl FailureDetector {
         let Context { peers, ledger, directory, config, .. } = ctx;
         if own >= config.tuning.stall + 2 * Duration::from_micros(known(mine)) {
             // This member makes no progress itself, so it judges nobody: all workers may rest.
-            peers.values_mut().for_each(|peer| peer.liveness.progress = now);
+            peers.values_mut().for_each(|peer| peer.liveness.expect_progress(now));
             return false;
         }
         let typical = known(mine.max(own.as_micros() as u64));
@@ -292,15 +188,16 @@ impl FailureDetector {
             let chunk = u64::from(peer.load.chunk_micros).clamp(least, most);
             let limit = config.tuning.stall + 2 * Duration::from_micros(chunk);
             let liveness = &mut peer.liveness;
-            if liveness.stalled || !liveness.is_alive() || now < liveness.progress + limit {
+            if liveness.is_stalled() || !liveness.is_alive() || now < liveness.progress_at() + limit
+            {
                 continue;
             }
             let record = ledger.record(node).or_else(|| Some(&directory.records().get(node)?.body));
             if record.is_some_and(open) {
-                liveness.stalled = true;
+                liveness.set_stalled(true);
                 found = true;
             } else {
-                liveness.progress = now;
+                liveness.expect_progress(now);
             }
         }
         found

@@ -11,7 +11,8 @@ use std::time::Duration;
 use essaim_jobs::{NodeId, Signed};
 
 use crate::chunks::Chunks;
-use crate::context::{Context, FIRST_GROUP};
+use crate::context::Context;
+use crate::directory::FIRST_GROUP;
 use crate::intervals;
 use crate::ledger::Rejection;
 use crate::message::{Initials, MEMBERS, Message, Record, Seal, initials};

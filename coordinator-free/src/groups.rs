@@ -14,8 +14,10 @@ use essaim_jobs::NodeId;
 
 use crate::chunks::Chunks;
 use crate::config::GroupSize;
-use crate::contacts::{BELIEVED, Contacts, left_ms, left_of};
-use crate::context::{Context, FIRST_GROUP};
+use crate::contacts::Contacts;
+use crate::context::Context;
+use crate::directory::{BELIEVED, FIRST_GROUP};
+use crate::load::{left_ms, left_of};
 use crate::message::{CONTACTS, Contact, Message};
 
 /// Minimum and maximum interval between a member's contacts with other groups. The minimum is for

@@ -40,6 +40,7 @@ mod intervals;
 pub mod invitation;
 pub mod io;
 pub mod ledger;
+mod load;
 mod member;
 pub mod message;
 mod outbox;

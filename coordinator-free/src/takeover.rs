@@ -23,29 +23,6 @@ const SECOND_HEIR: Duration = Duration::from_secs(1);
 /// Number of chunks per block when chunks held by two members are divided between them.
 const BLOCK: u32 = 64;
 
-/// Chunks taken over from one dead or stalled peer. They may be anywhere by now.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Inherited {
-    chunks: ChunkSet,
-    at: Duration,
-}
-
-impl Inherited {
-    pub(crate) fn clear(&mut self) {
-        self.chunks = ChunkSet::new();
-    }
-
-    fn add(&mut self, now: Duration, chunks: &ChunkSet) {
-        self.chunks.union(chunks);
-        self.at = now;
-    }
-
-    /// Returns the chunks taken over from the peer if that was less than `age` ago.
-    fn within(&self, now: Duration, age: Duration) -> Option<&ChunkSet> {
-        Some(&self.chunks).filter(|_| now < self.at + age)
-    }
-}
-
 /// State for deciding which chunks of dead members to take over.
 #[derive(Clone, Debug)]
 pub(crate) struct Takeover {

@@ -11,9 +11,9 @@ use essaim_jobs::{ChunkSet, NodeId};
 
 use super::Member;
 use crate::intervals;
+use crate::load::{UNKNOWN_MICROS, rate};
 use crate::message::{Load, Message};
-use crate::peer::rate;
-use crate::work_stealing::{self, UNKNOWN_MICROS};
+use crate::work_stealing;
 
 /// Fraction of the author's queue handed out per round, written as a divisor (2 means one half).
 const ROUNDS: f64 = 2.0;

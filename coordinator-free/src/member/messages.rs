@@ -3,7 +3,7 @@
 use essaim_jobs::{ChunkSet, NodeId, Signed};
 
 use super::Member;
-use crate::context::FIRST_GROUP;
+use crate::directory::FIRST_GROUP;
 use crate::intervals;
 use crate::ledger::Rejection;
 use crate::message::{Ban, Close, Contact, Initials, Message, Record, Seal};

@@ -6,7 +6,8 @@ use essaim_jobs::{ChunkSet, NodeId};
 
 use super::Member;
 use crate::author::Author;
-use crate::context::{Context, FIRST_GROUP};
+use crate::context::Context;
+use crate::directory::FIRST_GROUP;
 use crate::io::Notice;
 use crate::message::{Contact, Message, Reason, Record};
 use crate::takeover;

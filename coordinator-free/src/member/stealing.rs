@@ -7,8 +7,8 @@ use super::Member;
 use crate::chunks::Grant;
 use crate::io::Output;
 use crate::ledger::Rejection;
+use crate::load::clamp;
 use crate::message::{Load, Message};
-use crate::peer::clamp;
 use crate::work_stealing;
 
 impl Member {

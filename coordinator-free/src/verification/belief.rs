@@ -4,12 +4,8 @@ use essaim_jobs::{ChunkIndex, NodeId};
 
 use super::ballot::Ballot;
 use super::credibility::PROVEN;
-use super::{Rule, Verification, members_here};
+use super::{FEW, Rule, Verification, members_here};
 use crate::context::Context;
-
-/// Number of reliable members up to which all members' results have equal weight. In a small job,
-/// it is half of the members; in a large job, a quarter of them.
-const FEW: usize = 8;
 
 impl Verification {
     /// Records that a result of the member `node` has passed a check.
@@ -130,6 +126,7 @@ impl Verification {
     }
 
     /// True if the results of all members have equal weight, because too few are proven reliable.
+    /// These are [`FEW`], but at most half of the members and at least a quarter of them.
     pub(super) fn is_early(&self, ctx: &Context) -> bool {
         // A liar that answers at once is proven first, and must not be alone among the proven.
         let members = members_here(ctx);

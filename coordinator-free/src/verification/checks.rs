@@ -6,14 +6,12 @@ use essaim_jobs::{ChunkIndex, NodeId};
 
 use super::ballot::{Ballot, Check};
 use super::credibility::{Credibility, PROVEN};
-use super::{DISPUTES, Rule, Step, Verification, members_here};
+use super::{DISPUTES, FEW, Rule, Step, Verification, members_here};
 use crate::context::Context;
 use crate::peer::Peer;
 
 /// Maximum number of result checks queued at the author's node, per thread.
 const OWN_CHECKS: usize = 2;
-/// Number of members up to which the author's node checks the first result of each one itself.
-const FEW: usize = 8;
 /// Probability that new members are considered for a check, once enough members are proven
 /// reliable.
 const NEWCOMERS: f64 = 0.02;

@@ -39,6 +39,9 @@ use level::Level;
 const QUORUM_NEEDED: u32 = 16;
 /// Maximum number of disputed results queued at the author's node, per thread.
 const DISPUTES: usize = 4;
+/// Number of members among which the keys of one liar have too much weight. Up to this number, the
+/// author's node checks the first result of each member itself, and prefers no proven member.
+const FEW: usize = 8;
 
 /// Rule for accepting members' results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

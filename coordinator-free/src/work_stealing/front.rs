@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use essaim_jobs::NodeId;
 
-use super::UNKNOWN_MICROS;
 use crate::chunks::Chunks;
 use crate::context::Context;
+use crate::load::{UNKNOWN_MICROS, rate};
 use crate::message::Load;
-use crate::peer::rate;
 
 /// Least running time of a share. It limits the rate of requests.
 const LEAST: Duration = Duration::from_millis(200);

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use essaim_jobs::NodeId;
 
-use super::{Asking, UNKNOWN_MICROS, WorkStealing};
+use super::{Asking, WorkStealing};
 use crate::chunks::Chunks;
 use crate::context::Context;
 use crate::groups::Groups;
 use crate::ledger::Rejection;
+use crate::load::UNKNOWN_MICROS;
 use crate::message::{Load, Message};
 
 /// Number of times that the pause after a refusal of the author doubles.

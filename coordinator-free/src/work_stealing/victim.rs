@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use essaim_jobs::{ChunkSet, NodeId};
 
-use super::{FASTER, UNKNOWN_MICROS, WorkStealing};
+use super::{FASTER, WorkStealing};
 use crate::chunks::{Chunks, Stragglers};
 use crate::context::Context;
 use crate::intervals;
+use crate::load::{UNKNOWN_MICROS, rate};
 use crate::message::{Load, MEMBERS};
-use crate::peer::{Peer, rate};
+use crate::peer::Peer;
 
 /// Multiple of the mean running time after which a running chunk counts as a straggler. Any idle
 /// member may then run a copy of it.

@@ -129,7 +129,7 @@ pub fn plants() -> Vec<Plant> {
             name: "dead-for-ever",
             what: "a member that was taken for dead stays dead, whatever it sends",
             edits: &[Edit {
-                file: "coordinator-free/src/failure_detector.rs",
+                file: "coordinator-free/src/peer/liveness.rs",
                 old: "self.down = None; self.dead = None;",
                 new: "self.down = None;",
             }],
@@ -139,9 +139,9 @@ pub fn plants() -> Vec<Plant> {
             name: "silence-is-life",
             what: "no member is ever found dead by its silence",
             edits: &[Edit {
-                file: "coordinator-free/src/failure_detector.rs",
-                old: "peer.is_alive() && (down || (now >= peer.heard + peer.limit + more && !asked))",
-                new: "{ let _ = (more, asked); peer.is_alive() && down }",
+                file: "coordinator-free/src/peer/liveness.rs",
+                old: "self.is_alive() && (down || (now >= self.heard + self.limit + more && !asked))",
+                new: "{ let _ = (more, asked); self.is_alive() && down }",
             }],
             sim: SIM,
         },
@@ -180,7 +180,7 @@ pub fn plants() -> Vec<Plant> {
             what: "a member that holds chunks and does not run them keeps them",
             edits: &[Edit {
                 file: "coordinator-free/src/failure_detector.rs",
-                old: "liveness.stalled = true; found = true;",
+                old: "liveness.set_stalled(true); found = true;",
                 new: "found = true;",
             }],
             sim: "--seeds 40 --with hog",

@@ -9,7 +9,7 @@ pub fn plants() -> Vec<Plant> {
             name: "flood-heard",
             what: "the rate of messages from a peer is not limited",
             edits: &[Edit {
-                file: "coordinator-free/src/peer.rs",
+                file: "coordinator-free/src/peer/mod.rs",
                 old: "let may = left >= 1.0;",
                 new: "let may = true;",
             }],
@@ -19,7 +19,7 @@ pub fn plants() -> Vec<Plant> {
             name: "digests-answered-at-once",
             what: "the rate of answers to digests is not limited",
             edits: &[Edit {
-                file: "coordinator-free/src/peer.rs",
+                file: "coordinator-free/src/peer/mod.rs",
                 old: "self.compared.is_some_and(|at| now < at + gap)",
                 new: "self.compared.is_some_and(|at| now < at)",
             }],

@@ -1,17 +1,16 @@
 //! State kept by this node about another member, such as its load and rate limits.
 
+mod inherited;
+mod liveness;
+mod requests;
+
 use std::time::Duration;
 
-use crate::failure_detector::Liveness;
+use crate::load::clamp;
 use crate::message::Load;
-use crate::takeover::Inherited;
-use crate::work_stealing::Requests;
-
-/// Maximum number of threads that a peer may report. Larger numbers are reduced to this one.
-const MAX_THREADS: u16 = 4_096;
-/// Maximum number of waiting or running chunks that a peer may report. Larger numbers are reduced
-/// to this one.
-const MAX_CHUNKS: u32 = 1 << 28;
+use inherited::Inherited;
+use liveness::Liveness;
+use requests::Requests;
 
 /// Maximum average number of messages per second that a peer may send. A member that runs trivial
 /// chunks on a LAN stays far below.
@@ -113,23 +112,4 @@ impl Peer {
         let run = elapsed * u128::from(threads) / u128::from(chunk_micros);
         queued.saturating_sub(u32::try_from(run).unwrap_or(u32::MAX)).max(blocked)
     }
-}
-
-/// Clamps a reported workload to plausible values.
-pub(crate) fn clamp(load: Load) -> Load {
-    let queued = load.queued.min(MAX_CHUNKS);
-    Load {
-        threads: load.threads.min(MAX_THREADS),
-        chunk_micros: load.chunk_micros,
-        queued,
-        running: load.running.min(MAX_CHUNKS),
-        blocked: load.blocked.min(queued),
-    }
-}
-
-/// Returns the estimated number of chunks that a member can run per second. `assumed_micros` is the
-/// time of a chunk if the member does not know it yet.
-pub(crate) fn rate(load: &Load, assumed_micros: u32) -> f64 {
-    let micros = if load.chunk_micros == 0 { assumed_micros.max(1) } else { load.chunk_micros };
-    f64::from(load.threads) * 1e6 / f64::from(micros)
 }

@@ -1,0 +1,28 @@
+//! Chunks that this member has taken over from one peer.
+
+use std::time::Duration;
+
+use essaim_jobs::ChunkSet;
+
+/// Chunks taken over from one dead or stalled peer. They may be anywhere by now.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Inherited {
+    chunks: ChunkSet,
+    at: Duration,
+}
+
+impl Inherited {
+    pub(crate) fn clear(&mut self) {
+        self.chunks = ChunkSet::new();
+    }
+
+    pub(crate) fn add(&mut self, now: Duration, chunks: &ChunkSet) {
+        self.chunks.union(chunks);
+        self.at = now;
+    }
+
+    /// Returns the chunks taken over from the peer if that was less than `age` ago.
+    pub(crate) fn within(&self, now: Duration, age: Duration) -> Option<&ChunkSet> {
+        Some(&self.chunks).filter(|_| now < self.at + age)
+    }
+}
