@@ -8,7 +8,7 @@ use essaim_worker::process::ProcessConfig;
 use essaim_worker::{EngineError, Sandbox};
 use libp2p::Multiaddr;
 
-use super::Terms;
+use super::lending::governor::Terms;
 use crate::net::{Internet, MachineName, NetError, PeerAddr, SharedFiles, SwarmName};
 use crate::sandbox::{self, Protection};
 use crate::store::{Blobs, Home, HomeError, StoreError};

@@ -12,21 +12,22 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use tokio::time::Instant;
 
-use super::assets::Assets;
-use super::bottleneck::{Bottleneck, Usage};
-use super::collecting::CollectingPlaces;
-use super::diagnosis::Evidence;
-use super::fold::Segment;
-use super::handover::{Answer, Handed};
-use super::postponed::Postponed;
-use super::prefetch::Prefetch;
-use super::reputation::Observations;
-use super::safekeeping::Safekeeping;
-use super::source::{Holders, LARGE_BYTES};
-use super::weights::Place;
+use super::authoring::collecting::CollectingPlaces;
+use super::authoring::handover::{Answer, Handed};
+use super::authoring::job_handle::{End, Progress};
+use super::authoring::reputation::Observations;
+use super::lending::safekeeping::{Current, Safekeeping, Save};
+use super::lending::weights::Place;
+use super::observing::bottleneck::{Bottleneck, Usage};
+use super::observing::diagnosis::Evidence;
+use super::observing::snapshot::Traffic;
+use super::observing::work_done::WorkDone;
+use super::running::assets::Assets;
+use super::running::postponed::Postponed;
+use super::running::prefetch::Prefetch;
+use super::running::source::{Holders, LARGE_BYTES};
+use super::segment::Segment;
 use super::wire::{AuthorLocation, VerifiedAnnouncement};
-use super::work_done::WorkDone;
-use super::{End, Progress, Traffic};
 use crate::blob::Pieces;
 use crate::machine::all_cpus;
 use crate::store::{CachedBlob, Inputs, KeptResult, KeptRun, Outputs};
@@ -129,6 +130,20 @@ impl JobState {
         if let Some(keeping) = &mut self.safekeeping {
             keeping.add(KeptResult { chunk, leaf: leaf.clone(), run });
         }
+    }
+
+    /// Returns the changes that are to be written to the disk now; see [`Save::due`].
+    pub fn due_save(&mut self, is_last: bool) -> Option<Save> {
+        let current = Current {
+            ledger: self.member.ledger(),
+            location: &self.location,
+            announcement: self.announcement.as_ref(),
+            is_absent: self.is_author_absent(),
+            author_heard: self.author_heard,
+            program: self.manifest.program,
+            held: &self.held,
+        };
+        Save::due(self.safekeeping.as_mut()?, &current, is_last)
     }
 
     /// True if the author of the job is absent.

@@ -4,72 +4,54 @@
 //! [`Node::start`] starts a node, whose event loop does everything from then on. A
 //! node lends its cores to all jobs of the swarm, or only to its own ([`Whose`]); [`Node::submit`]
 //! opens a job.
+//!
+//! Each folder uses only those below it in this table:
+//!
+//! | folder | job |
+//! | --- | --- |
+//! | `submitting` | creates, finds and continues the jobs of this node's user |
+//! | `event_loop` | passes events to the jobs' state machines, and carries out their actions |
+//! | `authoring`, `lending` | the author's side of a job, and the side of a node that works for others |
+//! | `observing`, `running` | describes the node and its jobs; feeds the worker pool, and stores its outputs |
 
-mod admission;
-mod assets;
-mod bottleneck;
-mod budget;
-mod chunk_label;
-mod collecting;
+mod authoring;
 mod config;
-mod cpu_limits;
-mod diagnosis;
 mod event_loop;
 mod failure;
-mod fold;
 mod gossip;
-mod governor;
-mod handover;
-mod hours;
 mod job;
-mod job_handle;
-mod load;
-mod opening;
-mod outcome;
-mod own_nodes;
-mod owners;
-mod postponed;
-mod power;
-mod prefetch;
-mod remote_jobs;
-mod reports;
-mod reputation;
-mod safekeeping;
-mod snapshot;
-mod source;
-mod standby;
-mod status;
-mod submission;
-mod survey;
-mod text_position;
-mod weights;
+mod lending;
+mod observing;
+mod running;
+mod segment;
+mod submitting;
 pub mod wire;
-mod work_done;
 
-pub use admission::{Admission, JOBS_PER_AUTHOR};
-pub use assets::{mounted, spec};
-pub use bottleneck::{Bottleneck, Limit};
-pub use chunk_label::{ChunkLabel, ChunkLabels};
+pub use authoring::fold::{FRAME_BYTES, Fold, Frames, Lost, Ordered};
+pub use authoring::handover::Handed;
+pub use authoring::job_handle::{End, Job, OpenJob, Progress};
+pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
+pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
+pub use authoring::survey::{SurveyPurpose, SurveyedJob, survey};
 pub use config::{Config, StartError};
-pub use diagnosis::{Cause, Finding};
 pub use failure::NodeFailure;
-pub use fold::{FRAME_BYTES, Fold, Frames, Lost, Ordered, Segment};
-pub use governor::{LendingLimit, Terms, When, Whose};
-pub use handover::Handed;
-pub use hours::{HourRange, Hours, HoursError};
-pub use job_handle::{End, Job, OpenJob, Progress, Traffic};
-pub(crate) use opening::NOTICES;
-pub use opening::saved_progress;
-pub use outcome::{JobOutcome, outcomes, record_fold};
-pub use own_nodes::{StartedNode, runs_here, started_here};
-pub use power::on_battery;
-pub use reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
-pub use snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot};
-pub use standby::StandbyNotice;
-pub use status::{JobStatus, Status};
-pub use submission::{Submission, SubmitError};
-pub use survey::{SurveyPurpose, SurveyedJob, survey};
-pub use text_position::TextPosition;
+pub use lending::admission::{Admission, JOBS_PER_AUTHOR};
+pub use lending::governor::{Terms, When, Whose};
+pub use lending::hours::{HourRange, Hours, HoursError};
+pub use lending::power::on_battery;
+pub use observing::bottleneck::{Bottleneck, Limit};
+pub use observing::chunk_label::{ChunkLabel, ChunkLabels};
+pub use observing::diagnosis::{Cause, Finding};
+pub use observing::outcome::{JobOutcome, outcomes, record_fold};
+pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
+pub use observing::standby::StandbyNotice;
+pub use observing::status::{JobStatus, LendingLimit, Status};
+pub use observing::text_position::TextPosition;
+pub use running::assets::spec;
+pub use segment::Segment;
+pub use submitting::opening::{mounted, saved_progress};
+pub use submitting::submission::{Submission, SubmitError};
+pub(crate) use submitting::opening::NOTICES;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -88,11 +70,11 @@ use crate::store::{BlobCache, Blobs, Home, SavedJob, StoreError};
 use crate::{machine, net};
 pub use coordinator_free::Checks;
 pub use coordinator_free::message::Reason;
+use authoring::own_nodes::OwnNodes;
 use event_loop::{Command, EventLoop, Parts};
 use failure::Alarm;
 use gossip::GossipFilter;
-use governor::OwnerRequest;
-use own_nodes::OwnNodes;
+use lending::governor::OwnerRequest;
 use wire::Ownership;
 
 /// Maximum number of queued commands to the event loop.

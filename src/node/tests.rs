@@ -9,7 +9,7 @@ use essaim_worker::{Engine, EngineConfig, Sandbox, Workers};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use super::prefetch::{InputBudgets, Prefetch, PrefetchConfig};
+use super::running::prefetch::{InputBudgets, Prefetch, PrefetchConfig};
 use super::*;
 use crate::sandbox;
 use crate::store::tests::result_cache::manifest;

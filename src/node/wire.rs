@@ -9,12 +9,10 @@ use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{
-    AuthorId, BlobRef, JobId, Manifest, ManifestError, NodeId, Signable, Signed, Verified,
-    WireError, decode, encode,
+    AuthorId, BlobRef, JobId, JobOptions, Manifest, ManifestError, NodeId, Signable, Signed,
+    Verified, WireError, decode, encode,
 };
 use serde::{Deserialize, Serialize};
-
-use super::admission::keep_time;
 
 /// Maximum number of network addresses in one job announcement.
 pub const ADDRESSES: usize = 16;
@@ -30,7 +28,7 @@ pub const KEPT: usize = 1_024;
 pub const REASON_BYTES: usize = 32;
 /// Maximum length of the explanation for declining a job, in bytes.
 pub const STANDBY_MESSAGE_BYTES: usize = 1_024;
-/// Maximum number of members whose addresses one message contains.
+/// Maximum number of a job's members that one message, or one file of the job, names.
 pub const FELLOWS: usize = 64;
 /// Maximum number of network addresses of one member in a message.
 pub const FELLOW_ADDRESSES: usize = 8;
@@ -43,6 +41,9 @@ pub const ANNOUNCEMENT_BYTES: usize =
 /// Time for which an announcement stays valid after its end, because the clocks of two machines may
 /// differ.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(24 * 3_600);
+/// Minimum time that a node keeps a job while its author is absent. A broken connection is often
+/// restored.
+const LEAST_KEPT: Duration = Duration::from_secs(60);
 /// Maximum size of a direct message between two nodes, in bytes.
 const DIRECT_BYTES: usize = MESSAGE_BYTES + ANNOUNCEMENT_BYTES;
 
@@ -335,6 +336,12 @@ impl Direct {
         let announcement = message.strip_prefix(&[0])?;
         other_version(announcement)
     }
+}
+
+/// Returns the time for which nodes without a limit of their own keep a job while its author is
+/// absent.
+pub(crate) fn keep_time(options: &JobOptions) -> Duration {
+    Duration::from_secs(options.keep_seconds.into()).max(LEAST_KEPT)
 }
 
 #[cfg(test)]

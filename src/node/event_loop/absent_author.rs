@@ -13,10 +13,10 @@ use tracing::info;
 
 use super::EventLoop;
 use super::background::TaskEvent;
-use crate::node::handover::{self, Answer, Handed, Handover};
+use crate::node::authoring::handover::{self, Answer, Handed, Handover};
 use crate::node::job::JobState;
-use crate::node::safekeeping::Promise;
-use crate::node::source::Source;
+use crate::node::lending::safekeeping::Promise;
+use crate::node::running::source::Source;
 use crate::node::wire::{BUNDLES, Direct, VerifiedAnnouncement};
 
 /// Maximum number of queued answers from the peers taking over a job.

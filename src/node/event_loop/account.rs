@@ -7,9 +7,9 @@ use std::time::Duration;
 use essaim_jobs::{AuthorId, NodeId, Signed};
 
 use super::EventLoop;
+use crate::node::authoring::own_nodes::network_of;
 use crate::node::job::JobState;
-use crate::node::own_nodes::network_of;
-use crate::node::weights::{Place, claims, givers, loads, weights};
+use crate::node::lending::weights::{Place, claims, givers, loads, weights};
 use crate::node::wire::{Direct, Ownership};
 use crate::node::write_to_disk;
 

@@ -15,10 +15,9 @@ use tracing::{debug, warn};
 use super::job_table::{JobTable, MAX_JOBS};
 use super::local::LocalNode;
 use crate::net::{self, Topic};
-use crate::node::admission::keep_time;
 use crate::node::job::{ABSENT_AFTER, JobState};
 use crate::node::since_1970;
-use crate::node::wire::{ADDRESSES, Announcement, AuthorLocation, Direct};
+use crate::node::wire::{ADDRESSES, Announcement, AuthorLocation, Direct, keep_time};
 
 /// Maximum number of connected peers that receive a new job's announcement directly.
 const DIRECT_ANNOUNCEMENTS: usize = 64;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, NodeId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::node::assets::Assets;
+use crate::node::authoring::handover::Handed;
 use crate::node::failure::{Alarm, NodeFailure};
-use crate::node::handover::Handed;
-use crate::node::prefetch::{InputBudgets, LostInput};
-use crate::node::safekeeping::{Promise, Saved};
-use crate::node::source::Lack;
+use crate::node::lending::safekeeping::{Promise, Saved};
+use crate::node::running::assets::Assets;
+use crate::node::running::prefetch::{InputBudgets, LostInput};
+use crate::node::running::source::Lack;
 use crate::node::wire::VerifiedAnnouncement;
 use crate::store::WriteResult as Stored;
 

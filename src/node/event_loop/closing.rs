@@ -17,13 +17,13 @@ use tracing::info;
 use super::EventLoop;
 use super::saving::delete;
 use crate::net::Topic;
-use crate::node::admission::keep_time;
-use crate::node::assets::program_of;
+use crate::node::authoring::job_handle::End;
 use crate::node::job::{AuthorSide, JobState};
-use crate::node::outcome::{self, LocalEnd};
-use crate::node::prefetch::ticket;
-use crate::node::wire::{Direct, VerifiedAnnouncement};
-use crate::node::{End, write_to_disk};
+use crate::node::observing::outcome::{self, LocalEnd};
+use crate::node::running::assets::program_of;
+use crate::node::running::prefetch::ticket;
+use crate::node::wire::{Direct, VerifiedAnnouncement, keep_time};
+use crate::node::write_to_disk;
 use crate::store::{CLOSED_KEPT, Reputation};
 
 /// Maximum number of confirmations counted for one cancelled job.

@@ -9,10 +9,13 @@ use essaim_jobs::{JobId, NodeId, Signed};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::EventLoop;
-use crate::node::diagnosis::Finding;
+use crate::node::authoring::job_handle::OpenJob;
 use crate::node::job::OwnJob;
+use crate::node::observing::bottleneck::Bottleneck;
+use crate::node::observing::diagnosis::Finding;
+use crate::node::observing::snapshot::Snapshot;
+use crate::node::segment::Segment;
 use crate::node::wire::VerifiedAnnouncement;
-use crate::node::{Bottleneck, OpenJob, Segment, Snapshot};
 
 /// Command to the event loop of a node.
 pub enum Command {

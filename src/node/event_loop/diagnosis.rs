@@ -10,13 +10,15 @@ use tracing::info;
 
 use super::EventLoop;
 use crate::net::PeerInfo;
-use crate::node::assets::program_of;
-use crate::node::diagnosis::{Cause, Diagnosis, Finding};
-use crate::node::governor::{LendingLimit, Lent};
 use crate::node::job::JobState;
-use crate::node::source::Lack;
-use crate::node::standby::{self, StandbyNotice};
-use crate::node::{Bottleneck, Segment};
+use crate::node::lending::governor::Lent;
+use crate::node::observing::bottleneck::Bottleneck;
+use crate::node::observing::diagnosis::{Cause, Diagnosis, Finding};
+use crate::node::observing::standby::{self, StandbyNotice};
+use crate::node::observing::status::LendingLimit;
+use crate::node::running::assets::program_of;
+use crate::node::running::source::Lack;
+use crate::node::segment::Segment;
 
 /// Time after which a node tells an author that it is still preparing its work on a job. Most
 /// programs are compiled sooner.

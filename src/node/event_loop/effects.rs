@@ -20,9 +20,9 @@ use super::EventLoop;
 use super::background::TaskEvent;
 use crate::blob::Blob;
 use crate::net::{SLOWEST, Topic};
-use crate::node::handover;
-use crate::node::prefetch::ticket;
-use crate::node::source::{Lack, Source};
+use crate::node::authoring::handover;
+use crate::node::running::prefetch::ticket;
+use crate::node::running::source::{Lack, Source};
 use crate::node::wire::Direct;
 use crate::store::{Output as Collected, Written};
 

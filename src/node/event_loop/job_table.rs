@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 use super::room::{Expected, Open, to_drop, to_give_up};
 use crate::node::job::{AuthorSide, JobState};
+use crate::node::lending::weights::Place;
+use crate::node::running::source::Holders;
 use crate::node::since_1970;
-use crate::node::source::Holders;
-use crate::node::weights::Place;
 use crate::node::wire::CLOCK_TOLERANCE;
 use crate::store::{CLOSED_KEPT, ClosedJob};
 

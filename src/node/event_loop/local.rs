@@ -12,8 +12,8 @@ use tracing::debug;
 
 use crate::machine::Memory;
 use crate::net::{self, Advert, Topic};
-use crate::node::admission::Admission;
 use crate::node::failure::Alarm;
+use crate::node::lending::admission::Admission;
 use crate::node::wire::{Direct, Ownership};
 use crate::store::{Account, Blobs, Store};
 

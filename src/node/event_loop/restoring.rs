@@ -20,12 +20,12 @@ use tracing::{info, warn};
 use super::EventLoop;
 use super::saving::delete;
 use crate::blob::Pieces;
-use crate::node::assets::Assets;
+use crate::node::authoring::survey::record_request;
 use crate::node::job::JobState;
-use crate::node::safekeeping::Header;
+use crate::node::lending::safekeeping::Header;
+use crate::node::running::assets::Assets;
+use crate::node::running::source::{Holders, LARGE_BYTES, Source};
 use crate::node::since_1970;
-use crate::node::source::{Holders, LARGE_BYTES, Source};
-use crate::node::survey::record_request;
 use crate::node::wire::VerifiedAnnouncement;
 use crate::store::{BlobCache, CachedBlob, CompleteBlob, KeptJob, KeptResult};
 

@@ -15,7 +15,7 @@ const JOINING_FOR: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy)]
 pub(super) struct Open {
     pub(super) job: JobId,
-    /// Load of the author, as returned by [`loads`](crate::node::weights::loads).
+    /// Load of the author, as returned by [`loads`](crate::node::lending::weights::loads).
     pub(super) load: u64,
     pub(super) is_author_absent: bool,
     /// True if this node keeps results or files for the absent author.
@@ -27,7 +27,7 @@ pub(super) struct Open {
 /// Job of another person whose files are being fetched.
 pub(super) struct Expected {
     pub(super) job: JobId,
-    /// Load of the author, as returned by [`loads`](crate::node::weights::loads).
+    /// Load of the author, as returned by [`loads`](crate::node::lending::weights::loads).
     pub(super) load: u64,
     /// True if this node has stored data for the author.
     pub(super) has_begun: bool,
@@ -65,7 +65,7 @@ mod tests {
     use essaim_jobs::{AuthorId, NodeId};
 
     use super::*;
-    use crate::node::weights::{Place, claims, loads};
+    use crate::node::lending::weights::{Place, claims, loads};
 
     /// Number of jobs for which there is place.
     const JOBS: u8 = 64;

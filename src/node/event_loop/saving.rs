@@ -13,7 +13,8 @@ use super::EventLoop;
 use super::background::TaskEvent;
 use super::status::printable;
 use crate::node::job::JobState;
-use crate::node::safekeeping::{FELLOWS, Promise, Save, Saved};
+use crate::node::lending::safekeeping::{Promise, Saved};
+use crate::node::wire::FELLOWS;
 use crate::node::write_to_disk;
 use crate::store::{KeptJob, write_keepers};
 
@@ -29,7 +30,7 @@ impl EventLoop {
 
     fn save(&mut self, job: JobId) {
         let Some(state) = self.jobs.get_mut(&job) else { return };
-        let Some(save) = Save::due(state, false) else { return };
+        let Some(save) = state.due_save(false) else { return };
         let number = state.number;
         let (blobs, engine) = (Arc::clone(&self.node.blobs), self.node.engine_tag.clone());
         self.tasks.spawn_event(async move {
@@ -77,7 +78,7 @@ impl EventLoop {
 
     /// Saves a job for the next run of this node, and waits for the disk.
     pub(super) async fn save_finally(&self, state: &mut JobState) {
-        let Some(save) = Save::due(state, true) else { return };
+        let Some(save) = state.due_save(true) else { return };
         let (blobs, engine) = (Arc::clone(&self.node.blobs), self.node.engine_tag.clone());
         let write = move || save.write(&blobs, &engine).error.map_or(Ok(()), Err);
         write_to_disk("a job of an absent author was not saved", write).await;

@@ -7,9 +7,9 @@ use essaim_jobs::{NodeId, Role, bounds};
 
 use super::EventLoop;
 use super::status::printable;
-use crate::node::OpenJob;
+use crate::node::authoring::job_handle::OpenJob;
 use crate::node::job::JobState;
-use crate::node::snapshot::{
+use crate::node::observing::snapshot::{
     CELLS, CellSnapshot, DELAY_BYTES, JobSnapshot, LEAST_CELLS, LEAST_MEMBERS, MEMBERS,
     MemberSnapshot, Snapshot,
 };

@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use super::job_table::JobTable;
 use super::local::LocalNode;
-use crate::node::governor::Lent;
 use crate::node::job::JobState;
-use crate::node::reports::ProgressGauges;
-use crate::node::source::Holders;
-use crate::node::standby::{SentNotices, StandbyNotice};
-use crate::node::{JobStatus, Status};
+use crate::node::lending::governor::Lent;
+use crate::node::observing::standby::{SentNotices, StandbyNotice};
+use crate::node::observing::status::{JobStatus, Status};
+use crate::node::running::reports::ProgressGauges;
+use crate::node::running::source::Holders;
 
 /// Error message if this node's announcements on the DHT fail.
 const UNANNOUNCED: &str = "cannot announce this node to the swarm: new peers may not find it";

@@ -305,7 +305,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
     use super::*;
-    use crate::node::prefetch::ticket;
+    use crate::node::running::prefetch::ticket;
     use crate::store::BlobCache;
 
     #[test]

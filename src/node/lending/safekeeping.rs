@@ -9,19 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use coordinator_free::Ledger;
 use coordinator_free::message::{Ban, Seal};
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkSet, Diagnostic, JobId, Leaf, NodeId, Signed, encode};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::job::JobState;
-use super::since_1970;
-use super::wire::{Announcement, Direct};
 use crate::blob::Blob;
+use crate::node::since_1970;
+use crate::node::wire::{Announcement, AuthorLocation, Direct, FELLOWS, VerifiedAnnouncement};
 use crate::store::{Blobs, CachedBlob, KeptJob, KeptResult};
 
-/// Maximum number of other members that a node remembers for the time after a restart.
-pub const FELLOWS: usize = 64;
 /// Maximum number of answers per job that wait for the disk. Further requests get no answer.
 const WAITING: usize = 512;
 /// Pause after a failed attempt to save a job.
@@ -160,6 +158,18 @@ impl Safekeeping {
     }
 }
 
+/// Present state of a job, from which a [`Save`] takes what is new.
+pub struct Current<'a> {
+    pub ledger: &'a Ledger,
+    pub location: &'a AuthorLocation,
+    pub announcement: Option<&'a VerifiedAnnouncement>,
+    pub is_absent: bool,
+    pub author_heard: Instant,
+    pub program: BlobRef,
+    /// Large program and data files in the cache.
+    pub held: &'a [Arc<CachedBlob>],
+}
+
 /// Changes to the files of a job, which a background task writes.
 pub struct Save {
     files: Arc<KeptJob>,
@@ -188,9 +198,8 @@ pub struct Saved {
 impl Save {
     /// Returns the changes that are to be written for a job now, if there are any. If `is_last`, the
     /// node is about to stop, and waits neither for an earlier save nor after an error.
-    pub fn due(state: &mut JobState, is_last: bool) -> Option<Save> {
-        let is_absent = state.is_author_absent();
-        let (keeping, ledger) = (state.safekeeping.as_mut()?, state.member.ledger());
+    pub fn due(keeping: &mut Safekeeping, state: &Current, is_last: bool) -> Option<Save> {
+        let Current { ledger, is_absent, .. } = *state;
         let has_promises = keeping.has_promises();
         let rests = keeping.failed_at.is_some_and(|at| at.elapsed() < RETRY_AFTER) && !has_promises;
         if (keeping.is_saving || rests) && !is_last {
@@ -211,7 +220,7 @@ impl Save {
             if keeping.saved != Some(version) {
                 let heard = since_1970().saturating_sub(state.author_heard.elapsed());
                 let described = Header {
-                    announcement: state.announcement.clone()?.into(),
+                    announcement: state.announcement?.clone().into(),
                     heard_ms: heard.as_millis() as u64,
                     seals: ledger.seals().to_vec(),
                     bans: ledger.bans().values().cloned().collect(),
@@ -232,8 +241,8 @@ impl Save {
             files: Arc::clone(&keeping.files),
             sealed: sealed.clone(),
             header,
-            program: program.map(|bytes| (state.manifest.program, bytes.clone())),
-            cached: if is_first { state.held.clone() } else { Vec::new() },
+            program: program.map(|bytes| (state.program, bytes.clone())),
+            cached: if is_first { state.held.to_vec() } else { Vec::new() },
             results,
             promises: std::mem::take(&mut keeping.promises),
         })

@@ -8,10 +8,11 @@ use essaim_jobs::{AuthorId, JobId, Keypair, Signed};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
-use super::event_loop::Command;
-use super::handover;
-use super::wire::VerifiedAnnouncement;
-use super::{Node, SubmitError};
+use super::submission::SubmitError;
+use crate::node::Node;
+use crate::node::authoring::handover;
+use crate::node::event_loop::Command;
+use crate::node::wire::VerifiedAnnouncement;
 use crate::store::{Draft, JobRow, SavedJob, StoreError};
 
 /// Maximum time to wait for the announcement of a job.

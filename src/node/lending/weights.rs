@@ -23,7 +23,7 @@ const LOAD: u64 = 1 << 40;
 /// Place of an author's node. Places are compared only to find those that are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// Number of the network, as returned by [`network_of`](super::own_nodes::network_of).
+    /// Number of the network, as returned by [`network_of`](crate::node::authoring::own_nodes::network_of).
     pub network: u64,
     /// Identifier of the node.
     pub node: NodeId,

@@ -5,20 +5,23 @@ use std::time::Duration;
 
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::manifest::VERSION;
-use essaim_jobs::{AuthorId, Keypair, Limits, Manifest, Role, Signed, ability, encode};
-use essaim_worker::{Input, Stretch};
+use essaim_jobs::{AuthorId, Keypair, Limits, Manifest, Mount, Role, Signed, ability, encode};
+use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use super::assets::{Assets, mounted};
-use super::event_loop::Command;
-use super::job::OwnJob;
-use super::reputation::{credible, distrusted};
-use super::source::{Holders, Source};
-use super::{Job, Node, Progress, Submission, SubmitError, since_1970};
+use super::submission::{Submission, SubmitError};
+use crate::blob::Blob;
 use crate::net;
-use crate::store::{CacheKey, Code, Draft, JobRow, SavedJob, StoreError};
+use crate::node::authoring::job_handle::{Job, Progress};
+use crate::node::authoring::reputation::{credible, distrusted};
+use crate::node::event_loop::Command;
+use crate::node::job::OwnJob;
+use crate::node::running::assets::Assets;
+use crate::node::running::source::{Holders, Source};
+use crate::node::{Node, since_1970};
+use crate::store::{CacheKey, Code, Draft, Inputs, JobRow, SavedJob, StoreError};
 
 /// Maximum number of queued notices to the user about one job.
 pub(crate) const NOTICES: usize = 1_024;
@@ -288,4 +291,29 @@ pub fn saved_progress(saved: &SavedJob) -> Result<Progress, StoreError> {
 /// engines of this node's kind.
 fn cache_key(manifest: &Manifest) -> CacheKey {
     CacheKey::of(manifest, &essaim_worker::kind(&essaim_worker::tag(), manifest.options.strict))
+}
+
+/// Opens the data files of a job submitted by this node's user. The files are read at their
+/// original paths. If `checked`, compares the files with the hashes in the manifest.
+///
+/// # Errors
+/// Returns [`SubmitError::Changed`] if a file is missing or has changed, [`SubmitError::Store`] if
+/// it cannot be opened.
+pub fn mounted(
+    inputs: &Inputs,
+    manifest: &Manifest,
+    checked: bool,
+) -> Result<Arc<[DataFile]>, SubmitError> {
+    let mount = |Mount { name, blob }: &Mount| {
+        let changed = || SubmitError::Changed(name.as_str().to_owned());
+        let Some(found) = inputs.find(&blob.id) else { return Err(changed()) };
+        let Blob::File { file, .. } = &found else { return Err(changed()) };
+        if checked && found.name().ok() != Some(*blob) {
+            return Err(changed());
+        }
+        let file = DataFile::of(name.as_str().to_owned(), Arc::clone(file));
+        // If the file has grown since the submission, programs do not see the new part.
+        Ok(DataFile { len: blob.len, ..file.map_err(StoreError::from)? })
+    };
+    manifest.data.iter().map(mount).collect()
 }

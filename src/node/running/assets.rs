@@ -4,13 +4,12 @@ use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_jobs::{Manifest, Mount, bounds};
+use essaim_jobs::{Manifest, bounds};
 use essaim_worker::{Author, DataFile, Input, JobSpec, Mode, PROGRAM_BYTES, ProgramId, Stretch};
 
-use super::SubmitError;
 use super::source::{Lack, Source};
 use crate::blob::Blob;
-use crate::store::{CachedBlob, Inputs, StoreError};
+use crate::store::CachedBlob;
 
 /// Program and data files of one job.
 #[derive(Clone, Debug)]
@@ -70,31 +69,6 @@ impl Assets {
         };
         Ok(Assets { program, data: data.into(), held })
     }
-}
-
-/// Opens the data files of a job submitted by this node's user. The files are read at their
-/// original paths. If `checked`, compares the files with the hashes in the manifest.
-///
-/// # Errors
-/// Returns [`SubmitError::Changed`] if a file is missing or has changed, [`SubmitError::Store`] if
-/// it cannot be opened.
-pub fn mounted(
-    inputs: &Inputs,
-    manifest: &Manifest,
-    checked: bool,
-) -> Result<Arc<[DataFile]>, SubmitError> {
-    let mount = |Mount { name, blob }: &Mount| {
-        let changed = || SubmitError::Changed(name.as_str().to_owned());
-        let Some(found) = inputs.find(&blob.id) else { return Err(changed()) };
-        let Blob::File { file, .. } = &found else { return Err(changed()) };
-        if checked && found.name().ok() != Some(*blob) {
-            return Err(changed());
-        }
-        let file = DataFile::of(name.as_str().to_owned(), Arc::clone(file));
-        // If the file has grown since the submission, programs do not see the new part.
-        Ok(DataFile { len: blob.len, ..file.map_err(StoreError::from)? })
-    };
-    manifest.data.iter().map(mount).collect()
 }
 
 /// Returns the identifier of a job's program in the worker pool.

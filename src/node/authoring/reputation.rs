@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use essaim_jobs::NodeId;
 
-use super::since_1970;
+use crate::node::since_1970;
 use crate::store::{Home, Reputation, StoreError};
 
 /// Number of passed checks needed per wrong result for a good reputation.
@@ -60,7 +60,7 @@ pub fn set_own(home: &Home, node: NodeId, is_own: bool) -> Result<(), StoreError
 
 /// Returns the nodes whose results passed checks in earlier jobs, with the number of passed checks.
 /// Nodes that also erred too often are left out.
-pub(super) fn credible(home: &Home) -> Result<Vec<(NodeId, u32)>, StoreError> {
+pub(crate) fn credible(home: &Home) -> Result<Vec<(NodeId, u32)>, StoreError> {
     let known = reputations(home)?;
     let is_good = |peer: &&PeerReputation| {
         peer.distrusted_for.is_none() && peer.repute.agreed > GOOD * peer.repute.outvoted
@@ -85,7 +85,7 @@ fn judge(peers: Vec<(NodeId, Reputation)>, now: Duration) -> Vec<PeerReputation>
 }
 
 /// Returns the nodes that are banned from new jobs. Those banned last come first.
-pub(super) fn distrusted(home: &Home) -> Result<Vec<NodeId>, StoreError> {
+pub(crate) fn distrusted(home: &Home) -> Result<Vec<NodeId>, StoreError> {
     let known = reputations(home)?;
     Ok(known.iter().filter(|peer| peer.distrusted_for.is_some()).map(|peer| peer.node).collect())
 }

@@ -12,16 +12,15 @@ use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use essaim_worker::Workers;
-use serde::{Deserialize, Serialize};
 use sysinfo::MINIMUM_CPU_UPDATE_INTERVAL;
 use tokio::sync::watch;
-use utoipa::ToSchema;
 
 use super::admission::Admission;
-use super::failure::Watch;
 use super::hours::{Hours, Moment};
 use super::load::LoadMeter;
 use super::power::Power;
+use crate::node::failure::Watch;
+use crate::node::observing::status::LendingLimit;
 
 /// Interval between measurements of the machine's load and power supply, if only idle cores are
 /// lent. The number of cores follows within two measurements.
@@ -85,7 +84,7 @@ pub struct Terms {
 
 impl Terms {
     /// True if the node runs other people's programs.
-    pub(super) fn lends_to_others(&self) -> bool {
+    pub(crate) fn lends_to_others(&self) -> bool {
         self.cpus > 0 && self.whose == Whose::Anyones
     }
 
@@ -96,20 +95,6 @@ impl Terms {
         let admission = Admission::default();
         Terms { whose, cpus, memory_bytes, when, hours, on_battery: true, nice: 19, admission }
     }
-}
-
-/// Reason why a node lends fewer cores than its owner allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum LendingLimit {
-    /// The owner has paused the node.
-    Paused,
-    /// The machine runs on battery.
-    OnBattery,
-    /// The current time is outside the lending hours.
-    OutsideHours,
-    /// Other programs use the machine's cores.
-    Others,
 }
 
 /// Number of cores lent by a node at one moment. The reason is included if the node lends fewer
@@ -460,7 +445,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn a_machine_that_is_unplugged_lends_nothing_until_it_is_plugged_in() {
-        use super::super::failure::{Alarm, NodeFailure};
+        use crate::node::failure::{Alarm, NodeFailure};
         use essaim_worker::{Engine, EngineConfig, Sandbox};
         use std::fs;
 

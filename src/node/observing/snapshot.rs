@@ -4,18 +4,18 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{LendingLimit, Traffic};
+use super::status::LendingLimit;
 
 /// Maximum total number of chunk ranges in a snapshot of a node.
-pub(super) const CELLS: usize = 2_048;
+pub(crate) const CELLS: usize = 2_048;
 /// Minimum number of chunk ranges available for each job in a snapshot.
-pub(super) const LEAST_CELLS: usize = 32;
+pub(crate) const LEAST_CELLS: usize = 32;
 /// Maximum total number of job members in a snapshot of a node.
-pub(super) const MEMBERS: usize = 512;
+pub(crate) const MEMBERS: usize = 512;
 /// Maximum length of the reason why a member does not work, in bytes.
-pub(super) const DELAY_BYTES: usize = 128;
+pub(crate) const DELAY_BYTES: usize = 128;
 /// Minimum number of members that a snapshot can list for each job.
-pub(super) const LEAST_MEMBERS: usize = 8;
+pub(crate) const LEAST_MEMBERS: usize = 8;
 
 /// State of a node and its jobs at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -128,4 +128,27 @@ pub struct CellSnapshot {
 
 fn is_none(count: &u32) -> bool {
     *count == 0
+}
+
+/// Number and size of the messages sent and received by one node for a job. Blobs are not included.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Traffic {
+    /// Number of messages sent by the node for the job. A gossip message counts once.
+    pub messages_out: u64,
+    /// Total size of the messages sent by the node for the job, in bytes.
+    pub bytes_out: u64,
+    /// Number of messages received by the node for the job.
+    pub messages_in: u64,
+    /// Total size of the messages received by the node for the job, in bytes.
+    pub bytes_in: u64,
+}
+
+impl Traffic {
+    /// Adds the message counts and sizes of another job.
+    pub fn add(&mut self, other: &Traffic) {
+        self.messages_out += other.messages_out;
+        self.bytes_out += other.bytes_out;
+        self.messages_in += other.messages_in;
+        self.bytes_in += other.bytes_in;
+    }
 }

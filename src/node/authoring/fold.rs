@@ -2,15 +2,13 @@
 //! in this process.
 
 use std::io::Write;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_jobs::{Manifest, Role};
+use essaim_jobs::Role;
 use essaim_worker::{ChunkSpec, Failure, JobSpec, Program, StopFlag};
 
-use super::Job;
 use crate::blob::{Blob, PIECE};
-use crate::store::{Inputs, Outputs};
+use crate::node::segment::Segment;
 
 /// Program and arguments for combining the outputs of all chunks into one result.
 #[derive(Debug)]
@@ -19,34 +17,6 @@ pub struct Fold {
     pub program: Program,
     /// Arguments, environment and data of the program.
     pub spec: JobSpec,
-}
-
-/// Job for one part of the input of an `essaim run` command. An endless input is divided among
-/// several jobs. Any other input has one job.
-#[derive(Clone, Debug)]
-pub struct Segment {
-    /// Manifest that describes the job.
-    pub manifest: Arc<Manifest>,
-    /// Inputs of the job's chunks.
-    pub inputs: Arc<Inputs>,
-    /// Outputs of the job's chunks, each available as soon as it is final.
-    pub outputs: Arc<Outputs>,
-}
-
-impl Segment {
-    /// Treats a submitted job as one part (segment) of a longer run.
-    #[must_use]
-    pub fn of(job: &Job) -> Segment {
-        let (manifest, inputs, outputs) =
-            (Arc::clone(&job.manifest), Arc::clone(&job.inputs), Arc::clone(&job.outputs));
-        Segment { manifest, inputs, outputs }
-    }
-
-    /// Returns the index of a chunk in the whole run, which may consist of several jobs.
-    #[must_use]
-    pub fn number(&self, chunk: u32) -> u32 {
-        self.manifest.first_chunk + chunk
-    }
 }
 
 impl Fold {

@@ -4,14 +4,12 @@ use std::time::Duration;
 
 use essaim_jobs::{AuthorId, Diagnostic, JobOptions, Manifest, ability};
 
-use super::diagnosis::Cause;
-use super::standby::StandbyNotice;
+use crate::node::observing::diagnosis::Cause;
+use crate::node::observing::standby::StandbyNotice;
+use crate::node::wire::keep_time;
 
 /// Default maximum number of jobs of one author on which a node works at the same time.
 pub const JOBS_PER_AUTHOR: u16 = 16;
-/// Minimum time that a node keeps a job while its author is absent. A broken connection is often
-/// restored.
-const LEAST_KEPT: Duration = Duration::from_secs(60);
 
 /// Limits for the jobs that a node accepts from other people.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +43,7 @@ impl Default for Admission {
 impl Admission {
     /// Returns the reason why a node refuses a job. The node already works on `jobs` jobs of the
     /// same author. Returns `None` if the node accepts the job.
-    pub(super) fn refusal(
+    pub(crate) fn refusal(
         &self,
         author: &AuthorId,
         options: &JobOptions,
@@ -72,23 +70,17 @@ impl Admission {
     }
 
     /// Returns the time for which the node keeps a job while its author is absent.
-    pub(super) fn keep(&self, options: &JobOptions) -> Duration {
+    pub(crate) fn keep(&self, options: &JobOptions) -> Duration {
         let wanted = keep_time(options);
         self.max_keep.map_or(wanted, |most| most.min(wanted)).max(LEAST_KEPT)
     }
 }
 
 /// Returns the reason why a node refuses a job that needs an ability of a later version.
-pub(super) fn lacking_ability(manifest: &Manifest) -> Option<StandbyNotice> {
+pub(crate) fn lacking_ability(manifest: &Manifest) -> Option<StandbyNotice> {
     let lacking = manifest.needs().into_iter().find(|need| !ability::ALL.contains(need))?;
     let reason = format!("the job needs the ability `{lacking}`, which this version lacks");
     Some(StandbyNotice::other_version(reason))
-}
-
-/// Returns the time for which nodes without a limit of their own keep a job while its author is
-/// absent.
-pub(super) fn keep_time(options: &JobOptions) -> Duration {
-    Duration::from_secs(options.keep_seconds.into()).max(LEAST_KEPT)
 }
 
 #[cfg(test)]

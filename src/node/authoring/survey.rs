@@ -16,8 +16,8 @@ use libp2p::multiaddr::Protocol;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use super::wire::Direct;
 use crate::net::{self, Event, NetError, Topic};
+use crate::node::wire::Direct;
 use crate::store::{derived_seed, read_keepers};
 
 /// Time without a new connection after which a survey expects no further peers.
@@ -184,7 +184,7 @@ async fn ask(net: net::Handle, peer: NodeId, jobs: Vec<JobId>) {
 /// Returns a digest that lacks the latest record of the member `of`. That member answers with its
 /// record, even to a node that is no member. A digest without a member makes the receiver sign its
 /// present state.
-pub(super) fn record_request(job: JobId, of: Option<NodeId>) -> Direct {
+pub(crate) fn record_request(job: JobId, of: Option<NodeId>) -> Direct {
     let records = of.iter().map(|node| (initials(node), 0)).collect();
     let digest = Message::Digest { term: 0, sealed: 0, banned: u16::MAX, records };
     Direct::Member { job, message: Box::new(digest) }

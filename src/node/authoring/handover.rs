@@ -12,10 +12,10 @@ use essaim_jobs::{BlobRef, IntervalSet, JobId, Manifest, NodeId, Page, bounds, d
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::source::{LARGE_BYTES, Source, rank};
-use super::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
 use crate::blob::Blob;
 use crate::net;
+use crate::node::running::source::{LARGE_BYTES, Source, rank};
+use crate::node::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
 use crate::store::{Blobs, CachedBlob, Inputs, KeptJob, Output, Outputs, SealedOutput};
 
 /// Number of peers that receive a copy of each blob. When three of ten peers vanish together, three

@@ -16,9 +16,9 @@ use futures::{StreamExt, stream};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
 
 use super::budget::{Budget, Permit};
-use super::failure::Watch;
 use super::source::{LARGE_BYTES, Lack, Source};
 use crate::blob::Blob;
+use crate::node::failure::Watch;
 
 /// Maximum number of inputs fetched for one job at the same time.
 const FETCHES: usize = 8;

@@ -13,8 +13,8 @@ use essaim_worker::Compilation;
 use tokio::time::Instant;
 
 use super::diagnosis::{Cause, bounded};
-use super::wire::Direct;
 use crate::net::versions;
+use crate::node::wire::Direct;
 
 /// Maximum number of remembered reasons for not working on a job.
 const REMEMBERED: usize = 256;
@@ -66,7 +66,7 @@ impl StandbyNotice {
     }
 
     /// Creates a notice that this version of essaim cannot work on a job, for the given reason.
-    pub(super) fn other_version(reason: impl Display) -> StandbyNotice {
+    pub(crate) fn other_version(reason: impl Display) -> StandbyNotice {
         let message = format!("it runs essaim {}: {reason}", env!("CARGO_PKG_VERSION"));
         StandbyNotice::new(Cause::OtherVersion, Diagnostic::new(message, versions::UPGRADE))
     }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::net::PeerNames;
-use crate::node::Bottleneck;
+use crate::node::observing::bottleneck::Bottleneck;
 use crate::node::wire::STANDBY_MESSAGE_BYTES;
 use crate::store::SealedOutput;
 

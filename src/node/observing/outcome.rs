@@ -9,9 +9,9 @@ use tokio::time::Instant;
 
 use super::chunk_label::ChunkLabels;
 use super::diagnosis::{Cause, Evidence, FINDINGS, Finding};
-use super::fold::Segment;
-use super::{since_1970, write_to_disk};
 use crate::net::PeerNames;
+use crate::node::segment::Segment;
+use crate::node::{since_1970, write_to_disk};
 use crate::store::{Home, OUTCOME_BYTES, Store, StoreError, StoredOutcome};
 
 /// Maximum number of intervals in a list of chunks.
@@ -155,7 +155,7 @@ fn is_short(chunks: &IntervalSet) -> bool {
 }
 
 /// End of a job at its author's node.
-pub(super) struct LocalEnd {
+pub(crate) struct LocalEnd {
     /// Reason why the job has ended. `None` if only this node has left the job.
     pub reason: Option<Reason>,
     /// Recorded events that explain the end.
@@ -166,7 +166,7 @@ pub(super) struct LocalEnd {
 
 /// Saves the outcome of a job that ends now in the database. `segment` contains the job's outputs,
 /// and `names` the names of the peers. An error is only logged, because the job itself is over.
-pub(super) async fn record(
+pub(crate) async fn record(
     store: &Arc<Store>,
     segment: Segment,
     end: LocalEnd,
@@ -197,7 +197,7 @@ pub fn record_fold(home: &Home, job: JobId, failure: Option<&FailureNote>) {
 }
 
 /// Deletes the saved outcome of a job when the job is continued.
-pub(super) async fn forget(store: &Arc<Store>, job: JobId) {
+pub(crate) async fn forget(store: &Arc<Store>, job: JobId) {
     let store = Arc::clone(store);
     let remove = move || store.remove_outcome(job);
     write_to_disk("the former outcome of a job was not removed", remove).await;

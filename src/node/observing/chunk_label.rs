@@ -7,8 +7,8 @@ use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::{ChunkInput, NodeId, Page, bounds, decode, printable_line};
 
 use super::diagnosis::{Cause, Finding};
-use super::fold::Segment;
 use super::text_position::{LineCounter, TextPosition};
+use crate::node::segment::Segment;
 
 /// Maximum number of chunk table pages kept in memory. Outputs arrive from several parts of the
 /// table at the same time.

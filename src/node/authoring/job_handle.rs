@@ -8,14 +8,13 @@ use coordinator_free::message::Reason;
 use coordinator_free::{Checks, MemberView};
 use essaim_jobs::{JobId, Manifest, NodeId};
 use essaim_worker::{DataFile, JobSpec};
-use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::assets;
-use super::fold::Segment;
 use super::handover::Handed;
-use super::snapshot::JobSnapshot;
-use super::standby::StandbyNotice;
+use crate::node::observing::snapshot::{JobSnapshot, Traffic};
+use crate::node::observing::standby::StandbyNotice;
+use crate::node::running::assets;
+use crate::node::segment::Segment;
 use crate::store::{Inputs, Outputs};
 
 /// Handle of a job submitted by this node's user.
@@ -51,6 +50,16 @@ impl Job {
     #[must_use]
     pub fn spec(&self) -> JobSpec {
         assets::spec(&self.manifest, Arc::clone(&self.data))
+    }
+}
+
+impl Segment {
+    /// Treats a submitted job as one part (segment) of a longer run.
+    #[must_use]
+    pub fn of(job: &Job) -> Segment {
+        let (manifest, inputs, outputs) =
+            (Arc::clone(&job.manifest), Arc::clone(&job.inputs), Arc::clone(&job.outputs));
+        Segment { manifest, inputs, outputs }
     }
 }
 
@@ -117,27 +126,4 @@ pub struct End {
     pub progress: Progress,
     /// Number and size of the messages sent and received by this node for the job.
     pub traffic: Traffic,
-}
-
-/// Number and size of the messages sent and received by one node for a job. Blobs are not included.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Traffic {
-    /// Number of messages sent by the node for the job. A gossip message counts once.
-    pub messages_out: u64,
-    /// Total size of the messages sent by the node for the job, in bytes.
-    pub bytes_out: u64,
-    /// Number of messages received by the node for the job.
-    pub messages_in: u64,
-    /// Total size of the messages received by the node for the job, in bytes.
-    pub bytes_in: u64,
-}
-
-impl Traffic {
-    /// Adds the message counts and sizes of another job.
-    pub fn add(&mut self, other: &Traffic) {
-        self.messages_out += other.messages_out;
-        self.bytes_out += other.bytes_out;
-        self.messages_in += other.messages_in;
-        self.bytes_in += other.bytes_in;
-    }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use essaim_jobs::Diagnostic;
-
-use super::LendingLimit;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 /// Status of a node: its lent cores, peers, jobs and problems.
 #[derive(Clone, Debug, Default)]
@@ -42,4 +42,18 @@ pub struct JobStatus {
     /// Remaining time until the node gives up the job of an absent author. `None` if the author is
     /// present.
     pub forgotten_in: Option<Duration>,
+}
+
+/// Reason why a node lends fewer cores than its owner allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum LendingLimit {
+    /// The owner has paused the node.
+    Paused,
+    /// The machine runs on battery.
+    OnBattery,
+    /// The current time is outside the lending hours.
+    OutsideHours,
+    /// Other programs use the machine's cores.
+    Others,
 }

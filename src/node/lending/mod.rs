@@ -1,0 +1,11 @@
+//! Lending: how many cores this node gives to the jobs of other people, to which jobs, and what it
+//! keeps for their authors.
+
+pub mod admission;
+mod cpu_limits;
+pub mod governor;
+pub mod hours;
+mod load;
+pub mod power;
+pub mod safekeeping;
+pub mod weights;

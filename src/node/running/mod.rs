@@ -1,0 +1,9 @@
+//! Running: the way of chunks through this node, whoever their author is. Programs, data and inputs
+//! are fetched for the worker pool, and its outputs are stored.
+
+pub mod assets;
+mod budget;
+pub mod postponed;
+pub mod prefetch;
+pub mod reports;
+pub mod source;
