@@ -12,8 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::job_table::{JobTable, MAX_JOBS};
-use super::local::LocalNode;
+use super::context::{JobTable, LocalNode, MAX_JOBS};
 use crate::net::{self, Topic};
 use crate::node::job::{ABSENT_AFTER, JobState};
 use crate::node::since_1970;

@@ -8,7 +8,7 @@ use coordinator_free::message::Close;
 use essaim_jobs::{JobId, NodeId, Signed};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::EventLoop;
+use super::{EventLoop, snapshots};
 use crate::node::authoring::job_handle::OpenJob;
 use crate::node::job::OwnJob;
 use crate::node::observing::bottleneck::Bottleneck;
@@ -53,36 +53,37 @@ impl EventLoop {
     pub(super) async fn on_command(&mut self, command: Command) {
         match command {
             Command::Open(own) => self.open_own(*own).await,
-            Command::Cancel(job) => self.input(job, Input::Cancel),
-            Command::WillDetach(job) => self.input(job, Input::WillLeave),
+            Command::Cancel(job) => self.ctx.input(job, Input::Cancel),
+            Command::WillDetach(job) => self.ctx.input(job, Input::WillLeave),
             Command::Detach(job, grace) => self.hand_over(job, grace).await,
             Command::Find(prefix, reply) => {
-                self.wanted = Some((prefix, reply));
-                self.find_workers();
+                self.search.want(prefix, reply);
+                self.search.find_workers(&self.ctx, &self.ends);
             }
             Command::Diagnose(job, chunk, reply) => {
+                let connected = self.ctx.node.net.peers().await;
                 // The receiver may be gone.
-                let _ = reply.send(self.diagnose(job, chunk, &self.node.net.peers().await));
+                let _ = reply.send(self.diagnoses.diagnose(&self.ctx, job, chunk, &connected));
             }
             Command::Bottleneck(job, reply) => {
                 // The receiver may be gone.
-                let _ = reply.send(self.bottleneck(job));
+                let _ = reply.send(self.diagnoses.bottleneck(&self.ctx, job));
             }
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => self.revoke(*statement, told).await,
             Command::Snapshot(reply) => {
                 // The receiver may be gone.
-                let _ = reply.send(self.snapshot());
+                let _ = reply.send(snapshots::snapshot(&self.ctx, &self.status, &self.standby));
             }
             Command::OpenJobs(cells, reply) => {
                 // The receiver may be gone.
-                let _ = reply.send(self.open_jobs(cells));
+                let _ = reply.send(snapshots::open_jobs(&self.ctx, &self.standby, cells));
             }
             Command::Leave => {
                 self.leaving = true;
-                for job in self.jobs.ids() {
-                    let is_own = self.jobs.author(&job).is_some();
-                    self.input(job, if is_own { Input::Cancel } else { Input::Leave });
+                for job in self.ctx.jobs.ids() {
+                    let is_own = self.ctx.jobs.author(&job).is_some();
+                    self.ctx.input(job, if is_own { Input::Cancel } else { Input::Leave });
                 }
             }
         }

@@ -4,7 +4,7 @@
 use essaim_jobs::bounds::Text;
 use essaim_jobs::{JobId, NodeId};
 
-use super::EventLoop;
+use super::context::Context;
 use crate::net::PeerInfo;
 use crate::node::job::AuthorSide;
 use crate::node::wire::{Added, FELLOW_ADDRESSES, FELLOWS, Fellow};
@@ -14,51 +14,49 @@ use crate::store::write_helpers;
 /// Maximum number of a job's members that the next node in this home dials at its start.
 const REMEMBERED: usize = 32;
 
-impl EventLoop {
-    /// Tells a new member of a job of this node's user where the earlier ones are, and the reverse.
-    /// This is done for the first [`FELLOWS`] members.
-    pub(super) async fn acquaint(&mut self, job: JobId, newcomer: NodeId) {
-        let Some(author) = self.jobs.author_mut(&job) else { return };
-        if author.acquainted.len() >= FELLOWS || !author.acquainted.insert(newcomer) {
-            return;
-        }
-        let mut peers = self.node.net.peers().await;
-        // Until a peer has described itself, nobody can dial its address.
-        peers.retain(|peer| author.acquainted.contains(&peer.node) && !peer.agent.is_empty());
-        let (new, earlier): (Vec<_>, Vec<_>) =
-            peers.iter().map(fellow).partition(|fellow| fellow.node == newcomer);
-        let post = |to, fellows| self.node.post_bytes(to, Added::Fellows { job, fellows }.encode());
-        earlier.iter().filter(|_| !new.is_empty()).for_each(|to| post(to.node, new.clone()));
-        if !earlier.is_empty() {
-            post(newcomer, earlier);
-        }
+/// Tells a new member of a job of this node's user where the earlier ones are, and the reverse.
+/// This is done for the first [`FELLOWS`] members.
+pub(super) async fn acquaint(ctx: &mut Context, job: JobId, newcomer: NodeId) {
+    let Some(author) = ctx.jobs.author_mut(&job) else { return };
+    if author.acquainted.len() >= FELLOWS || !author.acquainted.insert(newcomer) {
+        return;
     }
-
-    /// Remembers the addresses of other members, if the author's node of their job names them.
-    pub(super) async fn on_fellows(&self, from: NodeId, job: JobId, fellows: Vec<Fellow>) {
-        if self.jobs.get(&job).is_none_or(|state| state.author_node != Some(from)) {
-            return;
-        }
-        for Fellow { node, addresses } in fellows {
-            let addresses = addresses.iter().filter_map(|text| text.as_str().parse().ok());
-            self.node.net.add_address_from(from, node, addresses.collect()).await;
-        }
+    let mut peers = ctx.node.net.peers().await;
+    // Until a peer has described itself, nobody can dial its address.
+    peers.retain(|peer| author.acquainted.contains(&peer.node) && !peer.agent.is_empty());
+    let (new, earlier): (Vec<_>, Vec<_>) =
+        peers.iter().map(fellow).partition(|fellow| fellow.node == newcomer);
+    let post = |to, fellows| ctx.node.post_bytes(to, Added::Fellows { job, fellows }.encode());
+    earlier.iter().filter(|_| !new.is_empty()).for_each(|to| post(to.node, new.clone()));
+    if !earlier.is_empty() {
+        post(newcomer, earlier);
     }
+}
 
-    /// Records where the members of an ended job are, first of all those that have run chunks.
-    pub(super) async fn remember_helpers(&self, author: &AuthorSide) {
-        let has_run = |peer: &PeerInfo| author.by.contains_key(&peer.node);
-        let mut peers = self.node.net.peers().await;
-        peers.retain(|it| !it.is_relayed && (has_run(it) || author.acquainted.contains(&it.node)));
-        peers.sort_by_key(|peer| !has_run(peer));
-        let addresses = peers.iter().filter_map(|peer| Some(peer.addresses.first()?.to_vec()));
-        let addresses: Vec<Vec<u8>> = addresses.take(REMEMBERED).collect();
-        if !addresses.is_empty() {
-            let (home, swarm) = (self.node.home.clone(), self.node.swarm);
-            let search = self.node.search.clone();
-            let write = move || write_helpers(&home, &swarm, &search, &addresses);
-            write_to_disk("the workers of a job were not recorded", write).await;
-        }
+/// Remembers the addresses of other members, if the author's node of their job names them.
+pub(super) async fn on_fellows(ctx: &Context, from: NodeId, job: JobId, fellows: Vec<Fellow>) {
+    if ctx.jobs.get(&job).is_none_or(|state| state.author_node != Some(from)) {
+        return;
+    }
+    for Fellow { node, addresses } in fellows {
+        let addresses = addresses.iter().filter_map(|text| text.as_str().parse().ok());
+        ctx.node.net.add_address_from(from, node, addresses.collect()).await;
+    }
+}
+
+/// Records where the members of an ended job are, first of all those that have run chunks.
+pub(super) async fn remember_helpers(ctx: &Context, author: &AuthorSide) {
+    let has_run = |peer: &PeerInfo| author.by.contains_key(&peer.node);
+    let mut peers = ctx.node.net.peers().await;
+    peers.retain(|it| !it.is_relayed && (has_run(it) || author.acquainted.contains(&it.node)));
+    peers.sort_by_key(|peer| !has_run(peer));
+    let addresses = peers.iter().filter_map(|peer| Some(peer.addresses.first()?.to_vec()));
+    let addresses: Vec<Vec<u8>> = addresses.take(REMEMBERED).collect();
+    if !addresses.is_empty() {
+        let (home, swarm) = (ctx.node.home.clone(), ctx.node.swarm);
+        let search = ctx.node.search.clone();
+        let write = move || write_helpers(&home, &swarm, &search, &addresses);
+        write_to_disk("the workers of a job were not recorded", write).await;
     }
 }
 

@@ -9,7 +9,7 @@ use coordinator_free::io::Input;
 use essaim_jobs::AuthorId;
 use tokio::time::Instant;
 
-use super::EventLoop;
+use super::context::Context;
 use crate::node::job::ENTRY_BYTES;
 
 /// Part of the lent memory that uncollected results may use.
@@ -17,71 +17,69 @@ const MEMORY_PART: u64 = 16;
 /// Minimum memory for uncollected results, in bytes.
 const LEAST_BYTES: u64 = 32 << 20;
 
-impl EventLoop {
-    /// Stops the jobs of authors for whom this node keeps as much as it can. Their chunks go to
-    /// other members, as those of a paused node do. The jobs continue once the authors have
-    /// collected some results. The caller shares the cores afterwards.
-    pub(super) fn limit_kept(&mut self) {
-        self.run_postponed();
-        let mut kept = BTreeMap::<AuthorId, Kept>::new();
-        for state in self.jobs.states() {
-            if let Some(author) = state.payer() {
-                let kept = kept.entry(author).or_default();
-                kept.bytes += state.kept_bytes();
-                kept.is_full |= state.is_full;
-                kept.has_postponed |= !state.postponed.is_empty();
-            }
+/// Stops the jobs of authors for whom this node keeps as much as it can. Their chunks go to
+/// other members, as those of a paused node do. The jobs continue once the authors have
+/// collected some results. The caller shares the cores afterwards.
+pub(super) fn limit(ctx: &mut Context) {
+    run_postponed(ctx);
+    let mut kept = BTreeMap::<AuthorId, Kept>::new();
+    for state in ctx.jobs.states() {
+        if let Some(author) = state.payer() {
+            let kept = kept.entry(author).or_default();
+            kept.bytes += state.kept_bytes();
+            kept.is_full |= state.is_full;
+            kept.has_postponed |= !state.postponed.is_empty();
         }
-        let cache = self.node.blobs.cache();
-        let full = full_authors(&kept, self.most_kept(), |author| cache.is_used_up(author));
-        let mut stopped = Vec::new();
-        for state in self.jobs.states_mut() {
-            let was_full = state.is_full;
-            state.is_full = state.payer().is_some_and(|author| full.contains(&author));
-            if state.is_full && !was_full {
-                stopped.push(state.location.job);
-            }
-        }
-        stopped.into_iter().for_each(|job| self.input(job, Input::Threads(0)));
     }
+    let cache = ctx.node.blobs.cache();
+    let full = full_authors(&kept, most_kept(ctx), |author| cache.is_used_up(author));
+    let mut stopped = Vec::new();
+    for state in ctx.jobs.states_mut() {
+        let was_full = state.is_full;
+        state.is_full = state.payer().is_some_and(|author| full.contains(&author));
+        if state.is_full && !was_full {
+            stopped.push(state.location.job);
+        }
+    }
+    stopped.into_iter().for_each(|job| ctx.input(job, Input::Threads(0)));
+}
 
-    /// Runs postponed chunks again if there is space for their outputs by now. Those that have
-    /// waited too long fail, so that other members run them.
-    fn run_postponed(&mut self) {
-        let (cache, now) = (self.node.blobs.cache(), Instant::now());
-        let mut left = BTreeMap::new();
-        let mut failed = Vec::new();
-        for state in self.jobs.states_mut().filter(|state| !state.postponed.is_empty()) {
-            let author = state.manifest.author;
-            failed.push((state.location.job, state.postponed.take_overdue(now)));
-            let left = left.entry(author).or_insert_with(|| cache.left_for(author));
-            let fitting = state.postponed.take_fitting(left);
-            if !fitting.is_empty() {
-                // The queue has room, because the core's window still counts these chunks.
-                state.prefetch.push(fitting);
-            }
-        }
-        for (job, results) in failed.into_iter().filter(|(_, results)| !results.is_empty()) {
-            self.input(job, Input::Finished { results, cpu_micros: 0, wall_micros: 0 });
+/// Runs postponed chunks again if there is space for their outputs by now. Those that have
+/// waited too long fail, so that other members run them.
+fn run_postponed(ctx: &mut Context) {
+    let (cache, now) = (ctx.node.blobs.cache(), Instant::now());
+    let mut left = BTreeMap::new();
+    let mut failed = Vec::new();
+    for state in ctx.jobs.states_mut().filter(|state| !state.postponed.is_empty()) {
+        let author = state.manifest.author;
+        failed.push((state.location.job, state.postponed.take_overdue(now)));
+        let left = left.entry(author).or_insert_with(|| cache.left_for(author));
+        let fitting = state.postponed.take_fitting(left);
+        if !fitting.is_empty() {
+            // The queue has room, because the core's window still counts these chunks.
+            state.prefetch.push(fitting);
         }
     }
+    for (job, results) in failed.into_iter().filter(|(_, results)| !results.is_empty()) {
+        ctx.input(job, Input::Finished { results, cpu_micros: 0, wall_micros: 0 });
+    }
+}
 
-    /// True if this node has memory for the index of `more` further blobs that it keeps for an
-    /// absent author.
-    pub(super) fn has_custody_room(&self, author: AuthorId, more: usize) -> bool {
-        let (mut own, mut others) = (more, 0);
-        for state in self.jobs.states() {
-            let sum = if state.manifest.author == author { &mut own } else { &mut others };
-            *sum += state.custody.len();
-        }
-        may_keep(own, others, self.most_kept() as usize / ENTRY_BYTES)
+/// True if this node has memory for the index of `more` further blobs that it keeps for an
+/// absent author.
+pub(super) fn has_custody_room(ctx: &Context, author: AuthorId, more: usize) -> bool {
+    let (mut own, mut others) = (more, 0);
+    for state in ctx.jobs.states() {
+        let sum = if state.manifest.author == author { &mut own } else { &mut others };
+        *sum += state.custody.len();
     }
+    may_keep(own, others, most_kept(ctx) as usize / ENTRY_BYTES)
+}
 
-    /// Returns the maximum memory for uncollected results, in bytes. The index of the blobs in
-    /// custody may use as much again.
-    fn most_kept(&self) -> u64 {
-        (self.node.memory_bytes / MEMORY_PART).max(LEAST_BYTES)
-    }
+/// Returns the maximum memory for uncollected results, in bytes. The index of the blobs in
+/// custody may use as much again.
+fn most_kept(ctx: &Context) -> u64 {
+    (ctx.node.memory_bytes / MEMORY_PART).max(LEAST_BYTES)
 }
 
 /// Memory that this node uses for the uncollected results of one author.

@@ -1,69 +1,80 @@
 //! Event loop of a node. Messages, reports of the worker pool, results of background tasks,
 //! commands and timers arrive here and become inputs of the jobs' members; the members' outputs are
-//! carried out.
+//! carried out. The loop never waits for a peer or the disk for long: such work runs in background
+//! tasks.
 //!
-//! The loop never waits for a peer or the disk for long: such work runs in background tasks
-//! ([`background`]). Its parts keep their state to themselves: the table of jobs ([`job_table`]),
-//! the announcements ([`announcer`]), and the status ([`status`]).
+//! [`EventLoop`] only connects its parts, in this file and in [`command`], [`incoming`], [`joining`],
+//! [`opening`] and [`closing`]. The parts take the shared [`context`] as an argument, and know
+//! nothing of the loop. Those with state keep it private:
+//!
+//! | component | state |
+//! | --- | --- |
+//! | [`Announcer`] | the jobs and blobs that this node announces |
+//! | [`Search`] | searches for workers, and for a job that the user names |
+//! | [`Ends`] | ended jobs, and their authors' statements |
+//! | [`DormantJobs`] | jobs of absent authors that are on the disk, but not open |
+//! | [`Programs`] | programs of earlier jobs |
+//! | [`Accounts`] | the work that other people's machines have done for the user |
+//! | [`Cores`] | the lent cores, and the authors' weights |
+//! | [`Standby`] | the reasons that keep this node from working, and who knows them |
+//! | [`StatusBoard`], [`Diagnoses`] | counters, problems and bottlenecks |
 
 mod absent_author;
-mod account;
+mod accounts;
 mod announcer;
-mod background;
 mod closing;
 mod command;
-mod diagnosis;
-mod effects;
+mod context;
+mod cores;
+mod diagnoses;
+mod ends;
 mod fellows;
-mod idle_programs;
 mod incoming;
-mod job_table;
+mod joining;
 mod kept;
-mod local;
 mod opening;
-mod recent_programs;
+mod outputs;
+mod programs;
 mod restoring;
-mod room;
 mod saving;
-mod sharing;
+mod search;
 mod snapshots;
+mod standby;
 mod status;
 
 pub use command::Command;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use coordinator_free::io::Input;
-use essaim_jobs::{AuthorId, JobId, Keypair, NodeId, Signed};
+use coordinator_free::io::Output;
+use essaim_jobs::{AuthorId, Keypair, Signed, encode};
 use essaim_worker::{EngineError, Sandbox, Workers};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
-use super::authoring::own_nodes::OwnNodes;
-use super::authoring::owners::Owners;
-use super::failure::{Alarm, NodeFailure};
-use super::lending::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
-use super::lending::power::Power;
-use super::observing::bottleneck::Bottleneck;
-use super::observing::status::Status;
-use super::running::prefetch::InputBudgets;
-use super::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
-use super::wire::{Ownership, VerifiedAnnouncement};
 use crate::net::{self, Events, Topic};
-use crate::store::{Account, Blobs, ClosedJob, Given, Store};
+use crate::node::authoring::own_nodes::OwnNodes;
+use crate::node::failure::{Alarm, NodeFailure};
+use crate::node::lending::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
+use crate::node::lending::power::Power;
+use crate::node::observing::status::Status;
+use crate::node::running::prefetch::InputBudgets;
+use crate::node::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
+use crate::node::wire::Ownership;
+use crate::store::{Account, Blobs, ClosedJob, Store};
+use accounts::Accounts;
 use announcer::Announcer;
-use background::BackgroundTasks;
-use closing::{Revoked, UnknownCloses};
-use idle_programs::IdlePrograms;
-use job_table::{JobTable, MAX_JOBS};
-use local::LocalNode;
-use recent_programs::RecentPrograms;
+use context::{BackgroundTasks, Context, JobTable, LocalNode, MAX_JOBS, Peers};
+use cores::Cores;
+use diagnoses::Diagnoses;
+use ends::Ends;
+use programs::Programs;
 use restoring::DormantJobs;
+use search::Search;
+use standby::Standby;
 use status::StatusBoard;
 
 /// Interval between announcements of a node's unfinished jobs and large blobs.
@@ -111,47 +122,21 @@ pub struct Parts {
 
 /// Event loop of a node.
 pub struct EventLoop {
-    node: LocalNode,
-    jobs: JobTable,
-    dormant: DormantJobs,
+    ctx: Context,
     announcer: Announcer,
+    search: Search,
+    ends: Ends,
+    dormant: DormantJobs,
+    programs: Programs,
+    accounts: Accounts,
+    cores: Cores,
+    standby: Standby,
     status: StatusBoard,
-    tasks: BackgroundTasks,
-    idle_programs: IdlePrograms,
-    recent_programs: RecentPrograms,
-    /// Bottlenecks of the latest ended jobs of this node's user, the newest last.
-    bottlenecks: VecDeque<(JobId, Bottleneck)>,
-    /// Number of cores that the node currently lends. The reason is included if the node lends
-    /// fewer cores than its owner allows.
-    lent: watch::Receiver<Lent>,
-    /// Number of idle cores in this node's advert.
-    advertised: Option<u16>,
-    /// True while other programs leave too few of the lent cores to this node.
-    is_crowded: Arc<AtomicBool>,
+    diagnoses: Diagnoses,
     /// Authors whose shares of the disk the outputs of the worker pool use.
     payers: Payers,
     /// Queue of events from the worker pool.
     reports: mpsc::Receiver<Vec<PoolEvent>>,
-    connected: HashSet<NodeId>,
-    own_nodes: OwnNodes,
-    owners: Owners,
-    /// Work that other people's machines have done for this node's user.
-    given: Given,
-    /// Weights by which the authors of this node's jobs share the cores.
-    weights: BTreeMap<AuthorId, u32>,
-    /// IP address of each connected peer.
-    addresses: HashMap<NodeId, IpAddr>,
-    /// Latest search for a job by a prefix of its identifier. The channel receives announcements,
-    /// and is closed when the search has ended.
-    wanted: Option<(String, mpsc::Sender<VerifiedAnnouncement>)>,
-    /// Time of the next search for workers for a new job, if one is planned.
-    search_at: Option<Instant>,
-    /// Ongoing cancellation of a job submitted by this node's user from another node.
-    revoked: Option<Revoked>,
-    unknown_closes: UnknownCloses,
-    /// Closed jobs that a peer has announced as if they went on. This node publishes their ends
-    /// again.
-    contradicted: BTreeSet<JobId>,
     /// True if the node is leaving the swarm.
     leaving: bool,
 }
@@ -224,7 +209,8 @@ impl EventLoop {
             lent.map_err(|error| EngineError::Thread { message: error.to_string() })?
         };
         let input_budgets = InputBudgets::new(blobs.cache().max_bytes());
-        Ok(EventLoop {
+        let accounts = Accounts::new(AuthorId(ownership.signer), account);
+        let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
             node: LocalNode {
                 me: net.node(),
@@ -235,7 +221,6 @@ impl EventLoop {
                 home,
                 blobs,
                 store,
-                account,
                 ownership,
                 pool,
                 engine_tag: essaim_worker::tag(),
@@ -248,29 +233,23 @@ impl EventLoop {
                 incarnation,
                 announcements: AtomicU64::new(incarnation),
             },
-            jobs: JobTable::new(closed),
-            dormant: DormantJobs::new(),
+            jobs: JobTable::default(),
+            peers: Peers::new(own_nodes),
+        };
+        Ok(EventLoop {
+            ctx,
             announcer: Announcer::default(),
+            search: Search::default(),
+            ends: Ends::new(closed),
+            dormant: DormantJobs::default(),
+            programs: Programs::default(),
+            accounts,
+            cores: Cores::new(lent.clone()),
+            standby: Standby::new(lent, is_crowded, disk.clone()),
             status: StatusBoard::new(status, disk, gauges),
-            idle_programs: IdlePrograms::default(),
-            recent_programs: RecentPrograms::default(),
-            bottlenecks: VecDeque::new(),
-            lent,
-            advertised: None,
-            is_crowded,
+            diagnoses: Diagnoses::default(),
             payers,
             reports,
-            connected: HashSet::new(),
-            own_nodes,
-            owners: Owners::default(),
-            given: Given::new(),
-            weights: BTreeMap::new(),
-            addresses: HashMap::new(),
-            wanted: None,
-            search_at: None,
-            revoked: None,
-            unknown_closes: UnknownCloses::default(),
-            contradicted: BTreeSet::new(),
             leaving: false,
         })
     }
@@ -278,11 +257,11 @@ impl EventLoop {
     /// Runs the event loop until the node leaves the swarm or an essential task fails. The loop
     /// also ends when the node is dropped.
     pub async fn run(mut self, mut events: Events, mut commands: mpsc::Receiver<Command>) {
-        let alarm = self.node.alarm.clone();
+        let (alarm, cpus) = (self.ctx.node.alarm.clone(), self.ctx.node.cpus);
         let _guard = alarm.watch(NodeFailure::EventLoop);
         // Each node passes announcements on, as no node is connected to all others.
-        self.node.net.subscribe(Topic::Jobs).await;
-        self.advertise().await;
+        self.ctx.node.net.subscribe(Topic::Jobs).await;
+        self.cores.advertise(&self.ctx, &self.status).await;
         self.restore().await;
         let mut timers = Timers::new();
         let mut leave_by = None;
@@ -290,13 +269,13 @@ impl EventLoop {
         // True if nothing has happened since the latest report of the status.
         let mut is_current = false;
         loop {
-            let deadline = self.jobs.next_deadline();
+            let deadline = self.ctx.jobs.next_deadline();
             let wake = deadline.map_or_else(
                 || Instant::now() + Duration::from_secs(3_600),
-                |at| self.node.started + at,
+                |at| self.ctx.node.started + at,
             );
             // The status of a node without jobs changes only with an event.
-            let needs_report = !self.jobs.is_empty() || !is_current;
+            let needs_report = !self.ctx.jobs.is_empty() || !is_current;
             is_current = false;
             tokio::select! {
                 event = events.recv() => match event {
@@ -304,7 +283,7 @@ impl EventLoop {
                     None => return alarm.raise(NodeFailure::Network),
                 },
                 // The queue of events may outlive the task that fills it.
-                () = self.node.net.ended() => return alarm.raise(NodeFailure::Network),
+                () = self.ctx.node.net.ended() => return alarm.raise(NodeFailure::Network),
                 // The jobs must not wait for another vital task that has failed.
                 _ = alarm.raised() => return,
                 count = self.reports.recv_many(&mut reports, REPORTS) => {
@@ -313,55 +292,77 @@ impl EventLoop {
                     }
                     reports.drain(..).flatten().for_each(|event| self.on_pool_event(event));
                 }
-                event = self.tasks.next() => self.on_task_event(event).await,
+                event = self.ctx.tasks.next() => self.on_task_event(event).await,
                 command = commands.recv() => match command {
                     Some(command) => self.on_command(command).await,
                     None => return,
                 },
-                changed = self.lent.changed(), if self.node.cpus > 0 => match changed {
+                changed = self.cores.changed(cpus), if cpus > 0 => match changed {
                     Ok(()) => self.on_lent().await,
                     Err(_) => return alarm.raise(NodeFailure::Governor),
                 },
-                _ = timers.announce.tick() => {
-                    self.announcer.announce_all(&self.node, &mut self.jobs).await;
-                    self.repeat_ends().await;
-                    self.send_standby_notices();
-                    self.forget_idle_programs();
-                    self.end_overdue_jobs().await;
-                    self.record_closed_jobs().await;
-                    self.record_all_keepers().await;
-                }
+                _ = timers.announce.tick() => self.on_announce_timer().await,
                 _ = timers.find_workers.tick() => {
-                    self.find_workers();
-                    self.seek_former_members();
+                    self.search.find_workers(&self.ctx, &self.ends);
+                    restoring::seek_former_members(&self.ctx);
                 }
                 _ = timers.report.tick(), if needs_report => {
-                    self.spread_jobs().await;
-                    self.limit_kept();
-                    self.share_threads();
-                    self.report_status();
-                    self.advertise().await;
-                    // The report has just found out which authors are present.
-                    self.save_all();
+                    self.on_report_timer().await;
                     is_current = true;
                 }
                 _ = timers.record.tick() => {
-                    self.record_reputation().await;
-                    self.read_account().await;
+                    self.accounts.record_all(&mut self.ctx).await;
+                    self.accounts.read(&self.ctx).await;
                 }
                 () = sleep_until(wake) => {}
             }
-            if self.jobs.len() > MAX_JOBS {
+            if self.ctx.jobs.len() > MAX_JOBS {
                 self.catch_up(&mut events, &mut commands).await;
             }
-            self.jobs.tick(self.node.now());
+            self.ctx.jobs.tick(self.ctx.node.now());
             self.carry_out_all().await;
             if self.leaving {
                 let by = *leave_by.get_or_insert_with(|| Instant::now() + LEAVE_WITHIN);
-                if self.jobs.is_empty() || by <= Instant::now() {
+                if self.ctx.jobs.is_empty() || by <= Instant::now() {
                     return self.stop().await;
                 }
             }
+        }
+    }
+
+    /// Repeats what peers must know, and drops or records what is due.
+    async fn on_announce_timer(&mut self) {
+        self.announcer.announce_all(&self.ctx.node, &mut self.ctx.jobs).await;
+        self.ends.repeat(&self.ctx).await;
+        self.standby.send_all(&mut self.ctx);
+        self.programs.forget_idle(&self.ctx);
+        self.end_overdue_jobs().await;
+        self.ends.record(&self.ctx).await;
+        saving::record_all_keepers(&mut self.ctx).await;
+    }
+
+    /// Shares the cores anew, and publishes the status.
+    async fn on_report_timer(&mut self) {
+        // New jobs of this node's user reach the swarm while the node's connections come up.
+        self.search.begin_planned(&self.ctx);
+        self.announcer.release(&self.ctx.node, &self.ctx.jobs).await;
+        if self.ctx.peers.count() > 0 {
+            self.announcer.repeat_unheard(&self.ctx.node, &self.ctx.jobs).await;
+        }
+        kept::limit(&mut self.ctx);
+        self.cores.share_threads(&mut self.ctx, &self.accounts);
+        self.status.refresh(&mut self.ctx, self.cores.lent());
+        self.cores.advertise(&self.ctx, &self.status).await;
+        // The report has just found out which authors are present.
+        saving::save_all(&mut self.ctx);
+    }
+
+    /// Handles a change in the number of cores that this node lends.
+    async fn on_lent(&mut self) {
+        self.cores.share_threads(&mut self.ctx, &self.accounts);
+        if self.ctx.node.lends {
+            self.standby.send_all(&mut self.ctx);
+            self.cores.advertise(&self.ctx, &self.status).await;
         }
     }
 
@@ -370,7 +371,7 @@ impl EventLoop {
     async fn catch_up(&mut self, events: &mut Events, commands: &mut mpsc::Receiver<Command>) {
         for _ in 0..WAITING {
             self.carry_out_all().await;
-            if let Some(event) = self.tasks.try_next() {
+            if let Some(event) = self.ctx.tasks.try_next() {
                 self.on_task_event(event).await;
             } else if let Ok(command) = commands.try_recv() {
                 self.on_command(command).await;
@@ -384,61 +385,42 @@ impl EventLoop {
 
     /// Saves what the next run of this node needs.
     async fn stop(mut self) {
-        for job in self.jobs.ids() {
-            if let Some(mut state) = self.jobs.remove(&job) {
-                self.save_finally(&mut state).await;
+        for job in self.ctx.jobs.ids() {
+            if let Some(mut state) = self.ctx.jobs.remove(&job) {
+                saving::save_finally(&self.ctx, &mut state).await;
             }
         }
-        self.record_closed_jobs().await;
+        self.ends.record(&self.ctx).await;
     }
 
-    /// Passes an event to the state machine of one job.
-    fn input(&mut self, job: JobId, input: Input) {
-        self.jobs.input(self.node.now(), job, input);
-    }
-
-    /// Helps new jobs of this node's user to reach the swarm, while the node's connections come up.
-    async fn spread_jobs(&mut self) {
-        let is_due = self.search_at.take_if(|at| *at <= Instant::now()).is_some();
-        if is_due && !self.jobs.own().is_empty() {
-            let net = self.node.net.clone();
-            self.tasks.spawn(async move {
-                // Enough peers pass an announcement on to all others, which costs less.
-                if net.has_few_peers().await {
-                    net.find_spare().await;
+    /// Carries out all actions requested by the state machines of this node's jobs.
+    async fn carry_out_all(&mut self) {
+        let mut ended = Vec::new();
+        for job in self.ctx.jobs.take_touched() {
+            while let Some(output) =
+                self.ctx.jobs.get_mut(&job).and_then(|state| state.member.poll())
+            {
+                match output {
+                    Output::Send { to, message } => self.ctx.send(job, to, message),
+                    Output::Gossip(message) => {
+                        let bytes = encode(&message);
+                        self.ctx.count_sent(job, bytes.len());
+                        self.ctx.node.publish(Topic::Job(job), bytes).await;
+                    }
+                    Output::Invite => {
+                        self.announcer.announce(&self.ctx.node, &self.ctx.jobs, job).await;
+                        self.announcer.greet(&self.ctx.node, &self.ctx.jobs).await;
+                    }
+                    Output::Ended { reason, word } => {
+                        ended.push((job, reason, word));
+                        break;
+                    }
+                    other => outputs::carry_out(&mut self.ctx, job, other),
                 }
-            });
+            }
         }
-        self.announcer.release(&self.node, &self.jobs).await;
-        if !self.connected.is_empty() {
-            self.announcer.repeat_unheard(&self.node, &self.jobs).await;
+        for (job, reason, statement) in ended {
+            self.end(job, Some(reason), statement).await;
         }
-    }
-
-    /// Searches the DHT for peers that lend cores. A query connects this node to them, and a peer
-    /// that connects is greeted.
-    fn find_workers(&self) {
-        let is_searching = self.wanted.as_ref().is_some_and(|(_, found)| !found.is_closed());
-        if !self.jobs.own().is_empty() || is_searching || self.revoked.is_some() {
-            let net = self.node.net.clone();
-            self.tasks.spawn(async move { drop(net.find_spare().await) });
-        }
-    }
-
-    /// Updates the advert of a node that lends cores, if its number of idle cores has changed.
-    async fn advertise(&mut self) {
-        let idle = self.status.idle_of(self.lent.borrow().cores);
-        if self.node.lends && self.advertised.replace(idle) != Some(idle) {
-            self.node.net.advertise(self.node.advert(idle)).await;
-        }
-    }
-
-    fn report_status(&mut self) {
-        self.jobs
-            .states_mut()
-            .for_each(|state| status::refresh(state, &self.node, &self.connected));
-        let lent = *self.lent.borrow();
-        self.status.set_announced(self.node.net.is_announced());
-        self.status.report(&self.jobs, self.node.cpus, lent, self.connected.len());
     }
 }

@@ -10,14 +10,15 @@ use std::time::Duration;
 
 use coordinator_free::Member;
 use coordinator_free::io::Input;
-use coordinator_free::message::{MESSAGE_BYTES, Message, Reason};
+use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, Manifest, NodeId, decode};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::EventLoop;
+use super::context::Context;
+use super::ends::Ends;
 use super::saving::delete;
 use crate::blob::Pieces;
 use crate::node::authoring::survey::record_request;
@@ -31,7 +32,8 @@ use crate::store::{BlobCache, CachedBlob, CompleteBlob, KeptJob, KeptResult};
 
 /// Jobs on the disk that are not open. They belong to another swarm, this node lends no cores to
 /// others, or their programs or data have to be fetched again.
-pub(super) type DormantJobs = HashMap<JobId, Dormant>;
+#[derive(Default)]
+pub(super) struct DormantJobs(HashMap<JobId, Dormant>);
 
 /// Job of an absent author that was read from the disk.
 pub(super) struct Dormant {
@@ -108,11 +110,16 @@ impl Dormant {
     }
 }
 
-impl EventLoop {
-    /// Reads the jobs that earlier runs of this node have kept, and opens those of this swarm.
-    /// Deletes jobs that are over, and those that the owner's present rules do not allow.
-    pub(super) async fn restore(&mut self) {
-        let (home, cache) = (self.node.home.clone(), Arc::clone(self.node.blobs.cache()));
+impl DormantJobs {
+    /// Reads the jobs that earlier runs of this node have kept. Deletes jobs that are over, and those
+    /// that the owner's present rules do not allow. Returns the others of a node that lends cores,
+    /// each with its program and data if it can be opened. They are to be passed to [`Self::admit`].
+    pub(super) async fn read(
+        &mut self,
+        ctx: &Context,
+        ends: &Ends,
+    ) -> Vec<(Dormant, Option<Assets>)> {
+        let (home, cache) = (ctx.node.home.clone(), Arc::clone(ctx.node.blobs.cache()));
         let all = spawn_blocking(move || KeptJob::all(&home, &cache)).await.unwrap_or_default();
         let mut found = Vec::new();
         for (files, header) in all {
@@ -127,118 +134,113 @@ impl EventLoop {
         let mut allowed: Vec<(Dormant, Option<Assets>)> = Vec::new();
         for mut dormant in found {
             let job = dormant.announcement.location().job;
-            let is_known = self.dormant.contains_key(&job)
+            let is_known = self.0.contains_key(&job)
                 || allowed.iter().any(|(other, _)| other.announcement.location().job == job);
-            if is_known || self.is_over(&dormant) || self.is_refused(&dormant, &allowed) {
+            if is_known || is_over(ctx, ends, &dormant) || is_refused(ctx, &dormant, &allowed) {
                 info!(job = %job.short(), "a job on the disk is over, or not allowed any more");
                 delete(dormant.files).await;
-            } else if !self.node.lends {
+            } else if !ctx.node.lends {
                 // The rules of this command are not those under which the owner lends the machine.
-                self.dormant.insert(job, dormant);
+                self.0.insert(job, dormant);
             } else {
-                match self.read_files(&mut dormant).await {
+                match read_files(ctx, &mut dormant).await {
                     Ok(assets) => allowed.push((dormant, assets)),
                     Err(error) => warn!(job = %job.short(), %error, "a job cannot be restored"),
                 }
             }
         }
-        // The programs and data have their space by now, as they had when the jobs were joined.
-        for (dormant, assets) in allowed {
-            let (announcement, files) = (dormant.announcement.clone(), Arc::clone(&dormant.files));
-            let job = announcement.location().job;
-            if let Ok(Err(error)) = spawn_blocking(move || files.occupy()).await {
-                warn!(job = %job.short(), %error, "a job on the disk is deleted");
-                delete(dormant.files).await;
-                continue;
-            }
-            self.dormant.insert(job, dormant);
-            if let Some(assets) = assets.filter(|_| !self.jobs.is_full()) {
-                let manifest = announcement.manifest().as_signed().clone();
-                let location = announcement.location().clone();
-                self.open(&manifest, location, Some(announcement), assets, None).await;
-            }
+        allowed
+    }
+
+    /// Reserves the disk space of a job that was read, and returns its announcement. Deletes the job
+    /// if there is no space.
+    pub(super) async fn admit(&mut self, dormant: Dormant) -> Option<VerifiedAnnouncement> {
+        let (announcement, files) = (dormant.announcement.clone(), Arc::clone(&dormant.files));
+        let job = announcement.location().job;
+        if let Ok(Err(error)) = spawn_blocking(move || files.occupy()).await {
+            warn!(job = %job.short(), %error, "a job on the disk is deleted");
+            delete(dormant.files).await;
+            return None;
         }
+        self.0.insert(job, dormant);
+        Some(announcement)
     }
 
-    /// True if the author has closed a job on the disk, or has been absent for too long.
-    fn is_over(&self, dormant: &Dormant) -> bool {
-        let keep = self.node.admission.keep(&dormant.announcement.manifest().options);
-        self.jobs.has_ended(&dormant.announcement.location().job) || dormant.absent_for() >= keep
+    /// Removes and returns a job that is being opened.
+    pub(super) fn take(&mut self, job: JobId) -> Option<Dormant> {
+        self.0.remove(&job)
     }
 
-    /// True if the owner's rules do not allow a job on the disk beside the jobs `allowed`.
-    fn is_refused(&self, dormant: &Dormant, allowed: &[(Dormant, Option<Assets>)]) -> bool {
-        let Manifest { author, options, swarm, .. } = &**dormant.announcement.manifest();
-        let others = allowed.iter().map(|(other, _)| other.announcement.manifest());
-        let jobs = others.filter(|other| other.author == *author && other.swarm == *swarm).count();
-        let is_here = self.node.lends && *swarm == self.node.swarm;
-        is_here && self.node.admission.refusal(author, options, jobs).is_some()
-    }
-
-    /// Reads the results of a job on the disk. Returns its program and data, if they are complete and
-    /// the job belongs to this swarm.
-    async fn read_files(&self, dormant: &mut Dormant) -> io::Result<Option<Assets>> {
-        let (files, engine) = (Arc::clone(&dormant.files), self.node.engine_tag.clone());
-        let results = spawn_blocking(move || files.read(&engine)).await??;
-        let manifest = Manifest::clone(dormant.announcement.manifest());
-        if manifest.swarm != self.node.swarm {
-            return Ok(None);
-        }
-        dormant.results = results;
-        let (blobs, files) = (Arc::clone(&self.node.blobs), Arc::clone(&dormant.files));
-        blobs.serve_kept(&files);
-        let (cache, described) = (Arc::clone(blobs.cache()), manifest.clone());
-        let Some(_held) = spawn_blocking(move || open_assets(&cache, &files, &described)).await?
-        else {
-            return Ok(None);
-        };
-        let (net, holders) = (self.node.net.clone(), watch::channel(Holders::default()).1);
-        let source = Source { blobs, net, holders, shared: true, payer: Some(manifest.author) };
-        Ok(Assets::fetch(&source, &manifest, None).await.ok())
-    }
-
-    /// Deletes the jobs of earlier runs whose authors have been absent for too long, or have closed
-    /// them.
-    pub(super) async fn end_overdue_jobs(&mut self) {
-        let over = self.dormant.iter().filter(|(_, dormant)| self.is_over(dormant));
+    /// Deletes the jobs whose authors have been absent for too long, or have closed them.
+    pub(super) async fn delete_overdue(&mut self, ctx: &Context, ends: &Ends) {
+        let over = self.0.iter().filter(|(_, dormant)| is_over(ctx, ends, dormant));
         for job in over.map(|(job, _)| *job).collect::<Vec<_>>() {
-            self.delete_dormant(job).await;
-        }
-        // The core counts the author's absence from the restart.
-        let is_overdue =
-            |state: &&JobState| state.is_restored() && state.author_heard.elapsed() >= state.keep;
-        let overdue = self.jobs.states().filter(is_overdue).map(|state| state.location.job);
-        for job in overdue.collect::<Vec<_>>() {
-            self.end(job, Some(Reason::Cancelled), None).await;
+            self.delete(job).await;
         }
     }
 
     /// Deletes a job on the disk, if it is not open.
-    pub(super) async fn delete_dormant(&mut self, job: JobId) {
-        if let Some(dormant) = self.dormant.remove(&job) {
+    pub(super) async fn delete(&mut self, job: JobId) {
+        if let Some(dormant) = self.take(job) {
             delete(dormant.files).await;
         }
     }
+}
 
-    /// Asks peers if they are members of a job whose author is absent. The author would otherwise
-    /// introduce the members to each other.
-    pub(super) fn seek_members(&self, state: &JobState, peers: impl Iterator<Item = NodeId>) {
-        if state.author.is_none() && state.is_author_absent() {
-            let is_unknown = |peer: &NodeId| state.member.ledger().record(peer).is_none();
-            for peer in peers.filter(is_unknown) {
-                self.node.post(peer, &record_request(state.location.job, Some(peer)));
-            }
+/// True if the author has closed a job on the disk, or has been absent for too long.
+fn is_over(ctx: &Context, ends: &Ends, dormant: &Dormant) -> bool {
+    let keep = ctx.node.admission.keep(&dormant.announcement.manifest().options);
+    ends.has_ended(&dormant.announcement.location().job) || dormant.absent_for() >= keep
+}
+
+/// True if the owner's rules do not allow a job on the disk beside the jobs `allowed`.
+fn is_refused(ctx: &Context, dormant: &Dormant, allowed: &[(Dormant, Option<Assets>)]) -> bool {
+    let Manifest { author, options, swarm, .. } = &**dormant.announcement.manifest();
+    let others = allowed.iter().map(|(other, _)| other.announcement.manifest());
+    let jobs = others.filter(|other| other.author == *author && other.swarm == *swarm).count();
+    let is_here = ctx.node.lends && *swarm == ctx.node.swarm;
+    is_here && ctx.node.admission.refusal(author, options, jobs).is_some()
+}
+
+/// Reads the results of a job on the disk. Returns its program and data, if they are complete and
+/// the job belongs to this swarm.
+async fn read_files(ctx: &Context, dormant: &mut Dormant) -> io::Result<Option<Assets>> {
+    let (files, engine) = (Arc::clone(&dormant.files), ctx.node.engine_tag.clone());
+    let results = spawn_blocking(move || files.read(&engine)).await??;
+    let manifest = Manifest::clone(dormant.announcement.manifest());
+    if manifest.swarm != ctx.node.swarm {
+        return Ok(None);
+    }
+    dormant.results = results;
+    let (blobs, files) = (Arc::clone(&ctx.node.blobs), Arc::clone(&dormant.files));
+    blobs.serve_kept(&files);
+    let (cache, described) = (Arc::clone(blobs.cache()), manifest.clone());
+    let Some(_held) = spawn_blocking(move || open_assets(&cache, &files, &described)).await? else {
+        return Ok(None);
+    };
+    let (net, holders) = (ctx.node.net.clone(), watch::channel(Holders::default()).1);
+    let source = Source { blobs, net, holders, shared: true, payer: Some(manifest.author) };
+    Ok(Assets::fetch(&source, &manifest, None).await.ok())
+}
+
+/// Asks peers if they are members of a job whose author is absent. The author would otherwise
+/// introduce the members to each other.
+pub(super) fn seek_members(ctx: &Context, state: &JobState, peers: impl Iterator<Item = NodeId>) {
+    if state.author.is_none() && state.is_author_absent() {
+        let is_unknown = |peer: &NodeId| state.member.ledger().record(peer).is_none();
+        for peer in peers.filter(is_unknown) {
+            ctx.node.post(peer, &record_request(state.location.job, Some(peer)));
         }
     }
+}
 
-    /// Searches for the former members of restored jobs that are not finished.
-    pub(super) fn seek_former_members(&self) {
-        for state in self.jobs.states().filter(|state| state.is_restored()) {
-            if let Some(keeping) = &state.safekeeping
-                && !state.member.has_all_results()
-            {
-                self.seek_members(state, keeping.fellows.iter().copied());
-            }
+/// Searches for the former members of restored jobs that are not finished.
+pub(super) fn seek_former_members(ctx: &Context) {
+    for state in ctx.jobs.states().filter(|state| state.is_restored()) {
+        if let Some(keeping) = &state.safekeeping
+            && !state.member.has_all_results()
+        {
+            seek_members(ctx, state, keeping.fellows.iter().copied());
         }
     }
 }

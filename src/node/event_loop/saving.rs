@@ -9,8 +9,7 @@ use essaim_jobs::{Diagnostic, JobId, Leaf, NodeId};
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use super::EventLoop;
-use super::background::TaskEvent;
+use super::context::{Context, TaskEvent};
 use super::status::printable;
 use crate::node::job::JobState;
 use crate::node::lending::safekeeping::{Promise, Saved};
@@ -22,108 +21,100 @@ use crate::store::{KeptJob, write_keepers};
 /// worth it.
 const RECORDED_AFTER: Duration = Duration::from_secs(2);
 
-impl EventLoop {
-    /// Begins to save whatever is new in the jobs of absent authors.
-    pub(super) fn save_all(&mut self) {
-        self.jobs.ids().into_iter().for_each(|job| self.save(job));
-    }
+/// Begins to save whatever is new in the jobs of absent authors.
+pub(super) fn save_all(ctx: &mut Context) {
+    ctx.jobs.ids().into_iter().for_each(|job| save(ctx, job));
+}
 
-    fn save(&mut self, job: JobId) {
-        let Some(state) = self.jobs.get_mut(&job) else { return };
-        let Some(save) = state.due_save(false) else { return };
-        let number = state.number;
-        let (blobs, engine) = (Arc::clone(&self.node.blobs), self.node.engine_tag.clone());
-        self.tasks.spawn_event(async move {
-            let saved = spawn_blocking(move || save.write(&blobs, &engine)).await.ok()?;
-            Some(TaskEvent::Saved { job, number, saved })
-        });
-    }
+fn save(ctx: &mut Context, job: JobId) {
+    let Some(state) = ctx.jobs.get_mut(&job) else { return };
+    let Some(save) = state.due_save(false) else { return };
+    let number = state.number;
+    let (blobs, engine) = (Arc::clone(&ctx.node.blobs), ctx.node.engine_tag.clone());
+    ctx.tasks.spawn_event(async move {
+        let saved = spawn_blocking(move || save.write(&blobs, &engine)).await.ok()?;
+        Some(TaskEvent::Saved { job, number, saved })
+    });
+}
 
-    /// Answers a request to keep blobs once the job is safe on the disk.
-    pub(super) fn answer_when_saved(&mut self, job: JobId, promise: Promise) {
-        match self.jobs.get_mut(&job).and_then(|state| state.safekeeping.as_mut()) {
-            Some(keeping) => keeping.promise(promise),
-            None => self.node.post(promise.to, &promise.answer(job, false)),
+/// Answers a request to keep blobs once the job is safe on the disk.
+pub(super) fn answer_when_saved(ctx: &mut Context, job: JobId, promise: Promise) {
+    match ctx.jobs.get_mut(&job).and_then(|state| state.safekeeping.as_mut()) {
+        Some(keeping) => keeping.promise(promise),
+        None => ctx.node.post(promise.to, &promise.answer(job, false)),
+    }
+    save(ctx, job);
+}
+
+/// Handles the end of a save of the job that has the given number in the worker pool.
+pub(super) fn on_saved(ctx: &mut Context, job: JobId, number: u32, mut saved: Saved) {
+    for promise in std::mem::take(&mut saved.promises) {
+        ctx.node.post(promise.to, &promise.answer(job, saved.is_safe));
+    }
+    let Some(state) = ctx.jobs.get_mut(&job).filter(|state| state.number == number) else {
+        return;
+    };
+    let Some(keeping) = &mut state.safekeeping else { return };
+    for result in keeping.on_saved(&mut saved) {
+        // The files of the job serve the output from now on.
+        if let Leaf::Blob(name) = result.leaf
+            && state.kept.get(&result.chunk) == Some(&name.id)
+        {
+            state.kept.remove(&result.chunk);
+            ctx.node.blobs.forget(&name.id);
         }
-        self.save(job);
     }
+    keeping.problem = saved.error.map(|error| {
+        let name = printable(&state.manifest.name);
+        let message = format!("a restart would lose work for `{name}`: {error}");
+        Diagnostic::new(message, "make room on its disk, or let it have more with --disk SIZE")
+    });
+    if keeping.has_promises() {
+        save(ctx, job);
+    }
+}
 
-    /// Handles the end of a save of the job that has the given number in the worker pool.
-    pub(super) fn on_saved(&mut self, job: JobId, number: u32, mut saved: Saved) {
-        for promise in std::mem::take(&mut saved.promises) {
-            self.node.post(promise.to, &promise.answer(job, saved.is_safe));
-        }
-        let Some(state) = self.jobs.get_mut(&job).filter(|state| state.number == number) else {
-            return;
-        };
-        let Some(keeping) = &mut state.safekeeping else { return };
-        for result in keeping.on_saved(&mut saved) {
-            // The files of the job serve the output from now on.
-            if let Leaf::Blob(name) = result.leaf
-                && state.kept.get(&result.chunk) == Some(&name.id)
-            {
-                state.kept.remove(&result.chunk);
-                self.node.blobs.forget(&name.id);
+/// Saves a job for the next run of this node, and waits for the disk.
+pub(super) async fn save_finally(ctx: &Context, state: &mut JobState) {
+    let Some(save) = state.due_save(true) else { return };
+    let (blobs, engine) = (Arc::clone(&ctx.node.blobs), ctx.node.engine_tag.clone());
+    let write = move || save.write(&blobs, &engine).error.map_or(Ok(()), Err);
+    write_to_disk("a job of an absent author was not saved", write).await;
+}
+
+/// Records the members of the jobs of this node's user, where they have changed. The author asks
+/// them about the job after a crash.
+pub(super) async fn record_all_keepers(ctx: &mut Context) {
+    for job in ctx.jobs.own() {
+        let Some(state) = ctx.jobs.get(&job) else { continue };
+        let Some(author) = &state.author else { continue };
+        if state.opened.elapsed() >= RECORDED_AFTER && author.handing.is_none() {
+            let members = ctx.peers.connected_members(state);
+            if !members.is_empty() && members != author.keepers {
+                record_keepers(ctx, job, members, false).await;
             }
         }
-        keeping.problem = saved.error.map(|error| {
-            let name = printable(&state.manifest.name);
-            let message = format!("a restart would lose work for `{name}`: {error}");
-            Diagnostic::new(message, "make room on its disk, or let it have more with --disk SIZE")
-        });
-        if keeping.has_promises() {
-            self.save(job);
-        }
     }
+}
 
-    /// Saves a job for the next run of this node, and waits for the disk.
-    pub(super) async fn save_finally(&self, state: &mut JobState) {
-        let Some(save) = state.due_save(true) else { return };
-        let (blobs, engine) = (Arc::clone(&self.node.blobs), self.node.engine_tag.clone());
-        let write = move || save.write(&blobs, &engine).error.map_or(Ok(()), Err);
-        write_to_disk("a job of an absent author was not saved", write).await;
-    }
-
-    /// Records the members of the jobs of this node's user, where they have changed. The author asks
-    /// them about the job after a crash.
-    pub(super) async fn record_all_keepers(&mut self) {
-        for job in self.jobs.own() {
-            let Some(state) = self.jobs.get(&job) else { continue };
-            let Some(author) = &state.author else { continue };
-            if state.opened.elapsed() >= RECORDED_AFTER && author.handing.is_none() {
-                let members = self.connected_members(state);
-                if !members.is_empty() && members != author.keepers {
-                    self.record_keepers(job, members, false).await;
-                }
-            }
-        }
-    }
-
-    /// Returns the living members of a job that are connected to this node.
-    pub(super) fn connected_members(&self, state: &JobState) -> BTreeSet<NodeId> {
-        let members = state.member.view().members.into_iter().filter(|member| member.alive);
-        members.map(|member| member.node).filter(|node| self.connected.contains(node)).collect()
-    }
-
-    /// Records the members of a job of this node's user, with their addresses. If `is_synced`, waits
-    /// until the list is safe on the disk.
-    pub(super) async fn record_keepers(
-        &mut self,
-        job: JobId,
-        members: BTreeSet<NodeId>,
-        is_synced: bool,
-    ) {
-        let peers = self.node.net.peers().await.into_iter();
-        let keepers = peers.filter(|peer| members.contains(&peer.node)).take(FELLOWS);
-        let keepers = keepers
-            .map(|peer| (peer.node, peer.addresses.iter().map(|at| at.to_vec()).collect()))
-            .collect();
-        let home = self.node.home.clone();
-        let write = move || write_keepers(&home, job, &keepers, is_synced);
-        write_to_disk("the members of a job were not recorded", write).await;
-        if let Some(author) = self.jobs.author_mut(&job) {
-            author.keepers = members;
-        }
+/// Records the members of a job of this node's user, with their addresses. If `is_synced`, waits
+/// until the list is safe on the disk.
+pub(super) async fn record_keepers(
+    ctx: &mut Context,
+    job: JobId,
+    members: BTreeSet<NodeId>,
+    is_synced: bool,
+) {
+    let peers = ctx.node.net.peers().await.into_iter();
+    let keepers = peers.filter(|peer| members.contains(&peer.node)).take(FELLOWS);
+    let keepers = keepers
+        .map(|peer| (peer.node, peer.addresses.iter().map(|at| at.to_vec()).collect()))
+        .collect();
+    let home = ctx.node.home.clone();
+    let write = move || write_keepers(&home, job, &keepers, is_synced);
+    write_to_disk("the members of a job were not recorded", write).await;
+    if let Some(author) = ctx.jobs.author_mut(&job) {
+        author.keepers = members;
     }
 }
 

@@ -5,8 +5,9 @@ use std::cmp::Reverse;
 use coordinator_free::{Cell, MemberView};
 use essaim_jobs::{NodeId, Role, bounds};
 
-use super::EventLoop;
-use super::status::printable;
+use super::context::Context;
+use super::standby::Standby;
+use super::status::{StatusBoard, printable};
 use crate::node::authoring::job_handle::OpenJob;
 use crate::node::job::JobState;
 use crate::node::observing::snapshot::{
@@ -14,89 +15,100 @@ use crate::node::observing::snapshot::{
     MemberSnapshot, Snapshot,
 };
 
-impl EventLoop {
-    /// Takes a snapshot of this node and its jobs.
-    pub(super) fn snapshot(&self) -> Snapshot {
-        let status = self.status.current();
-        let jobs = self.jobs.len().max(1);
-        let (members, cells) =
-            ((MEMBERS / jobs).max(LEAST_MEMBERS), (CELLS / jobs).max(LEAST_CELLS));
-        Snapshot {
-            peer: self.node.me.to_string(),
-            name: self.name_of(&self.node.me),
-            cpus: status.cpus,
-            lent: status.lent,
-            why: status.why,
-            connected: status.connected,
-            chunks_run: status.chunks_run,
-            chunks_failed: status.chunks_failed,
-            trouble: status.trouble.map(|trouble| trouble.inline()),
-            jobs: self.jobs.states().map(|state| self.job(state, members, cells as u32)).collect(),
-        }
-    }
-
-    /// Returns the jobs of this node's user, each with at most `cells` chunk ranges.
-    pub(super) fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
-        let open = |state: &JobState| {
-            let (segment, progress) =
-                (state.segment()?, state.author.as_ref()?.progress.subscribe());
-            Some(OpenJob { segment, progress, snapshot: self.job(state, MEMBERS, cells) })
-        };
-        self.jobs
+/// Takes a snapshot of this node and its jobs.
+pub(super) fn snapshot(ctx: &Context, status: &StatusBoard, standby: &Standby) -> Snapshot {
+    let status = status.current();
+    let jobs = ctx.jobs.len().max(1);
+    let (members, cells) = ((MEMBERS / jobs).max(LEAST_MEMBERS), (CELLS / jobs).max(LEAST_CELLS));
+    Snapshot {
+        peer: ctx.node.me.to_string(),
+        name: name_of(ctx, &ctx.node.me),
+        cpus: status.cpus,
+        lent: status.lent,
+        why: status.why,
+        connected: status.connected,
+        chunks_run: status.chunks_run,
+        chunks_failed: status.chunks_failed,
+        trouble: status.trouble.map(|trouble| trouble.inline()),
+        jobs: ctx
+            .jobs
             .states()
-            .filter(|state| state.manifest.role != Role::Combine)
-            .filter_map(open)
-            .collect()
+            .map(|state| job(ctx, standby, state, members, cells as u32))
+            .collect(),
     }
+}
 
-    fn job(&self, state: &JobState, max_members: usize, max_cells: u32) -> JobSnapshot {
-        let mut view = state.member.view();
-        // This node stays first in the list.
-        view.members[1..].sort_by_key(|member| Reverse((member.alive, member.held)));
-        let more = view.members.len().saturating_sub(max_members);
-        view.members.truncate(max_members);
-        let cells = state.member.map(max_cells);
-        JobSnapshot {
-            job: state.manifest.id().to_string(),
-            name: printable(&state.manifest.name),
-            own: state.author.is_some(),
-            away: state.is_author_absent(),
-            chunks: state.manifest.chunks,
-            sealed: cells.iter().map(|cell| cell.sealed).sum(),
-            seconds: state.opened.elapsed().as_secs(),
-            traffic: state.traffic,
-            members: view.members.iter().map(|member| self.member(state, member)).collect(),
-            more,
-            cells: cells.into_iter().map(|cell| cell_of(cell, &view.members)).collect(),
-        }
-    }
+/// Returns the jobs of this node's user, each with at most `cells` chunk ranges.
+pub(super) fn open_jobs(ctx: &Context, standby: &Standby, cells: u32) -> Vec<OpenJob> {
+    let open = |state: &JobState| {
+        let (segment, progress) = (state.segment()?, state.author.as_ref()?.progress.subscribe());
+        Some(OpenJob { segment, progress, snapshot: job(ctx, standby, state, MEMBERS, cells) })
+    };
+    ctx.jobs
+        .states()
+        .filter(|state| state.manifest.role != Role::Combine)
+        .filter_map(open)
+        .collect()
+}
 
-    fn member(&self, state: &JobState, member: &MemberView) -> MemberSnapshot {
-        let (load, node) = (&member.load, &member.node);
-        let author = state.author.as_ref();
-        let rate = |micros| f64::from(load.threads) * 1e6 / f64::from(micros);
-        let delay = if *node == self.node.me {
-            self.delay(state)
-        } else {
-            author.and_then(|author| author.evidence.notice_of(node))
-        };
-        MemberSnapshot {
-            peer: node.to_string(),
-            name: self.name_of(node),
-            alive: member.alive,
-            cores: load.threads,
-            running: load.running,
-            held: member.held,
-            sealed: author.map(|author| author.by.get(node).copied().unwrap_or(0)),
-            rate: if load.chunk_micros == 0 { 0.0 } else { rate(load.chunk_micros) },
-            delay: delay.map(|notice| bounds::cut(notice.text.message, DELAY_BYTES)),
-        }
+fn job(
+    ctx: &Context,
+    standby: &Standby,
+    state: &JobState,
+    max_members: usize,
+    max_cells: u32,
+) -> JobSnapshot {
+    let mut view = state.member.view();
+    // This node stays first in the list.
+    view.members[1..].sort_by_key(|member| Reverse((member.alive, member.held)));
+    let more = view.members.len().saturating_sub(max_members);
+    view.members.truncate(max_members);
+    let cells = state.member.map(max_cells);
+    JobSnapshot {
+        job: state.manifest.id().to_string(),
+        name: printable(&state.manifest.name),
+        own: state.author.is_some(),
+        away: state.is_author_absent(),
+        chunks: state.manifest.chunks,
+        sealed: cells.iter().map(|cell| cell.sealed).sum(),
+        seconds: state.opened.elapsed().as_secs(),
+        traffic: state.traffic,
+        members: view.members.iter().map(|member| member(ctx, standby, state, member)).collect(),
+        more,
+        cells: cells.into_iter().map(|cell| cell_of(cell, &view.members)).collect(),
     }
+}
 
-    fn name_of(&self, node: &NodeId) -> String {
-        let name = self.node.net.names().of(node);
-        name.map_or_else(String::new, |name| name.to_string())
+fn member(
+    ctx: &Context,
+    standby: &Standby,
+    state: &JobState,
+    member: &MemberView,
+) -> MemberSnapshot {
+    let (load, node) = (&member.load, &member.node);
+    let author = state.author.as_ref();
+    let rate = |micros| f64::from(load.threads) * 1e6 / f64::from(micros);
+    let delay = if *node == ctx.node.me {
+        standby.delay(ctx, state)
+    } else {
+        author.and_then(|author| author.evidence.notice_of(node))
+    };
+    MemberSnapshot {
+        peer: node.to_string(),
+        name: name_of(ctx, node),
+        alive: member.alive,
+        cores: load.threads,
+        running: load.running,
+        held: member.held,
+        sealed: author.map(|author| author.by.get(node).copied().unwrap_or(0)),
+        rate: if load.chunk_micros == 0 { 0.0 } else { rate(load.chunk_micros) },
+        delay: delay.map(|notice| bounds::cut(notice.text.message, DELAY_BYTES)),
     }
+}
+
+fn name_of(ctx: &Context, node: &NodeId) -> String {
+    let name = ctx.node.net.names().of(node);
+    name.map_or_else(String::new, |name| name.to_string())
 }
 
 fn cell_of(cell: Cell, members: &[MemberView]) -> CellSnapshot {

@@ -3,15 +3,13 @@
 use std::collections::HashSet;
 
 use essaim_jobs::manifest::Name;
-use essaim_jobs::{ChunkIndex, Diagnostic, JobId, Leaf, NodeId, printable_line};
+use essaim_jobs::{ChunkIndex, Diagnostic, Leaf, NodeId, printable_line};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::job_table::JobTable;
-use super::local::LocalNode;
+use super::context::{Context, JobTable, LocalNode};
 use crate::node::job::JobState;
 use crate::node::lending::governor::Lent;
-use crate::node::observing::standby::{SentNotices, StandbyNotice};
 use crate::node::observing::status::{JobStatus, Status};
 use crate::node::running::reports::ProgressGauges;
 use crate::node::running::source::Holders;
@@ -37,8 +35,6 @@ pub(super) struct StatusBoard {
     output_problem: watch::Receiver<Option<Diagnostic>>,
     /// Progress of the chunks running on this node.
     gauges: ProgressGauges,
-    /// Notices sent to authors to explain why this node does not work on their jobs.
-    notices: SentNotices,
 }
 
 impl StatusBoard {
@@ -56,7 +52,6 @@ impl StatusBoard {
             is_announced: true,
             output_problem,
             gauges,
-            notices: SentNotices::default(),
         }
     }
 
@@ -97,37 +92,25 @@ impl StatusBoard {
     }
 
     /// Records whether peers can find this node on the DHT.
-    pub(super) fn set_announced(&mut self, is_announced: bool) {
+    fn set_announced(&mut self, is_announced: bool) {
         self.is_announced = is_announced;
     }
 
-    /// Returns the current error message if outputs cannot be written to disk.
-    pub(super) fn output_problem(&self) -> Option<Diagnostic> {
-        self.output_problem.borrow().clone()
-    }
-
-    /// Returns true if it is time to tell an author why this node does not work on a job. A due
-    /// notice counts as sent from then on.
-    pub(super) fn is_news(
-        &mut self,
-        author: NodeId,
-        job: Option<JobId>,
-        notice: Option<&StandbyNotice>,
-    ) -> bool {
-        self.notices.is_news(author, job, notice, Instant::now())
-    }
-
-    /// Makes the notices sent to an author's node due again, because the node has just connected.
-    pub(super) fn repeat_notices(&mut self, author: NodeId) {
-        self.notices.repeat(author);
+    /// Updates the progress of all jobs, and publishes the status of the node.
+    pub(super) fn refresh(&mut self, ctx: &mut Context, lent: Lent) {
+        ctx.jobs.states_mut().for_each(|state| refresh(state, &ctx.node, ctx.peers.connected()));
+        self.set_announced(ctx.node.net.is_announced());
+        self.report(&ctx.jobs, ctx.node.cpus, lent, ctx.peers.count());
     }
 
     /// Publishes the current status of the node.
-    pub(super) fn report(&self, jobs: &JobTable, cpus: u16, lent: Lent, connected: usize) {
+    fn report(&self, jobs: &JobTable, cpus: u16, lent: Lent, connected: usize) {
         let unsaved = jobs.states().find_map(|state| state.safekeeping.as_ref()?.problem.clone());
         let jobs = jobs.states().map(|state| self.of_job(state)).collect();
         let trouble = self
-            .output_problem()
+            .output_problem
+            .borrow()
+            .clone()
             .or_else(|| self.input_problem.clone())
             .or(unsaved)
             .or_else(|| self.join_problem.clone())
@@ -160,7 +143,7 @@ impl StatusBoard {
 }
 
 /// Updates a job's progress report, and the list of nodes that may have the job's blobs.
-pub(super) fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSet<NodeId>) {
+fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSet<NodeId>) {
     let author = state.author_node;
     let is_connected = author.is_some_and(|node| connected.contains(&node));
     if state.author.is_some() || !state.location.left && is_connected {

@@ -24,7 +24,7 @@ const COPYING: usize = 8;
 const QUEUED_COPIES: usize = 4_096;
 
 /// Result of a background task.
-pub(super) enum TaskEvent {
+pub enum TaskEvent {
     /// The program and data of an announced job were fetched, or the fetch failed.
     Fetched { announcement: Box<VerifiedAnnouncement>, assets: Result<Assets, Lack> },
     /// The program and data of an announced job may still be on their way. They have `bytes` bytes
@@ -50,7 +50,7 @@ pub(super) enum TaskEvent {
 }
 
 /// Background tasks of a node, with the queue of their results.
-pub(super) struct BackgroundTasks {
+pub struct BackgroundTasks {
     alarm: Alarm,
     events: mpsc::Receiver<TaskEvent>,
     sender: mpsc::Sender<TaskEvent>,
@@ -62,7 +62,7 @@ pub(super) struct BackgroundTasks {
 }
 
 impl BackgroundTasks {
-    pub(super) fn new(alarm: Alarm, input_budgets: InputBudgets) -> BackgroundTasks {
+    pub fn new(alarm: Alarm, input_budgets: InputBudgets) -> BackgroundTasks {
         let (sender, events) = mpsc::channel(QUEUE);
         let (lost_sender, lost_inputs) = mpsc::channel(QUEUE);
         let copying = Arc::new(Semaphore::new(COPYING));
@@ -79,7 +79,7 @@ impl BackgroundTasks {
     }
 
     /// Waits for the next result of a background task.
-    pub(super) async fn next(&mut self) -> TaskEvent {
+    pub async fn next(&mut self) -> TaskEvent {
         let event = tokio::select! {
             event = self.events.recv() => event,
             lost = self.lost_inputs.recv() => lost.map(TaskEvent::InputLost),
@@ -92,12 +92,12 @@ impl BackgroundTasks {
     }
 
     /// Returns the next result of a background task, if one is waiting.
-    pub(super) fn try_next(&mut self) -> Option<TaskEvent> {
+    pub fn try_next(&mut self) -> Option<TaskEvent> {
         self.events.try_recv().ok()
     }
 
     /// Starts a background task. A panic in the task is a failure of the node.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let guard = self.alarm.watch(NodeFailure::Background);
         tokio::spawn(async move {
             let _guard = guard;
@@ -106,10 +106,7 @@ impl BackgroundTasks {
     }
 
     /// Starts a background task that may send a result to the event loop.
-    pub(super) fn spawn_event(
-        &self,
-        task: impl Future<Output = Option<TaskEvent>> + Send + 'static,
-    ) {
+    pub fn spawn_event(&self, task: impl Future<Output = Option<TaskEvent>> + Send + 'static) {
         let sender = self.sender.clone();
         self.spawn(async move {
             if let Some(event) = task.await {
@@ -120,27 +117,27 @@ impl BackgroundTasks {
     }
 
     /// Returns the channel through which threads send results to the event loop.
-    pub(super) fn sender(&self) -> mpsc::Sender<TaskEvent> {
+    pub fn sender(&self) -> mpsc::Sender<TaskEvent> {
         self.sender.clone()
     }
 
     /// Returns the channel for reporting inputs that could not be fetched.
-    pub(super) fn lost_inputs(&self) -> mpsc::Sender<LostInput> {
+    pub fn lost_inputs(&self) -> mpsc::Sender<LostInput> {
         self.lost_sender.clone()
     }
 
     /// Returns the limits on the memory and disk space of prefetched inputs.
-    pub(super) fn input_budgets(&self) -> InputBudgets {
+    pub fn input_budgets(&self) -> InputBudgets {
         self.input_budgets.clone()
     }
 
     /// Reserves a place in the queue of outputs to copy. Returns `None` if the queue is full.
-    pub(super) fn queue_copy(&self) -> Option<OwnedSemaphorePermit> {
+    pub fn queue_copy(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.queued_copies).try_acquire_owned().ok()
     }
 
     /// Returns the semaphore that limits how many outputs are copied at the same time.
-    pub(super) fn copying(&self) -> Arc<Semaphore> {
+    pub fn copying(&self) -> Arc<Semaphore> {
         Arc::clone(&self.copying)
     }
 }

@@ -15,90 +15,88 @@ use crate::net::{self, Advert, Topic};
 use crate::node::failure::Alarm;
 use crate::node::lending::admission::Admission;
 use crate::node::wire::{Direct, Ownership};
-use crate::store::{Account, Blobs, Store};
+use crate::store::{Blobs, Store};
 
 /// Network, storage, worker pool and settings of this node.
-pub(super) struct LocalNode {
+pub struct LocalNode {
     /// Handle to this node's network layer.
-    pub(super) net: net::Handle,
+    pub net: net::Handle,
     /// Identifier of this node.
-    pub(super) me: NodeId,
+    pub me: NodeId,
     /// Identifier of the swarm.
-    pub(super) swarm: [u8; 32],
+    pub swarm: [u8; 32],
     /// Description of the ways in which this node finds peers.
-    pub(super) search: String,
+    pub search: String,
     /// Key pair for signing this node's messages.
-    pub(super) keypair: Keypair,
+    pub keypair: Keypair,
     /// Path of the node's home folder.
-    pub(super) home: PathBuf,
+    pub home: PathBuf,
     /// This node's blob store.
-    pub(super) blobs: Arc<Blobs>,
+    pub blobs: Arc<Blobs>,
     /// Database in the node's home folder.
-    pub(super) store: Arc<Store>,
-    /// Account of the work that other people's machines have done for this node's user.
-    pub(super) account: Account,
+    pub store: Arc<Store>,
     /// Proof that this node belongs to its user.
-    pub(super) ownership: Signed<Ownership>,
+    pub ownership: Signed<Ownership>,
     /// Worker pool that runs the chunks.
-    pub(super) pool: Arc<Workers>,
+    pub pool: Arc<Workers>,
     /// Version and architecture of this node's WebAssembly engine.
-    pub(super) engine_tag: String,
+    pub engine_tag: String,
     /// Alarm that reports the failure of an essential task of the node.
-    pub(super) alarm: Alarm,
+    pub alarm: Alarm,
     /// Maximum number of cores that this node lends.
-    pub(super) cpus: u16,
+    pub cpus: u16,
     /// Memory that this node lends, in bytes.
-    pub(super) memory_bytes: u64,
+    pub memory_bytes: u64,
     /// True if this node lends its cores to all users of the swarm.
-    pub(super) lends: bool,
+    pub lends: bool,
     /// Limits for the jobs that this node accepts from other people.
-    pub(super) admission: Admission,
+    pub admission: Admission,
     /// Start time of the event loop. All jobs of this node count their time from this moment.
-    pub(super) started: Instant,
+    pub started: Instant,
     /// Number that increases with each restart of the node.
-    pub(super) incarnation: u64,
+    pub incarnation: u64,
     /// Sequence number of the latest announcement. All jobs share the numbers, which begin at
     /// `incarnation`, so that they also increase when a job is continued.
-    pub(super) announcements: AtomicU64,
+    pub announcements: AtomicU64,
 }
 
 impl LocalNode {
     /// Returns the author to whom this node belongs.
-    pub(super) fn owner(&self) -> AuthorId {
+    pub fn owner(&self) -> AuthorId {
         AuthorId(self.ownership.signer)
     }
 
     /// Returns the time since the start of the event loop.
-    pub(super) fn now(&self) -> Duration {
+    pub fn now(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// Returns the sequence number of a new announcement.
-    pub(super) fn next_announcement(&self) -> u64 {
+    pub fn next_announcement(&self) -> u64 {
         self.announcements.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     /// Counts on from the sequence number of an announcement that peers repeat to its author. The
     /// number is greater than this node's if the home was restored from a backup.
-    pub(super) fn on_own_announcement(&self, seq: u64) {
+    pub fn on_own_announcement(&self, seq: u64) {
         self.announcements.fetch_max(seq, Ordering::Relaxed);
     }
 
     /// Queues a message for another node. An error is only logged, because all messages are
     /// repeated or may be lost.
-    pub(super) fn post(&self, to: NodeId, message: &Direct) {
+    pub fn post(&self, to: NodeId, message: &Direct) {
         self.post_bytes(to, encode(message));
     }
 
     /// Queues an encoded message for another node.
-    pub(super) fn post_bytes(&self, to: NodeId, message: Vec<u8>) {
+    pub fn post_bytes(&self, to: NodeId, message: Vec<u8>) {
         if let Err(error) = self.net.post(to, message.into()) {
             debug!(to = %to.short(), %error, "message not sent");
         }
     }
 
     /// Publishes a message to all subscribers of a gossip topic.
-    pub(super) async fn publish(&self, topic: Topic, bytes: Vec<u8>) {
+    pub async fn publish(&self, topic: Topic, bytes: Vec<u8>) {
         match self.net.publish(topic, bytes.into()).await {
             // Nodes that connect later are greeted, and compare ledgers.
             Ok(()) | Err(net::PublishError::NobodyListens) => {}
@@ -107,7 +105,7 @@ impl LocalNode {
     }
 
     /// Describes this node's spare cores for peers that search for them.
-    pub(super) fn advert(&self, cores_spare: u16) -> Advert {
+    pub fn advert(&self, cores_spare: u16) -> Advert {
         Advert {
             cores_spare,
             cores: self.cpus,

@@ -13,31 +13,31 @@ const JOINING_FOR: Duration = Duration::from_secs(5);
 
 /// Job of another person in the table.
 #[derive(Clone, Copy)]
-pub(super) struct Open {
-    pub(super) job: JobId,
+pub struct Open {
+    pub job: JobId,
     /// Load of the author, as returned by [`loads`](crate::node::lending::weights::loads).
-    pub(super) load: u64,
-    pub(super) is_author_absent: bool,
+    pub load: u64,
+    pub is_author_absent: bool,
     /// True if this node keeps results or files for the absent author.
-    pub(super) has_results: bool,
+    pub has_results: bool,
     /// Time of the latest contact with the author.
-    pub(super) heard: Instant,
+    pub heard: Instant,
 }
 
 /// Job of another person whose files are being fetched.
-pub(super) struct Expected {
-    pub(super) job: JobId,
+pub struct Expected {
+    pub job: JobId,
     /// Load of the author, as returned by [`loads`](crate::node::lending::weights::loads).
-    pub(super) load: u64,
+    pub load: u64,
     /// True if this node has stored data for the author.
-    pub(super) has_begun: bool,
-    pub(super) since: Instant,
+    pub has_begun: bool,
+    pub since: Instant,
 }
 
 /// Returns the job that makes room for the first job of an author with the load `load`. Authors
 /// with a higher load give up a job first, absent ones before others. Any other job is dropped only
 /// while its author is absent, and only if this node keeps no results for the author.
-pub(super) fn to_drop(open: &[Open], load: u64) -> Option<JobId> {
+pub fn to_drop(open: &[Open], load: u64) -> Option<JobId> {
     let rank = |job: &&Open| (job.load > load, job.is_author_absent, job.load, Reverse(job.heard));
     let may_go = |job: &&Open| job.load > load || job.is_author_absent && !job.has_results;
     open.iter().filter(may_go).max_by_key(rank).map(|job| job.job)
@@ -47,7 +47,7 @@ pub(super) fn to_drop(open: &[Open], load: u64) -> Option<JobId> {
 /// It belongs to the author with the highest load. Jobs of which nothing has arrived go first, and
 /// of these the oldest. A job gives way at once if its author has a higher load, and after
 /// [`JOINING_FOR`] if the load is equal. Authors with lower loads give up none.
-pub(super) fn to_give_up(expected: &[Expected], load: u64, now: Instant) -> Option<JobId> {
+pub fn to_give_up(expected: &[Expected], load: u64, now: Instant) -> Option<JobId> {
     let may_go = |job: &&Expected| {
         let had_time = now.saturating_duration_since(job.since) >= JOINING_FOR;
         job.load > load || job.load == load && had_time

@@ -1,25 +1,80 @@
-//! Cache of compiled programs that no job currently uses. The next job may have the same program.
+//! Programs that a node keeps beyond the ends of their jobs, because the next job may have the same.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use essaim_worker::ProgramId;
+use bytes::Bytes;
+use essaim_jobs::BlobRef;
+use essaim_worker::{ProgramId, Request};
 use tokio::time::Instant;
+
+use super::context::Context;
+use crate::node::running::assets::program_of;
 
 /// Time after which an unused compiled program is removed from the cache.
 const KEPT_FOR: Duration = Duration::from_secs(10);
 /// Maximum number of unused compiled programs in the cache.
 const MAX_PROGRAMS: usize = 4;
+/// Maximum number of recent programs in memory, each of at most 1 MiB.
+const MAX_RECENT: usize = 4;
+
+/// Programs of earlier jobs.
+#[derive(Default)]
+pub(super) struct Programs {
+    idle: IdlePrograms,
+    /// Small programs of other people's latest jobs, the most recently used one last. Their authors
+    /// would have to send them to every peer again. Large programs are in the cache on the disk.
+    recent: VecDeque<(BlobRef, Bytes)>,
+}
+
+impl Programs {
+    /// Remembers a small program that has been verified against `name`.
+    pub(super) fn remember(&mut self, name: BlobRef, program: Bytes) {
+        self.recent.retain(|(other, _)| *other != name);
+        if self.recent.len() == MAX_RECENT {
+            self.recent.pop_front();
+        }
+        self.recent.push_back((name, program));
+    }
+
+    /// Returns a small program of a recent job.
+    pub(super) fn recent(&self, name: BlobRef) -> Option<Bytes> {
+        self.recent.iter().find(|(other, _)| *other == name).map(|(_, program)| program.clone())
+    }
+
+    /// Keeps a compiled program in the worker pool, because a job needs it.
+    pub(super) fn retain(&mut self, program: ProgramId) {
+        self.idle.remove(program);
+    }
+
+    /// Marks a program as idle if no other job uses the program.
+    pub(super) fn release(&mut self, ctx: &Context, program: ProgramId) {
+        let is_used = ctx.jobs.states().any(|other| program_of(&other.manifest) == program);
+        if ctx.node.cpus > 0
+            && !is_used
+            && let Some(program) = self.idle.add(program, Instant::now())
+        {
+            ctx.node.pool.submit(Request::ForgetProgram { program });
+        }
+    }
+
+    /// Removes programs from the worker pool if no job has used them for a while.
+    pub(super) fn forget_idle(&mut self, ctx: &Context) {
+        while let Some(program) = self.idle.pop_due(Instant::now()) {
+            ctx.node.pool.submit(Request::ForgetProgram { program });
+        }
+    }
+}
 
 /// Unused compiled programs, each with the time of its last use. The oldest comes first.
 #[derive(Default)]
-pub(super) struct IdlePrograms(VecDeque<(ProgramId, Instant)>);
+struct IdlePrograms(VecDeque<(ProgramId, Instant)>);
 
 impl IdlePrograms {
     /// Adds a compiled program that no job uses any more. Returns the oldest program if there are
     /// too many.
     #[must_use]
-    pub(super) fn add(&mut self, program: ProgramId, now: Instant) -> Option<ProgramId> {
+    fn add(&mut self, program: ProgramId, now: Instant) -> Option<ProgramId> {
         self.remove(program);
         self.0.push_back((program, now));
         if self.0.len() > MAX_PROGRAMS {
@@ -30,13 +85,13 @@ impl IdlePrograms {
     }
 
     /// Removes a program from the cache of unused programs, because a job needs it again.
-    pub(super) fn remove(&mut self, program: ProgramId) {
+    fn remove(&mut self, program: ProgramId) {
         self.0.retain(|(other, _)| *other != program);
     }
 
     /// Removes and returns a compiled program that has been unused for 10 s.
     #[must_use]
-    pub(super) fn pop_due(&mut self, now: Instant) -> Option<ProgramId> {
+    fn pop_due(&mut self, now: Instant) -> Option<ProgramId> {
         let (_, since) = self.0.front()?;
         if now.duration_since(*since) < KEPT_FOR {
             return None;

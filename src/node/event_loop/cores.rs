@@ -5,9 +5,14 @@ use std::collections::BTreeMap;
 
 use coordinator_free::io::Input;
 use essaim_jobs::{AuthorId, JobId};
+use tokio::sync::watch;
+use tracing::info;
 
-use super::EventLoop;
+use super::accounts::Accounts;
+use super::context::Context;
+use super::status::StatusBoard;
 use crate::node::job::JobState;
+use crate::node::lending::governor::Lent;
 
 /// Need of one job for cores.
 struct Need {
@@ -21,15 +26,50 @@ struct Need {
     is_over: bool,
 }
 
-impl EventLoop {
+/// Cores that this node lends, and their distribution.
+pub(super) struct Cores {
+    lent: watch::Receiver<Lent>,
+    /// Number of idle cores in this node's advert.
+    advertised: Option<u16>,
+    /// Weights by which the authors of this node's jobs share the cores.
+    weights: BTreeMap<AuthorId, u32>,
+}
+
+impl Cores {
+    pub(super) fn new(lent: watch::Receiver<Lent>) -> Cores {
+        Cores { lent, advertised: None, weights: BTreeMap::new() }
+    }
+
+    /// Returns the number of cores that the node currently lends.
+    pub(super) fn lent(&self) -> Lent {
+        *self.lent.borrow()
+    }
+
+    /// Waits until the governor lends another number of the `cpus` cores. Fails if it has ended.
+    pub(super) async fn changed(&mut self, cpus: u16) -> Result<(), watch::error::RecvError> {
+        self.lent.changed().await?;
+        let Lent { cores, why } = *self.lent.borrow_and_update();
+        info!(lent = cores, of = cpus, ?why, "cores lent");
+        Ok(())
+    }
+
+    /// Updates the weights by which the authors of this node's jobs share the cores.
+    fn weigh_authors(&mut self, ctx: &Context, accounts: &Accounts) {
+        let weights = accounts.weights(ctx);
+        if weights != self.weights {
+            ctx.node.pool.set_weights(weights.clone());
+            self.weights = weights;
+        }
+    }
+
     /// Tells each job that is ready to run how many chunks it may run at the same time. Called
     /// regularly, because this depends on the number of chunks that this node's user has.
-    pub(super) fn share_threads(&mut self) {
-        self.weigh_authors();
+    pub(super) fn share_threads(&mut self, ctx: &mut Context, accounts: &Accounts) {
+        self.weigh_authors(ctx, accounts);
         let is_ready = |state: &&JobState| state.ready && !state.is_full && !is_left(state);
-        let ready: Vec<&JobState> = self.jobs.states().filter(is_ready).collect();
-        let needs: Vec<Need> = ready.iter().map(|state| self.need(state)).collect();
-        let threads = shares(self.lent.borrow().cores, &needs, &self.weights);
+        let ready: Vec<&JobState> = ctx.jobs.states().filter(is_ready).collect();
+        let needs: Vec<Need> = ready.iter().map(|state| need(ctx, state)).collect();
+        let threads = shares(self.lent().cores, &needs, &self.weights);
         let changed: Vec<(JobId, u16)> = ready
             .iter()
             .zip(threads)
@@ -37,19 +77,27 @@ impl EventLoop {
             .map(|(state, threads)| (state.location.job, threads))
             .collect();
         for (job, threads) in changed {
-            self.input(job, Input::Threads(threads));
+            ctx.input(job, Input::Threads(threads));
         }
     }
 
-    fn need(&self, state: &JobState) -> Need {
-        let load = state.member.load();
-        let limit = state.manifest.options.limits.memory_bytes;
-        Need {
-            author: state.payer(),
-            chunks: load.running + load.queued.saturating_sub(load.blocked),
-            fitting: fitting_chunks(self.node.memory_bytes, limit),
-            is_over: state.is_author_absent() && state.member.has_all_results(),
+    /// Updates the advert of a node that lends cores, if its number of idle cores has changed.
+    pub(super) async fn advertise(&mut self, ctx: &Context, status: &StatusBoard) {
+        let idle = status.idle_of(self.lent().cores);
+        if ctx.node.lends && self.advertised.replace(idle) != Some(idle) {
+            ctx.node.net.advertise(ctx.node.advert(idle)).await;
         }
+    }
+}
+
+fn need(ctx: &Context, state: &JobState) -> Need {
+    let load = state.member.load();
+    let limit = state.manifest.options.limits.memory_bytes;
+    Need {
+        author: state.payer(),
+        chunks: load.running + load.queued.saturating_sub(load.blocked),
+        fitting: fitting_chunks(ctx.node.memory_bytes, limit),
+        is_over: state.is_author_absent() && state.member.has_all_results(),
     }
 }
 

@@ -1,11 +1,10 @@
-//! Table of a node's current and past jobs.
+//! Table of the jobs in which a node takes part, or whose files it fetches.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use coordinator_free::io::Input;
-use coordinator_free::message::Close;
-use essaim_jobs::{AuthorId, JobId, NodeId, Signed, decode, encode};
+use essaim_jobs::{AuthorId, JobId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -13,23 +12,15 @@ use super::room::{Expected, Open, to_drop, to_give_up};
 use crate::node::job::{AuthorSide, JobState};
 use crate::node::lending::weights::Place;
 use crate::node::running::source::Holders;
-use crate::node::since_1970;
-use crate::node::wire::CLOCK_TOLERANCE;
-use crate::store::{CLOSED_KEPT, ClosedJob};
 
 /// Maximum number of jobs in which a node takes part at the same time.
-pub(super) const MAX_JOBS: usize = 64;
+pub const MAX_JOBS: usize = 64;
 /// Maximum number of jobs whose program and data a node fetches at the same time.
 const MAX_JOINING: usize = 64;
-/// Maximum number of ended jobs that a node remembers. A late announcement does not open a
-/// remembered job again.
-const MAX_ENDED: usize = CLOSED_KEPT;
-/// Maximum length of an author's encoded statement that a job has ended, in bytes.
-const CLOSE_BYTES: usize = 256;
 
 /// Table of this node's jobs.
 #[derive(Default)]
-pub(super) struct JobTable {
+pub struct JobTable {
     open: BTreeMap<JobId, JobState>,
     /// Job identifiers, indexed by the job's number in the worker pool.
     numbers: HashMap<u32, JobId>,
@@ -38,11 +29,6 @@ pub(super) struct JobTable {
     touched: BTreeSet<JobId>,
     /// Jobs whose program and data are being fetched.
     joining: HashMap<JobId, Joining>,
-    /// Ended jobs, each with the author's signed statement that the job has ended. The statement is
-    /// `None` if this node has not received one. The oldest job comes first.
-    ended: VecDeque<(JobId, Option<Signed<Close>>)>,
-    /// Closed jobs that are not stored on the disk yet, at most [`MAX_ENDED`].
-    unsaved: Vec<ClosedJob>,
 }
 
 /// Job whose program and data are being fetched. Its announcement has cost nothing, so the job has
@@ -57,105 +43,97 @@ struct Joining {
 }
 
 impl JobTable {
-    /// Creates the table of a node that has just started. The jobs `closed` were closed earlier.
-    pub(super) fn new(closed: Vec<ClosedJob>) -> JobTable {
-        let statement =
-            |closed: &ClosedJob| decode::<Signed<Close>>(&closed.statement, CLOSE_BYTES).ok();
-        let ended = closed.iter().map(|closed| (closed.job, statement(closed))).collect();
-        JobTable { ended, ..JobTable::default() }
-    }
-
-    pub(super) fn get(&self, job: &JobId) -> Option<&JobState> {
+    pub fn get(&self, job: &JobId) -> Option<&JobState> {
         self.open.get(job)
     }
 
-    pub(super) fn get_mut(&mut self, job: &JobId) -> Option<&mut JobState> {
+    pub fn get_mut(&mut self, job: &JobId) -> Option<&mut JobState> {
         self.open.get_mut(job)
     }
 
-    pub(super) fn contains(&self, job: &JobId) -> bool {
+    pub fn contains(&self, job: &JobId) -> bool {
         self.open.contains_key(job)
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.open.is_empty()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.open.len()
     }
 
     /// Returns the states of all jobs in which this node takes part.
-    pub(super) fn states(&self) -> impl Iterator<Item = &JobState> {
+    pub fn states(&self) -> impl Iterator<Item = &JobState> {
         self.open.values()
     }
 
     /// Returns mutable references to the states of all jobs in which this node takes part.
-    pub(super) fn states_mut(&mut self) -> impl Iterator<Item = &mut JobState> {
+    pub fn states_mut(&mut self) -> impl Iterator<Item = &mut JobState> {
         self.open.values_mut()
     }
 
     /// Returns the identifiers of all jobs in which this node takes part.
-    pub(super) fn ids(&self) -> Vec<JobId> {
+    pub fn ids(&self) -> Vec<JobId> {
         self.open.keys().copied().collect()
     }
 
     /// Returns the identifiers of all unfinished jobs submitted by this node's user.
-    pub(super) fn own(&self) -> Vec<JobId> {
+    pub fn own(&self) -> Vec<JobId> {
         self.open.iter().filter(|(_, state)| state.author.is_some()).map(|(job, _)| *job).collect()
     }
 
     /// Returns the part of a job's state that exists only on the author's node. Returns `None` at
     /// other nodes.
-    pub(super) fn author(&self, job: &JobId) -> Option<&AuthorSide> {
+    pub fn author(&self, job: &JobId) -> Option<&AuthorSide> {
         self.open.get(job)?.author.as_ref()
     }
 
     /// Returns a mutable reference to the part of a job's state that exists only on the author's
     /// node.
-    pub(super) fn author_mut(&mut self, job: &JobId) -> Option<&mut AuthorSide> {
+    pub fn author_mut(&mut self, job: &JobId) -> Option<&mut AuthorSide> {
         self.open.get_mut(job)?.author.as_mut()
     }
 
     /// Returns an unused number that identifies a new job in the worker pool.
-    pub(super) fn take_number(&mut self) -> u32 {
+    pub fn take_number(&mut self) -> u32 {
         let number = self.next_number;
         self.next_number = self.next_number.wrapping_add(1);
         number
     }
 
     /// Returns the identifier of a job, given its number in the worker pool.
-    pub(super) fn by_number(&self, number: u32) -> Option<JobId> {
+    pub fn by_number(&self, number: u32) -> Option<JobId> {
         self.numbers.get(&number).copied()
     }
 
     /// Adds a job to the table of this node's jobs.
-    pub(super) fn insert(&mut self, job: JobId, state: JobState) {
+    pub fn insert(&mut self, job: JobId, state: JobState) {
         self.numbers.insert(state.number, job);
         self.open.insert(job, state);
         self.touched.insert(job);
     }
 
     /// Removes a job from the table of this node's jobs.
-    pub(super) fn remove(&mut self, job: &JobId) -> Option<JobState> {
+    pub fn remove(&mut self, job: &JobId) -> Option<JobState> {
         let state = self.open.remove(job)?;
         self.numbers.remove(&state.number);
         Some(state)
     }
 
     /// True if this node has reached its maximum number of jobs.
-    pub(super) fn is_full(&self) -> bool {
+    pub fn is_full(&self) -> bool {
         self.open.len() >= MAX_JOBS
     }
 
     /// True if this node fetches the files of as many jobs as it can at the same time.
-    pub(super) fn is_joining_full(&self) -> bool {
+    pub fn is_joining_full(&self) -> bool {
         self.joining.len() >= MAX_JOINING
     }
 
     /// Returns the number of an author's jobs on which this node works for the author, or is about
     /// to. Jobs submitted at this node do not count.
-    pub(super) fn count_of(&self, author: &AuthorId) -> usize {
+    pub fn count_of(&self, author: &AuthorId) -> usize {
         let open = self.of_others().map(|(other, _)| other);
         let joining = self.of_joining().map(|(other, _)| other);
         open.chain(joining).filter(|other| other == author).count()
@@ -163,13 +141,13 @@ impl JobTable {
 
     /// Returns the author of each job that was not submitted at this node, and the place of the
     /// author's node.
-    pub(super) fn of_others(&self) -> impl Iterator<Item = (AuthorId, Place)> {
+    pub fn of_others(&self) -> impl Iterator<Item = (AuthorId, Place)> {
         self.states().filter_map(|state| Some((state.payer()?, state.place)))
     }
 
     /// Returns the author of each job whose program and data are being fetched, and the author's
     /// node, if it has announced the job itself.
-    pub(super) fn of_joining(&self) -> impl Iterator<Item = (AuthorId, Option<NodeId>)> {
+    pub fn of_joining(&self) -> impl Iterator<Item = (AuthorId, Option<NodeId>)> {
         self.joining.values().map(|joining| (joining.author, joining.node))
     }
 
@@ -177,11 +155,7 @@ impl JobTable {
     /// `loads` are the loads of the authors with jobs in the table, and of `author` with one job.
     /// Returns `None` if the author has a place, or if no job has to make room. Jobs submitted at
     /// this node stay.
-    pub(super) fn to_drop_for(
-        &self,
-        author: AuthorId,
-        loads: &BTreeMap<AuthorId, u64>,
-    ) -> Option<JobId> {
+    pub fn to_drop_for(&self, author: AuthorId, loads: &BTreeMap<AuthorId, u64>) -> Option<JobId> {
         if self.of_others().any(|(other, _)| other == author) {
             return None;
         }
@@ -201,7 +175,7 @@ impl JobTable {
     /// Returns the job that this node stops fetching if it can fetch no more, and another one of
     /// `author` is announced. `loads` are the loads of all authors of these jobs, and `has_begun`
     /// tells if this node has stored data for an author.
-    pub(super) fn to_give_up_for(
+    pub fn to_give_up_for(
         &self,
         author: AuthorId,
         loads: &BTreeMap<AuthorId, u64>,
@@ -217,14 +191,14 @@ impl JobTable {
     }
 
     /// True if the program and data of a job are being fetched.
-    pub(super) fn is_joining(&self, job: &JobId) -> bool {
+    pub fn is_joining(&self, job: &JobId) -> bool {
         self.joining.contains_key(job)
     }
 
     /// Records that the program and data of a job are being fetched. `node` is the author's node,
     /// if it has announced the job itself. Returns the nodes that may have the files. The channel
     /// closes when the node no longer joins the job.
-    pub(super) fn begin_joining(
+    pub fn begin_joining(
         &mut self,
         job: JobId,
         author: AuthorId,
@@ -238,19 +212,19 @@ impl JobTable {
 
     /// Records that the program and data of a job are no longer being fetched. Returns false if the
     /// job is not being joined any more.
-    pub(super) fn end_joining(&mut self, job: &JobId) -> bool {
+    pub fn end_joining(&mut self, job: &JobId) -> bool {
         self.joining.remove(job).is_some()
     }
 
     /// Returns the author's node of a job whose program and data are being fetched. Returns `None`
     /// if only other nodes have announced the job.
-    pub(super) fn announcer(&self, job: &JobId) -> Option<NodeId> {
+    pub fn announcer(&self, job: &JobId) -> Option<NodeId> {
         self.joining.get(job)?.node
     }
 
     /// Records an announcement of a job. `node` is the author's node, if it has announced the job
     /// itself, and `place` is the place of the author's node.
-    pub(super) fn on_announced(&mut self, job: &JobId, node: Option<NodeId>, place: Place) {
+    pub fn on_announced(&mut self, job: &JobId, node: Option<NodeId>, place: Place) {
         if let Some(joining) = self.joining.get_mut(job) {
             joining.node = node.or(joining.node);
         }
@@ -260,61 +234,15 @@ impl JobTable {
     }
 
     /// Adds a newly connected peer as a possible source of programs and data.
-    pub(super) fn on_connected(&mut self, peer: NodeId) {
+    pub fn on_connected(&mut self, peer: NodeId) {
         for Joining { holders, .. } in self.joining.values() {
             // The number of connections bounds the list.
             holders.send_modify(|holders| holders.others.push(peer));
         }
     }
 
-    /// Remembers that a job has ended. Later messages about the job are ignored, or answered with
-    /// `statement`. A job with a statement is also to be remembered on the disk, as long as a
-    /// recorded announcement of the job can be valid. Peers keep the job for the time `keep`.
-    pub(super) fn remember_end(
-        &mut self,
-        job: JobId,
-        statement: Option<Signed<Close>>,
-        keep: Duration,
-    ) {
-        if let Some(statement) = statement.as_ref().filter(|_| self.unsaved.len() < MAX_ENDED) {
-            // The author's clock may be fast, and this node's clock may be slow.
-            let until = since_1970() + keep + 2 * CLOCK_TOLERANCE;
-            let (until_ms, statement) = (until.as_millis() as u64, encode(statement));
-            self.unsaved.push(ClosedJob { job, until_ms, statement });
-        }
-        if self.ended.len() >= MAX_ENDED {
-            self.ended.pop_front();
-        }
-        self.ended.push_back((job, statement));
-    }
-
-    /// Returns the closed jobs that are to be stored on the disk now.
-    pub(super) fn take_unsaved(&mut self) -> Vec<ClosedJob> {
-        std::mem::take(&mut self.unsaved)
-    }
-
-    /// Forgets that a job has ended. Returns true if the end was remembered.
-    pub(super) fn forget_end(&mut self, job: &JobId) -> bool {
-        let before = self.ended.len();
-        self.ended.retain(|(ended, _)| ended != job);
-        self.unsaved.retain(|closed| closed.job != *job);
-        self.ended.len() < before
-    }
-
-    /// True if a job has ended.
-    pub(super) fn has_ended(&self, job: &JobId) -> bool {
-        self.ended.iter().any(|(ended, _)| ended == job)
-    }
-
-    /// Returns the author's signed statement that a job has ended, if this node has received one.
-    pub(super) fn close_statement(&self, job: &JobId) -> Option<Signed<Close>> {
-        // A node that has left a job may receive the statement later.
-        let mut ended = self.ended.iter().filter(|(ended, _)| ended == job);
-        ended.find_map(|(_, statement)| statement.clone())
-    }
-
     /// Passes an event to the state machine of one job.
-    pub(super) fn input(&mut self, now: Duration, job: JobId, input: Input) {
+    pub fn input(&mut self, now: Duration, job: JobId, input: Input) {
         if let Some(state) = self.open.get_mut(&job) {
             state.member.handle(now, input);
             self.touched.insert(job);
@@ -322,23 +250,23 @@ impl JobTable {
     }
 
     /// Passes an event to the state machines of all jobs of this node.
-    pub(super) fn input_all(&mut self, now: Duration, input: impl Fn() -> Input) {
+    pub fn input_all(&mut self, now: Duration, input: impl Fn() -> Input) {
         self.open.values_mut().for_each(|state| state.member.handle(now, input()));
         self.touched.extend(self.open.keys());
     }
 
     /// Returns the jobs whose state machines have handled something since the last call.
-    pub(super) fn take_touched(&mut self) -> BTreeSet<JobId> {
+    pub fn take_touched(&mut self) -> BTreeSet<JobId> {
         std::mem::take(&mut self.touched)
     }
 
     /// Returns the time at which the next timer of any job expires.
-    pub(super) fn next_deadline(&self) -> Option<Duration> {
+    pub fn next_deadline(&self) -> Option<Duration> {
         self.open.values().filter_map(|state| state.member.deadline()).min()
     }
 
     /// Handles the expired timers of all jobs.
-    pub(super) fn tick(&mut self, now: Duration) {
+    pub fn tick(&mut self, now: Duration) {
         for (job, state) in &mut self.open {
             if state.member.deadline().is_some_and(|at| at <= now) {
                 state.member.tick(now);
@@ -350,44 +278,11 @@ impl JobTable {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test may fail")]
-
-    use coordinator_free::message::Reason;
-    use essaim_jobs::Keypair;
-
     use super::*;
-    use crate::store::Store;
-
-    #[test]
-    fn a_closed_job_stays_closed_after_a_restart() {
-        let home = tempfile::tempdir().unwrap();
-        let path = home.path().join("store.redb");
-        let (job, another) = (JobId([1; 32]), JobId([2; 32]));
-        let close = Close { job, reason: Reason::Done };
-        let close = Signed::sign(close, &Keypair::from_seed(&[7; 32]));
-        let keep = Duration::from_secs(60);
-
-        let mut table = JobTable::new(Vec::new());
-        table.remember_end(job, Some(close.clone()), keep);
-        // Without a statement of its author, a job may go on elsewhere, and the node may return.
-        table.remember_end(another, None, keep);
-        assert!(table.has_ended(&job) && table.has_ended(&another));
-        let store = Store::open(&path).unwrap();
-        store.put_closed_jobs(&table.take_unsaved()).unwrap();
-        assert_eq!(table.take_unsaved(), []);
-        drop((table, store));
-
-        let last = since_1970() + keep + CLOCK_TOLERANCE;
-        let closed = Store::open(&path).unwrap().closed_jobs(last.as_millis() as u64).unwrap();
-        let mut table = JobTable::new(closed);
-        assert!(table.has_ended(&job) && !table.has_ended(&another));
-        assert_eq!(table.close_statement(&job), Some(close));
-        assert!(table.forget_end(&job) && !table.has_ended(&job));
-    }
 
     #[test]
     fn a_job_counts_for_its_author_while_its_files_are_fetched() {
-        let mut jobs = JobTable::new(Vec::new());
+        let mut jobs = JobTable::default();
         let [one, two] = [1, 2].map(|number| AuthorId([number; 32]));
         for number in 1..=3 {
             drop(jobs.begin_joining(JobId([number; 32]), one, None, Holders::default()));

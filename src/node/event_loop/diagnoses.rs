@@ -1,0 +1,112 @@
+//! Diagnoses of the jobs of this node's user: why they are not finished, and what limits their speed.
+
+use std::collections::VecDeque;
+
+use essaim_jobs::{ChunkIndex, Diagnostic, JobId, JobOptions, NodeId, Trust};
+use tokio::time::Instant;
+
+use super::context::Context;
+use crate::net::PeerInfo;
+use crate::node::observing::bottleneck::Bottleneck;
+use crate::node::observing::diagnosis::{Cause, Diagnosis, Finding};
+use crate::node::observing::standby::StandbyNotice;
+use crate::node::segment::Segment;
+
+/// Maximum number of ended jobs whose bottlenecks the node remembers.
+const BOTTLENECKS: usize = 64;
+/// Maximum number of chunks examined per member in a diagnosis. The same limit applies to the
+/// chunks that lack votes.
+const MAX_CHUNKS: usize = 1_024;
+
+/// Source of diagnoses, with what it remembers of ended jobs.
+#[derive(Default)]
+pub(super) struct Diagnoses {
+    /// Bottlenecks of the latest ended jobs of this node's user, the newest last.
+    bottlenecks: VecDeque<(JobId, Bottleneck)>,
+}
+
+impl Diagnoses {
+    /// Remembers the bottleneck of an ended job, if it is known.
+    pub(super) fn on_end(&mut self, job: JobId, bottleneck: Option<Bottleneck>) {
+        self.bottlenecks.extend(bottleneck.map(|found| (job, found)));
+        self.bottlenecks.drain(..self.bottlenecks.len().saturating_sub(BOTTLENECKS));
+    }
+
+    /// Returns the bottleneck of an open or recently ended job of this node's user.
+    pub(super) fn bottleneck(&self, ctx: &Context, job: JobId) -> Option<Bottleneck> {
+        match ctx.jobs.get(&job) {
+            Some(state) => state.author.as_ref()?.bottleneck(&state.member, ctx.node.cpus),
+            None => self.bottlenecks.iter().rfind(|(ended, _)| *ended == job).map(|(_, it)| *it),
+        }
+    }
+
+    /// Explains why a job or one of its chunks is not finished. Also returns the job's inputs and
+    /// outputs, which contain the details. Returns none if there is no such job or chunk. `chunk`
+    /// is the number of the chunk in the whole run.
+    pub(super) fn diagnose(
+        &self,
+        ctx: &Context,
+        job: JobId,
+        chunk: Option<u32>,
+        connected: &[PeerInfo],
+    ) -> Option<(Vec<Finding>, Segment)> {
+        let state = ctx.jobs.get(&job)?;
+        let author = state.author.as_ref()?;
+        let view = state.member.view();
+        let half_heard: Vec<_> = state.member.half_heard(MAX_CHUNKS);
+        let half_heard: Vec<_> =
+            half_heard.into_iter().map(|(chunk, voters)| (chunk.0, voters)).collect();
+        let open =
+            |node| state.member.open_of(node, MAX_CHUNKS).into_iter().map(u32::from).collect();
+        let (sealed, given_up) = (author.outputs.sealed(), author.outputs.given_up());
+        let diagnosis = Diagnosis {
+            me: ctx.node.me,
+            lends: ctx.node.cpus > 0,
+            ready: state.ready,
+            copies: match state.manifest.options {
+                JobOptions { trust: Trust::Quorum, copies: 1, .. } => 2,
+                JobOptions { copies, .. } => copies,
+            },
+            members: &view.members,
+            half_heard: &half_heard,
+            open: &open,
+            sealed: &|chunk| sealed.contains(chunk),
+            given_up: &|chunk| given_up.contains(chunk),
+            needs: &state.manifest.needs(),
+            connected,
+            evidence: &author.evidence,
+            now: Instant::now(),
+        };
+        let findings = match chunk {
+            None => {
+                let limited = |found: Finding| match found.cause {
+                    Cause::GoesOn => found.limited_by(self.bottleneck(ctx, job)),
+                    _ => found,
+                };
+                diagnosis.of_job().into_iter().map(limited).collect()
+            }
+            Some(number) => {
+                let chunk = number.checked_sub(state.manifest.first_chunk)?;
+                diagnosis.of_chunk(chunk, &state.member.chunk(ChunkIndex(chunk)).ok()?)
+            }
+        };
+        Some((findings, state.segment()?))
+    }
+}
+
+/// Handles a standby notice: a peer's reason for not working on a job. Without a job, the
+/// notice concerns all jobs of this node's author.
+pub(super) fn on_standby_notice(
+    ctx: &mut Context,
+    from: NodeId,
+    job: Option<JobId>,
+    reason: &str,
+    text: Diagnostic,
+) {
+    let notice = (!reason.is_empty()).then(|| StandbyNotice::new(Cause::of_peer(reason), text));
+    for job in job.map_or_else(|| ctx.jobs.own(), |job| vec![job]) {
+        if let Some(author) = ctx.jobs.author_mut(&job) {
+            author.evidence.on_standby(from, notice.clone(), Instant::now());
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! Joins the jobs that peers announce: decides if this node takes part, and fetches the files.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_free::invitation::{Candidate, joining_time, lot};
+use essaim_jobs::{AuthorId, Diagnostic, JobId, ManifestError, NodeId};
+use libp2p::Multiaddr;
+use tracing::{debug, info, warn};
+
+use super::accounts::Accounts;
+use super::context::{Context, TaskEvent};
+use super::programs::Programs;
+use super::standby::PREPARING_AFTER;
+use super::status::printable;
+use super::{EventLoop, absent_author};
+use crate::node::lending::admission::lacking_ability;
+use crate::node::observing::diagnosis::Cause;
+use crate::node::observing::standby::StandbyNotice;
+use crate::node::running::assets::{Assets, program_of};
+use crate::node::running::source::{Holders, Lack, Source};
+use crate::node::since_1970;
+use crate::node::wire::{Announcement, AnnouncementError, VerifiedAnnouncement};
+
+/// Age of a job's latest announcement from which on its author counts as absent. The clocks of two
+/// machines may differ by less.
+const SILENT_AFTER: Duration = Duration::from_secs(60);
+
+impl EventLoop {
+    /// Handles a peer's announcement of a job. Fetches the job's assets to join it, if the node is
+    /// invited and free to.
+    pub(super) async fn on_announcement(&mut self, from: NodeId, announcement: Announcement) {
+        let (job, author) = (announcement.location.body.job, announcement.location.body.node);
+        let announcement = match announcement.verify(&self.ctx.node.swarm, since_1970()) {
+            Ok(verified) => verified,
+            Err(AnnouncementError::Manifest(ManifestError::Version(version))) => {
+                if self.may_join(&job) {
+                    self.standby.refuse_version(&self.ctx, from, Some(job), version);
+                }
+                return;
+            }
+            Err(AnnouncementError::Over) if from == author => {
+                if self.may_join(&job) {
+                    self.standby.refuse_clock(&self.ctx, from, job);
+                }
+                return;
+            }
+            Err(error) => return debug!(from = %from.short(), %error, "announcement refused"),
+        };
+        if self.search.answer(&announcement) {
+            return;
+        }
+        // Peers would take this node for the author's if it passed such an announcement on.
+        let is_mine = announcement.manifest().author == self.ctx.node.owner();
+        if author == self.ctx.node.me && !is_mine && self.ctx.jobs.author(&job).is_none() {
+            let job = job.short();
+            return debug!(%job, "announcement refused: this node is not its author's");
+        }
+        // Anybody can name a node as the author's, and can repeat announcements.
+        let node = Some(author).filter(|author| *author == from);
+        self.ctx.jobs.on_announced(&job, node, self.ctx.peers.place_of(node));
+        if self.ctx.jobs.contains(&job) {
+            return absent_author::on_author_location(&mut self.ctx, announcement);
+        }
+        if self.ends.contradict(&mut self.ctx, from, &announcement)
+            || !self.may_join(&job)
+            || !is_invited(&self.ctx, &announcement).await
+        {
+            return;
+        }
+        let manifest = announcement.manifest();
+        let jobs = self.ctx.jobs.count_of(&manifest.author);
+        let refusal = lacking_ability(manifest)
+            .or_else(|| self.ctx.node.admission.refusal(&manifest.author, &manifest.options, jobs));
+        if let Some(notice) = refusal {
+            let author = announcement.location().node;
+            return self.standby.send(&self.ctx, author, Some(job), Some(&notice));
+        }
+        // No job is dropped before the files have arrived, because an announcement costs nothing.
+        let is_full = self.ctx.jobs.is_full()
+            && to_drop_for(&self.ctx, &self.accounts, node, &announcement).is_none();
+        if is_full || !make_room_to_join(&mut self.ctx, &self.accounts, node, manifest.author) {
+            return self.standby.refuse_busy(&self.ctx, &announcement);
+        }
+        join(&mut self.ctx, &self.programs, node, announcement);
+    }
+
+    /// True if this node may join a job. The node must lend cores, and must not know the job yet.
+    fn may_join(&self, job: &JobId) -> bool {
+        let is_known = self.ctx.jobs.contains(job)
+            || self.ctx.jobs.is_joining(job)
+            || self.ends.has_ended(job);
+        self.ctx.node.lends && !self.leaving && !is_known
+    }
+
+    /// Joins a job after its program and data were fetched.
+    pub(super) async fn on_assets(
+        &mut self,
+        announcement: VerifiedAnnouncement,
+        assets: Result<Assets, Lack>,
+    ) {
+        let job = announcement.location().job;
+        let node = self.ctx.jobs.announcer(&job);
+        if !self.ctx.jobs.end_joining(&job) {
+            // The author has opened the job at this node meanwhile.
+            return;
+        }
+        if self.ends.end_of(&announcement).is_some() {
+            return debug!(job = %job.short(), "its author has closed it meanwhile");
+        }
+        match assets {
+            Ok(_) if self.leaving => {}
+            Ok(assets) => {
+                if !self.make_room_for(node, &announcement).await {
+                    return self.standby.refuse_busy(&self.ctx, &announcement);
+                }
+                self.status.on_joined();
+                if let essaim_worker::Input::Bytes(program) = &assets.program {
+                    self.programs.remember(announcement.manifest().program, program.clone());
+                }
+                self.open_announced(announcement, assets).await;
+                self.ctx.jobs.on_announced(&job, node, self.ctx.peers.place_of(node));
+            }
+            // The next announcement of the job starts another attempt.
+            Err(lack) => {
+                warn!(job = %job.short(), %lack, "cannot join a job");
+                let cause = match lack {
+                    Lack::Missing(_) | Lack::InputFile(_) => Cause::DataMissing,
+                    Lack::Disk(_) => Cause::DiskFull,
+                };
+                let notice = StandbyNotice::new(cause, Diagnostic::new(&lack, ""));
+                let author = announcement.location().node;
+                self.standby.send(&self.ctx, author, Some(job), Some(&notice));
+                let name = printable(&announcement.manifest().name);
+                let message = format!("cannot take part in `{name}`: {lack}");
+                self.status.on_join_failed(Diagnostic::new(message, ""));
+            }
+        }
+    }
+
+    /// Drops a job from the table if the table is full. The files of the announced job have
+    /// arrived. Returns false if there is no place for it.
+    async fn make_room_for(
+        &mut self,
+        node: Option<NodeId>,
+        announcement: &VerifiedAnnouncement,
+    ) -> bool {
+        if !self.ctx.jobs.is_full() {
+            return true;
+        }
+        let Some(job) = to_drop_for(&self.ctx, &self.accounts, node, announcement) else {
+            return false;
+        };
+        info!(job = %job.short(), "a job is dropped for an author who has no other here");
+        self.end(job, None, None).await;
+        true
+    }
+}
+
+/// Returns the job that is dropped from the full table for an announced job. The announced job
+/// must be the first of its author. A few people with many jobs could otherwise use all places,
+/// even while they are absent. `node` is the author's node, if it has announced the job itself.
+fn to_drop_for(
+    ctx: &Context,
+    accounts: &Accounts,
+    node: Option<NodeId>,
+    announcement: &VerifiedAnnouncement,
+) -> Option<JobId> {
+    // Peers repeat the announcements of absent authors. Their jobs would push out one another
+    // again and again.
+    let node = node.filter(|_| !announcement.location().left)?;
+    let author = announcement.manifest().author;
+    let newcomer = (author, ctx.peers.place_of(Some(node)));
+    let loads = accounts.loads(ctx.jobs.of_others().chain([newcomer]));
+    ctx.jobs.to_drop_for(author, &loads)
+}
+
+/// Stops fetching the files of another job if this node can fetch no more. Returns false if
+/// there is no place for the files of a further job.
+fn make_room_to_join(
+    ctx: &mut Context,
+    accounts: &Accounts,
+    node: Option<NodeId>,
+    author: AuthorId,
+) -> bool {
+    if !ctx.jobs.is_joining_full() {
+        return true;
+    }
+    let jobs = ctx.jobs.of_joining().chain([(author, node)]);
+    let loads = accounts.loads(jobs.map(|(author, node)| (author, ctx.peers.place_of(node))));
+    let has_begun = |author| ctx.node.blobs.cache().used_by(author) > 0;
+    let Some(job) = ctx.jobs.to_give_up_for(author, &loads, has_begun) else {
+        return false;
+    };
+    debug!(job = %job.short(), "the files of a job are given up for another one");
+    ctx.jobs.end_joining(&job)
+}
+
+/// True if this node is among the peers that an announced job can use. An absent author cannot
+/// invite more of them.
+async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool {
+    let (manifest, location) = (announcement.manifest(), announcement.location());
+    let is_absent = location.left || announcement.age(since_1970()) >= SILENT_AFTER;
+    let invitation = location.invitation.after_segments(manifest.first_chunk.into());
+    let invitation = if is_absent { invitation.without_author() } else { invitation };
+    let data = manifest.data.iter().map(|mount| mount.blob.len);
+    let (program, data) = (manifest.program.len, data.fold(0, u64::saturating_add));
+    let joining = if ctx.node.pool.is_compiled(program_of(manifest)) {
+        // The earlier job has probably had the same data.
+        joining_time(0, 0)
+    } else {
+        joining_time(program, program.saturating_add(data))
+    };
+    let lot = lot(&manifest.program.id, &manifest.author, &ctx.node.me);
+    let is_neighbour = ctx.peers.is_connected(&location.node);
+    // The user's machines work for one another before strangers do.
+    let own = ctx.peers.own().count_with(&location.node);
+    let swarm = own.unwrap_or(ctx.peers.count() + 1);
+    let mut peer = Candidate { swarm, joining, lot, is_neighbour };
+    if !invitation.is_for(&peer) {
+        // A larger swarm only has more peers that come first.
+        return false;
+    }
+    if own.is_none() {
+        peer.swarm = swarm.max(ctx.node.net.swarm_size().await);
+    }
+    invitation.is_for(&peer)
+}
+
+/// Fetches the program and data of an announced job in the background.
+fn join(
+    ctx: &mut Context,
+    programs: &Programs,
+    node: Option<NodeId>,
+    announcement: VerifiedAnnouncement,
+) {
+    let location = announcement.location();
+    let addresses: Vec<Multiaddr> =
+        location.addresses.iter().filter_map(|text| text.as_str().parse().ok()).collect();
+    // An author whose last node was this one is absent.
+    let author = Some(location.node).filter(|node| *node != ctx.node.me);
+    let others =
+        ctx.peers.connected().iter().copied().filter(|node| Some(*node) != author).collect();
+    let holders = Holders { author, others, is_patient: false };
+    let by = announcement.manifest().author;
+    let holders = ctx.jobs.begin_joining(location.job, by, node, holders);
+    if let Some(author) = author {
+        report_fetching(ctx, &announcement, author);
+    }
+    let (blobs, net) = (Arc::clone(&ctx.node.blobs), ctx.node.net.clone());
+    let payer = Some(announcement.manifest().author);
+    let source = Source { blobs, net, holders, shared: true, payer };
+    let program = programs.recent(announcement.manifest().program);
+    ctx.tasks.spawn_event(async move {
+        if let Some(author) = author {
+            source.net.add_address(author, addresses).await;
+        }
+        let assets = tokio::select! {
+            assets = Assets::fetch(&source, announcement.manifest(), program) => assets,
+            () = source.ended() => return None,
+        };
+        Some(TaskEvent::Fetched { announcement: Box::new(announcement), assets })
+    });
+}
+
+/// Tells the author of a job later that this node is still fetching the program and the data,
+/// if that takes long.
+fn report_fetching(ctx: &Context, announcement: &VerifiedAnnouncement, author: NodeId) {
+    let (job, manifest) = (announcement.location().job, announcement.manifest());
+    let data = manifest.data.iter().map(|mount| mount.blob.len);
+    let bytes = data.fold(manifest.program.len, u64::saturating_add);
+    ctx.tasks.spawn_event(async move {
+        tokio::time::sleep(PREPARING_AFTER).await;
+        Some(TaskEvent::StillFetching { job, author, bytes })
+    });
+}

@@ -1,0 +1,337 @@
+//! Outputs of chunks: this node runs chunks, keeps their outputs or copies of them, and collects
+//! those of its user's jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_free::io::{Input, Notice, Output, RunReport};
+use essaim_jobs::{
+    BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, FailureNote, JobId, Leaf, Limits, NodeId,
+    Receipt, bounds, encode,
+};
+use essaim_worker::Request;
+use futures::future::Abortable;
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+
+use super::accounts;
+use super::context::{Context, TaskEvent};
+use crate::blob::Blob;
+use crate::net::SLOWEST;
+use crate::node::authoring::handover;
+use crate::node::failure::NodeFailure;
+use crate::node::running::prefetch::ticket;
+use crate::node::running::source::{Lack, Source};
+use crate::store::{KeptRun, Output as Collected, Outputs, Written};
+
+/// Time limit for fetching a small output from a worker, with all attempts. Large outputs get more
+/// time: 1 s per [`SLOWEST`] bytes.
+const COLLECTED_WITHIN: Duration = Duration::from_secs(60);
+
+/// Carries out an action that concerns the chunks or outputs of a job.
+pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
+    let Some(state) = ctx.jobs.get_mut(&job) else { return };
+    match output {
+        Output::Run(chunks) => {
+            if !state.prefetch.push(chunks) {
+                warn!(job = %job.short(), "more chunks are queued than the window allows");
+            }
+        }
+        Output::Stop(chunks) => {
+            state.prefetch.drop_chunks(&chunks);
+            state.postponed.drop_chunks(&chunks);
+            let tickets = chunks.iter().map(|chunk| ticket(state.number, *chunk)).collect();
+            ctx.node.pool.submit(Request::Stop { tickets });
+        }
+        Output::Keep { chunk, worker, leaf } => copy(ctx, job, chunk, worker, leaf),
+        Output::Release(chunks) => release(ctx, job, &chunks),
+        Output::Collect { chunk, worker, leaf, run } => {
+            collect(ctx, job, chunk, worker, leaf, &run);
+        }
+        Output::Notice(notice) => on_notice(ctx, job, notice),
+        Output::Send { .. } | Output::Gossip(_) | Output::Invite | Output::Ended { .. } => {
+            unreachable!("`carry_out_all` handles these")
+        }
+    }
+}
+
+/// Deletes stored outputs that a job no longer needs.
+fn release(ctx: &mut Context, job: JobId, chunks: &ChunkSet) {
+    let Some(state) = ctx.jobs.get_mut(&job) else { return };
+    let blobs = &ctx.node.blobs;
+    state.kept.retain(|chunk, id| {
+        let is_released = chunks.contains(*chunk);
+        if is_released {
+            blobs.forget(id);
+        }
+        !is_released
+    });
+}
+
+/// Records a notice about a job, such as a failed chunk, and informs the job's user.
+fn on_notice(ctx: &mut Context, job: JobId, notice: Notice) {
+    let Some(author) = ctx.jobs.author_mut(&job) else { return };
+    let now = Instant::now();
+    match &notice {
+        Notice::Sealed { chunk, worker } => {
+            *author.by.entry(*worker).or_default() += 1;
+            author.evidence.on_sealed(*worker, now);
+            author.seal(*chunk);
+            author.count_work(*chunk, *worker, ctx.node.me);
+            // The progress shows sealed chunks.
+            return;
+        }
+        Notice::Banned { peer } => author.observations.banned(*peer),
+        Notice::Failed { chunk, worker, note, retried } => {
+            if !retried {
+                author.outputs.runs().set_fatal(chunk.0, *worker, note);
+            }
+            author.evidence.on_failed(chunk.0, *worker, note.clone(), now);
+        }
+        Notice::GivenUp { chunk, worker, note } => {
+            author.given_up += 1;
+            author.evidence.on_failed(chunk.0, *worker, note.clone(), now);
+            author.seal(*chunk);
+        }
+        Notice::Disagreement { chunk, workers } => {
+            // If the job goes on without the chunk, the chunk gets a failure as its output.
+            if let Some(worker) = workers.last() {
+                let note = FailureNote::new(FailureKind::Disagreement, "no two peers agree", "");
+                author.outputs.runs().set_fatal(chunk.0, *worker, &note);
+            }
+            author.evidence.on_disagreement(chunk.0, workers.clone());
+        }
+        _ => {}
+    }
+    // The queue is bounded: a slow reader misses the newest notices.
+    let _ = author.notices.try_send(notice);
+}
+
+/// Copies a chunk's output to this node from the member that ran it.
+fn copy(ctx: &mut Context, job: JobId, chunk: ChunkIndex, worker: NodeId, leaf: Leaf) {
+    let Some(state) = ctx.jobs.get_mut(&job) else { return };
+    // A node that is full takes no copies. The result stays at its worker, and is offered
+    // again.
+    if state.is_full {
+        return;
+    }
+    let Leaf::Blob(name) = leaf else {
+        state.remember(chunk, &leaf, None);
+        return ctx.input(job, Input::Kept { chunk, leaf });
+    };
+    if !is_promised(&state.manifest.options.limits, name) {
+        return;
+    }
+    let Some(queued) = ctx.tasks.queue_copy() else { return };
+    let payer = state.payer();
+    let permits = ctx.tasks.copying();
+    let net = ctx.node.net.sharing(Arc::clone(&permits));
+    let source = Source::only(&ctx.node.blobs, &net, worker, payer);
+    ctx.tasks.spawn_event(async move {
+        let _queued = queued;
+        let _permit = permits.acquire_owned().await;
+        // An output that cannot be fetched or stored stays at its worker.
+        let (kept, _) = handover::keep(source, vec![name], None).await;
+        let leaf = Leaf::Blob(name);
+        (!kept.is_empty()).then_some(TaskEvent::Copied { job, chunk, leaf })
+    });
+}
+
+/// Fetches the output of a chunk, and stores it for this node's user.
+fn collect(
+    ctx: &mut Context,
+    job: JobId,
+    chunk: ChunkIndex,
+    worker: NodeId,
+    leaf: Leaf,
+    run: &RunReport,
+) {
+    let Some(author) = ctx.jobs.author_mut(&job) else { return };
+    if author.handing.is_some() {
+        // The outputs that are being handed over must not change. The members keep this one,
+        // too.
+        return;
+    }
+    let outputs = Arc::clone(&author.outputs);
+    let limited = run.engine.strip_suffix(Receipt::MET_LIMIT);
+    if limited.is_some() {
+        outputs.runs().add_limited(chunk.0);
+    }
+    let engine = limited.unwrap_or(&run.engine);
+    let again = author.reusable.as_ref().is_some_and(|kind| kind.includes(engine));
+    let cpu_micros = run.cpu_micros;
+    let output = move |bytes, failed, turn| Collected {
+        chunk: chunk.0,
+        worker,
+        bytes,
+        failed,
+        cpu_micros,
+        cacheable: again,
+        permit: turn,
+    };
+    match leaf {
+        Leaf::Inline(bytes) if Written::of(&Blob::Memory(bytes.clone())).is_err() => {
+            ctx.input(job, Input::Collected { chunk, worker, safe: false });
+        }
+        Leaf::Inline(bytes) => outputs.put(output(Blob::Memory(bytes), false, None)),
+        Leaf::Failed(note) => {
+            outputs.put(output(Blob::Memory(encode(&note).into()), true, None));
+        }
+        Leaf::Blob(name) if !is_promised(&author.manifest.body.options.limits, name) => {
+            ctx.input(job, Input::Collected { chunk, worker, safe: false });
+        }
+        Leaf::Blob(name) => {
+            let (own, all) = author.collecting.of(worker, ctx.node.me);
+            let stopped = author.collecting.begin(chunk);
+            let net = ctx.node.net.sharing(Arc::clone(&all));
+            let source = Source::only(&ctx.node.blobs, &net, worker, None);
+            let fetch = async move {
+                // The worker's own place comes first: while its outputs wait for one, they use no
+                // place of the others.
+                let _own = own.acquire_owned().await;
+                let permit = all.acquire_owned().await.ok();
+                let slowest = COLLECTED_WITHIN + Duration::from_secs(name.len / SLOWEST);
+                let late = || Lack::Missing("it sends its output too slowly".to_owned());
+                let found = timeout(slowest, source.find(name)).await;
+                let found = found.unwrap_or_else(|_| Err(late())).map(|(bytes, _)| bytes);
+                let found = match found {
+                    Ok(bytes) => checked(bytes).await,
+                    lack => lack,
+                };
+                match found {
+                    Ok(bytes) => {
+                        outputs.put(output(bytes, false, permit));
+                        None
+                    }
+                    Err(Lack::Missing(reason) | Lack::InputFile(reason)) => {
+                        Some(TaskEvent::Uncollected { job, chunk, worker, reason })
+                    }
+                    Err(Lack::Disk(error)) => {
+                        let stored = (Vec::new(), Err(outputs.refused(error)));
+                        Some(TaskEvent::Stored { job, stored })
+                    }
+                }
+            };
+            ctx.tasks.spawn_event(async { Abortable::new(fetch, stopped).await.ok()? });
+        }
+    }
+}
+
+/// Starts the thread that writes a job's outputs to disk. The thread runs until the job ends.
+pub(super) fn store(ctx: &Context, job: JobId, outputs: &Arc<Outputs>) -> std::io::Result<()> {
+    let (outputs, sender) = (Arc::clone(outputs), ctx.tasks.sender());
+    let guard = ctx.node.alarm.watch(NodeFailure::Outputs);
+    let thread = std::thread::Builder::new().name("outputs".into());
+    thread.spawn(move || {
+        let _guard = guard;
+        outputs.keep(|stored| {
+            // The event loop may have ended.
+            drop(sender.blocking_send(TaskEvent::Stored { job, stored }));
+        });
+    })?;
+    Ok(())
+}
+
+/// Keeps the results of chunks that this node has run, and passes them to the job's state machine.
+pub(super) fn on_finished(
+    ctx: &mut Context,
+    number: u32,
+    results: Vec<(ChunkIndex, Leaf)>,
+    cpu_micros: u64,
+    wall_micros: u64,
+) {
+    let Some(job) = ctx.jobs.by_number(number) else {
+        // The job has ended meanwhile, and nobody fetches these outputs.
+        let stored = results.iter().filter_map(|(_, leaf)| stored_blob(leaf));
+        return stored.for_each(|id| ctx.node.blobs.forget(&id));
+    };
+    if let Some(state) = ctx.jobs.get_mut(&job) {
+        let count = results.len().max(1) as u64;
+        let run = KeptRun { cpu_micros: cpu_micros / count, wall_micros: wall_micros / count };
+        for (chunk, leaf) in &results {
+            state.remember(*chunk, leaf, Some(run));
+            state.postponed.drop_chunks(&[*chunk]);
+            let before = stored_blob(leaf).and_then(|id| state.kept.insert(*chunk, id));
+            if let Some(before) = before {
+                ctx.node.blobs.forget(&before);
+            }
+        }
+        if let Some(author) = &mut state.author {
+            author.work.measure(results.len() as u32, Duration::from_micros(cpu_micros));
+        }
+        let is_first = !std::mem::replace(&mut state.has_run, true);
+        if let Some(author) = state.author_node.filter(|_| is_first) {
+            accounts::introduce(ctx, author);
+        }
+    }
+    ctx.input(job, Input::Finished { results, cpu_micros, wall_micros });
+}
+
+/// Keeps an output that this node has copied from another member.
+pub(super) fn on_copied(ctx: &mut Context, job: JobId, chunk: ChunkIndex, leaf: Leaf) {
+    match ctx.jobs.get_mut(&job) {
+        Some(state) => {
+            // The output of a chunk may be copied several times.
+            let before = stored_blob(&leaf).and_then(|id| state.kept.insert(chunk, id));
+            if let Some(before) = before {
+                ctx.node.blobs.forget(&before);
+            }
+            state.remember(chunk, &leaf, None);
+            ctx.input(job, Input::Kept { chunk, leaf });
+        }
+        None => stored_blob(&leaf).iter().for_each(|id| ctx.node.blobs.forget(id)),
+    }
+}
+
+/// Returns the identifier of the blob in which an output is stored. Returns `None` if the result
+/// carries the output itself or a failure.
+fn stored_blob(leaf: &Leaf) -> Option<BlobId> {
+    match leaf {
+        Leaf::Blob(name) => Some(name.id),
+        Leaf::Inline(_) | Leaf::Failed(_) => None,
+    }
+}
+
+/// True if a job's limits allow an output of this length. A longer one is not fetched.
+fn is_promised(limits: &Limits, output: BlobRef) -> bool {
+    output.len <= limits.output_bytes.min(bounds::BLOB_BYTES)
+}
+
+/// Returns an output that a worker has sent, unless no program can have such an output. The author
+/// could not save the files in it.
+async fn checked(output: Blob) -> Result<Blob, Lack> {
+    let check = move || Written::of(&output).map(|_| output);
+    match spawn_blocking(check).await {
+        Ok(Ok(output)) => Ok(output),
+        _ => Err(Lack::Missing("it sends nonsense instead of files".to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use essaim_jobs::output::to_tail;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_output_that_no_program_can_have_is_not_collected() {
+        let output = |bytes: Vec<u8>| Blob::Memory(bytes.into());
+        assert!(checked(output(b"a text".to_vec())).await.is_ok());
+        // The last four bytes of the text are no list of files.
+        let nonsense = [&b"a text"[..], &to_tail(2)].concat();
+        assert!(checked(output(nonsense)).await.is_err());
+    }
+
+    #[test]
+    fn an_output_longer_than_the_job_allows_is_not_fetched() {
+        let limits = Limits { output_bytes: 5_000, ..Limits::default() };
+        let output = |len| BlobRef { len, ..BlobRef::of(b"an output") };
+        assert!(is_promised(&limits, output(5_000)));
+        for len in [5_001, bounds::BLOB_BYTES, 1 << 50] {
+            assert!(!is_promised(&limits, output(len)), "{len}");
+        }
+        let unlimited = Limits { output_bytes: u64::MAX, ..limits };
+        assert!(!is_promised(&unlimited, output(bounds::BLOB_BYTES + 1)));
+    }
+}
