@@ -9,14 +9,12 @@ use coordinator_free::Message;
 use coordinator_free::message::MESSAGE_BYTES;
 use essaim_jobs::{JobId, decode};
 
+use super::tuning::TUNING;
 use super::wire::{self, ANNOUNCEMENT_BYTES, Announcement, AnnouncementError, AuthorLocation};
 use crate::net::{Topic, Verdict};
 
 /// Maximum number of jobs whose latest forwarded announcement is remembered.
 const MAX_JOBS: usize = 4_096;
-/// Minimum time after which an announcement is forwarded again. Peers repeat the announcement of an
-/// absent author at longer intervals.
-const REPEATED_AFTER: Duration = Duration::from_secs(3);
 
 /// Filter for gossip messages. It stops recorded announcements that somebody publishes again and
 /// again: each is large, and would reach every node of the swarm.
@@ -87,7 +85,7 @@ impl GossipFilter {
         let number = (location.term, location.seq);
         forwarded.get(&location.job).is_some_and(|latest| {
             // The clock may have been set back meanwhile.
-            let is_recent = now.abs_diff(latest.at) < REPEATED_AFTER;
+            let is_recent = now.abs_diff(latest.at) < TUNING.forward_again_after;
             number < latest.number || number == latest.number && is_recent
         })
     }
@@ -145,10 +143,14 @@ mod tests {
         assert_eq!(judge(END, 2), Verdict::Accept);
         assert_eq!(judge(END, 2), Verdict::Ignore);
         assert_eq!(judge(END, 3), Verdict::Accept, "the author has signed another one");
-        let later = END + REPEATED_AFTER;
+        let later = END + TUNING.forward_again_after;
         assert_eq!(judge(later, 2), Verdict::Ignore, "a later one is known");
         assert_eq!(judge(later, 3), Verdict::Accept, "peers repeat it while the author is away");
-        assert_eq!(judge(END + REPEATED_AFTER / 2, 3), Verdict::Ignore, "the clock was set back");
+        assert_eq!(
+            judge(END + TUNING.forward_again_after / 2, 3),
+            Verdict::Ignore,
+            "the clock was set back"
+        );
     }
 
     #[test]

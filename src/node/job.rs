@@ -27,6 +27,7 @@ use super::running::postponed::Postponed;
 use super::running::prefetch::Prefetch;
 use super::running::source::{Holders, LARGE_BYTES};
 use super::segment::Segment;
+use super::tuning::TUNING;
 use super::wire::{AuthorLocation, VerifiedAnnouncement};
 use crate::blob::Pieces;
 use crate::machine::all_cpus;
@@ -34,9 +35,6 @@ use crate::store::{CachedBlob, Inputs, KeptResult, KeptRun, Outputs};
 
 /// Approximate memory for the index entry of a stored blob, in bytes.
 pub const ENTRY_BYTES: usize = 256;
-
-/// Time without contact after which an author counts as absent.
-pub const ABSENT_AFTER: Duration = Duration::from_secs(6);
 
 /// State of a job in which this node takes part.
 pub struct JobState {
@@ -150,7 +148,7 @@ impl JobState {
     pub fn is_author_absent(&self) -> bool {
         self.location.left
             || self.author_node.is_none()
-            || self.author_heard.elapsed() >= ABSENT_AFTER
+            || self.author_heard.elapsed() >= TUNING.absent_after
     }
 
     /// Returns the job's large blobs that are complete on this node.

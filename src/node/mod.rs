@@ -25,6 +25,7 @@ mod observing;
 mod running;
 mod segment;
 mod submitting;
+mod tuning;
 pub mod wire;
 
 pub use authoring::fold::{FRAME_BYTES, Fold, Frames, Lost, Ordered};

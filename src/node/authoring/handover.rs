@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use essaim_jobs::{BlobRef, IntervalSet, JobId, Manifest, NodeId, Page, bounds, decode, encode};
 use tokio::sync::mpsc;
@@ -15,6 +14,7 @@ use tokio::time::timeout;
 use crate::blob::Blob;
 use crate::net;
 use crate::node::running::source::{LARGE_BYTES, Source, rank};
+use crate::node::tuning::TUNING;
 use crate::node::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
 use crate::store::{Blobs, CachedBlob, Inputs, KeptJob, Output, Outputs, SealedOutput};
 
@@ -23,8 +23,6 @@ use crate::store::{Blobs, CachedBlob, Inputs, KeptJob, Output, Outputs, SealedOu
 const COPIES: usize = 4;
 /// Maximum number of rounds in which a leaving author offers its blobs to peers.
 const ROUNDS: usize = 4;
-/// Time limit for a peer's answer to a request to keep blobs.
-const PATIENCE: Duration = Duration::from_secs(120);
 /// Maximum size of a bundle of outputs, in bytes. The limit also applies to the list of bundles.
 const MAX_BYTES: usize = bounds::BLOB_BYTES as usize;
 /// Approximate maximum size of a bundle with several outputs, in bytes.
@@ -168,7 +166,7 @@ impl Handover {
             if waiting.is_empty() {
                 return;
             }
-            match timeout(PATIENCE, self.answers.recv()).await {
+            match timeout(TUNING.custody_within, self.answers.recv()).await {
                 Ok(Some(Answer { node, reply: Some(CustodyReply { number, without }) })) => {
                     if let Some((_, part)) =
                         waiting.remove(&node).filter(|(asked, _)| *asked == number)

@@ -7,12 +7,11 @@ use std::time::Duration;
 use essaim_jobs::NodeId;
 
 use crate::node::since_1970;
+use crate::node::tuning::TUNING;
 use crate::store::{Home, Reputation, StoreError};
 
 /// Number of passed checks needed per wrong result for a good reputation.
 const GOOD: u64 = 40;
-/// Duration of a node's ban from new jobs.
-const DISTRUSTED_FOR: Duration = Duration::from_secs(30 * 24 * 3_600);
 
 /// Reputation of one node, as recorded in a home folder.
 #[derive(Clone, Copy, Debug)]
@@ -71,8 +70,11 @@ pub(crate) fn credible(home: &Home) -> Result<Vec<(NodeId, u32)>, StoreError> {
 
 fn judge(peers: Vec<(NodeId, Reputation)>, now: Duration) -> Vec<PeerReputation> {
     let left = |repute: &Reputation| {
-        let until = Duration::from_millis(repute.banned_ms?).saturating_add(DISTRUSTED_FOR);
-        until.checked_sub(now).filter(|left| !left.is_zero()).map(|left| left.min(DISTRUSTED_FOR))
+        let until = Duration::from_millis(repute.banned_ms?).saturating_add(TUNING.distrusted_for);
+        until
+            .checked_sub(now)
+            .filter(|left| !left.is_zero())
+            .map(|left| left.min(TUNING.distrusted_for))
     };
     let judged = peers.into_iter().map(|(node, repute)| PeerReputation {
         node,

@@ -17,14 +17,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::net::{self, Event, NetError, Topic};
+use crate::node::tuning::TUNING;
 use crate::node::wire::Direct;
 use crate::store::{derived_seed, read_keepers};
 
-/// Time without a new connection after which a survey expects no further peers.
-const QUIET: Duration = Duration::from_secs(1);
-/// The same time before the author's return, while a former member is missing. Its results are
-/// reported as lost afterwards.
-const QUIET_BEFORE_RETURN: Duration = Duration::from_secs(4);
 /// Maximum number of peers that are asked in addition to the recorded members.
 const MAX_PEERS: usize = 256;
 
@@ -142,7 +138,8 @@ pub async fn survey(
             break;
         }
         let is_missing = is_return && jobs.iter().any(|job| job.silent().next().is_some());
-        let quiet = if is_missing { QUIET_BEFORE_RETURN } else { QUIET };
+        let quiet =
+            if is_missing { TUNING.survey_quiet_before_return } else { TUNING.survey_quiet };
         let until = if awaited.is_empty() { end.min(connected_at + quiet) } else { end };
         let event = timeout_at(until, events.recv()).await.ok().flatten();
         match event.filter(|_| Instant::now() < end) {

@@ -14,8 +14,9 @@ use tracing::{debug, warn};
 
 use super::context::{JobTable, LocalNode, MAX_JOBS};
 use crate::net::{self, Topic};
-use crate::node::job::{ABSENT_AFTER, JobState};
+use crate::node::job::JobState;
 use crate::node::since_1970;
+use crate::node::tuning::TUNING;
 use crate::node::wire::{ADDRESSES, Announcement, AuthorLocation, Direct, keep_time};
 
 /// Maximum number of connected peers that receive a new job's announcement directly.
@@ -214,7 +215,7 @@ impl Announcer {
             // The delay differs from node to node, so that mostly one node announces for all.
             let chance =
                 f64::from(u16::from_le_bytes([node.me.0[0], job.0[0]])) / f64::from(u16::MAX);
-            if state.announced.elapsed() >= ABSENT_AFTER.mul_f64(1.0 + chance) {
+            if state.announced.elapsed() >= TUNING.absent_after.mul_f64(1.0 + chance) {
                 state.announced = Instant::now();
                 let announcement = state.announcement.clone().map(Announcement::from);
                 due.extend(announcement.as_ref().map(encode));

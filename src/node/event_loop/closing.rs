@@ -20,14 +20,13 @@ use crate::node::job::JobState;
 use crate::node::observing::outcome::{self, LocalEnd};
 use crate::node::running::assets::program_of;
 use crate::node::running::prefetch::ticket;
+use crate::node::tuning::TUNING;
 use crate::node::wire::{Direct, keep_time};
 
 /// Maximum number of queued answers from the peers taking over a job.
 const ANSWERS: usize = 1_024;
 /// Reserved identifier for requests to acknowledge the author's departure.
 const FAREWELL: u32 = u32::MAX;
-/// Maximum time that a leaving author waits for peers to acknowledge the departure.
-const FAREWELL_WITHIN: Duration = Duration::from_secs(5);
 
 impl EventLoop {
     /// Stops this node's work on a job, and frees the job's resources. Without a reason, the job
@@ -197,7 +196,7 @@ impl EventLoop {
                     waiting.remove(&node);
                 }
             };
-            let _ = tokio::time::timeout(FAREWELL_WITHIN, confirmed).await;
+            let _ = tokio::time::timeout(TUNING.farewell_within, confirmed).await;
             tokio::time::sleep(grace).await;
             Some(TaskEvent::Parted { job })
         });

@@ -1,7 +1,6 @@
 //! Joins the jobs that peers announce: decides if this node takes part, and fetches the files.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use coordinator_free::invitation::{Candidate, joining_time, lot};
 use essaim_jobs::{AuthorId, Diagnostic, JobId, ManifestError, NodeId};
@@ -11,7 +10,6 @@ use tracing::{debug, info, warn};
 use super::accounts::Accounts;
 use super::context::{Context, TaskEvent};
 use super::programs::Programs;
-use super::standby::PREPARING_AFTER;
 use super::status::printable;
 use super::{EventLoop, absent_author};
 use crate::node::lending::admission::lacking_ability;
@@ -20,11 +18,8 @@ use crate::node::observing::standby::StandbyNotice;
 use crate::node::running::assets::{Assets, program_of};
 use crate::node::running::source::{Holders, Lack, Source};
 use crate::node::since_1970;
+use crate::node::tuning::TUNING;
 use crate::node::wire::{Announcement, AnnouncementError, VerifiedAnnouncement};
-
-/// Age of a job's latest announcement from which on its author counts as absent. The clocks of two
-/// machines may differ by less.
-const SILENT_AFTER: Duration = Duration::from_secs(60);
 
 impl EventLoop {
     /// Handles a peer's announcement of a job. Fetches the job's assets to join it, if the node is
@@ -200,7 +195,7 @@ fn make_room_to_join(
 /// invite more of them.
 async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool {
     let (manifest, location) = (announcement.manifest(), announcement.location());
-    let is_absent = location.left || announcement.age(since_1970()) >= SILENT_AFTER;
+    let is_absent = location.left || announcement.age(since_1970()) >= TUNING.silent_after;
     let invitation = location.invitation.after_segments(manifest.first_chunk.into());
     let invitation = if is_absent { invitation.without_author() } else { invitation };
     let data = manifest.data.iter().map(|mount| mount.blob.len);
@@ -270,7 +265,7 @@ fn report_fetching(ctx: &Context, announcement: &VerifiedAnnouncement, author: N
     let data = manifest.data.iter().map(|mount| mount.blob.len);
     let bytes = data.fold(manifest.program.len, u64::saturating_add);
     ctx.tasks.spawn_event(async move {
-        tokio::time::sleep(PREPARING_AFTER).await;
+        tokio::time::sleep(TUNING.preparing_after).await;
         Some(TaskEvent::StillFetching { job, author, bytes })
     });
 }

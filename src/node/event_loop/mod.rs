@@ -63,6 +63,7 @@ use crate::node::lending::power::Power;
 use crate::node::observing::status::Status;
 use crate::node::running::prefetch::InputBudgets;
 use crate::node::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
+use crate::node::tuning::TUNING;
 use crate::node::wire::Ownership;
 use crate::store::{Account, Blobs, ClosedJob, Store};
 use accounts::Accounts;
@@ -77,17 +78,6 @@ use search::Search;
 use standby::Standby;
 use status::StatusBoard;
 
-/// Interval between announcements of a node's unfinished jobs and large blobs.
-const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
-/// Interval between searches for workers on the DHT.
-const FIND_WORKERS_EVERY: Duration = Duration::from_secs(15);
-/// Interval between updates of the node's published status.
-const REPORT_EVERY: Duration = Duration::from_millis(100);
-/// Interval between writes of the workers' reputation and work to the disk. They are also written
-/// at the end of each job.
-const RECORD_EVERY: Duration = Duration::from_secs(30);
-/// Time after which a leaving node stops, even if some of its chunks are still running.
-const LEAVE_WITHIN: Duration = Duration::from_secs(10);
 /// Maximum number of worker report batches per iteration of the event loop.
 const REPORTS: usize = 256;
 
@@ -156,14 +146,14 @@ impl Timers {
             timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
             timer
         };
-        let mut find_workers = timer(FIND_WORKERS_EVERY);
+        let mut find_workers = timer(TUNING.find_workers_every);
         // The first tick would come at once, but a new job decides itself if it needs a search.
         find_workers.reset();
         Timers {
-            announce: timer(ANNOUNCE_EVERY),
+            announce: timer(TUNING.announce_every),
             find_workers,
-            report: timer(REPORT_EVERY),
-            record: timer(RECORD_EVERY),
+            report: timer(TUNING.report_every),
+            record: timer(TUNING.record_every),
         }
     }
 }
@@ -322,7 +312,7 @@ impl EventLoop {
             self.ctx.jobs.tick(self.ctx.node.now());
             self.carry_out_all().await;
             if self.leaving {
-                let by = *leave_by.get_or_insert_with(|| Instant::now() + LEAVE_WITHIN);
+                let by = *leave_by.get_or_insert_with(|| Instant::now() + TUNING.leave_within);
                 if self.ctx.jobs.is_empty() || by <= Instant::now() {
                     return self.stop().await;
                 }

@@ -23,11 +23,8 @@ use crate::node::authoring::handover;
 use crate::node::failure::NodeFailure;
 use crate::node::running::prefetch::ticket;
 use crate::node::running::source::{Lack, Source};
+use crate::node::tuning::TUNING;
 use crate::store::{KeptRun, Output as Collected, Outputs, Written};
-
-/// Time limit for fetching a small output from a worker, with all attempts. Large outputs get more
-/// time: 1 s per [`SLOWEST`] bytes.
-const COLLECTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Carries out an action that concerns the chunks or outputs of a job.
 pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
@@ -191,7 +188,7 @@ fn collect(
                 // place of the others.
                 let _own = own.acquire_owned().await;
                 let permit = all.acquire_owned().await.ok();
-                let slowest = COLLECTED_WITHIN + Duration::from_secs(name.len / SLOWEST);
+                let slowest = TUNING.collected_within + Duration::from_secs(name.len / SLOWEST);
                 let late = || Lack::Missing("it sends its output too slowly".to_owned());
                 let found = timeout(slowest, source.find(name)).await;
                 let found = found.unwrap_or_else(|_| Err(late())).map(|(bytes, _)| bytes);

@@ -1,7 +1,6 @@
 //! Programs that a node keeps beyond the ends of their jobs, because the next job may have the same.
 
 use std::collections::VecDeque;
-use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_jobs::BlobRef;
@@ -10,9 +9,8 @@ use tokio::time::Instant;
 
 use super::context::Context;
 use crate::node::running::assets::program_of;
+use crate::node::tuning::TUNING;
 
-/// Time after which an unused compiled program is removed from the cache.
-const KEPT_FOR: Duration = Duration::from_secs(10);
 /// Maximum number of unused compiled programs in the cache.
 const MAX_PROGRAMS: usize = 4;
 /// Maximum number of recent programs in memory, each of at most 1 MiB.
@@ -93,7 +91,7 @@ impl IdlePrograms {
     #[must_use]
     fn pop_due(&mut self, now: Instant) -> Option<ProgramId> {
         let (_, since) = self.0.front()?;
-        if now.duration_since(*since) < KEPT_FOR {
+        if now.duration_since(*since) < TUNING.program_kept_for {
             return None;
         }
         self.0.pop_front().map(|(oldest, _)| oldest)
@@ -102,6 +100,8 @@ impl IdlePrograms {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn program(number: u8) -> ProgramId {

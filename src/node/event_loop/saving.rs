@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use essaim_jobs::{Diagnostic, JobId, Leaf, NodeId};
 use tokio::task::spawn_blocking;
@@ -13,13 +12,10 @@ use super::context::{Context, TaskEvent};
 use super::status::printable;
 use crate::node::job::JobState;
 use crate::node::lending::safekeeping::{Promise, Saved};
+use crate::node::tuning::TUNING;
 use crate::node::wire::FELLOWS;
 use crate::node::write_to_disk;
 use crate::store::{KeptJob, write_keepers};
-
-/// Age of a job of this node's user from which on its members are recorded. Shorter jobs are not
-/// worth it.
-const RECORDED_AFTER: Duration = Duration::from_secs(2);
 
 /// Begins to save whatever is new in the jobs of absent authors.
 pub(super) fn save_all(ctx: &mut Context) {
@@ -88,7 +84,7 @@ pub(super) async fn record_all_keepers(ctx: &mut Context) {
     for job in ctx.jobs.own() {
         let Some(state) = ctx.jobs.get(&job) else { continue };
         let Some(author) = &state.author else { continue };
-        if state.opened.elapsed() >= RECORDED_AFTER && author.handing.is_none() {
+        if state.opened.elapsed() >= TUNING.record_members_after && author.handing.is_none() {
             let members = ctx.peers.connected_members(state);
             if !members.is_empty() && members != author.keepers {
                 record_keepers(ctx, job, members, false).await;

@@ -1,17 +1,12 @@
 //! Searches of the swarm: for peers that lend cores, and for a job that the user names.
 
-use std::time::Duration;
-
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::context::Context;
 use super::ends::Ends;
+use crate::node::tuning::TUNING;
 use crate::node::wire::VerifiedAnnouncement;
-
-/// Age of a new job at which a node with few connections searches the DHT for workers. A shorter
-/// job would only pay for the search.
-const SEARCH_AFTER: Duration = Duration::from_millis(100);
 
 /// Planned and ongoing searches of a node.
 #[derive(Default)]
@@ -44,7 +39,7 @@ impl Search {
 
     /// Plans a search for workers for a new job of this node's user.
     pub(super) fn plan(&mut self) {
-        self.planned = Some(Instant::now() + SEARCH_AFTER);
+        self.planned = Some(Instant::now() + TUNING.search_after);
     }
 
     /// Begins the planned search if it is due, and the node has few connections.

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use essaim_jobs::{Diagnostic, JobId, ManifestError, NodeId};
 use tokio::sync::watch;
@@ -17,11 +16,8 @@ use crate::node::observing::diagnosis::Cause;
 use crate::node::observing::standby::{self, SentNotices, StandbyNotice};
 use crate::node::observing::status::LendingLimit;
 use crate::node::running::assets::program_of;
+use crate::node::tuning::TUNING;
 use crate::node::wire::{AuthorLocation, VerifiedAnnouncement};
-
-/// Time after which a node tells an author that it is still preparing its work on a job. Most
-/// programs are compiled sooner.
-pub(super) const PREPARING_AFTER: Duration = Duration::from_secs(1);
 
 /// Reasons that keep this node from working, and the notices about them that it has sent.
 pub(super) struct Standby {
@@ -84,7 +80,7 @@ impl Standby {
         let is_crowded = self.is_crowded.load(Ordering::Relaxed);
         let program = program_of(&state.manifest);
         if !state.ready
-            && state.opened.elapsed() >= PREPARING_AFTER
+            && state.opened.elapsed() >= TUNING.preparing_after
             && let Some(compilation) = ctx.node.pool.compilation(program)
         {
             let bytes = state.manifest.program.len;

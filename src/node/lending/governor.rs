@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::thread::Thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use essaim_worker::Workers;
 use sysinfo::MINIMUM_CPU_UPDATE_INTERVAL;
@@ -21,19 +21,12 @@ use super::load::LoadMeter;
 use super::power::Power;
 use crate::node::failure::Watch;
 use crate::node::observing::status::LendingLimit;
+use crate::node::tuning::TUNING;
 
-/// Interval between measurements of the machine's load and power supply, if only idle cores are
-/// lent. The number of cores follows within two measurements.
-const MEASURE_EVERY: Duration = Duration::from_millis(300);
-/// Time that other programs must be quiet before a node lends more cores.
-const QUIET: Duration = Duration::from_secs(10);
 /// Processor load of other programs that is small enough to ignore, in cores. No machine is
 /// entirely idle.
 const NEGLIGIBLE: f32 = 0.25;
 
-/// Interval between measurements if the load of other programs only affects messages. Each wakes an
-/// idle node up.
-const SELDOM: Duration = Duration::from_secs(3);
 /// Time over which the load of other programs is averaged before it counts as lasting, in seconds.
 const LASTING: f32 = 3.0;
 /// Limits for the number of cores that other programs leave free, as fractions of the lent cores. A
@@ -175,10 +168,13 @@ impl Governor {
     fn cores_left(&mut self, now: Instant, others: f32) -> u16 {
         let free = (f32::from(self.cores) - others + NEGLIGIBLE).floor().max(0.0) as u16;
         let spare = free.min(self.terms.cpus);
-        while self.lately.front().is_some_and(|(at, _)| *at + QUIET < now) {
+        while self.lately.front().is_some_and(|(at, _)| *at + TUNING.lend_more_after < now) {
             self.lately.pop_front();
         }
-        let quiet = self.lately.front().is_some_and(|(at, _)| *at + QUIET <= now + MEASURE_EVERY);
+        let quiet = self
+            .lately
+            .front()
+            .is_some_and(|(at, _)| *at + TUNING.lend_more_after <= now + TUNING.measure_every);
         let least = self.lately.iter().map(|(_, spare)| *spare).fold(spare, u16::min);
         self.lately.push_back((now, spare));
         if spare < self.lent {
@@ -224,9 +220,9 @@ pub fn watch_machine(
     let cores = governor.cores;
     let meter = LoadMeter::new(Arc::clone(&workers), cores);
     let (mut meter, pause) = match governor.terms.when {
-        When::Idle => (Some(meter?), MEASURE_EVERY),
+        When::Idle => (Some(meter?), TUNING.measure_every),
         // Without a meter, the messages do not say that the machine is busy.
-        When::Always => (meter.ok(), SELDOM),
+        When::Always => (meter.ok(), TUNING.measure_seldom_every),
     };
     let mut measure = move |request: OwnerRequest, others: f32| {
         let now = Instant::now();
@@ -294,6 +290,8 @@ fn sleep_until(due: Instant, event: impl Future<Output = ()>) {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+    use std::time::Duration;
+
     use super::*;
 
     const MONDAY_NOON: Moment = Moment { day: 0, minute: 12 * 60 };
@@ -317,7 +315,9 @@ mod tests {
 
     fn updates(governor: &mut Governor, from: Instant, seconds: u32, others: f32) -> Vec<u16> {
         let count = seconds * 1_000 / 300;
-        (0..count).map(|k| governor.update(from + k * MEASURE_EVERY, used(others)).cores).collect()
+        (0..count)
+            .map(|k| governor.update(from + k * TUNING.measure_every, used(others)).cores)
+            .collect()
     }
 
     #[test]

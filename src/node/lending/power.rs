@@ -2,10 +2,9 @@
 
 #[cfg(target_os = "linux")]
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// Minimum interval between queries of the power supply. Some machines take long to answer.
-const ASK_EVERY: Duration = Duration::from_secs(2);
+use crate::node::tuning::TUNING;
 
 /// Returns true if this machine runs on battery now.
 #[must_use]
@@ -42,7 +41,7 @@ impl Power {
 
     /// Returns true if this machine runs on battery. The answer is at most 2 s old.
     pub fn on_battery(&mut self, now: Instant) -> bool {
-        if self.asked.is_none_or(|at| at + ASK_EVERY <= now) {
+        if self.asked.is_none_or(|at| at + TUNING.ask_power_every <= now) {
             self.asked = Some(now);
             self.on_battery = self.ask();
         }
@@ -147,7 +146,7 @@ mod tests {
         let start = Instant::now();
         assert!(power.on_battery(start));
         fs::write(dir.path().join("AC/online"), "1").unwrap();
-        assert!(power.on_battery(start + ASK_EVERY / 2));
-        assert!(!power.on_battery(start + ASK_EVERY));
+        assert!(power.on_battery(start + TUNING.ask_power_every / 2));
+        assert!(!power.on_battery(start + TUNING.ask_power_every));
     }
 }

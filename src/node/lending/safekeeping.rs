@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator_free::Ledger;
@@ -17,13 +16,12 @@ use tokio::time::Instant;
 
 use crate::blob::Blob;
 use crate::node::since_1970;
+use crate::node::tuning::TUNING;
 use crate::node::wire::{Announcement, AuthorLocation, Direct, FELLOWS, VerifiedAnnouncement};
 use crate::store::{Blobs, CachedBlob, KeptJob, KeptResult};
 
 /// Maximum number of answers per job that wait for the disk. Further requests get no answer.
 const WAITING: usize = 512;
-/// Pause after a failed attempt to save a job.
-const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// Description of a job on the disk. Its form belongs to the format of a [`KeptJob`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -201,7 +199,8 @@ impl Save {
     pub fn due(keeping: &mut Safekeeping, state: &Current, is_last: bool) -> Option<Save> {
         let Current { ledger, is_absent, .. } = *state;
         let has_promises = keeping.has_promises();
-        let rests = keeping.failed_at.is_some_and(|at| at.elapsed() < RETRY_AFTER) && !has_promises;
+        let rests = keeping.failed_at.is_some_and(|at| at.elapsed() < TUNING.save_again_after)
+            && !has_promises;
         if (keeping.is_saving || rests) && !is_last {
             return None;
         }

@@ -5,7 +5,6 @@
 
 use std::collections::VecDeque;
 use std::fmt::Display;
-use std::time::Duration;
 
 use bytesize::ByteSize;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
@@ -14,13 +13,11 @@ use tokio::time::Instant;
 
 use super::diagnosis::{Cause, bounded};
 use crate::net::versions;
+use crate::node::tuning::TUNING;
 use crate::node::wire::Direct;
 
 /// Maximum number of remembered reasons for not working on a job.
 const REMEMBERED: usize = 256;
-/// Time after which a node repeats an unchanged reason for not working on a job. The first notice
-/// may have been lost.
-const RESEND_AFTER: Duration = Duration::from_secs(30);
 
 /// Explanation of a delay by other programs on a node's machine.
 const CROWDED: &str = "the machine is busy with other things";
@@ -124,7 +121,9 @@ impl SentNotices {
         if let Some(sent) = known.and_then(|at| self.0.get(at)) {
             // A node that works again also shows it by its results.
             let is_recent = sent.notice.is_none()
-                || sent.at.is_some_and(|at| now.saturating_duration_since(at) < RESEND_AFTER);
+                || sent.at.is_some_and(|at| {
+                    now.saturating_duration_since(at) < TUNING.repeat_notice_after
+                });
             if sent.notice.as_ref() == notice && is_recent {
                 return false;
             }
@@ -148,6 +147,8 @@ impl SentNotices {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

@@ -2,16 +2,13 @@
 //! outputs. They wait here, and not on a thread of the worker pool, which other authors need.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use essaim_jobs::{ChunkIndex, FailureKind, FailureNote, Leaf};
 use tokio::time::Instant;
 
+use crate::node::tuning::TUNING;
 use crate::store::NoRoom;
 
-/// Maximum time that a chunk waits for disk space. Then the chunk fails, so that another member
-/// runs it.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// Advice for the owner of a machine on which an author has used up the author's share of the disk.
 const HINT: &str = "wait until its results are collected, or allow more with --disk SIZE";
 
@@ -34,7 +31,7 @@ impl Postponed {
     /// Adds a chunk whose output has found no space.
     pub fn add(&mut self, chunk: ChunkIndex, error: NoRoom, now: Instant) {
         self.running.remove(&chunk);
-        self.waiting.insert(chunk, (error, now + PATIENCE));
+        self.waiting.insert(chunk, (error, now + TUNING.disk_patience));
     }
 
     /// Removes chunks that have finished, or need not run again.
@@ -80,6 +77,8 @@ impl Postponed {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -97,8 +96,12 @@ mod tests {
         assert!(postponed.take_fitting(&mut 250).is_empty());
         postponed.drop_chunks(&[one, two]);
         postponed.drop_chunks(&[three]);
-        assert!(postponed.take_overdue(began + PATIENCE - Duration::from_millis(1)).is_empty());
-        let failed = postponed.take_overdue(began + PATIENCE);
+        assert!(
+            postponed
+                .take_overdue(began + TUNING.disk_patience - Duration::from_millis(1))
+                .is_empty()
+        );
+        let failed = postponed.take_overdue(began + TUNING.disk_patience);
         assert!(matches!(
             &failed[..],
             [(chunk, Leaf::Failed(note))] if *chunk == four && note.kind == FailureKind::DiskFull

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_jobs::{AuthorId, ChunkIndex, Diagnostic, FailureKind, FailureNote, Leaf, bounds};
@@ -13,6 +12,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{debug, warn};
 
 use super::prefetch::of_ticket;
+use crate::node::tuning::TUNING;
 use crate::store::{BlobWriter, Blobs, NoRoom, is_full};
 
 /// Maximum number of queued report batches from the worker pool. When the queue is full, the pool's
@@ -21,8 +21,6 @@ const WAITING: usize = 4_096;
 
 /// Maximum number of attempts to store an output while the disk is full.
 const ROOM_TRIES: u32 = 60;
-/// Pause between attempts to store an output while the disk is full.
-const ROOM_PAUSE: Duration = Duration::from_millis(500);
 /// Advice for the owner of a machine whose disk is full.
 const HINT: &str = "make room on its disk, or choose another with --home DIR";
 
@@ -291,7 +289,7 @@ impl Reporter {
                 return Err(Unstored::Failed(FailureNote::new(kind, message, HINT)));
             }
             warn!(%error, tries, "no disk space for an output");
-            std::thread::sleep(ROOM_PAUSE);
+            std::thread::sleep(TUNING.disk_pause);
         }
     }
 

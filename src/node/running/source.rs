@@ -14,30 +14,15 @@ use tracing::debug;
 
 use crate::blob::{Blob, Pieces};
 use crate::net::{self, FetchError};
+use crate::node::tuning::TUNING;
 use crate::store::{Blobs, CachedBlob};
 
 /// Maximum number of attempts to fetch one blob. A patient source has no such limit.
 const TRIES: u32 = 5;
-/// Pause after the first failed attempt to fetch a blob. The pause doubles after each further one.
-const PAUSE: Duration = Duration::from_millis(200);
-/// Maximum pause between attempts to fetch a blob.
-const LONGEST: Duration = Duration::from_secs(5);
 
 /// Size threshold for large blobs, in bytes. A large blob moves in pieces, is never in memory as a
 /// whole, and its holders are found on the DHT.
 pub const LARGE_BYTES: u64 = 1 << 20;
-/// Interval between checks for new nodes that may have a blob.
-const REFRESH_EVERY: Duration = Duration::from_secs(1);
-/// Maximum time after which a download proposes the exchange of a blob to the same nodes again.
-const PROPOSE_AGAIN: Duration = Duration::from_secs(60);
-/// Time after which a download fails if no new piece of the blob arrives. The download of a patient
-/// source goes on.
-const NOTHING_FOR: Duration = Duration::from_secs(60);
-/// Minimum and maximum interval between DHT queries for nodes that have a blob. A download queries
-/// the DHT if no piece arrives or too few holders are known. The interval doubles after each query.
-const SEEK: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(60));
-/// Time without a new piece after which a download also uses nodes behind relays.
-const RELAYED_AFTER: Duration = Duration::from_secs(1);
 /// Desired number of nodes that can supply a blob. With fewer, the download asks the DHT for more.
 const ENOUGH: usize = 2;
 /// Maximum number of newly found nodes waiting to be used for a blob's download.
@@ -200,7 +185,7 @@ impl Source {
 
     /// Searches this node's store and the other nodes for a blob, as [`Source::find`] does.
     async fn search(&self, name: BlobRef) -> Result<(Blob, Option<Arc<CachedBlob>>), Lack> {
-        let mut pause = PAUSE;
+        let mut pause = TUNING.fetch_pause;
         let mut tries = 0;
         loop {
             if let Some(blob) = self.blobs.find(&name.id) {
@@ -226,7 +211,7 @@ impl Source {
                 }
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST);
+            pause = (pause * 2).min(TUNING.longest_fetch_pause);
         }
     }
 
@@ -265,7 +250,7 @@ impl Source {
         let (sender, sources) = mpsc::channel(SOURCES);
         let download = self.net.download(name, partial.pieces(), sources);
         tokio::pin!(download);
-        let mut refresh = tokio::time::interval(REFRESH_EVERY);
+        let mut refresh = tokio::time::interval(TUNING.refresh_holders_every);
         let (mut had, mut since) = (0, Instant::now());
         let began = Instant::now();
         let (mut named, mut seek) = (NamedHolders::default(), Seek::default());
@@ -295,7 +280,7 @@ impl Source {
                     if seek.is_due(began.elapsed(), since.elapsed(), few) {
                         self.seek(name, sender.clone());
                     }
-                    if !holders.is_patient && since.elapsed() >= NOTHING_FOR {
+                    if !holders.is_patient && since.elapsed() >= TUNING.download_patience {
                         return Err(Lack::Missing("cannot fetch a blob: no peer sends a piece".into()));
                     }
                 }
@@ -314,7 +299,7 @@ fn preferred(
     idle: Duration,
     is_relayed: impl Fn(&NodeId) -> bool,
 ) -> Vec<NodeId> {
-    if idle < RELAYED_AFTER && !holding.iter().all(&is_relayed) {
+    if idle < TUNING.relayed_after && !holding.iter().all(&is_relayed) {
         holding.retain(|node| !is_relayed(node));
     }
     holding
@@ -336,7 +321,7 @@ impl NamedHolders {
     fn update(&mut self, now: Duration, idle: Duration, holding: Vec<NodeId>) -> Vec<NodeId> {
         if now >= self.again_at {
             self.nodes.clear();
-            self.again_at = now + (idle / 2).min(PROPOSE_AGAIN);
+            self.again_at = now + (idle / 2).min(TUNING.propose_again_after);
         }
         let before = std::mem::replace(&mut self.nodes, holding.iter().copied().collect());
         holding.into_iter().filter(|node| !before.contains(node)).collect()
@@ -353,7 +338,7 @@ struct Seek {
 
 impl Default for Seek {
     fn default() -> Seek {
-        Seek { patience: SEEK.0, at: SEEK.0 }
+        Seek { patience: TUNING.seek_holders_every.0, at: TUNING.seek_holders_every.0 }
     }
 }
 
@@ -361,10 +346,10 @@ impl Seek {
     /// Returns true if the download should query the DHT now. `idle` is the time since the last new
     /// piece, and `few` tells that too few holders are known.
     fn is_due(&mut self, now: Duration, idle: Duration, few: bool) -> bool {
-        if now < self.at || !few && idle < SEEK.0 {
+        if now < self.at || !few && idle < TUNING.seek_holders_every.0 {
             return false;
         }
-        self.patience = (self.patience * 2).min(SEEK.1);
+        self.patience = (self.patience * 2).min(TUNING.seek_holders_every.1);
         self.at = now + self.patience;
         true
     }
@@ -450,7 +435,7 @@ mod tests {
         };
         assert_eq!(preferred(Duration::ZERO, &[]), nodes);
         assert_eq!(preferred(Duration::ZERO, &nodes[..2]), nodes[2..]);
-        assert_eq!(preferred(RELAYED_AFTER, &nodes[..2]), nodes);
+        assert_eq!(preferred(TUNING.relayed_after, &nodes[..2]), nodes);
         assert_eq!(preferred(Duration::ZERO, &nodes), nodes, "there is no other");
     }
 

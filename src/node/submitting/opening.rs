@@ -1,7 +1,6 @@
 //! Submission of new jobs, and continuation of saved ones.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::manifest::VERSION;
@@ -20,13 +19,12 @@ use crate::node::event_loop::Command;
 use crate::node::job::OwnJob;
 use crate::node::running::assets::Assets;
 use crate::node::running::source::{Holders, Source};
+use crate::node::tuning::TUNING;
 use crate::node::{Node, since_1970};
 use crate::store::{CacheKey, Code, Draft, Inputs, JobRow, SavedJob, StoreError};
 
 /// Maximum number of queued notices to the user about one job.
 pub(crate) const NOTICES: usize = 1_024;
-/// Interval after which new peers are asked for blobs, too.
-const PEERS_EVERY: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Creates an empty draft of a job.
@@ -248,7 +246,7 @@ impl Node {
         let (known, holders) = watch::channel(all_peers(&self.net).await);
         let net = self.net.clone();
         tokio::spawn(async move {
-            while timeout(PEERS_EVERY, known.closed()).await.is_err() {
+            while timeout(TUNING.ask_new_peers_every, known.closed()).await.is_err() {
                 known.send_replace(all_peers(&net).await);
             }
         });

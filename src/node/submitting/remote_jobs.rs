@@ -1,8 +1,6 @@
 //! Jobs submitted by this node's user from another node. The other node has another home folder,
 //! often on another machine. The user can adopt or end such a job from this node.
 
-use std::time::Duration;
-
 use coordinator_free::message::{Close, Reason};
 use essaim_jobs::{AuthorId, JobId, Keypair, Signed};
 use tokio::sync::{mpsc, watch};
@@ -12,21 +10,13 @@ use super::submission::SubmitError;
 use crate::node::Node;
 use crate::node::authoring::handover;
 use crate::node::event_loop::Command;
+use crate::node::tuning::TUNING;
 use crate::node::wire::VerifiedAnnouncement;
 use crate::store::{Draft, JobRow, SavedJob, StoreError};
 
-/// Maximum time to wait for the announcement of a job.
-const ANNOUNCED_WITHIN: Duration = Duration::from_secs(20);
-/// Time to wait for later announcements of a job that was found. A running author announces each
-/// job every two seconds.
-const LATER_WITHIN: Duration = Duration::from_secs(3);
 /// Maximum number of queued announcements during the search for a job. Further ones are dropped,
 /// because peers repeat them.
 const ANNOUNCEMENTS: usize = 64;
-/// Maximum time to wait for the first confirmation that a job has ended.
-const FIRST_CONFIRMATION_WITHIN: Duration = Duration::from_secs(5);
-/// Maximum time to wait for each further confirmation that a job has ended.
-const NEXT_CONFIRMATION_WITHIN: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Takes over a job submitted by this node's user from another node. Finds the job in the swarm
@@ -93,9 +83,9 @@ impl Node {
         let command = Command::Revoke(statement, count);
         self.commands.send(command).await.map_err(|_| SubmitError::Gone)?;
         // Further members are being found meanwhile. All have confirmed when none does for a while.
-        let mut within = FIRST_CONFIRMATION_WITHIN;
+        let mut within = TUNING.first_confirmation_within;
         while let Ok(Ok(())) = tokio::time::timeout(within, confirmed.changed()).await {
-            within = NEXT_CONFIRMATION_WITHIN;
+            within = TUNING.next_confirmation_within;
         }
         Ok(*confirmed.borrow())
     }
@@ -142,7 +132,7 @@ async fn latest(
 ) -> Result<VerifiedAnnouncement, SubmitError> {
     let mut latest: Option<VerifiedAnnouncement> = None;
     let mut failure = SubmitError::Unknown(prefix.to_owned());
-    let mut until = Instant::now() + ANNOUNCED_WITHIN;
+    let mut until = Instant::now() + TUNING.announced_within;
     while let Ok(Some(announcement)) = timeout_at(until, announcements.recv()).await {
         let location = announcement.location();
         if announcement.manifest().author != author {
@@ -159,7 +149,7 @@ async fn latest(
             }
             Some(other) if !location.is_after(other.location()) => continue,
             Some(_) => {}
-            None => until = Instant::now() + LATER_WITHIN,
+            None => until = Instant::now() + TUNING.announced_again_within,
         }
         let is_certain = announcement.location().job.to_string() == prefix;
         latest = Some(announcement);

@@ -2,14 +2,11 @@
 //! their files are being fetched. Authors share these places by the same weights as the cores.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
 use essaim_jobs::JobId;
 use tokio::time::Instant;
 
-/// Time after which a job of which nothing has arrived may give its place to another one. Within
-/// this time, the author's node can connect, and announce the job again.
-const JOINING_FOR: Duration = Duration::from_secs(5);
+use crate::node::tuning::TUNING;
 
 /// Job of another person in the table.
 #[derive(Clone, Copy)]
@@ -46,10 +43,10 @@ pub fn to_drop(open: &[Open], load: u64) -> Option<JobId> {
 /// Returns the job whose files are given up for an announced job of an author with the load `load`.
 /// It belongs to the author with the highest load. Jobs of which nothing has arrived go first, and
 /// of these the oldest. A job gives way at once if its author has a higher load, and after
-/// [`JOINING_FOR`] if the load is equal. Authors with lower loads give up none.
+/// `TUNING.joining_for` if the load is equal. Authors with lower loads give up none.
 pub fn to_give_up(expected: &[Expected], load: u64, now: Instant) -> Option<JobId> {
     let may_go = |job: &&Expected| {
-        let had_time = now.saturating_duration_since(job.since) >= JOINING_FOR;
+        let had_time = now.saturating_duration_since(job.since) >= TUNING.joining_for;
         job.load > load || job.load == load && had_time
     };
     let rank = |job: &&Expected| (job.load, !job.has_begun, Reverse(job.since));
@@ -59,6 +56,8 @@ pub fn to_give_up(expected: &[Expected], load: u64, now: Instant) -> Option<JobI
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+    use std::time::Duration;
 
     use std::collections::{BTreeMap, BTreeSet};
 
@@ -211,7 +210,7 @@ mod tests {
         assert!(give_up_for(&mut jobs, 101, honest).is_some());
         jobs.push((101, honest, 60));
         // The oldest one at the same place gives way, and not the job of somebody else.
-        jobs[7].2 = JOINING_FOR.as_secs();
+        jobs[7].2 = TUNING.joining_for.as_secs();
         let oldest = jobs[7].0;
         assert_eq!(give_up_for(&mut jobs, 100, nowhere), Some(oldest));
     }

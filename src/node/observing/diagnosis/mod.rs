@@ -17,9 +17,8 @@ use tokio::time::Instant;
 
 use super::standby::StandbyNotice;
 use crate::net::{PeerInfo, versions};
+use crate::node::tuning::TUNING;
 
-/// Time after which a running chunk is reported as long-running.
-const LONG: Duration = Duration::from_secs(5);
 /// Maximum number of reasons reported by one diagnosis.
 pub const FINDINGS: usize = 12;
 
@@ -155,7 +154,7 @@ impl Diagnosis<'_> {
         let behind = member.map_or(Duration::ZERO, |member| self.behind(member));
         let cause = match holder {
             Holder { done: true, .. } => Cause::Collecting,
-            Holder { running: true, .. } if behind >= LONG => Cause::LongRunning,
+            Holder { running: true, .. } if behind >= TUNING.long_chunk => Cause::LongRunning,
             Holder { running: true, .. } => Cause::Running,
             _ => Cause::Queued,
         };
@@ -217,7 +216,8 @@ impl Diagnosis<'_> {
     /// Reports members that have not finished a chunk for a long time.
     fn late(&self) -> impl Iterator<Item = Finding> {
         let late = self.able().filter(|member| {
-            self.behind(member) >= LONG && !self.evidence.standby.contains_key(&member.node)
+            self.behind(member) >= TUNING.long_chunk
+                && !self.evidence.standby.contains_key(&member.node)
         });
         late.map(|member| {
             let open = (self.open)(member.node);
