@@ -317,6 +317,18 @@ pub fn other_version(announcement: &[u8]) -> Option<u16> {
 }
 
 impl Direct {
+    /// Returns the job that the message is about, according to its sender.
+    pub(crate) fn job(&self) -> Option<JobId> {
+        match self {
+            Direct::Announce(announcement) => Some(announcement.location.body.job),
+            Direct::Keep { job, .. } | Direct::Kept { job, .. } | Direct::Member { job, .. } => {
+                Some(*job)
+            }
+            Direct::Standby { job, .. } => *job,
+            Direct::Owner(_) => None,
+        }
+    }
+
     /// Decodes a message from another node. An announcement has the same limit as in gossip.
     ///
     /// # Errors

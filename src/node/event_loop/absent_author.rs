@@ -61,7 +61,7 @@ pub(super) fn on_author_location(ctx: &mut Context, announcement: VerifiedAnnoun
     let is_restored = state.is_restored();
     state.announcement = Some(announcement);
     if has_moved {
-        info!(job = %job.short(), author = %node.short(), "the author has moved");
+        info!(author = %node.short(), "the author has moved");
         state.author_heard = Instant::now();
         if node != me {
             let net = ctx.node.net.clone();

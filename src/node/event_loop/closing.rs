@@ -9,10 +9,10 @@ use coordinator_free::message::{Close, Message, Reason};
 use essaim_jobs::{Halt, JobId, Role, Signed, bounds, encode};
 use essaim_worker::Request;
 use tokio::sync::{mpsc, watch};
-use tracing::info;
+use tracing::{Instrument, info};
 
 use super::context::TaskEvent;
-use super::{EventLoop, fellows, saving};
+use super::{EventLoop, fellows, saving, spans};
 use crate::net::Topic;
 use crate::node::authoring::handover::{Answer, Handed, Handover};
 use crate::node::authoring::job_handle::End;
@@ -37,8 +37,20 @@ impl EventLoop {
         reason: Option<Reason>,
         statement: Option<Signed<Close>>,
     ) {
-        let Some(mut state) = self.ctx.jobs.remove(&job) else { return };
-        info!(job = %job.short(), ?reason, "job closed");
+        if let Some(state) = self.ctx.jobs.remove(&job) {
+            self.close(state, reason, statement).instrument(spans::job(job)).await;
+        }
+    }
+
+    /// Frees the resources of a job that has left the table, and informs its author.
+    async fn close(
+        &mut self,
+        mut state: JobState,
+        reason: Option<Reason>,
+        statement: Option<Signed<Close>>,
+    ) {
+        let job = state.location.job;
+        info!(?reason, "job closed");
         self.ctx.node.pool.submit(Request::ForgetJob { job: u64::from(state.number) });
         // Nobody takes the outputs of chunks that still run, or pays for their disk space.
         let tickets = state.member.at_worker().map(|chunk| ticket(state.number, chunk)).collect();

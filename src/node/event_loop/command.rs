@@ -7,8 +7,9 @@ use coordinator_free::io::Input;
 use coordinator_free::message::Close;
 use essaim_jobs::{JobId, NodeId, Signed};
 use tokio::sync::{mpsc, oneshot, watch};
+use tracing::Instrument;
 
-use super::{EventLoop, snapshots};
+use super::{EventLoop, snapshots, spans};
 use crate::node::authoring::job_handle::OpenJob;
 use crate::node::job::OwnJob;
 use crate::node::observing::bottleneck::Bottleneck;
@@ -52,10 +53,15 @@ pub enum Command {
 impl EventLoop {
     pub(super) async fn on_command(&mut self, command: Command) {
         match command {
-            Command::Open(own) => self.open_own(*own).await,
+            Command::Open(own) => {
+                let span = spans::job(own.manifest.body.id());
+                self.open_own(*own).instrument(span).await;
+            }
             Command::Cancel(job) => self.ctx.input(job, Input::Cancel),
             Command::WillDetach(job) => self.ctx.input(job, Input::WillLeave),
-            Command::Detach(job, grace) => self.hand_over(job, grace).await,
+            Command::Detach(job, grace) => {
+                self.hand_over(job, grace).instrument(spans::job(job)).await
+            }
             Command::Find(prefix, reply) => {
                 self.search.want(prefix, reply);
                 self.search.find_workers(&self.ctx, &self.ends);
@@ -70,7 +76,10 @@ impl EventLoop {
                 let _ = reply.send(self.diagnoses.bottleneck(&self.ctx, job));
             }
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
-            Command::Revoke(statement, told) => self.revoke(*statement, told).await,
+            Command::Revoke(statement, told) => {
+                let span = spans::job(statement.body.job);
+                self.revoke(*statement, told).instrument(span).await;
+            }
             Command::Snapshot(reply) => {
                 // The receiver may be gone.
                 let _ = reply.send(snapshots::snapshot(&self.ctx, &self.status, &self.standby));

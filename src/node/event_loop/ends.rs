@@ -180,7 +180,7 @@ impl Ends {
             && statement.body.reason == Reason::Cancelled
             && ctx.jobs.author(&job).is_some_and(is_ours)
         {
-            info!(job = %job.short(), "its author has cancelled it elsewhere");
+            info!("its author has cancelled it elsewhere");
             ctx.input(job, Input::Cancel);
         }
         let is_news = !ctx.jobs.contains(&job) && self.close_statement(&job).is_none();

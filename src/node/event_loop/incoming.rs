@@ -5,10 +5,12 @@ use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, decode};
 use essaim_worker::{ProgramError, ProgramId};
 use tokio::time::Instant;
-use tracing::{debug, info, warn};
+use tracing::{Instrument, Span, debug, info, warn};
 
 use super::context::TaskEvent;
-use super::{EventLoop, absent_author, accounts, diagnoses, fellows, outputs, restoring, saving};
+use super::{
+    EventLoop, absent_author, accounts, diagnoses, fellows, outputs, restoring, saving, spans,
+};
 use crate::net::{Event, Topic};
 use crate::node::authoring::handover::{Answer, CustodyReply};
 use crate::node::observing::diagnosis::Cause;
@@ -51,11 +53,13 @@ impl EventLoop {
             Event::Gossip { topic: Topic::Jobs, from, message } => {
                 // The network has validated the message already.
                 if let Ok(announcement) = decode::<Announcement>(&message, ANNOUNCEMENT_BYTES) {
-                    self.on_announcement(from, announcement).await;
+                    let span = spans::message(from, Some(announcement.location.body.job));
+                    self.on_announcement(from, announcement).instrument(span).await;
                 }
             }
             Event::Gossip { topic: Topic::Job(job), from, message } => {
                 if let Ok(inner) = decode::<Message>(&message, MESSAGE_BYTES) {
+                    let _span = spans::message(from, Some(job)).entered();
                     self.on_message(job, from, inner, message.len());
                 }
             }
@@ -67,29 +71,42 @@ impl EventLoop {
             return fellows::on_fellows(&self.ctx, from, job, fellows).await;
         }
         match Direct::read(message) {
-            Ok(Direct::Announce(announcement)) => {
+            Ok(direct) => {
+                let span = spans::message(from, direct.job());
+                self.on_decoded(from, direct, message.len()).instrument(span).await;
+            }
+            Err(error) => {
+                let _span = spans::message(from, None).entered();
+                match Direct::other_version(message) {
+                    Some(version) => self.standby.refuse_version(&self.ctx, from, None, version),
+                    None => debug!(%error, "message refused"),
+                }
+            }
+        }
+    }
+
+    /// Handles a direct message that had `bytes` bytes on the wire.
+    async fn on_decoded(&mut self, from: NodeId, message: Direct, bytes: usize) {
+        match message {
+            Direct::Announce(announcement) => {
                 self.on_announcement(from, *announcement).await;
             }
-            Ok(Direct::Keep { job, number, blobs }) => {
+            Direct::Keep { job, number, blobs } => {
                 absent_author::on_custody_request(&mut self.ctx, from, job, number, blobs);
             }
-            Ok(Direct::Kept { job, number, without }) => {
+            Direct::Kept { job, number, without } => {
                 let reply = Some(CustodyReply { number, without });
                 absent_author::on_custody_answer(&self.ctx, job, Answer { node: from, reply });
             }
-            Ok(Direct::Member { job, message: inner }) => {
+            Direct::Member { job, message: inner } => {
                 fellows::acquaint(&mut self.ctx, job, from).await;
-                self.on_message(job, from, *inner, message.len());
+                self.on_message(job, from, *inner, bytes);
             }
-            Ok(Direct::Standby { job, reason, message, hint }) => {
+            Direct::Standby { job, reason, message, hint } => {
                 let text = Diagnostic::new(message.as_str(), hint.as_str());
                 diagnoses::on_standby_notice(&mut self.ctx, from, job, reason.as_str(), text);
             }
-            Ok(Direct::Owner(statement)) => self.accounts.on_owner(&self.ctx, from, &statement),
-            Err(error) => match Direct::other_version(message) {
-                Some(version) => self.standby.refuse_version(&self.ctx, from, None, version),
-                None => debug!(from = %from.short(), %error, "message refused"),
-            },
+            Direct::Owner(statement) => self.accounts.on_owner(&self.ctx, from, &statement),
         }
     }
 
@@ -185,6 +202,11 @@ impl EventLoop {
     }
 
     pub(super) async fn on_task_event(&mut self, event: TaskEvent) {
+        let span = event.job().map_or_else(Span::none, spans::job);
+        self.on_task_result(event).instrument(span).await;
+    }
+
+    async fn on_task_result(&mut self, event: TaskEvent) {
         match event {
             TaskEvent::Fetched { announcement, assets } => {
                 self.on_assets(*announcement, assets).await;
@@ -204,7 +226,7 @@ impl EventLoop {
             }
             TaskEvent::InCustody { job, kept, promise } => {
                 let missing = promise.without.len();
-                debug!(job = %job.short(), kept = kept.len(), missing, "no more blobs to keep");
+                debug!(kept = kept.len(), missing, "no more blobs to keep");
                 if let Some(state) = self.ctx.jobs.get_mut(&job) {
                     state.keeping = false;
                     state.custody.extend(kept);

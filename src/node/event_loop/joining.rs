@@ -40,7 +40,7 @@ impl EventLoop {
                 }
                 return;
             }
-            Err(error) => return debug!(from = %from.short(), %error, "announcement refused"),
+            Err(error) => return debug!(%error, "announcement refused"),
         };
         if self.search.answer(&announcement) {
             return;
@@ -48,8 +48,7 @@ impl EventLoop {
         // Peers would take this node for the author's if it passed such an announcement on.
         let is_mine = announcement.manifest().author == self.ctx.node.owner();
         if author == self.ctx.node.me && !is_mine && self.ctx.jobs.author(&job).is_none() {
-            let job = job.short();
-            return debug!(%job, "announcement refused: this node is not its author's");
+            return debug!("announcement refused: this node is not its author's");
         }
         // Anybody can name a node as the author's, and can repeat announcements.
         let node = Some(author).filter(|author| *author == from);
@@ -101,7 +100,7 @@ impl EventLoop {
             return;
         }
         if self.ends.end_of(&announcement).is_some() {
-            return debug!(job = %job.short(), "its author has closed it meanwhile");
+            return debug!("its author has closed it meanwhile");
         }
         match assets {
             Ok(_) if self.leaving => {}
@@ -118,7 +117,7 @@ impl EventLoop {
             }
             // The next announcement of the job starts another attempt.
             Err(lack) => {
-                warn!(job = %job.short(), %lack, "cannot join a job");
+                warn!(%lack, "cannot join a job");
                 let cause = match lack {
                     Lack::Missing(_) | Lack::InputFile(_) => Cause::DataMissing,
                     Lack::Disk(_) => Cause::DiskFull,
@@ -146,7 +145,7 @@ impl EventLoop {
         let Some(job) = to_drop_for(&self.ctx, &self.accounts, node, announcement) else {
             return false;
         };
-        info!(job = %job.short(), "a job is dropped for an author who has no other here");
+        info!(dropped = %job.short(), "a job is dropped for an author who has no other here");
         self.end(job, None, None).await;
         true
     }
@@ -187,7 +186,7 @@ fn make_room_to_join(
     let Some(job) = ctx.jobs.to_give_up_for(author, &loads, has_begun) else {
         return false;
     };
-    debug!(job = %job.short(), "the files of a job are given up for another one");
+    debug!(dropped = %job.short(), "the files of a job are given up for another one");
     ctx.jobs.end_joining(&job)
 }
 

@@ -39,6 +39,7 @@ mod restoring;
 mod saving;
 mod search;
 mod snapshots;
+mod spans;
 mod standby;
 mod status;
 
@@ -50,10 +51,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use coordinator_free::io::Output;
-use essaim_jobs::{AuthorId, Keypair, Signed, encode};
+use coordinator_free::message::{Close, Reason};
+use essaim_jobs::{AuthorId, JobId, Keypair, Signed, encode};
 use essaim_worker::{EngineError, Sandbox, Workers};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
+use tracing::Instrument;
 
 use crate::net::{self, Events, Topic};
 use crate::node::authoring::own_nodes::OwnNodes;
@@ -387,30 +390,33 @@ impl EventLoop {
     async fn carry_out_all(&mut self) {
         let mut ended = Vec::new();
         for job in self.ctx.jobs.take_touched() {
-            while let Some(output) =
-                self.ctx.jobs.get_mut(&job).and_then(|state| state.member.poll())
-            {
-                match output {
-                    Output::Send { to, message } => self.ctx.send(job, to, message),
-                    Output::Gossip(message) => {
-                        let bytes = encode(&message);
-                        self.ctx.count_sent(job, bytes.len());
-                        self.ctx.node.publish(Topic::Job(job), bytes).await;
-                    }
-                    Output::Invite => {
-                        self.announcer.announce(&self.ctx.node, &self.ctx.jobs, job).await;
-                        self.announcer.greet(&self.ctx.node, &self.ctx.jobs).await;
-                    }
-                    Output::Ended { reason, word } => {
-                        ended.push((job, reason, word));
-                        break;
-                    }
-                    other => outputs::carry_out(&mut self.ctx, job, other),
-                }
-            }
+            ended.extend(
+                self.carry_out(job).instrument(spans::job(job)).await.map(|end| (job, end)),
+            );
         }
-        for (job, reason, statement) in ended {
+        for (job, (reason, statement)) in ended {
             self.end(job, Some(reason), statement).await;
         }
+    }
+
+    /// Carries out the actions of one job. Returns the job's end, if it has ended.
+    async fn carry_out(&mut self, job: JobId) -> Option<(Reason, Option<Signed<Close>>)> {
+        while let Some(output) = self.ctx.jobs.get_mut(&job).and_then(|state| state.member.poll()) {
+            match output {
+                Output::Send { to, message } => self.ctx.send(job, to, message),
+                Output::Gossip(message) => {
+                    let bytes = encode(&message);
+                    self.ctx.count_sent(job, bytes.len());
+                    self.ctx.node.publish(Topic::Job(job), bytes).await;
+                }
+                Output::Invite => {
+                    self.announcer.announce(&self.ctx.node, &self.ctx.jobs, job).await;
+                    self.announcer.greet(&self.ctx.node, &self.ctx.jobs).await;
+                }
+                Output::Ended { reason, word } => return Some((reason, word)),
+                other => outputs::carry_out(&mut self.ctx, job, other),
+            }
+        }
+        None
     }
 }

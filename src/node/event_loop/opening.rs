@@ -11,11 +11,11 @@ use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, NodeId, Signed};
 use essaim_worker::{Author, Request};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::{Instrument, info, warn};
 
 use super::context::Context;
 use super::restoring::{self, Dormant};
-use super::{EventLoop, outputs};
+use super::{EventLoop, outputs, spans};
 use crate::node::failure::NodeFailure;
 use crate::node::job::{AuthorSide, JobState, OwnJob};
 use crate::node::lending::safekeeping::Safekeeping;
@@ -112,7 +112,8 @@ impl EventLoop {
     ) {
         let manifest = announcement.manifest().as_signed().clone();
         let location = announcement.location().clone();
-        self.open(&manifest, location, Some(announcement), assets, None).await;
+        let span = spans::job(location.job);
+        self.open(&manifest, location, Some(announcement), assets, None).instrument(span).await;
     }
 
     /// Loads the program of a job, and makes this node a member of the job.
@@ -129,7 +130,7 @@ impl EventLoop {
         let number = self.ctx.jobs.take_number();
         let (name, role) = (manifest.name.as_str(), manifest.role.as_str());
         let by = manifest.author;
-        info!(job = %job.short(), name, role, chunks = manifest.chunks, author = %by, "job opened");
+        info!(name, role, chunks = manifest.chunks, author = %by, "job opened");
         self.announcer.subscribe(&self.ctx.node, job, author.is_some()).await;
         let mut dormant = self.dormant.take(job);
         let safekeeping =

@@ -32,7 +32,7 @@ pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
     match output {
         Output::Run(chunks) => {
             if !state.prefetch.push(chunks) {
-                warn!(job = %job.short(), "more chunks are queued than the window allows");
+                warn!("more chunks are queued than the window allows");
             }
         }
         Output::Stop(chunks) => {
@@ -48,7 +48,7 @@ pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
         }
         Output::Notice(notice) => on_notice(ctx, job, notice),
         Output::Send { .. } | Output::Gossip(_) | Output::Invite | Output::Ended { .. } => {
-            unreachable!("`carry_out_all` handles these")
+            unreachable!("the event loop handles these")
         }
     }
 }

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use essaim_jobs::{Diagnostic, JobId, ManifestError, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{Span, info};
 
 use super::context::Context;
+use super::spans;
 use crate::node::job::JobState;
 use crate::node::lending::governor::Lent;
 use crate::node::observing::diagnosis::Cause;
@@ -108,9 +109,9 @@ impl Standby {
         // An author whose last node was this one is absent.
         if author != ctx.node.me && self.sent.is_news(author, job, notice, Instant::now()) {
             if let Some(StandbyNotice { cause, text }) = notice {
-                let job = job.map(|job| job.short()).unwrap_or_default();
+                let span = job.map_or_else(Span::current, spans::job);
                 let (cause, reason) = (cause.name(), text.inline());
-                info!(job, cause, reason, "the author of a job is told about a delay");
+                info!(parent: &span, cause, reason, "the author of a job is told about a delay");
             }
             ctx.node.post(author, &standby::message(job, notice));
         }

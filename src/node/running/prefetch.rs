@@ -14,6 +14,7 @@ use essaim_worker::{Chunk, Input, Request, Stretch, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable};
 use futures::{StreamExt, stream};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
+use tracing::Instrument;
 
 use super::budget::{Budget, Permit};
 use super::source::{LARGE_BYTES, Lack, Source};
@@ -129,7 +130,7 @@ impl Prefetch {
     pub fn start(config: PrefetchConfig, guard: Watch) -> Prefetch {
         let (batches, incoming) = mpsc::channel(config.window);
         let wanted = Wanted::default();
-        let prefetching = run(config, incoming, wanted.clone());
+        let prefetching = run(config, incoming, wanted.clone()).in_current_span();
         let task = tokio::spawn(async move {
             let _guard = guard;
             prefetching.await;

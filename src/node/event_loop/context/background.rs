@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, NodeId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tracing::Instrument;
 
 use crate::node::authoring::handover::Handed;
 use crate::node::failure::{Alarm, NodeFailure};
@@ -47,6 +48,24 @@ pub enum TaskEvent {
     Parted { job: JobId },
     /// The input of a chunk could not be fetched.
     InputLost(LostInput),
+}
+
+impl TaskEvent {
+    /// Returns the job that the task has worked for, if the event names it.
+    pub fn job(&self) -> Option<JobId> {
+        match self {
+            TaskEvent::Fetched { announcement, .. } => Some(announcement.location().job),
+            TaskEvent::StillFetching { job, .. }
+            | TaskEvent::Uncollected { job, .. }
+            | TaskEvent::Stored { job, .. }
+            | TaskEvent::Copied { job, .. }
+            | TaskEvent::InCustody { job, .. }
+            | TaskEvent::Saved { job, .. }
+            | TaskEvent::HandedOver { job, .. }
+            | TaskEvent::Parted { job } => Some(*job),
+            TaskEvent::InputLost(_) => None,
+        }
+    }
 }
 
 /// Background tasks of a node, with the queue of their results.
@@ -96,9 +115,10 @@ impl BackgroundTasks {
         self.events.try_recv().ok()
     }
 
-    /// Starts a background task. A panic in the task is a failure of the node.
+    /// Starts a background task in the current span. A panic in the task is a failure of the node.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let guard = self.alarm.watch(NodeFailure::Background);
+        let task = task.in_current_span();
         tokio::spawn(async move {
             let _guard = guard;
             task.await;
