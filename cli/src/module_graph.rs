@@ -1,12 +1,14 @@
-//! Tests that there are no import cycles between the modules of this crate.
+//! Tests that there are no import cycles between the modules of the command, the library, the
+//! worker and the core.
 //!
-//! A module and its children may use each other, as a folder is one unit.
+//! A module and its children may use each other, as a folder is one unit. A name that a module only
+//! passes on counts for the module that defines it. Tests may use anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-/// Path of a module in this crate, as a list of names without the leading `crate`.
+/// Path of a module in its crate, as a list of names without the leading `crate`.
 type Module = Vec<String>;
 
 /// Reads the source code of all modules in a folder.
@@ -15,7 +17,7 @@ fn read(dir: &Path, parent: &Module, modules: &mut BTreeMap<Module, String>) {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
         let module = match &*name {
-            "main" | "mod" => parent.clone(),
+            "lib" | "main" | "mod" => parent.clone(),
             _ => [parent.clone(), vec![name]].concat(),
         };
         if path.is_dir() {
@@ -26,9 +28,10 @@ fn read(dir: &Path, parent: &Module, modules: &mut BTreeMap<Module, String>) {
     }
 }
 
-/// Splits source code into identifiers and single characters, and omits the comments.
+/// Splits source code into identifiers and single characters, and omits comments and tests.
 fn tokens(source: &str) -> Vec<String> {
     let mut tokens: Vec<String> = Vec::new();
+    let source = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     for line in source.lines().filter(|line| !line.trim_start().starts_with("//")) {
         let mut is_word = false;
         for c in line.chars() {
@@ -59,7 +62,8 @@ fn paths(tokens: &[String], mut at: usize, mut prefix: Module, paths: &mut Vec<M
         }
         match token {
             "super" => drop(prefix.pop()),
-            "self" | "crate" => {}
+            "crate" => prefix.clear(),
+            "self" => {}
             _ => prefix.push(token.to_owned()),
         }
         at += 1;
@@ -71,7 +75,25 @@ fn paths(tokens: &[String], mut at: usize, mut prefix: Module, paths: &mut Vec<M
     }
 }
 
-/// Returns the modules of this crate that are used by the given module.
+/// Returns the module that defines the item at `path`, following the imports of other modules.
+fn definer(path: &[String], modules: &BTreeMap<Module, String>) -> Option<Module> {
+    let len = (0..=path.len()).rfind(|len| modules.contains_key(&path[..*len]))?;
+    let (module, name) = (&path[..len], path.get(len));
+    let (tokens, mut imports) = (tokens(&modules[module]), Vec::new());
+    for at in (0..tokens.len()).filter(|at| tokens[*at] == "use") {
+        paths(&tokens, at + 1, module.to_vec(), &mut imports);
+    }
+    // The path of another crate looks like that of an unknown child.
+    let is_here = |it: &Module| {
+        !it.starts_with(module) || it.get(..=len).is_some_and(|child| modules.contains_key(child))
+    };
+    match imports.into_iter().find(|import| import.last() == name && is_here(import)) {
+        Some(import) => definer(&import, modules),
+        None => Some(module.to_vec()),
+    }
+}
+
+/// Returns the modules of its crate that are used by the given module.
 fn uses(module: &Module, source: &str, modules: &BTreeMap<Module, String>) -> BTreeSet<Module> {
     let tokens = tokens(source);
     let mut found = Vec::new();
@@ -84,13 +106,7 @@ fn uses(module: &Module, source: &str, modules: &BTreeMap<Module, String>) -> BT
             _ => at + 1,
         };
     }
-    let target = |path: Module| {
-        (0..=path.len())
-            .rev()
-            .map(|len| path[..len].to_vec())
-            .find(|path| modules.contains_key(path))
-    };
-    found.into_iter().filter_map(target).collect()
+    found.iter().filter_map(|path| definer(path, modules)).collect()
 }
 
 /// Searches for an import cycle, starting from the last module in `path`.
@@ -116,8 +132,8 @@ fn circle(
     None
 }
 
-/// Returns the import cycles between modules in the same folder.
-fn circles(modules: &BTreeMap<Module, String>) -> Vec<Vec<String>> {
+/// Returns the import cycles between modules in the same folder, each as `folder/one -> two`.
+fn circles(modules: &BTreeMap<Module, String>) -> Vec<String> {
     // For each folder, the modules of the folder that each of them uses.
     let mut folders: BTreeMap<Module, BTreeMap<String, BTreeSet<String>>> = BTreeMap::new();
     for (module, source) in modules {
@@ -130,7 +146,7 @@ fn circles(modules: &BTreeMap<Module, String>) -> Vec<Vec<String>> {
         }
     }
     let mut circles = Vec::new();
-    for edges in folders.values() {
+    for (folder, edges) in &folders {
         let mut done = BTreeSet::new();
         for module in edges.keys() {
             if done.contains(module) {
@@ -138,19 +154,30 @@ fn circles(modules: &BTreeMap<Module, String>) -> Vec<Vec<String>> {
             }
             if let Some(circle) = circle(edges, &mut vec![module.clone()], &mut done) {
                 done.extend(circle.iter().cloned());
-                circles.push(circle);
+                circles.push([&folder[..], &[circle.join(" -> ")]].concat().join("/"));
             }
         }
     }
     circles
 }
 
+/// Folders with circles that are being untied.
+const KNOWN: &[&str] = &[];
+
 #[test]
 fn modules_have_no_circle_of_imports() {
-    let mut modules = BTreeMap::new();
-    read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &Vec::new(), &mut modules);
-    assert!(modules.len() > 40, "{} modules", modules.len());
-    assert_eq!(circles(&modules), Vec::<Vec<String>>::new());
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let mut found = Vec::new();
+    for dir in
+        ["cli/src", "src", "worker/src", "coordinator-free/src", "coordinator-free/exchange/src"]
+    {
+        let mut modules = BTreeMap::new();
+        read(&root.join(dir), &Vec::new(), &mut modules);
+        assert!(modules.len() > 10, "{dir} has {} modules", modules.len());
+        found.extend(circles(&modules).iter().map(|circle| format!("{dir}/{circle}")));
+    }
+    found.retain(|circle| !KNOWN.iter().any(|known| circle.starts_with(known)));
+    assert!(found.is_empty(), "{found:#?}");
 }
 
 #[test]
@@ -168,7 +195,9 @@ fn a_circle_of_imports_is_found() {
         module("d", "use std::super_power;"),
     ]
     .into();
-    assert_eq!(circles(&modules), Vec::<Vec<String>>::new());
+    assert_eq!(circles(&modules), Vec::<String>::new());
     modules.insert(vec!["d".to_owned()], "fn f(x: crate::a::c::X) {}".to_owned());
-    assert_eq!(circles(&modules), [["a", "b", "d"]]);
+    assert_eq!(circles(&modules), ["a -> b -> d"]);
+    modules.extend([module("d", "use crate::A;")]);
+    assert_eq!(circles(&modules), ["a -> b -> d"], "the root only passes `A` on");
 }
