@@ -9,6 +9,7 @@ use std::sync::Arc;
 use blob_exchange::Layout;
 use bytes::Bytes;
 use essaim_jobs::{BlobId, BlobRef, IntervalSet};
+use essaim_os::file::AtOffset;
 
 /// Size of each read operation when a whole blob is read, in bytes.
 pub const PIECE: usize = 256 << 10;
@@ -115,7 +116,7 @@ impl Blob {
             Blob::Memory(bytes) => Ok(bytes.slice(at as usize..end as usize)),
             Blob::File { file, offset, .. } => {
                 let mut piece = vec![0; (end - at) as usize];
-                read_exact_at(file, &mut piece, offset.saturating_add(at))?;
+                file.read_exact_at(&mut piece, offset.saturating_add(at))?;
                 Ok(piece.into())
             }
         }
@@ -137,7 +138,7 @@ impl Blob {
             // The offset is within bytes in memory, so it fits a usize.
             Blob::Memory(bytes) => into[..len].copy_from_slice(&bytes[at as usize..][..len]),
             Blob::File { file, offset, .. } => {
-                read_exact_at(file, &mut into[..len], offset.saturating_add(at))?;
+                file.read_exact_at(&mut into[..len], offset.saturating_add(at))?;
             }
         }
         Ok(len)
@@ -197,25 +198,6 @@ pub enum PieceError {
     /// The piece could not be written to disk.
     #[error("piece {0} cannot be stored: {1}")]
     Disk(u32, io::Error),
-}
-
-#[cfg(unix)]
-fn read_exact_at(file: &File, into: &mut [u8], at: u64) -> io::Result<()> {
-    std::os::unix::fs::FileExt::read_exact_at(file, into, at)
-}
-
-#[cfg(windows)]
-fn read_exact_at(file: &File, mut into: &mut [u8], mut at: u64) -> io::Result<()> {
-    while !into.is_empty() {
-        match std::os::windows::fs::FileExt::seek_read(file, into, at)? {
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            n => {
-                into = &mut into[n..];
-                at += n as u64;
-            }
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use etcetera::BaseStrategy;
 use sysinfo::{MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, RefreshKind, System};
@@ -106,13 +106,9 @@ pub fn meeting_place() -> Option<PathBuf> {
 /// each of them has another folder. `None` if this user cannot write anywhere.
 #[must_use]
 pub fn loopback_place() -> Option<PathBuf> {
-    let boot = fs::read("/proc/sys/kernel/random/boot_id").ok();
-    let network = fs::read_link("/proc/self/ns/net").ok();
-    let name = match (boot, network) {
-        (Some(boot), Some(network)) => [boot, network.into_os_string().into_encoded_bytes()],
-        _ => [System::host_name().unwrap_or_default().into_bytes(), Vec::new()],
-    };
-    let name = blake3::hash(&name.concat()).to_hex();
+    let id = essaim_os::machine::loopback_id();
+    let id = id.unwrap_or_else(|| System::host_name().unwrap_or_default().into_bytes());
+    let name = blake3::hash(&id).to_hex();
     Some(meeting_place()?.join(&name[..16]))
 }
 

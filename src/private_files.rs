@@ -2,14 +2,12 @@
 //! all its files in this way: those in a node's home folder, and those by which the nodes of one
 //! user find each other. A test rejects the usual functions of the standard library elsewhere.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Access, access};
-use rustix::process::geteuid;
-use tempfile::{NamedTempFile, TempDir};
+use essaim_os::private;
+pub use essaim_os::private::{is_own_folder as is_own, new_folder, options, temporary_folder};
+use tempfile::NamedTempFile;
 
 /// Creates a folder and its missing parents for this user alone. If the folder exists, other users
 /// lose access to it, so nobody else may use a folder of this name.
@@ -19,53 +17,16 @@ pub fn folder(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates a folder and its missing parents for this user alone. An existing folder keeps its
-/// permissions.
-pub fn new_folder(path: &Path) -> io::Result<()> {
-    let mut builder = DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.recursive(true).create(path)
-}
-
 /// Returns the path of this user's folder among the temporary files of the machine. It serves nodes
 /// if the user's other folders cannot be written.
 pub fn temporary_place() -> PathBuf {
-    std::env::temp_dir().join(format!("essaim-{}", geteuid().as_raw()))
-}
-
-/// True if the folder `path` exists and belongs to this user. Others can create a folder of this
-/// name first, if its parent is meant for several users.
-pub fn is_own(path: &Path) -> bool {
-    fs::symlink_metadata(path)
-        .is_ok_and(|about| about.is_dir() && about.uid() == geteuid().as_raw())
+    std::env::temp_dir().join(format!("essaim-{}", private::user_name()))
 }
 
 /// Creates the folder `path` if it does not exist. Returns true if it belongs to this user, who can
 /// create files in it.
 pub fn is_usable(path: &Path) -> bool {
-    new_folder(path).is_ok()
-        && is_own(path)
-        && access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok()
-}
-
-/// Creates a folder for this user alone, with an unused name that begins with `prefix`. The folder
-/// is deleted on drop.
-pub fn temporary_folder(parent: &Path, prefix: &str) -> io::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    #[cfg(unix)]
-    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-    builder.prefix(prefix).tempdir_in(parent)
-}
-
-/// Returns options that open a file for reading and writing. With them, a new file belongs to this
-/// user alone.
-pub fn options() -> OpenOptions {
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.read(true).write(true);
-    options
+    new_folder(path).is_ok() && is_own(path) && private::can_create_in(path)
 }
 
 /// Writes a file that belongs to this user alone. Replaces the content of an existing file.
@@ -106,32 +67,11 @@ fn draft(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
 ///
 /// A folder that is meant for several users, such as `/tmp` or `/`, keeps its permissions. So does
 /// a folder that belongs to another user. `essaim doctor` warns about such a home.
-#[cfg(unix)]
 pub fn restrict(path: &Path) {
-    use std::fs::Permissions;
-    use std::os::unix::fs::PermissionsExt;
-
-    /// Permission bits of the group and of all other users.
-    const OTHERS: u32 = 0o077;
-    /// Permission bit of a folder in which several users create files (sticky bit).
-    const SHARED: u32 = 0o1000;
-
-    let withdraw = || -> io::Result<()> {
-        let mode = fs::metadata(path)?.permissions().mode();
-        let is_private = mode & OTHERS == 0;
-        if is_private || mode & SHARED != 0 || path.canonicalize()?.parent().is_none() {
-            return Ok(());
-        }
-        fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS))
-    };
-    if let Err(error) = withdraw() {
+    if let Err(error) = private::restrict(path) {
         tracing::warn!(%error, path = %path.display(), "other users keep their access");
     }
 }
-
-/// Does nothing: only Unix has these permissions.
-#[cfg(not(unix))]
-pub fn restrict(_: &Path) {}
 
 #[cfg(test)]
 mod tests {

@@ -5,14 +5,15 @@
 //! called [`init`] in the first line of its `main`.
 
 use std::ffi::OsString;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobId, Diagnostic};
+use essaim_os::confine::IS_CONFINED;
+use essaim_os::file::identify;
+use essaim_os::process::{is_single_threaded, this_executable};
 use essaim_worker::process::{self, Launch, ProcessConfig, sandbox};
 use essaim_worker::{Engine, EngineConfig, EngineError, Program, ProgramError, ProgramId, Sandbox};
 
@@ -77,12 +78,6 @@ pub(crate) fn is_ready() -> bool {
     READY.load(Ordering::Relaxed)
 }
 
-/// Returns true if this process has only one thread. Also returns true if the system does not
-/// report the number of threads.
-fn is_single_threaded() -> bool {
-    std::fs::read_dir("/proc/self/task").map_or(true, |threads| threads.count() == 1)
-}
-
 /// Creates the sandbox in which a node runs programs. `home` is the node's home folder, and `terms`
 /// limit the cores and the memory.
 ///
@@ -109,7 +104,7 @@ pub fn of(kind: Kind, home: &Home, terms: &Terms) -> Result<Sandbox, EngineError
 /// Returns the folder for the compiled programs of a node with the home folder `home`. Most nodes
 /// share one folder.
 fn cache_of(home: &Path) -> PathBuf {
-    let disk = |folder: &Path| fs::metadata(folder).ok().map(|about| about.dev());
+    let disk = |folder: &Path| identify(folder).ok().map(|(id, _)| id.disk);
     // The user may have put the home on another disk, because that one has more space.
     let shared = machine::cache_place().filter(|place| disk(place) == disk(home));
     shared.as_deref().unwrap_or(home).join(COMPILED)
@@ -151,7 +146,8 @@ pub fn is_compiled(homes: &[PathBuf], program: BlobId) -> bool {
 
 /// Returns the command that starts a sandbox process.
 pub fn launch() -> Launch {
-    Launch { program: this_executable(), words: vec![OsString::from(ARGUMENT)] }
+    let program = this_executable().unwrap_or_else(|_| PathBuf::from("essaim"));
+    Launch { program, words: vec![OsString::from(ARGUMENT)] }
 }
 
 /// Checks that other people's programs may run in `sandbox`, and returns the protection that they
@@ -172,7 +168,7 @@ pub fn check(sandbox: &Sandbox) -> Result<Protection, StartError> {
 
 /// Refuses a protection without seccomp on Linux. Other systems do not have it.
 fn demand_seccomp(protection: Protection) -> Result<Protection, StartError> {
-    if cfg!(target_os = "linux") && !protection.seccomp {
+    if IS_CONFINED && !protection.seccomp {
         return Err(StartError::NoSeccomp);
     }
     Ok(protection)
@@ -182,7 +178,7 @@ fn demand_seccomp(protection: Protection) -> Result<Protection, StartError> {
 /// advice for each gap.
 #[must_use]
 pub fn gaps(protection: &Protection) -> Vec<Diagnostic> {
-    if !cfg!(target_os = "linux") {
+    if !IS_CONFINED {
         let message = "on this system, WebAssembly alone separates other people's programs from \
                        your files and the network";
         return vec![Diagnostic::new(message, "Linux adds a second barrier")];
@@ -200,17 +196,6 @@ pub fn gaps(protection: &Protection) -> Vec<Diagnostic> {
         gaps.push(Diagnostic::new(message, hint));
     }
     gaps
-}
-
-/// Returns the path of the running executable. On Linux, the path remains valid after the file is
-/// replaced by a newer version.
-fn this_executable() -> PathBuf {
-    let own = PathBuf::from("/proc/self/exe");
-    if own.exists() {
-        own
-    } else {
-        std::env::current_exe().unwrap_or_else(|_| PathBuf::from("essaim"))
-    }
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -6,44 +6,22 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use essaim::run::ErrorKind;
 use essaim::service::Service;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+pub use essaim_os::signal::Interrupt;
+use essaim_os::signal::Signals;
 
 use crate::fail::{self, Fail};
 
 /// False after [`Interrupts::release`], until the command listens again.
 static IS_LISTENING: AtomicBool = AtomicBool::new(false);
 
-/// Signal that asks a command to end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Interrupt {
-    /// The user has pressed Ctrl-C (SIGINT).
-    CtrlC,
-    /// Another program ends the command, for example at a shutdown of the machine (SIGTERM).
-    Terminate,
-    /// The terminal is gone, for example because a connection was lost (SIGHUP).
-    HangUp,
-}
-
 /// Listener for the signals that ask a command to end. From its creation on, the signals no longer
 /// end the process by themselves.
-pub struct Interrupts {
-    ctrl_c: Option<Signal>,
-    terminate: Option<Signal>,
-    /// `None` if the command was started with `nohup`.
-    hang_up: Option<Signal>,
-}
+pub struct Interrupts(Signals);
 
 impl Interrupts {
     /// Starts to listen for signals.
     pub fn listen() -> Interrupts {
-        let is_ignored = is_hang_up_ignored();
-        // The operating system may refuse a listener. The signal then ends the process.
-        let listen = |kind| signal(kind).ok();
-        let interrupts = Interrupts {
-            ctrl_c: listen(SignalKind::interrupt()),
-            terminate: listen(SignalKind::terminate()),
-            hang_up: (!is_ignored).then(|| listen(SignalKind::hangup())).flatten(),
-        };
+        let interrupts = Interrupts(Signals::listen());
         IS_LISTENING.store(true, Ordering::Relaxed);
         interrupts
     }
@@ -62,11 +40,7 @@ impl Interrupts {
 
     /// Waits for the next signal.
     pub async fn next(&mut self) -> Interrupt {
-        tokio::select! {
-            () = received(&mut self.ctrl_c) => Interrupt::CtrlC,
-            () = received(&mut self.terminate) => Interrupt::Terminate,
-            () = received(&mut self.hang_up) => Interrupt::HangUp,
-        }
+        self.0.next().await
     }
 
     /// Waits for the next signal. Returns the error of a command that the signal stops before the
@@ -111,24 +85,4 @@ pub async fn while_building<T>(
     };
     interrupts.release();
     built
-}
-
-async fn received(signal: &mut Option<Signal>) {
-    match signal {
-        Some(signal) => {
-            signal.recv().await;
-        }
-        None => std::future::pending().await,
-    }
-}
-
-/// True if the process was started with SIGHUP ignored, as by `nohup`. It then has to outlive its
-/// terminal. Only Linux tells.
-fn is_hang_up_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|signals| u64::from_str_radix(signals.trim(), 16).ok());
-    // The first signal is the lowest bit.
-    let hang_up = 1 << (SignalKind::hangup().as_raw_value() - 1);
-    ignored.is_some_and(|ignored| ignored & hang_up != 0)
 }

@@ -1,7 +1,7 @@
 //! Limits that this process has inherited from its shell or its batch system (`ulimit`), compared
 //! with the needs of a node.
 
-use rustix::process::{Resource, getrlimit};
+use essaim_os::process::{self, Resource};
 
 use super::format::size;
 
@@ -22,7 +22,7 @@ struct Need {
 
 const NEEDS: [Need; 6] = [
     Need {
-        resource: Resource::Nofile,
+        resource: Resource::OpenFiles,
         name: "open files",
         option: "-n",
         format: number,
@@ -31,7 +31,7 @@ const NEEDS: [Need; 6] = [
         effect: "the node cannot connect to many peers",
     },
     Need {
-        resource: Resource::Nproc,
+        resource: Resource::Processes,
         name: "processes",
         option: "-u",
         format: number,
@@ -40,7 +40,7 @@ const NEEDS: [Need; 6] = [
         effect: "the node cannot start enough threads on a machine with many cores",
     },
     Need {
-        resource: Resource::As,
+        resource: Resource::AddressSpace,
         name: "address space",
         option: "-v",
         format: size,
@@ -49,7 +49,7 @@ const NEEDS: [Need; 6] = [
         effect: "programs run more slowly, because the engine cannot reserve address space",
     },
     Need {
-        resource: Resource::Data,
+        resource: Resource::Memory,
         name: "memory",
         option: "-d",
         format: size,
@@ -59,7 +59,7 @@ const NEEDS: [Need; 6] = [
         effect: "chunks that need more memory fail here",
     },
     Need {
-        resource: Resource::Fsize,
+        resource: Resource::FileLength,
         name: "length of a file",
         option: "-f",
         format: size,
@@ -68,7 +68,7 @@ const NEEDS: [Need; 6] = [
         effect: "the node cannot store longer inputs, outputs and programs",
     },
     Need {
-        resource: Resource::Cpu,
+        resource: Resource::CpuTime,
         name: "processor time",
         option: "-t",
         format: seconds,
@@ -100,12 +100,7 @@ impl LowLimit {
 
 /// Returns the limits of this process that keep a node from working, or end it soon.
 pub fn harsh() -> impl Iterator<Item = LowLimit> {
-    low(of_this_process).into_iter().filter(|low| low.is_harsh)
-}
-
-/// Returns the limit of this process on a resource. `None` means no limit.
-pub fn of_this_process(resource: Resource) -> Option<u64> {
-    getrlimit(resource).current
+    low(process::limit).into_iter().filter(|low| low.is_harsh)
 }
 
 /// Returns the limits that are too low for a node. `limit` returns the limit on a resource.
@@ -147,21 +142,21 @@ mod tests {
     fn each_low_limit_is_named_with_its_value() {
         assert_eq!(low(|_| None), []);
         for (resource, limit, command, value, is_harsh) in [
-            (Resource::Nofile, 512, "ulimit -n", "512", false),
-            (Resource::Nofile, 64, "ulimit -n", "64", true),
-            (Resource::Nproc, 20, "ulimit -u", "20", true),
-            (Resource::As, 4 << 30, "ulimit -v", "4.0 GiB", false),
-            (Resource::Data, 1 << 30, "ulimit -d", "1.0 GiB", false),
-            (Resource::Fsize, 512, "ulimit -f", "512 B", true),
-            (Resource::Cpu, 5, "ulimit -t", "5 s", true),
-            (Resource::Cpu, 86_400, "ulimit -t", "86400 s", false),
+            (Resource::OpenFiles, 512, "ulimit -n", "512", false),
+            (Resource::OpenFiles, 64, "ulimit -n", "64", true),
+            (Resource::Processes, 20, "ulimit -u", "20", true),
+            (Resource::AddressSpace, 4 << 30, "ulimit -v", "4.0 GiB", false),
+            (Resource::Memory, 1 << 30, "ulimit -d", "1.0 GiB", false),
+            (Resource::FileLength, 512, "ulimit -f", "512 B", true),
+            (Resource::CpuTime, 5, "ulimit -t", "5 s", true),
+            (Resource::CpuTime, 86_400, "ulimit -t", "86400 s", false),
         ] {
             let low = low(|other| (other == resource).then_some(limit));
             let [found] = &low[..] else { panic!("{resource:?} {limit}: {low:?}") };
             assert_eq!((found.command.as_str(), found.value.as_str()), (command, value));
             assert_eq!(found.is_harsh, is_harsh, "{found:?}");
         }
-        let enough = |resource| (resource != Resource::Cpu).then_some(64 << 30);
+        let enough = |resource| (resource != Resource::CpuTime).then_some(64 << 30);
         assert_eq!(low(enough), []);
     }
 
@@ -169,8 +164,8 @@ mod tests {
     fn only_limits_that_exist_are_listed() {
         assert_eq!(list(|_| None), "none");
         let two = |resource| match resource {
-            Resource::Nofile => Some(1_024),
-            Resource::As => Some(1 << 30),
+            Resource::OpenFiles => Some(1_024),
+            Resource::AddressSpace => Some(1 << 30),
             _ => None,
         };
         assert_eq!(list(two), "open files 1024, address space 1.0 GiB");

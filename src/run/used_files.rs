@@ -1,17 +1,16 @@
 //! Files that a command reads or writes. Every file that an option names for writing is checked
 //! against them, so that it replaces no input, no data file, no program and no other output.
 //!
-//! A file that exists is known by its device and inode, so that no link and no other spelling of
-//! its path hides it. Devices and pipes are not replaced by writing, and do not count.
+//! A file that exists is known by its identity, so that no link and no other spelling of its path
+//! hides it. Devices and pipes are not replaced by writing, and do not count.
 
 use std::collections::{HashMap, HashSet};
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io;
-use std::os::fd::BorrowedFd;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Component, Path, PathBuf, absolute};
 
 use essaim_jobs::bounds;
+use essaim_os::file::{FileId, identify, identify_open, is_pipe};
 use serde::{Deserialize, Serialize};
 
 use crate::report::Error;
@@ -57,8 +56,8 @@ impl Purpose {
 /// Files that a command reads or writes, each with its purpose.
 #[derive(Clone, Debug, Default)]
 pub struct UsedFiles {
-    /// Existing files, by device and inode.
-    existing: HashMap<(u64, u64), Purpose>,
+    /// Files that exist.
+    existing: HashMap<FileId, Purpose>,
     /// Files that are written or do not exist yet, by their [`full_path`].
     named: HashMap<PathBuf, Purpose>,
 }
@@ -70,42 +69,41 @@ impl UsedFiles {
         // A job with more data files is refused in any case.
         let most = self.existing.len() + bounds::DATA_FILES;
         while let Some(path) = left.pop().filter(|_| self.existing.len() <= most) {
-            match fs::metadata(&path) {
-                Ok(about) if about.is_dir() && folders.insert(inode(&about)) => {
+            match identify(&path) {
+                Ok((id, about)) if about.is_dir() && folders.insert(id) => {
                     left.extend(
                         fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path()),
                     );
                 }
-                Ok(about) => self.add_existing(&about, purpose),
+                Ok(file) => self.add_existing(file, purpose),
                 Err(_) => drop(self.named.insert(full_path(&path), purpose)),
             }
         }
     }
 
     /// Adds the file to which standard input or standard output is redirected, if there is one.
-    pub fn add_stream(&mut self, stream: BorrowedFd<'_>, purpose: Purpose) {
-        if let Ok(about) = stream.try_clone_to_owned().and_then(|it| fs::File::from(it).metadata())
-        {
-            self.add_existing(&about, purpose);
+    pub fn add_stream(&mut self, stream: io::Result<File>, purpose: Purpose) {
+        if let Ok(file) = stream.and_then(|stream| identify_open(&stream)) {
+            self.add_existing(file, purpose);
         }
     }
 
-    fn add_existing(&mut self, about: &Metadata, purpose: Purpose) {
+    fn add_existing(&mut self, (id, about): (FileId, Metadata), purpose: Purpose) {
         if about.is_file() {
-            self.existing.entry(inode(about)).or_insert(purpose);
+            self.existing.entry(id).or_insert(purpose);
         }
     }
 
     /// Returns the inodes of the data files. The numbers of devices change when the machine starts.
     pub fn data_inodes(&self) -> HashSet<u64> {
         let data = self.existing.iter().filter(|(_, purpose)| **purpose == Purpose::Data);
-        data.map(|((_, inode), _)| *inode).collect()
+        data.map(|(id, _)| id.number).collect()
     }
 
     /// Removes the data files that are not among `inodes`.
     pub fn retain_data(&mut self, inodes: &HashSet<u64>) {
         self.existing
-            .retain(|(_, inode), purpose| *purpose != Purpose::Data || inodes.contains(inode));
+            .retain(|id, purpose| *purpose != Purpose::Data || inodes.contains(&id.number));
     }
 
     /// Adds a file or folder that the command writes.
@@ -114,9 +112,9 @@ impl UsedFiles {
     /// Returns the error of [`UsedFiles::check`].
     pub fn add_written(&mut self, path: &Path, purpose: Purpose) -> Result<(), Error> {
         self.check(path)?;
-        match fs::metadata(path) {
-            Ok(about) if !about.is_file() => return Ok(()),
-            Ok(about) => self.add_existing(&about, purpose),
+        match identify(path) {
+            Ok((_, about)) if !about.is_file() => return Ok(()),
+            Ok(file) => self.add_existing(file, purpose),
             Err(_) => {}
         }
         self.named.insert(full_path(path), purpose);
@@ -138,8 +136,8 @@ impl UsedFiles {
     fn purpose_of(&self, path: &Path) -> Option<Purpose> {
         let full = full_path(path);
         // The folders before a `..` may be created later.
-        let about = fs::metadata(path).or_else(|_| fs::metadata(&full));
-        let existing = about.ok().and_then(|about| self.existing.get(&inode(&about)));
+        let file = identify(path).or_else(|_| identify(&full));
+        let existing = file.ok().and_then(|(id, _)| self.existing.get(&id));
         let above = || {
             let mut used = full.ancestors().skip(1).filter_map(|above| self.named.get(above));
             used.find(|purpose| **purpose != Purpose::Results)
@@ -156,9 +154,9 @@ impl UsedFiles {
             path.parent() == Some(&folder) && name.first().is_some_and(u8::is_ascii_digit)
         };
         let entries = fs::read_dir(&folder).into_iter().flatten().flatten().map(|it| it.path());
-        let is_used = |about: Metadata| self.existing.contains_key(&inode(&about));
+        let is_used = |(id, _)| self.existing.contains_key(&id);
         self.named.keys().any(is_numbered)
-            || entries.filter(is_numbered).any(|path| fs::metadata(path).is_ok_and(is_used))
+            || entries.filter(is_numbered).any(|path| identify(&path).is_ok_and(is_used))
     }
 }
 
@@ -168,18 +166,13 @@ impl UsedFiles {
 /// Returns the system's error otherwise.
 pub fn check_writable(path: &Path) -> io::Result<()> {
     match fs::metadata(path) {
-        // The reader of a pipe would take its closing for the end.
-        Ok(about) if about.file_type().is_fifo() => Ok(()),
-        Ok(_) => fs::File::options().append(true).open(path).map(drop),
+        Ok(_) if is_pipe(path) => Ok(()),
+        Ok(_) => File::options().append(true).open(path).map(drop),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             tempfile::tempfile_in(full_path(path).parent().unwrap_or(path)).map(drop)
         }
         Err(error) => Err(error),
     }
-}
-
-fn inode(about: &Metadata) -> (u64, u64) {
-    (about.dev(), about.ino())
 }
 
 /// Returns the path by which a file is compared with others. It is absolute, and leads through no

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkInput, OutFile, bounds};
-use rustix::stdio::{stdin, stdout};
+use essaim_os::stdio::{stdin_file, stdout_file};
 
 use super::files::name_for_program;
 use super::input::Method;
@@ -136,7 +136,7 @@ pub fn read_files(sources: &[(Purpose, PathBuf)]) -> UsedFiles {
     let mut used = UsedFiles::default();
     for (purpose, path) in sources {
         if is_dash(path) {
-            used.add_stream(stdin(), Purpose::Stdin);
+            used.add_stream(stdin_file(), Purpose::Stdin);
         } else {
             used.add_read(path, *purpose);
         }
@@ -185,7 +185,7 @@ impl Writes<'_> {
         }
         let mut used = sources();
         if self.output.is_printed() || job_log.as_deref().is_some_and(is_dash) {
-            used.add_stream(stdout(), Purpose::Stdout);
+            used.add_stream(stdout_file(), Purpose::Stdout);
         }
         for (path, purpose) in written {
             let path = path.as_deref().filter(|path| purpose == Purpose::Results || !is_dash(path));

@@ -7,13 +7,13 @@ use std::collections::HashMap;
 use std::fs::{self, Metadata};
 use std::io;
 use std::ops::Deref;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::SystemTime;
 
 use essaim_jobs::{AuthorId, BlobRef};
+use essaim_os::file::bytes_on_disk;
 
 use super::PartialBlob;
 use super::disk_budget::DiskBudget;
@@ -326,9 +326,4 @@ impl BlobCache {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Returns the length of a file in bytes, without the parts that were never written.
-fn bytes_on_disk(about: &Metadata) -> u64 {
-    about.len().min(about.blocks() * 512)
 }

@@ -9,12 +9,12 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId};
+use essaim_os::file::AtOffset;
 
 use super::{BlobCache, CompleteBlob, Inputs, KeptJob};
 use crate::blob::{Blob, PIECE, Pieces};

@@ -8,11 +8,11 @@
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use essaim_jobs::{BlobRef, IntervalSet, JobId, NodeId, Page, bounds, decode};
+use essaim_os::file::AtOffset;
 
 use super::database::Batch;
 use super::inputs::PAGES;

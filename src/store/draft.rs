@@ -5,12 +5,12 @@ mod parcel;
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, ChunkInput, FileName, Page, bounds, encode};
+use essaim_os::file::{AtOffset, sync};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -386,7 +386,7 @@ impl Draft {
         }
         self.pages.flush()?;
         for entry in fs::read_dir(self.dir.path())? {
-            File::open(entry?.path())?.sync_all()?;
+            sync(&entry?.path())?;
         }
         // Only people need the next two files, so their content need not survive a crash.
         if !self.positions.is_empty() {
@@ -395,10 +395,10 @@ impl Draft {
         if let Some(command) = &self.command {
             private_files::write(&self.dir.path().join(inputs::COMMAND), command.as_bytes())?;
         }
-        File::open(self.dir.path())?.sync_all()?;
+        sync(self.dir.path())?;
         let dir = home.job_dir(job);
         fs::rename(self.dir.keep(), &dir)?;
-        File::open(home.jobs_dir())?.sync_all()?;
+        sync(&home.jobs_dir())?;
         home.store().put_job(job, &row, key)?;
         Ok(SavedJob::of(home, job, row, dir, self.files))
     }

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_jobs::{JobId, Keypair};
-use rustix::io::Errno;
 
 use super::{Account, Repair, Store, StoreError, account, is_full};
 use super::{migration, programs, repair, result_cache, saved_job};
@@ -116,8 +115,7 @@ impl HomeError {
                         | ErrorKind::ReadOnlyFilesystem
                         | ErrorKind::Unsupported
                 );
-                // Some network file systems have no locks.
-                is_refused || Errno::from_io_error(source) == Some(Errno::NOLCK)
+                is_refused || essaim_os::error::lacks_locks(source)
             }
             _ => false,
         }
@@ -130,8 +128,7 @@ impl HomeError {
 /// # Errors
 /// Returns the system's error if the folder does not exist.
 pub fn free_bytes(dir: &Path) -> io::Result<u64> {
-    let about = rustix::fs::statvfs(dir)?;
-    Ok(about.f_bavail.saturating_mul(about.f_frsize))
+    essaim_os::file::free_bytes(dir)
 }
 
 /// A home folder that this process has locked.

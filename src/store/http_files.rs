@@ -3,11 +3,11 @@
 
 use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use essaim_jobs::{BlobId, BlobRef};
+use essaim_os::file::touched;
 use tempfile::{NamedTempFile, TempDir};
 
 use super::draft::link;
@@ -117,9 +117,7 @@ impl HttpFiles {
     pub fn sweep(&self) {
         for entry in fs::read_dir(self.dir.join(UPLOADS)).into_iter().flatten().flatten() {
             let Ok(about) = entry.metadata() else { continue };
-            // A new name for a file sets the time of its last change.
-            let used = UNIX_EPOCH + Duration::from_secs(about.ctime().try_into().unwrap_or(0));
-            if used.elapsed().is_ok_and(|since| since > UPLOADS_KEPT) {
+            if touched(&about).elapsed().is_ok_and(|since| since > UPLOADS_KEPT) {
                 let remove = if about.is_dir() { fs::remove_dir_all } else { fs::remove_file };
                 // The next sweep tries again.
                 let _ = remove(entry.path());

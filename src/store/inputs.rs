@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use essaim_jobs::{BlobId, BlobRef, ChunkInput, Manifest, Page, decode};
+use essaim_os::file::AtOffset;
 
 use super::draft::FileNumber;
 use crate::blob::Blob;

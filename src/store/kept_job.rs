@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, JobId, Leaf};
+use essaim_os::file::sync;
 use tracing::warn;
 
 use super::checked_file::{self, Unusable};
@@ -246,7 +247,7 @@ impl KeptJob {
             writer.unsynced.clear();
             if writer.has_new_names {
                 // The job's folder and the folder of all jobs may be new, too.
-                self.dir.ancestors().take(3).try_for_each(sync_folder)?;
+                self.dir.ancestors().take(3).try_for_each(sync)?;
                 writer.has_new_names = false;
             }
             Ok(())
@@ -341,15 +342,6 @@ impl KeptJob {
 fn is_collected(log: &Log, sealed: &ChunkSet) -> bool {
     let index = log.index();
     !index.chunks.is_empty() && index.chunks.difference(sealed).is_empty()
-}
-
-/// Waits until the names in a folder are safe on the disk.
-pub(super) fn sync_folder(dir: &Path) -> io::Result<()> {
-    match File::open(dir)?.sync_all() {
-        // Some file systems cannot sync folders.
-        Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
-        synced => synced,
-    }
 }
 
 fn remove(dir: &Path) {

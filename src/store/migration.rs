@@ -11,6 +11,7 @@ use std::path::Path;
 use essaim_jobs::legacy::manifest_2;
 use essaim_jobs::{AuthorId, BlobRef, JobId, JobOptions, Keypair, Manifest, Role, Signed};
 use essaim_jobs::{bounds, decode, encode};
+use essaim_os::file::sync;
 use redb::{ReadOnlyDatabase, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::Deserialize;
 
@@ -152,10 +153,10 @@ fn make_folder(
     }
     for path in [OUTPUTS, PAGES, ROW, PROGRAM, LOCATIONS, "."].map(|name| draft.join(name)) {
         power()?;
-        File::open(path)?.sync_all()?;
+        sync(&path)?;
     }
     power()?;
     fs::rename(draft, past.join(job.to_string()))?;
     power()?;
-    File::open(past)?.sync_all()
+    sync(&past)
 }

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use essaim_jobs::{IntervalSet, JobId, NodeId};
+use essaim_os::file::AtOffset;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::database::Batch;

@@ -11,7 +11,6 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
@@ -21,6 +20,7 @@ use bao_tree::{BaoTree, TreeNode};
 use blob_exchange::Layout;
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, IntervalSet};
+use essaim_os::file::{AtOffset, sync};
 
 use super::blob_cache::Space;
 use super::hash_tree;
@@ -114,7 +114,7 @@ impl PartialBlob {
     pub(crate) fn sync(&self) -> io::Result<()> {
         let folder = self.paths[0].parent();
         self.paths.iter().try_for_each(|path| File::open(path)?.sync_data())?;
-        folder.map_or(Ok(()), super::kept_job::sync_folder)
+        folder.map_or(Ok(()), sync)
     }
 
     /// True if every piece of the blob is stored.

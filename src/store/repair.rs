@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use data_encoding::BASE64;
 use essaim_jobs::{JobId, decode, encode};
+use essaim_os::file::sync;
 use serde::{Deserialize, Serialize};
 
 use super::database::Batch;
@@ -142,7 +143,7 @@ fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
             to = lost.join(format!("{}.{number}", name.display()));
         }
         fs::rename(path, to)?;
-        File::open(lost)?.sync_all()?;
+        sync(lost)?;
     }
     Ok(())
 }

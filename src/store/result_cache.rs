@@ -15,6 +15,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::{BlobRef, JobId, JobOptions, Limits, Manifest, decode, encode};
+use essaim_os::file::sync;
 use serde::{Deserialize, Serialize};
 
 use super::database::Batch;
@@ -229,8 +230,8 @@ fn link(from: &Path, names: &[&str], to: &Path, row: &[u8]) -> io::Result<()> {
         private_files::write(&to.join(PROGRAM), b"")?;
     }
     private_files::replace(&to.join(ROW), row)?;
-    File::open(to)?.sync_all()?;
-    to.parent().map_or(Ok(()), |past| File::open(past)?.sync_all())
+    sync(to)?;
+    to.parent().map_or(Ok(()), sync)
 }
 
 /// Returns the folder of cached jobs in the home folder `dir`.

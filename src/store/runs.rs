@@ -4,12 +4,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use essaim_jobs::{FailureNote, IntervalSet, NodeId, decode, encode};
+use essaim_os::file::{AtOffset, sync};
 
 use super::Output;
 use crate::private_files;
@@ -153,7 +153,7 @@ pub(super) fn add_limited(dir: &Path, chunks: &IntervalSet) -> io::Result<()> {
     // The encoding of a set has the bounds of a message.
     let spans: Vec<(u32, u32)> = all.spans().iter().map(|span| (span.start, span.end)).collect();
     private_files::replace(&dir.join(LIMITED), &encode(&spans))?;
-    File::open(dir)?.sync_all()
+    sync(dir)
 }
 
 fn since_1970() -> Duration {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Role, Signed};
+use essaim_os::file::sync;
 use serde::{Deserialize, Serialize};
 
 use super::home::{JOBS, read_key};
@@ -42,19 +43,18 @@ pub struct JobRow {
 /// Encoding of paths as bytes, because a path need not be UTF-8. A path that is UTF-8 has the same
 /// encoding as text.
 mod path_bytes {
-    use std::ffi::OsString;
-    use std::os::unix::ffi::{OsStrExt, OsStringExt};
     use std::path::PathBuf;
 
+    use essaim_os::file::{bytes_of_name, name_of_bytes};
     use serde::{Deserialize, Deserializer, Serializer};
 
     pub fn serialize<S: Serializer>(paths: &[PathBuf], to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(paths.iter().map(|path| path.as_os_str().as_bytes()))
+        to.collect_seq(paths.iter().map(|path| bytes_of_name(path.as_os_str())))
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathBuf>, D::Error> {
         let paths = Vec::<Vec<u8>>::deserialize(from)?;
-        Ok(paths.into_iter().map(|path| OsString::from_vec(path).into()).collect())
+        Ok(paths.iter().map(|path| name_of_bytes(path).into()).collect())
     }
 }
 
@@ -96,8 +96,8 @@ fn move_key(home: &Home, job: JobId, row: &JobRow) -> Result<(), StoreError> {
     let path = dir.join(AUTHOR_KEY);
     private_files::write(&path, &seed)?;
     // The row keeps the seed until the file would survive a crash.
-    File::open(path)?.sync_all()?;
-    File::open(dir)?.sync_all()?;
+    sync(&path)?;
+    sync(&dir)?;
     home.store().put_job(job, &JobRow { legacy_key: None, ..row.clone() }, None)
 }
 

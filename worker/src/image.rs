@@ -7,6 +7,7 @@
 
 use std::io;
 
+use essaim_os::memory::replace_pages;
 use wasmparser::{Parser, Payload};
 use wasmtime::{Instance, Memory, Store};
 
@@ -103,23 +104,8 @@ impl<'a> Mapping<'a> {
         let file = image.file.0.as_ref().ok_or(io::ErrorKind::NotFound)?;
         let mapping = Mapping { start: memory.data_ptr(&*store), store, memory, len };
         // SAFETY: the memory has at least `len` bytes, and no program runs in it now.
-        unsafe { mapping.map(0, std::os::fd::AsRawFd::as_raw_fd(&**file)) }?;
+        unsafe { replace_pages(mapping.start, len, Some(file)) }?;
         Ok(mapping)
-    }
-
-    /// Replaces the pages by private ones, with further `flags` of `mmap`.
-    ///
-    /// # Safety
-    /// The pages must be part of the memory, and must not be in use.
-    unsafe fn map(&self, flags: i32, file: i32) -> io::Result<()> {
-        if self.len == 0 {
-            return Ok(());
-        }
-        let access = libc::PROT_READ | libc::PROT_WRITE;
-        let flags = flags | libc::MAP_PRIVATE | libc::MAP_FIXED;
-        // SAFETY: the caller guarantees that nothing else lies in this range.
-        let start = unsafe { libc::mmap(self.start.cast(), self.len, access, flags, file, 0) };
-        if start == libc::MAP_FAILED { Err(io::Error::last_os_error()) } else { Ok(()) }
     }
 }
 
@@ -129,7 +115,7 @@ impl Drop for Mapping<'_> {
         // With little address space, a memory moves when it grows. The mapping is gone then.
         let is_mapped = self.memory.data_ptr(&*self.store) == self.start;
         // SAFETY: the memory is where it was, it never shrinks, and its program has ended.
-        if is_mapped && unsafe { self.map(libc::MAP_ANON, -1) }.is_err() {
+        if is_mapped && unsafe { replace_pages(self.start, self.len, None) }.is_err() {
             // The next program in this memory would see the data of this one.
             std::process::abort();
         }

@@ -21,7 +21,6 @@ mod limits;
 mod message;
 mod meter;
 mod pool;
-#[cfg(unix)]
 pub mod process;
 mod program;
 mod progress;

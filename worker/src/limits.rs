@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use essaim_os::process::{self, Resource};
 use wasmtime::ResourceLimiter;
 
 use crate::meter::thread_cpu;
@@ -74,17 +75,10 @@ pub(crate) struct ProcessLimits {
 
 impl ProcessLimits {
     /// Returns the limits of this process. A missing limit is `u64::MAX`.
-    #[cfg(unix)]
     pub(crate) fn of_this_process() -> ProcessLimits {
-        use rustix::process::{Resource, getrlimit};
-        let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
-        let space = limit(Resource::As);
-        ProcessLimits { space, memory: limit(Resource::Data).min(space) }
-    }
-
-    #[cfg(not(unix))]
-    pub(crate) fn of_this_process() -> ProcessLimits {
-        ProcessLimits { space: u64::MAX, memory: u64::MAX }
+        let limit = |resource| process::limit(resource).unwrap_or(u64::MAX);
+        let space = limit(Resource::AddressSpace);
+        ProcessLimits { space, memory: limit(Resource::Memory).min(space) }
     }
 }
 
@@ -189,7 +183,7 @@ impl ResourceLimiter for MemoryLimit {
         self.used = used;
         // The memory of removed files is free, but the process still has it.
         if used.saturating_add(self.kept_files) > self.job.min(self.host) {
-            return_free_memory();
+            essaim_os::memory::return_free();
             self.kept_files = self.files;
         }
         Ok(true)
@@ -213,23 +207,9 @@ impl ResourceLimiter for MemoryLimit {
     }
 }
 
-/// Returns free memory of this process to the system. Allocators of other systems do this by
-/// themselves, or not at all.
-fn return_free_memory() {
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    #[allow(unsafe_code, reason = "there is no safe way to the allocator of the C library")]
-    // SAFETY: the call does not change memory that is in use.
-    let _ = unsafe { libc::malloc_trim(0) };
-}
-
 /// True if the error comes from the operating system rather than from a WebAssembly rule.
 pub(crate) fn is_of_the_system(error: &wasmtime::Error) -> bool {
-    let cause = error.root_cause();
-    #[cfg(unix)]
-    if cause.is::<rustix::io::Errno>() {
-        return true;
-    }
-    cause.is::<std::io::Error>()
+    essaim_os::error::is_of_the_system(error.root_cause())
 }
 
 /// Function called at regular intervals by the engine's timer while a chunk runs.
@@ -306,7 +286,6 @@ mod tests {
         assert!(grows(30, 40, None), "what was refused does not count");
     }
 
-    #[cfg(unix)]
     #[test]
     fn only_cpu_time_counts_for_the_time_limit() {
         let limit = Duration::from_millis(50);

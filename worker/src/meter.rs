@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use essaim_os::process::thread_cpu_nanos;
+
 /// CPU time and wall-clock time between two readings of a stopwatch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Spent {
@@ -19,7 +21,7 @@ pub(crate) struct Meter {
 impl Meter {
     pub(crate) fn start() -> Meter {
         let wall = Instant::now();
-        Meter { cpu_nanos: thread_cpu_nanos(wall), wall }
+        Meter { cpu_nanos: thread_cpu_nanos(), wall }
     }
 
     /// Restarts the stopwatch, and returns the CPU time and wall-clock time since the last start.
@@ -41,22 +43,5 @@ impl Meter {
 /// Returns the CPU time that the calling thread has used so far.
 #[must_use]
 pub fn thread_cpu() -> Duration {
-    Duration::from_nanos(thread_cpu_nanos(Instant::now()))
-}
-
-#[cfg(unix)]
-fn thread_cpu_nanos(_wall: Instant) -> u64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000_000
-        + u64::try_from(time.tv_nsec).unwrap_or(0)
-}
-
-/// Returns the wall-clock time instead of the CPU time. Used on systems that cannot measure the CPU
-/// time of a thread.
-#[cfg(not(unix))]
-fn thread_cpu_nanos(wall: Instant) -> u64 {
-    use std::sync::OnceLock;
-    static ORIGIN: OnceLock<Instant> = OnceLock::new();
-    u64::try_from(wall.saturating_duration_since(*ORIGIN.get_or_init(|| wall)).as_nanos())
-        .unwrap_or(u64::MAX)
+    Duration::from_nanos(thread_cpu_nanos())
 }

@@ -8,7 +8,6 @@ use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::message::{Compilation, ProgramId, Report, Request};
 use crate::pool::Pool;
-#[cfg(unix)]
 use crate::process::{ProcessConfig, Processes};
 
 /// Execution environment for chunks: threads or sandbox processes.
@@ -17,7 +16,6 @@ pub enum Sandbox {
     /// Chunks run in threads of this process. Only the WebAssembly sandbox contains them.
     Threads(Engine, usize),
     /// Chunks run in separate sandbox processes.
-    #[cfg(unix)]
     Processes(ProcessConfig),
 }
 
@@ -27,7 +25,6 @@ pub enum Workers {
     /// Workers that are threads of this process.
     Threads(Pool),
     /// Workers that are separate sandbox processes.
-    #[cfg(unix)]
     Processes(Processes),
 }
 
@@ -46,7 +43,6 @@ impl Workers {
             Sandbox::Threads(engine, threads) => {
                 Pool::new(engine, threads, report).map(Workers::Threads)
             }
-            #[cfg(unix)]
             Sandbox::Processes(config) => Processes::new(config, report).map(Workers::Processes),
         }
     }
@@ -56,7 +52,6 @@ impl Workers {
     pub fn lend(&self, cpus: usize) {
         match self {
             Workers::Threads(_) => {}
-            #[cfg(unix)]
             Workers::Processes(processes) => processes.lend(cpus),
         }
     }
@@ -66,7 +61,6 @@ impl Workers {
     pub fn set_weights(&self, weights: BTreeMap<AuthorId, u32>) {
         match self {
             Workers::Threads(_) => {}
-            #[cfg(unix)]
             Workers::Processes(processes) => processes.set_weights(weights),
         }
     }
@@ -76,7 +70,6 @@ impl Workers {
     pub fn processes(&self) -> Vec<u32> {
         match self {
             Workers::Threads(_) => Vec::new(),
-            #[cfg(unix)]
             Workers::Processes(processes) => processes.processes(),
         }
     }
@@ -87,7 +80,6 @@ impl Workers {
     pub fn compilation(&self, program: ProgramId) -> Option<Compilation> {
         match self {
             Workers::Threads(pool) => pool.compilation(program),
-            #[cfg(unix)]
             Workers::Processes(processes) => processes.compilation(program),
         }
     }
@@ -98,7 +90,6 @@ impl Workers {
     pub fn is_compiled(&self, program: ProgramId) -> bool {
         match self {
             Workers::Threads(_) => false,
-            #[cfg(unix)]
             Workers::Processes(processes) => processes.is_compiled(program),
         }
     }
@@ -108,7 +99,6 @@ impl Workers {
     pub fn submit(&self, request: Request) {
         match self {
             Workers::Threads(pool) => pool.submit(request),
-            #[cfg(unix)]
             Workers::Processes(processes) => processes.submit(request),
         }
     }

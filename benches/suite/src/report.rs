@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use essaim_os::machine::{load_per_core, processor};
 use serde::Serialize;
 
 use crate::doubts::outliers;
@@ -191,20 +192,13 @@ impl Machine {
     /// measurement, which is a load itself.
     #[must_use]
     pub fn current(cores: u16) -> Machine {
-        let processors = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-        let model = processors
-            .lines()
-            .find_map(|line| line.strip_prefix("model name")?.split_once(": ").map(|(_, m)| m));
-        let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        let all = processors.lines().filter(|line| line.starts_with("processor")).count();
-        let share = f64::from(cores) / all.max(cores.into()) as f64;
         Machine {
-            processor: model.unwrap_or(std::env::consts::ARCH).trim().to_owned(),
+            processor: processor().unwrap_or_else(|| std::env::consts::ARCH.to_owned()),
             cores,
             system: std::env::consts::OS.to_owned(),
             version: env!("CARGO_PKG_VERSION"),
             began: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
-            load: load.split(' ').next().and_then(|load| Some(load.parse::<f64>().ok()? * share)),
+            load: load_per_core().map(|load| load * f64::from(cores)),
         }
     }
 }

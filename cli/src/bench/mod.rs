@@ -179,7 +179,7 @@ fn check_reports<'a>(
     let sources = own.map(|run| Invocation::new(run.clone(), Default::default())).transpose()?;
     let sources = sources.map(|run| run.sources);
     let mut used = read_files(&sources.unwrap_or_default());
-    used.add_stream(rustix::stdio::stdout(), Purpose::Stdout);
+    used.add_stream(essaim_os::stdio::stdout_file(), Purpose::Stdout);
     for path in reports {
         used.add_written(path, Purpose::Report)?;
         check_writable(path).map_err(|error| unwritable(path, error))?;

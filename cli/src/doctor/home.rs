@@ -1,10 +1,11 @@
 //! Checks of a node's home folder: access, key permissions, and free disk space.
 
 use std::fs;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::Diagnostic;
+use essaim_os::file::lock_holder;
+use essaim_os::private::access_of_others;
 
 use super::Check;
 use crate::fail::Fail;
@@ -119,7 +120,7 @@ fn used(dir: &Path) -> Check {
         }
         Ok(_) => Check::ok("home", format!("{} can be used", dir.display())),
         Err(HomeError::InUse(_)) => {
-            let by = holder(&dir.join("lock"))
+            let by = lock_holder(&dir.join("lock"))
                 .map_or_else(String::new, |process| format!(" (process {process})"));
             Check::ok("home", format!("a node of yours runs in {}{by}", dir.display()))
         }
@@ -134,26 +135,7 @@ fn used(dir: &Path) -> Check {
 /// True if other users have access to the folder `dir`. A node closes its home to them, but not a
 /// folder that existed before, contains other files, or belongs to another user.
 fn is_open(dir: &Path) -> bool {
-    fs::metadata(dir).is_ok_and(|about| about.permissions().mode() & 0o077 != 0)
-}
-
-/// Returns the ID of the process that has locked a file, according to `/proc/locks`.
-fn holder(lock: &Path) -> Option<u32> {
-    let inode = fs::metadata(lock).ok()?.ino();
-    holder_in(&fs::read_to_string("/proc/locks").ok()?, inode)
-}
-
-/// Returns the ID of the process that has locked the file with the given inode number. `locks` is
-/// the content of `/proc/locks`.
-fn holder_in(locks: &str, inode: u64) -> Option<u32> {
-    let lock = locks.lines().map(|line| line.split_ascii_whitespace().collect::<Vec<_>>()).find(
-        |fields| {
-            let file = fields.get(5).and_then(|file| file.rsplit(':').next());
-            fields.get(1) == Some(&"FLOCK")
-                && file.and_then(|inode| inode.parse().ok()) == Some(inode)
-        },
-    )?;
-    lock.get(4)?.parse().ok()
+    matches!(access_of_others(dir), Ok(Some(_)))
 }
 
 /// Checks that the node's secret keys are valid, and that only this user can read them.
@@ -161,20 +143,16 @@ fn keys(dir: &Path) -> Vec<Check> {
     let check = |name: &str| {
         let path = dir.join(name);
         let shown = path.display();
-        let about = match fs::metadata(&path) {
-            Ok(about) => about,
+        let access = match access_of_others(&path) {
+            Ok(access) => access,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
             Err(error) => {
                 let hint = format!("check the owner and the permissions of {}", dir.display());
                 return Some(Check::bad("keys", format!("cannot inspect {shown}: {error}"), hint));
             }
         };
-        let open = about.permissions().mode() & 0o077;
-        if open != 0 {
-            let message = format!(
-                "other users can read or write {shown} (mode {:o})",
-                about.permissions().mode() & 0o777
-            );
+        if let Some(access) = access {
+            let message = format!("other users can read or write {shown} ({access})");
             return Some(Check::bad(
                 "keys",
                 message,
@@ -237,18 +215,10 @@ fn disk(dir: &Path, free: u64, limit: u64) -> Check {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+    use std::os::unix::fs::PermissionsExt;
+
     use super::super::State;
     use super::*;
-
-    #[test]
-    fn the_holder_of_a_lock_is_read_from_the_kernels_list() {
-        let locks = "1: POSIX  ADVISORY  WRITE 12 08:01:77 0 EOF\n\
-                     2: FLOCK  ADVISORY  WRITE 345 08:01:77 0 EOF\n\
-                     2: -> FLOCK  ADVISORY  WRITE 9 08:01:78 0 EOF\n";
-        assert_eq!(holder_in(locks, 77), Some(345));
-        assert_eq!(holder_in(locks, 78), None, "a process that waits for a lock does not hold it");
-        assert_eq!(holder_in(locks, 7), None);
-    }
 
     #[test]
     fn a_disk_is_judged_by_its_free_space_and_the_limit_for_other_nodes() {

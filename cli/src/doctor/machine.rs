@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use rustix::process::Resource;
+use essaim_os::process::{self, Resource};
 
 use super::Check;
 use crate::format::{count, size};
@@ -28,7 +28,7 @@ pub async fn checks(dir: &Path) -> Vec<Check> {
     let lent = node.map(|node| (node.lending.lent, node.lending.why));
     vec![
         memory(Memory::now().available, half_memory()),
-        limits(ulimits::of_this_process, &check_node_threads(all_cpus())),
+        limits(process::limit, &check_node_threads(all_cpus())),
         cores(all_cpus(), on_battery(), lent),
     ]
 }
@@ -166,8 +166,8 @@ mod tests {
     fn all_low_limits_are_named_and_the_worst_decides() {
         let judged = |files, tasks, threads: &io::Result<()>| {
             let limit = |resource| match resource {
-                Resource::Nofile => files,
-                Resource::Nproc => tasks,
+                Resource::OpenFiles => files,
+                Resource::Processes => tasks,
                 _ => None,
             };
             limits(limit, threads)

@@ -8,12 +8,12 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use rustix::process::geteuid;
+use essaim_os::file::identify_open;
+use essaim_os::private;
 
 use crate::engine;
 use crate::message::ProgramId;
@@ -23,8 +23,6 @@ const COMPLETE: &str = "cwasm";
 const UNDER_WAY: &str = "part";
 /// Default maximum size of all compiled programs on disk, in bytes.
 pub(super) const CACHE_BYTES: u64 = 2 << 30;
-/// Permission bits that let other users write a file.
-const OTHERS_WRITE: u32 = 0o022;
 /// Minimum and maximum interval between two checks if another process has compiled a program.
 const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
 
@@ -90,7 +88,7 @@ impl Cache {
 
     /// Creates the folder, unless it exists. Users delete caches at any time.
     fn create(&self) -> io::Result<()> {
-        fs::DirBuilder::new().mode(0o700).recursive(true).create(&self.dir)
+        private::new_folder(&self.dir)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -138,7 +136,7 @@ impl Cache {
         let file = File::open(&path).ok()?;
         // Without a lock, the file may be removed, and stays readable on most file systems.
         let _ = file.try_lock_shared();
-        if !is_own(&file) {
+        if !private::is_written_by_this_user(&file) {
             let _ = fs::remove_file(path);
             return None;
         }
@@ -152,8 +150,7 @@ impl Cache {
     fn begin(&self, name: &str, number: u128) -> io::Result<Option<Draft>> {
         let path = self.dir.join(format!("{name}.{number}.{UNDER_WAY}"));
         self.create()?;
-        let mut options = File::options();
-        let file = options.write(true).create(true).truncate(false).mode(0o600).open(&path)?;
+        let file = private::options().read(false).create(true).truncate(false).open(&path)?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Ok(None),
@@ -164,8 +161,7 @@ impl Cache {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
-        let place = |file: &File| file.metadata().map(|about| (about.dev(), about.ino()));
-        if place(&reader)? != place(&file)? {
+        if identify_open(&reader)?.0 != identify_open(&file)?.0 {
             return Ok(None);
         }
         file.set_len(0)?;
@@ -236,12 +232,6 @@ fn remove_unused(path: &Path) -> bool {
     !file.as_ref().is_ok_and(is_used) && fs::remove_file(path).is_ok()
 }
 
-/// True if nobody but this user can have written a file.
-fn is_own(file: &File) -> bool {
-    let about = file.metadata();
-    about.is_ok_and(|is| is.uid() == geteuid().as_raw() && is.mode() & OTHERS_WRITE == 0)
-}
-
 /// Returns the name of a compiled program in the cache.
 pub(super) fn name(program: ProgramId) -> String {
     let hash: String = program.hash.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -266,7 +256,7 @@ fn of_this_engine(root: &Path) -> PathBuf {
 mod tests {
     use std::fs::Permissions;
     use std::io::{Read, Write};
-    use std::os::unix::fs::PermissionsExt;
+    use std::os::unix::fs::{MetadataExt, PermissionsExt};
     use std::sync::mpsc::sync_channel;
 
     use super::*;

@@ -4,18 +4,18 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::fd::BorrowedFd;
-use std::os::unix::fs::FileExt;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use essaim_jobs::Roles;
+use essaim_os::channel::{FromParent, to_parent};
+use essaim_os::confine::{self, Purpose};
+use essaim_os::file::AtOffset;
+use essaim_os::stdio::stdout_file;
 use serde::{Deserialize, Serialize};
 
 use super::compile::cannot_compile;
-use super::confine::{self, Purpose};
-use super::{Protection, frame, socket};
-use essaim_jobs::Roles;
-
+use super::{Protection, frame};
 use crate::engine::{EngineConfig, Interrupt, Mode, Unstarted};
 use crate::error::{ProgramError, bounded};
 use crate::input::Input;
@@ -78,9 +78,7 @@ pub(super) enum Message {
 pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     // A panic message has no reader, and a program must not cause many.
     std::panic::set_hook(Box::new(|_| {}));
-    // The name in `ps` and `top`. Linux takes it from the path of the executable, not from `argv`.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::thread::set_name(c"essaim");
+    essaim_os::process::set_name(c"essaim");
     let words: Vec<String> =
         words.into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let number = |at: usize| words.get(at).and_then(|word| word.parse::<u64>().ok());
@@ -91,8 +89,7 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(broken) => {
                 // If the node is gone, the message has no reader.
-                let _ = own(rustix::stdio::stdin())
-                    .and_then(|node| frame::write(node, &Message::Broken(broken)));
+                let _ = to_parent().and_then(|node| frame::write(node, &Message::Broken(broken)));
                 ExitCode::FAILURE
             }
         },
@@ -117,11 +114,6 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-/// Duplicates the handle of a standard stream.
-fn own(stream: BorrowedFd<'_>) -> io::Result<File> {
-    Ok(File::from(stream.try_clone_to_owned()?))
-}
-
 /// Returns the engine configuration of a sandbox process. It is the same for compiling and for
 /// running.
 fn config_of(mode: Mode) -> EngineConfig {
@@ -133,7 +125,7 @@ fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken> {
     let words = |error: &dyn std::fmt::Display| error.to_string();
     let engine = Unstarted::new(EngineConfig { memory_bytes, ..config_of(mode) })
         .map_err(|error| words(&error))?;
-    let file = own(rustix::stdio::stdout()).map_err(|error| words(&error))?;
+    let file = stdout_file().map_err(|error| words(&error))?;
     let module = load(&engine.wasmtime, file).map_err(|error| Broken {
         unreadable: true,
         message: bounded(format!("the compiled program cannot be used: {error:#}")),
@@ -145,9 +137,9 @@ fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken> {
     let engine = engine.start().map_err(|error| words(&error))?;
     let program =
         Program::link(&engine, &module, Roles::default()).map_err(|error| words(&error))?;
-    let requests = own(rustix::stdio::stdin()).map_err(|error| words(&error))?;
-    let mut requests = frame::Reader::new(socket::Receiver::new(requests), frame::FRAME_BYTES);
-    let node = own(rustix::stdio::stdin()).map_err(|error| words(&error))?;
+    let requests = FromParent::open().map_err(|error| words(&error))?;
+    let mut requests = frame::Reader::new(requests, frame::FRAME_BYTES);
+    let node = to_parent().map_err(|error| words(&error))?;
     let node = Arc::new(Mutex::new(node));
     let say = move |word: &Message| {
         let node = node.lock().unwrap_or_else(PoisonError::into_inner);
@@ -209,7 +201,7 @@ pub(super) fn load(engine: &wasmtime::Engine, file: File) -> wasmtime::Result<wa
 
 /// Attaches an open file to each chunk that reads its input from a file. The files came with the
 /// request.
-fn with_inputs(chunks: &mut [Chunk], from: &mut socket::Receiver<File>) -> Result<(), String> {
+fn with_inputs(chunks: &mut [Chunk], from: &mut FromParent) -> Result<(), String> {
     for chunk in chunks {
         if let Input::File(stretch) = &mut chunk.input {
             stretch.file = Handle(Some(Arc::new(from.file().ok_or("a file did not come along")?)));
@@ -219,7 +211,7 @@ fn with_inputs(chunks: &mut [Chunk], from: &mut socket::Receiver<File>) -> Resul
 }
 
 /// Attaches an open file to each data file of a job. The files came with the request.
-fn with_files(data: &[DataFile], from: &mut socket::Receiver<File>) -> Result<Data, String> {
+fn with_files(data: &[DataFile], from: &mut FromParent) -> Result<Data, String> {
     let with_file = |data: &DataFile| {
         let file = from.file().ok_or("a file did not come along")?;
         Ok(DataFile { file: Handle(Some(Arc::new(file))), ..data.clone() })
@@ -269,7 +261,7 @@ fn compile(
     memory_bytes: u64,
 ) -> Result<(), ProgramError> {
     let purpose = Purpose::Compile { seconds, memory_bytes };
-    let mut to = own(rustix::stdio::stdout()).map_err(cannot_compile)?;
+    let mut to = stdout_file().map_err(cannot_compile)?;
     let engine = Unstarted::new(config_of(mode)).map_err(cannot_compile)?;
     confine::lower_priority(nice).map_err(cannot_compile)?;
     confine::give_up_rights(purpose).map_err(cannot_compile)?;

@@ -4,16 +4,13 @@
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use rustix::process::{Resource, getrlimit};
+use essaim_os::process::{Death, Resource, cpu_time, death, describe_end, limit, set_suspended};
 
 use super::cache::{self, Cache, Entry};
-use super::queue::signal;
-use super::worker::cpu_time;
 use super::{ProcessConfig, child};
 use crate::error::{ProgramError, bounded};
 use crate::input::Input;
@@ -53,7 +50,7 @@ pub(super) struct Cancel(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     cancelled: bool,
-    /// True while the node lends no cores. The compiler process is suspended (SIGSTOP).
+    /// True while the node lends no cores. The compiler process is suspended.
     suspended: bool,
     child: Option<Child>,
     /// Clock of the compiler process at its start, as returned by [`cpu_time`].
@@ -133,7 +130,7 @@ impl Cancel {
         let mut state = self.state();
         state.suspended = suspended;
         if let Some(child) = &mut state.child {
-            signal(child, !suspended);
+            set_suspended(child, suspended);
         }
     }
 
@@ -209,7 +206,7 @@ fn run(
             child.kill()?;
         }
         if state.suspended {
-            signal(&mut child, false);
+            set_suspended(&mut child, true);
         }
         state.child = Some(child);
     }
@@ -268,20 +265,19 @@ pub(super) fn cannot_compile(reason: impl Display) -> ProgramError {
 /// process has inherited (`ulimit`) are no fault of the program.
 fn ended_early(config: &ProcessConfig, status: ExitStatus) -> ProgramError {
     let seconds = config.compile_within.as_secs();
-    let message = match status.signal() {
-        Some(libc::SIGXFSZ) => {
+    let message = match death(status) {
+        Some(Death::FileTooLong) => {
             return cannot_compile("the compiled program exceeds `ulimit -f`, the limit for files");
         }
-        Some(libc::SIGXCPU | libc::SIGKILL) => match getrlimit(Resource::Cpu).current {
+        Some(Death::Killed) => match limit(Resource::CpuTime) {
             Some(inherited) if inherited < seconds => {
                 let reason = format!("`ulimit -t` allows {inherited} s on the processor");
                 return cannot_compile(reason);
             }
             _ => format!("was ended: it may take {seconds} s on the processor"),
         },
-        Some(libc::SIGABRT) => "ran out of memory".to_owned(),
-        Some(signal) => format!("was ended by signal {signal}"),
-        None => format!("ended with {status}"),
+        Some(Death::Aborted) => "ran out of memory".to_owned(),
+        _ => describe_end(status),
     };
     ProgramError::Compile { message: format!("the compiler {message}") }
 }

@@ -9,26 +9,24 @@
 mod cache;
 mod child;
 mod compile;
-pub mod confine;
 mod frame;
 mod local;
 mod protection;
 mod queue;
 mod shares;
-mod socket;
 mod supervisor;
 mod worker;
 
 use std::ffi::OsString;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use crate::sandbox::Author;
 
 pub use cache::is_compiled;
 pub use child::sandbox;
+pub use essaim_os::confine;
 pub use local::load;
 pub use protection::Protection;
 pub use supervisor::Processes;
@@ -47,11 +45,8 @@ impl Launch {
     /// Returns a command that starts a sandbox process with the additional arguments `words`. The
     /// process inherits no environment and no open files.
     fn command(&self, words: &[String]) -> Command {
-        let mut command = Command::new(&self.program);
-        // The path may be `/proc/self/exe`, which tells a reader of the process list nothing.
-        command.arg0("essaim");
-        command.args(&self.words).args(words).env_clear().current_dir("/");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        let mut command = essaim_os::process::bare_command(&self.program, "essaim");
+        command.args(&self.words).args(words);
         command
     }
 }

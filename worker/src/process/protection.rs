@@ -4,9 +4,9 @@
 use std::io;
 use std::process::Stdio;
 
+use essaim_os::confine::{self, Purpose};
 use serde::{Deserialize, Serialize};
 
-use super::confine::{self, Purpose};
 use super::{Launch, child};
 
 /// Protection by the operating system, in addition to WebAssembly, in a sandbox process.
@@ -39,9 +39,9 @@ impl Protection {
     pub(super) fn of_this_process() -> Result<Protection, String> {
         let purpose = Purpose::Run { memory_bytes: 0 };
         let landlock = confine::give_up_rights(purpose)?;
-        let is_root = rustix::process::geteuid().is_root();
+        let is_root = confine::is_root();
         // This must come last, as it forbids the call above.
-        let seccomp = cfg!(target_os = "linux") && confine::forbid_calls(purpose).is_ok();
+        let seccomp = confine::IS_CONFINED && confine::forbid_calls(purpose).is_ok();
         Ok(Protection { landlock, seccomp, is_root })
     }
 }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Role;
-use rustix::process::Signal;
+use essaim_os::process::set_suspended;
 
 use super::compile::Cancel;
 use super::shares::Shares;
@@ -116,7 +116,7 @@ impl Item {
 /// State of one sandbox process and its chunks. Other threads read it.
 #[derive(Default)]
 pub(super) struct WorkerState {
-    /// True if the sandbox process may run. Otherwise it is suspended (SIGSTOP).
+    /// True if the sandbox process may run. Otherwise it is suspended.
     pub(super) lent: bool,
     pub(super) child: Option<Child>,
     /// Author and program of the latest chunks of the sandbox process.
@@ -207,7 +207,7 @@ impl WorkerState {
     /// Resumes the sandbox process if it may run, and suspends it otherwise.
     pub(super) fn signal(&mut self) {
         if let Some(child) = &mut self.child {
-            signal(child, self.lent);
+            set_suspended(child, !self.lent);
         }
     }
 
@@ -218,17 +218,6 @@ impl WorkerState {
         if !self.lent {
             self.signal();
         }
-    }
-}
-
-/// Resumes a process if it may run, and suspends it otherwise.
-pub(super) fn signal(child: &mut Child, may_run: bool) {
-    let signal = if may_run { Signal::CONT } else { Signal::STOP };
-    if matches!(child.try_wait(), Ok(None))
-        && let Some(pid) = i32::try_from(child.id()).ok().and_then(rustix::process::Pid::from_raw)
-    {
-        // The process was not waited for yet, so its number is still its own.
-        let _ = rustix::process::kill_process(pid, signal);
     }
 }
 

@@ -3,19 +3,16 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, getrlimit};
+use essaim_os::channel::{FILES, ToChild};
+use essaim_os::process::{Death, HAS_CPU_TIME, Resource, cpu_time, death, describe_end, limit};
 
 use super::child::{self, Broken, Message};
 use super::frame::{self, Reader};
 use super::queue::{Batch, Item, Next, Queue, Service, TURN, WorkerState};
-use super::socket;
 use super::supervisor::{Shared, failed};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
@@ -45,11 +42,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of jobs stored in a sandbox process. Above it, all of them are sent again.
 const KNOWN_JOBS: usize = 64;
 
+// The data files of a job travel in one message.
+const _: () = assert!(essaim_jobs::bounds::MOUNTS <= FILES);
+
 /// A running sandbox process.
 struct Process {
     pid: u32,
     service: Service,
-    node: Reader<UnixStream>,
+    node: Reader<ToChild>,
     /// Jobs that the process has, by number. A later job may take the number of an earlier one.
     jobs: HashMap<u64, Weak<JobSpec>>,
     /// Job with data files, which is then the only one of `jobs`. The process has the files open,
@@ -132,14 +132,14 @@ pub(super) fn serve(shared: &Arc<Shared>, worker: usize) {
 fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broken> {
     let failed = |why: &str| Broken::from(format!("a sandbox process cannot be started: {why}"));
     let cannot = |error: io::Error| failed(&error.to_string());
-    let (ours, theirs) = UnixStream::pair().map_err(cannot)?;
+    let (ours, theirs) = ToChild::new().map_err(cannot)?;
     let service = batch.service;
     let mode = service.program.mode.word().to_owned();
     let nice = shared.config.nice_for(Some(service.author)).to_string();
     let words = [child::RUN.to_owned(), mode, nice, shared.config.memory_bytes.to_string()];
     let mut command = shared.config.launch.command(&words);
     let compiled = batch.compiled.try_clone().map_err(cannot)?;
-    let child = command.stdin(OwnedFd::from(theirs)).stdout(compiled).spawn().map_err(cannot)?;
+    let child = command.stdin(theirs).stdout(compiled).spawn().map_err(cannot)?;
     // The command holds the process's end of the socket: once the command is dropped, the stream
     // ends with the process.
     drop(command);
@@ -147,7 +147,7 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
     // The start counts for the author, whose chunks may need a new process each.
     let charged = cpu_time(pid);
     let mut node = Reader::new(ours, frame::REPORTS_BYTES);
-    node.get_ref().set_read_timeout(Some(START_WITHIN)).map_err(cannot)?;
+    node.get_ref().set_read_timeout(START_WITHIN).map_err(cannot)?;
     let first = node.next::<Message>();
     match first {
         Ok(Message::Ready) => {}
@@ -197,7 +197,8 @@ fn begin_batch(
 /// it.
 fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let Batch { job, spec, role, chunks, .. } = batch;
-    let say = |request: &Request| frame::write(process.node.get_ref(), request);
+    let to = process.node.get_ref();
+    let say = |request: &Request| to.send(&frame::frame(request)?, []);
     if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
         let has_data = !spec.data.files().is_empty();
         if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
@@ -209,19 +210,12 @@ fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
             program: child::only_program(),
             spec: (*spec).clone(),
         })?;
-        let files = spec.data.files().iter().filter_map(|data| data.file.0.as_ref());
-        let files: Vec<_> = files.map(|file| file.as_fd()).collect();
-        socket::send(process.node.get_ref(), &request, &files)?;
+        to.send(&request, spec.data.files().iter().filter_map(|data| data.file.0.as_deref()))?;
         process.jobs.insert(job, Arc::downgrade(&spec));
     }
     let files: Vec<_> =
         chunks.iter().filter_map(|chunk| chunk.input.stretch()?.file.0.clone()).collect();
-    let files: Vec<_> = files.iter().map(|file| file.as_fd()).collect();
-    socket::send(
-        process.node.get_ref(),
-        &frame::frame(&Request::Run { job, role, chunks })?,
-        &files,
-    )
+    to.send(&frame::frame(&Request::Run { job, role, chunks })?, files.iter().map(|file| &**file))
 }
 
 /// Receives the reports of a sandbox process until the process has no unfinished chunk left.
@@ -229,7 +223,7 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
     let mut look = LOOK;
     (process.used.at, process.used.heard) = (Instant::now(), None);
     loop {
-        process.node.get_ref().set_read_timeout(Some(look.max(SHORTEST)))?;
+        process.node.get_ref().set_read_timeout(look.max(SHORTEST))?;
         match process.node.next::<Message>() {
             Ok(Message::Reports(reports)) => {
                 process.used.heard = None;
@@ -301,7 +295,7 @@ fn handle_reports(
     shared.report(told);
     given?;
     if !recall.is_empty() {
-        frame::write(process.node.get_ref(), &Request::Stop { tickets: recall })?;
+        process.node.get_ref().send(&frame::frame(&Request::Stop { tickets: recall })?, [])?;
     }
     Ok(is_busy)
 }
@@ -429,7 +423,7 @@ fn validated(process: &mut Process, item: &Item, report: Report) -> Report {
 /// of the process.
 fn charge(queue: &mut Queue, worker: usize, process: &mut Process, cpu: Duration) {
     let used = cpu.saturating_sub(process.charged);
-    if cfg!(not(target_os = "linux")) && !queue.workers[worker].lent {
+    if !HAS_CPU_TIME && !queue.workers[worker].lent {
         // The clock of these systems goes on while the process is suspended.
         process.charged = cpu;
         if let Some((_, base, _)) = &mut process.started {
@@ -518,7 +512,7 @@ fn settle_dead(shared: &Shared, worker: usize, process: &Process, error: &io::Er
             started.or(window.first().filter(|_| window.len() == 1).map(|item| item.chunk.ticket));
         let culprit =
             culprit.and_then(|ticket| window.iter().find(|item| item.chunk.ticket == ticket));
-        let forbidden = status.and_then(|status| status.signal()) == Some(libc::SIGSYS);
+        let forbidden = status.and_then(death) == Some(Death::Forbidden);
         match culprit {
             Some(item) if item.alone || forbidden => {
                 let ticket = item.chunk.ticket;
@@ -549,7 +543,7 @@ pub(super) fn stopped(items: &[Item]) -> Vec<Report> {
 /// time is charged to its author. Otherwise, chunks would cost nothing if they are stopped early.
 fn end_process(shared: &Shared, worker: usize, process: Option<&Process>) -> Option<ExitStatus> {
     // The clocks of other systems go on while a process has no chunks.
-    if let Some(process) = process.filter(|_| cfg!(target_os = "linux")) {
+    if let Some(process) = process.filter(|_| HAS_CPU_TIME) {
         let rest = cpu_time(process.pid).saturating_sub(process.charged);
         shared.queue().charge_chunk(worker, process.service.author, rest);
     }
@@ -565,38 +559,14 @@ fn end(mut child: Child) -> Option<ExitStatus> {
 
 /// Describes in words how a sandbox process ended.
 fn describe_exit(status: Option<ExitStatus>) -> String {
-    match status.and_then(|status| status.signal()) {
-        Some(libc::SIGSYS) => "was ended by the system, for a call that it is forbidden".to_owned(),
-        Some(libc::SIGXCPU | libc::SIGKILL) => match getrlimit(Resource::Cpu).current {
+    match status.and_then(death) {
+        Some(Death::Forbidden) => {
+            "was ended by the system, for a call that it is forbidden".to_owned()
+        }
+        Some(Death::Killed) => match limit(Resource::CpuTime) {
             Some(seconds) => format!("was killed; `ulimit -t` allows {seconds} s on the processor"),
             None => "was killed; the system may be out of memory".to_owned(),
         },
-        Some(signal) => format!("was ended by signal {signal}"),
-        None => status.map_or("is gone".to_owned(), |status| format!("ended with {status}")),
+        _ => status.map_or("is gone".to_owned(), describe_end),
     }
-}
-
-/// Returns the CPU time used by a process. Zero if the process is gone.
-#[cfg(target_os = "linux")]
-pub(super) fn cpu_time(pid: u32) -> Duration {
-    let (Ok(pid), mut clock) = (libc::pid_t::try_from(pid), 0) else { return Duration::ZERO };
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: both calls write only to the variables that they are given.
-    #[allow(
-        unsafe_code,
-        reason = "there is no safe way to another process's clock; its file in /proc costs ten calls"
-    )]
-    let is_told = unsafe {
-        libc::clock_getcpuclockid(pid, &raw mut clock) == 0
-            && libc::clock_gettime(clock, &raw mut time) == 0
-    };
-    if is_told { Duration::new(time.tv_sec as u64, time.tv_nsec as u32) } else { Duration::ZERO }
-}
-
-/// Returns the wall-clock time instead of the CPU time. Used on systems that do not tell the CPU
-/// time of another process.
-#[cfg(not(target_os = "linux"))]
-pub(super) fn cpu_time(_pid: u32) -> Duration {
-    static ORIGIN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
-    ORIGIN.get_or_init(Instant::now).elapsed()
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use essaim_jobs::archive::{Entry, Index, malformed};
 use essaim_jobs::bounds;
+use essaim_os::file::AtOffset;
 use serde::{Deserialize, Serialize};
 
 use super::clock::WALL_START;
@@ -68,11 +69,7 @@ impl Eq for Handle {}
 impl Handle {
     /// Reads bytes from the file, starting at offset `at`. Returns 0 at the end.
     pub(crate) fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        let file = self.0.as_ref().ok_or(io::ErrorKind::NotFound)?;
-        #[cfg(unix)]
-        return std::os::unix::fs::FileExt::read_at(&**file, into, at);
-        #[cfg(windows)]
-        return std::os::windows::fs::FileExt::seek_read(&**file, into, at);
+        self.0.as_ref().ok_or(io::ErrorKind::NotFound)?.read_at(into, at)
     }
 }
 

@@ -7,7 +7,6 @@ use super::Guest;
 
 /// Maximum amount of a program's memory requested as large pages, in bytes. Each guest reserves
 /// this much, unless the process has little address space.
-#[cfg(target_os = "linux")]
 const ADVISED_BYTES: usize = 1 << 30;
 
 /// Linear memory of a running WebAssembly program.
@@ -16,13 +15,7 @@ pub(super) struct Memory<'a>(pub(super) &'a mut [u8]);
 /// Requests large pages for the memory of a WebAssembly program. They save page faults and address
 /// lookups. The result of a program does not depend on the answer.
 pub(crate) fn in_large_pages(memory: &wasmtime::Memory, store: impl wasmtime::AsContext) {
-    #[cfg(target_os = "linux")]
-    #[allow(unsafe_code, reason = "there is no safe way to advise the system about memory")]
-    // SAFETY: the call changes only the size of the pages, and a refusal has no effect.
-    let _ =
-        unsafe { libc::madvise(memory.data_ptr(store).cast(), ADVISED_BYTES, libc::MADV_HUGEPAGE) };
-    #[cfg(not(target_os = "linux"))]
-    let _ = (memory, store);
+    essaim_os::memory::prefer_large_pages(memory.data_ptr(store), ADVISED_BYTES);
 }
 
 /// Returns the memory and the state of the program that called a host function.

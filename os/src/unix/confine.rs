@@ -1,11 +1,8 @@
-//! Confinement of a sandbox process before it handles a peer's program. The process gives up
-//! priority, files, sockets, processes, and every system call that running WebAssembly does not
-//! need.
-//!
-//! Confinement has two steps: the first binds only threads that are started later, and the second
-//! forbids starting threads.
+//! Confinement by resource limits, and on Linux by Landlock and seccomp.
 
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+
+use crate::confine::Purpose;
 
 /// Maximum memory of a sandbox process that compiles a program, in bytes.
 const COMPILE_BYTES: u64 = 4 << 30;
@@ -14,21 +11,13 @@ const COMPILED_BYTES: u64 = 1 << 30;
 /// Memory that a sandbox process may use in addition to the memory that the node lends, in bytes.
 const OWN_BYTES: u64 = 768 << 20;
 
-/// Purpose of a sandbox process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    /// The sandbox process runs chunks.
-    Run {
-        /// Maximum memory of a chunk, in bytes.
-        memory_bytes: u64,
-    },
-    /// The sandbox process compiles a program.
-    Compile {
-        /// Maximum CPU time of the compilation, in seconds.
-        seconds: u64,
-        /// Memory that the node lends, in bytes.
-        memory_bytes: u64,
-    },
+/// True if this system can take files, sockets and system calls from a process. Otherwise, a sandbox
+/// process has only limits on its resources.
+pub const IS_CONFINED: bool = cfg!(target_os = "linux");
+
+/// True if this process has the rights of the machine's administrator.
+pub fn is_root() -> bool {
+    rustix::process::geteuid().is_root()
 }
 
 /// Lowers the priority of the calling sandbox process to the nice value `nice`. With 0, or if the

@@ -1,0 +1,161 @@
+//! Files, by their descriptors and inodes.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
+use std::path::{Component, Path};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Mode, OFlags};
+
+use crate::file::{AtOffset, FileId};
+
+impl AtOffset for File {
+    #[inline]
+    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
+        FileExt::read_at(self, into, at)
+    }
+
+    #[inline]
+    fn read_exact_at(&self, into: &mut [u8], at: u64) -> io::Result<()> {
+        FileExt::read_exact_at(self, into, at)
+    }
+
+    #[inline]
+    fn write_all_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        FileExt::write_all_at(self, bytes, at)
+    }
+}
+
+/// Reads some bytes from a file, a pipe or a terminal, and returns their number. Fails with
+/// [`ErrorKind::WouldBlock`] if none arrive within `timeout`.
+pub fn read_within(
+    mut file: &File,
+    into: &mut [u8],
+    timeout: Option<Duration>,
+) -> io::Result<usize> {
+    let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+    match poll(&mut [PollFd::new(file, PollFlags::IN)], timeout.as_ref())? {
+        0 => Err(ErrorKind::WouldBlock.into()),
+        _ => file.read(into),
+    }
+}
+
+/// Waits until the content of a file, or the names in a folder, are safe on the disk.
+pub fn sync(path: &Path) -> io::Result<()> {
+    match File::open(path)?.sync_all() {
+        // Some file systems cannot sync folders.
+        Err(error) if error.kind() == ErrorKind::InvalidInput && path.is_dir() => Ok(()),
+        synced => synced,
+    }
+}
+
+/// Opens the regular file `path` inside `folder`, if other users may read it and the folders on the
+/// way. Follows no symbolic link and no `..`.
+pub fn open_shared(folder: &Path, path: &Path) -> io::Result<File> {
+    // A pipe would otherwise block until somebody writes to it.
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
+    let mut file = File::open(folder)?;
+    for part in path.components() {
+        let Component::Normal(name) = part else { return Err(ErrorKind::InvalidInput.into()) };
+        file = rustix::fs::openat(&file, name, flags, Mode::empty())?.into();
+        let mode = Mode::from_raw_mode(rustix::fs::fstat(&file)?.st_mode);
+        if !mode.intersects(Mode::RGRP | Mode::ROTH) {
+            return Err(ErrorKind::PermissionDenied.into());
+        }
+    }
+    if file.metadata()?.is_file() { Ok(file) } else { Err(ErrorKind::InvalidInput.into()) }
+}
+
+/// Returns the identity and the metadata of a file or folder. Follows symbolic links.
+pub fn identify(path: &Path) -> io::Result<(FileId, Metadata)> {
+    fs::metadata(path).map(with_id)
+}
+
+/// Returns the identity and the metadata of an open file.
+pub fn identify_open(file: &File) -> io::Result<(FileId, Metadata)> {
+    file.metadata().map(with_id)
+}
+
+fn with_id(about: Metadata) -> (FileId, Metadata) {
+    (FileId { disk: about.dev(), number: about.ino() }, about)
+}
+
+/// True if `path` is a named pipe. Does not open it: its reader would take the closing for the end.
+pub fn is_pipe(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|about| about.file_type().is_fifo())
+}
+
+/// True if `file` is a device that delivers a stream of bytes, such as a terminal or `/dev/zero`.
+pub fn is_device(file: &File) -> bool {
+    file.metadata().is_ok_and(|about| about.file_type().is_char_device())
+}
+
+/// True if `path` leads to another place in each process, like `/dev/stdout`.
+pub fn is_of_this_process(path: &Path) -> bool {
+    let places = ["/dev/stdout", "/dev/stderr", "/dev/tty", "/dev/pts", "/dev/fd", "/proc/self"];
+    places.iter().any(|own| path.starts_with(own))
+}
+
+/// Returns the length of a file in bytes, without the parts that were never written.
+pub fn bytes_on_disk(about: &Metadata) -> u64 {
+    about.len().min(about.blocks() * 512)
+}
+
+/// Returns the time at which a file was last written, or got a new name.
+pub fn touched(about: &Metadata) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(about.ctime().try_into().unwrap_or(0))
+}
+
+/// Returns the space that this user may still use on the disk of a folder, in bytes.
+pub fn free_bytes(dir: &Path) -> io::Result<u64> {
+    let about = rustix::fs::statvfs(dir)?;
+    Ok(about.f_bavail.saturating_mul(about.f_frsize))
+}
+
+/// Returns the bytes of a file name or a command-line argument. They need not be UTF-8.
+pub fn bytes_of_name(name: &OsStr) -> &[u8] {
+    name.as_bytes()
+}
+
+/// Returns the name whose [`bytes_of_name`] are given.
+pub fn name_of_bytes(bytes: &[u8]) -> OsString {
+    OsStr::from_bytes(bytes).to_owned()
+}
+
+/// Returns the ID of the process that has locked a file. Only Linux tells.
+pub fn lock_holder(path: &Path) -> Option<u32> {
+    let inode = fs::metadata(path).ok()?.ino();
+    holder_in(&fs::read_to_string("/proc/locks").ok()?, inode)
+}
+
+/// Returns the ID of the process that has locked the file with the given inode number. `locks` is
+/// the content of `/proc/locks`.
+fn holder_in(locks: &str, inode: u64) -> Option<u32> {
+    let lock = locks.lines().map(|line| line.split_ascii_whitespace().collect::<Vec<_>>()).find(
+        |fields| {
+            let file = fields.get(5).and_then(|file| file.rsplit(':').next());
+            fields.get(1) == Some(&"FLOCK")
+                && file.and_then(|inode| inode.parse().ok()) == Some(inode)
+        },
+    )?;
+    lock.get(4)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_holder_of_a_lock_is_read_from_the_kernels_list() {
+        let locks = "1: POSIX  ADVISORY  WRITE 12 08:01:77 0 EOF\n\
+                     2: FLOCK  ADVISORY  WRITE 345 08:01:77 0 EOF\n\
+                     2: -> FLOCK  ADVISORY  WRITE 9 08:01:78 0 EOF\n";
+        assert_eq!(holder_in(locks, 77), Some(345));
+        assert_eq!(holder_in(locks, 78), None, "a process that waits for a lock does not hold it");
+        assert_eq!(holder_in(locks, 7), None);
+    }
+}

@@ -1,0 +1,134 @@
+//! Processes, by their IDs, signals and resource limits.
+
+use std::ffi::CStr;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
+
+use rustix::process::{self as system, Pid, Rlimit, Signal, getrlimit, setrlimit};
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::process::{Death, Resource};
+
+/// Maximum number of open files on a system that reports no maximum. macOS refuses a higher number.
+const OPEN_FILES: u64 = 10_240;
+
+/// Returns the path of the running executable. On Linux, the path remains valid after the file is
+/// replaced by a newer version.
+pub fn this_executable() -> std::io::Result<PathBuf> {
+    let own = PathBuf::from("/proc/self/exe");
+    if own.exists() { Ok(own) } else { std::env::current_exe() }
+}
+
+/// Returns a command whose process inherits no environment, no working folder and no open files.
+/// Lists of processes show `name` instead of the path of `program`.
+pub fn bare_command(program: &Path, name: &str) -> Command {
+    let mut command = Command::new(program);
+    command.arg0(name).env_clear().current_dir("/");
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    command
+}
+
+/// Sets the name of this process in `ps` and `top`. Must be called by the first thread.
+pub fn set_name(name: &CStr) {
+    // Linux takes the name from the path of the executable, not from the command line.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::set_name(name);
+    let _ = name;
+}
+
+/// True if this process has only one thread, or if the system does not tell.
+pub fn is_single_threaded() -> bool {
+    std::fs::read_dir("/proc/self/task").map_or(true, |threads| threads.count() == 1)
+}
+
+/// Returns the limit of this process on a resource. `None` means no limit.
+pub fn limit(resource: Resource) -> Option<u64> {
+    let resource = match resource {
+        Resource::OpenFiles => system::Resource::Nofile,
+        Resource::Processes => system::Resource::Nproc,
+        Resource::AddressSpace => system::Resource::As,
+        Resource::Memory => system::Resource::Data,
+        Resource::FileLength => system::Resource::Fsize,
+        Resource::CpuTime => system::Resource::Cpu,
+    };
+    getrlimit(resource).current
+}
+
+/// Raises the number of files that this process may open to the maximum for this user. The usual
+/// limit is low for the sake of old programs.
+pub fn raise_file_limit() {
+    let Rlimit { current, maximum } = getrlimit(system::Resource::Nofile);
+    let most = maximum.unwrap_or(OPEN_FILES);
+    // The current limit may be higher than `OPEN_FILES`.
+    if current.is_some_and(|current| current < most) {
+        // The old limit is enough for most jobs.
+        let _ = setrlimit(system::Resource::Nofile, Rlimit { current: Some(most), maximum });
+    }
+}
+
+/// Suspends a child process, or resumes it. Does nothing if the process has ended.
+pub fn set_suspended(child: &mut Child, is_suspended: bool) {
+    if matches!(child.try_wait(), Ok(None)) {
+        // The process was not waited for yet, so its number is still its own.
+        let signal = if is_suspended { Signal::STOP } else { Signal::CONT };
+        let _ = system::kill_process(Pid::from_child(child), signal);
+    }
+}
+
+/// Returns the reason why a process did not reach its own end, if it is a known one.
+pub fn death(status: ExitStatus) -> Option<Death> {
+    match status.signal()? {
+        libc::SIGSYS => Some(Death::Forbidden),
+        libc::SIGXCPU | libc::SIGKILL => Some(Death::Killed),
+        libc::SIGXFSZ => Some(Death::FileTooLong),
+        libc::SIGABRT => Some(Death::Aborted),
+        _ => None,
+    }
+}
+
+/// Describes the end of a process, as in `was ended by signal 11`.
+pub fn describe_end(status: ExitStatus) -> String {
+    match status.signal() {
+        Some(signal) => format!("was ended by signal {signal}"),
+        None => format!("ended with {status}"),
+    }
+}
+
+/// Returns the CPU time that the calling thread has used so far, in nanoseconds.
+#[inline]
+pub fn thread_cpu_nanos() -> u64 {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    u64::try_from(time.tv_sec).unwrap_or(0) * 1_000_000_000
+        + u64::try_from(time.tv_nsec).unwrap_or(0)
+}
+
+/// True if the system tells the CPU time of another process. Otherwise, [`cpu_time`] returns the
+/// wall-clock time, which goes on while the process waits or is suspended.
+pub const HAS_CPU_TIME: bool = cfg!(target_os = "linux");
+
+/// Returns the CPU time used by a process. Zero if the process is gone.
+#[cfg(target_os = "linux")]
+#[inline]
+pub fn cpu_time(pid: u32) -> Duration {
+    let (Ok(pid), mut clock) = (libc::pid_t::try_from(pid), 0) else { return Duration::ZERO };
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: both calls write only to the variables that they are given.
+    #[allow(
+        unsafe_code,
+        reason = "there is no safe way to another process's clock; its file in /proc costs ten calls"
+    )]
+    let is_told = unsafe {
+        libc::clock_getcpuclockid(pid, &raw mut clock) == 0
+            && libc::clock_gettime(clock, &raw mut time) == 0
+    };
+    if is_told { Duration::new(time.tv_sec as u64, time.tv_nsec as u32) } else { Duration::ZERO }
+}
+
+/// Returns the wall-clock time instead of the CPU time.
+#[cfg(not(target_os = "linux"))]
+pub fn cpu_time(_pid: u32) -> Duration {
+    static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+    ORIGIN.get_or_init(std::time::Instant::now).elapsed()
+}
