@@ -13,11 +13,10 @@ use wasmtime::{
     Config, Enabled, InstanceAllocationStrategy, Linker, OptLevel, PoolingAllocationConfig,
 };
 
-use crate::error::{EngineError, ProgramError, bounded};
-use crate::inspect::ProgramInfo;
+use crate::error::{EngineError, bounded};
 use crate::limits::{OnTurn, ProcessLimits, TABLE_ELEMENTS, TABLES};
-use crate::program::{Program, START};
-use crate::sandbox::{self, Guest};
+use crate::sandbox::guest::Guest;
+use crate::sandbox::linker::linker;
 use crate::stack::{PROGRAM_STACK_BYTES, THREAD_STACK_BYTES};
 
 /// Version of wasmtime, the WebAssembly engine. The crate has no constant for it. A test compares
@@ -178,39 +177,6 @@ impl Engine {
         }
     }
 
-    /// Checks that a WebAssembly program can run on the engine, without compiling it. The program
-    /// may be binary or text. `invoke` is the function that runs its chunks, as in
-    /// [`JobSpec::invoke`](crate::JobSpec::invoke). For an interpreter of 25 MiB, this takes 0.1 s
-    /// instead of 10 s.
-    ///
-    /// # Errors
-    /// Returns an error if the program has no such function, or needs features or functions that
-    /// are not offered.
-    pub fn check(&self, bytes: &[u8], invoke: Option<&str>) -> Result<ProgramInfo, ProgramError> {
-        ProgramInfo::of(self, bytes)?.with_function(invoke.unwrap_or(START))
-    }
-
-    /// Checks a WebAssembly program as [`Engine::check`] does, but for no particular function. So
-    /// the program may also be a library.
-    ///
-    /// # Errors
-    /// Returns an error if no function of the program can run chunks, or if the program needs
-    /// features or functions that are not offered.
-    pub fn inspect(&self, bytes: &[u8]) -> Result<ProgramInfo, ProgramError> {
-        let info = ProgramInfo::of(self, bytes)?;
-        if info.functions.is_empty() { info.with_function(START) } else { Ok(info) }
-    }
-
-    /// Compiles a WebAssembly program in binary or text form. Checks that it can run here. Takes
-    /// milliseconds to minutes depending on the size, on the threads of the current rayon pool.
-    ///
-    /// # Errors
-    /// Returns an error if no function of the program can run chunks, or if the program needs
-    /// features or functions that are not offered.
-    pub fn load(&self, bytes: &[u8]) -> Result<Program, ProgramError> {
-        Program::load(self, bytes)
-    }
-
     /// Records that this process keeps much memory that a chunk has used.
     pub(crate) fn wear(&self) {
         self.0.is_worn.store(true, Ordering::Relaxed);
@@ -285,7 +251,7 @@ impl Unstarted {
             .thread()
             .clone();
         Ok(Engine(Arc::new(Inner {
-            linker: sandbox::linker(&self.wasmtime).map_err(refused)?,
+            linker: linker(&self.wasmtime).map_err(refused)?,
             wasmtime: self.wasmtime,
             config: self.config,
             pulse,

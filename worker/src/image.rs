@@ -13,7 +13,8 @@ use wasmtime::{Instance, Memory, Store};
 
 use crate::error::ProgramError;
 use crate::limits::Breach;
-use crate::sandbox::{Data, DataFile, Guest};
+use crate::sandbox::guest::Guest;
+use crate::sandbox::{Data, DataFile};
 
 /// Name under which a program exports the memory that begins with an image.
 const EXPORT: &str = "essaim_image";

@@ -9,9 +9,8 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use essaim_os::file::AtOffset;
 use serde::{Deserialize, Serialize};
-
-use crate::sandbox::Handle;
 
 /// Maximum number of bytes read from a file at once.
 const PIECE: usize = 64 << 10;
@@ -37,6 +36,30 @@ pub struct Stretch {
     /// Resource held until the last clone of the file range is dropped.
     #[serde(skip)]
     held: Held,
+}
+
+/// Handle of an open file. Empty after serialization, as the file crosses to another process
+/// separately.
+#[derive(Debug, Clone, Default)]
+pub struct Handle(pub(crate) Option<Arc<File>>);
+
+impl PartialEq for Handle {
+    fn eq(&self, other: &Handle) -> bool {
+        match (&self.0, &other.0) {
+            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
+            (None, None) => true,
+            _ => false,
+        }
+    }
+}
+
+impl Eq for Handle {}
+
+impl Handle {
+    /// Reads bytes from the file, starting at offset `at`. Returns 0 at the end.
+    pub(crate) fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
+        self.0.as_ref().ok_or(io::ErrorKind::NotFound)?.read_at(into, at)
+    }
 }
 
 /// Resource held while a file range is in use, such as disk space ([`Stretch::held`]). Equality

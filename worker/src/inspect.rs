@@ -11,7 +11,7 @@ use crate::engine::Engine;
 use crate::error::{ProgramError, bounded};
 use crate::feature::Feature;
 use crate::image;
-use crate::program::{compile_error, declared, is_entry, link_error, to_binary};
+use crate::module::{START, compile_error, declared, is_entry, link_error, to_binary};
 use crate::sandbox::WASI;
 
 /// Properties of a checked WebAssembly program that can run on this node.
@@ -25,9 +25,34 @@ pub struct ProgramInfo {
     pub imports: Vec<String>,
 }
 
+impl Engine {
+    /// Checks that a WebAssembly program can run on the engine, without compiling it. The program
+    /// may be binary or text. `invoke` is the function that runs its chunks, as in
+    /// [`JobSpec::invoke`](crate::JobSpec::invoke). For an interpreter of 25 MiB, this takes 0.1 s
+    /// instead of 10 s.
+    ///
+    /// # Errors
+    /// Returns an error if the program has no such function, or needs features or functions that
+    /// are not offered.
+    pub fn check(&self, bytes: &[u8], invoke: Option<&str>) -> Result<ProgramInfo, ProgramError> {
+        ProgramInfo::of(self, bytes)?.with_function(invoke.unwrap_or(START))
+    }
+
+    /// Checks a WebAssembly program as [`Engine::check`] does, but for no particular function. So
+    /// the program may also be a library.
+    ///
+    /// # Errors
+    /// Returns an error if no function of the program can run chunks, or if the program needs
+    /// features or functions that are not offered.
+    pub fn inspect(&self, bytes: &[u8]) -> Result<ProgramInfo, ProgramError> {
+        let info = ProgramInfo::of(self, bytes)?;
+        if info.functions.is_empty() { info.with_function(START) } else { Ok(info) }
+    }
+}
+
 impl ProgramInfo {
     /// Inspects a program in binary or text form. It may have no function that can run chunks.
-    pub(crate) fn of(engine: &Engine, bytes: &[u8]) -> Result<ProgramInfo, ProgramError> {
+    fn of(engine: &Engine, bytes: &[u8]) -> Result<ProgramInfo, ProgramError> {
         let binary = to_binary(bytes)?;
         validate(engine, &binary)?;
         image::check(&binary)?;
@@ -45,7 +70,7 @@ impl ProgramInfo {
     }
 
     /// Checks that the function `name` can run the program's chunks.
-    pub(crate) fn with_function(self, name: &str) -> Result<ProgramInfo, ProgramError> {
+    fn with_function(self, name: &str) -> Result<ProgramInfo, ProgramError> {
         if self.functions.iter().any(|function| function == name) {
             Ok(self)
         } else {

@@ -21,9 +21,11 @@ use crate::input::Input;
 use crate::limits::{OnTurn, StopFlag};
 use crate::message::{Chunk, Compilation, ProgramId, Report, Request};
 use crate::meter::{Meter, Spent};
-use crate::program::{Gave, PROGRAM_BYTES, Program};
+use crate::module::PROGRAM_BYTES;
+use crate::program::{Gave, Program};
 use crate::progress::Progress;
-use crate::sandbox::{JobSpec, Output};
+use crate::sandbox::JobSpec;
+use crate::sandbox::out_files::Output;
 use crate::stack::THREAD_STACK_BYTES;
 
 /// Maximum number of programs loaded or being compiled in a worker.

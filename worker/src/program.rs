@@ -1,18 +1,16 @@
 //! Compiled WebAssembly program, and functions that run it. A run is a new sandbox, a call of one
 //! function, and the classification of the result.
 
-use std::borrow::Cow;
 use std::io::{ErrorKind, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 use std::{fmt, iter};
 
 use bytes::Bytes;
-use essaim_jobs::role::SECTION;
 use essaim_jobs::{Role, Roles};
 use wasmtime::{
-    Extern, ExternType, Instance, InstancePre, Module, ModuleExport, Store, Trap,
-    UnknownImportError, UpdateDeadline, WasmBacktrace,
+    Extern, ExternType, Instance, InstancePre, Module, ModuleExport, Store, Trap, UpdateDeadline,
+    WasmBacktrace,
 };
 
 use crate::engine::{Engine, Interrupt};
@@ -23,21 +21,16 @@ use crate::inspect;
 use crate::limits::{Breach, OnTurn, StopFlag, Watch, is_of_the_system};
 use crate::message::Chunk;
 use crate::meter::{Meter, thread_cpu};
+use crate::module::{INITIALIZE, START, compile_error, declared, is_entry, link_error, to_binary};
 use crate::progress::Progress;
-use crate::sandbox::{ChunkSpec, Guest, JobSpec, Output, Sink, Source, Stdio, in_large_pages};
+use crate::sandbox::guest::Guest;
+use crate::sandbox::out_files::Output;
+use crate::sandbox::{ChunkSpec, JobSpec, Sink, Source, Stdio, in_large_pages};
 use crate::stack::on_large_stack;
 
 /// Minimum input length for the use of large memory pages, in bytes. For less, neither the call nor
 /// clearing a large page pays off.
 const LARGE_BYTES: u64 = 4 << 20;
-
-/// Maximum length of a program, in bytes.
-pub const PROGRAM_BYTES: u64 = essaim_jobs::bounds::PROGRAM_BYTES;
-/// Name of the function that runs a WASI command.
-pub(crate) const START: &str = "_start";
-/// Name of the function that prepares a WASI reactor for calls of its other functions. A reactor is
-/// a library.
-const INITIALIZE: &str = "_initialize";
 
 /// WebAssembly program that is compiled and ready to run. Cheap to clone.
 #[derive(Clone)]
@@ -76,16 +69,24 @@ impl Gave {
     }
 }
 
-impl Program {
-    pub(crate) fn load(engine: &Engine, bytes: &[u8]) -> Result<Program, ProgramError> {
+impl Engine {
+    /// Compiles a WebAssembly program in binary or text form. Checks that it can run here. Takes
+    /// milliseconds to minutes depending on the size, on the threads of the current rayon pool.
+    ///
+    /// # Errors
+    /// Returns an error if no function of the program can run chunks, or if the program needs
+    /// features or functions that are not offered.
+    pub fn load(&self, bytes: &[u8]) -> Result<Program, ProgramError> {
         let binary = to_binary(bytes)?;
-        let module = Module::from_binary(&engine.0.wasmtime, &binary).map_err(|error| {
-            inspect::validate(engine, &binary).err().unwrap_or_else(|| compile_error(error))
+        let module = Module::from_binary(&self.0.wasmtime, &binary).map_err(|error| {
+            inspect::validate(self, &binary).err().unwrap_or_else(|| compile_error(error))
         })?;
         image::check(&binary)?;
-        Program::link(engine, &module, declared(&binary))
+        Program::link(self, &module, declared(&binary))
     }
+}
 
+impl Program {
     /// Serializes the compiled program for execution in another process. That process must have the
     /// same engine configuration.
     pub(crate) fn serialize(&self) -> Result<Vec<u8>, ProgramError> {
@@ -409,28 +410,6 @@ fn trap_message(error: &wasmtime::Error) -> String {
     bounded(message)
 }
 
-pub(crate) fn compile_error(error: wasmtime::Error) -> ProgramError {
-    ProgramError::Compile { message: bounded(format!("{error:#}")) }
-}
-
-pub(crate) fn link_error(error: wasmtime::Error) -> ProgramError {
-    let Some(unknown) = error.downcast_ref::<UnknownImportError>() else {
-        return compile_error(error);
-    };
-    let kind = match unknown.ty() {
-        ExternType::Func(_) => "function",
-        ExternType::Global(_) => "global",
-        ExternType::Table(_) => "table",
-        ExternType::Memory(_) => "memory",
-        ExternType::Tag(_) => "tag",
-    };
-    ProgramError::MissingImport {
-        module: bounded(unknown.module()),
-        name: bounded(unknown.name()),
-        kind: kind.to_owned(),
-    }
-}
-
 /// Returns the names of the functions of a module that can run a chunk.
 fn entries(module: &Module) -> impl Iterator<Item = &str> {
     let entries = module.exports().filter(|export| can_run(export.name(), &export.ty()));
@@ -447,88 +426,4 @@ fn can_run(name: &str, of_type: &ExternType) -> bool {
     let ExternType::Func(function) = of_type else { return false };
     let results = function.results().map(|result| result.is_i32());
     is_entry(name, function.params().len(), results)
-}
-
-/// True if a function can run a chunk. It has no parameters. Its result is the exit status, if it
-/// has one; [`START`] has none. `results` tells for each result if its type is `i32`.
-pub(crate) fn is_entry(
-    name: &str,
-    params: usize,
-    mut results: impl ExactSizeIterator<Item = bool>,
-) -> bool {
-    let most = usize::from(name != START);
-    name != INITIALIZE && params == 0 && results.len() <= most && results.all(|is_i32| is_i32)
-}
-
-/// Converts a WebAssembly module from text to binary, unless it is binary already.
-pub(crate) fn to_binary(bytes: &[u8]) -> Result<Cow<'_, [u8]>, ProgramError> {
-    if bytes.len() as u64 > PROGRAM_BYTES {
-        return Err(ProgramError::TooLarge { bytes: bytes.len() as u64, most: PROGRAM_BYTES });
-    }
-    let binary: Cow<'_, [u8]> = if bytes.starts_with(b"\0asm") {
-        bytes.into()
-    } else if let Some(text) = wat_text(bytes) {
-        wat::parse_str(text).map_err(|e| ProgramError::Wat { message: bounded(e) })?.into()
-    } else {
-        let start = bytes[..bytes.len().min(16)].escape_ascii().to_string();
-        return Err(ProgramError::NotWasm { bytes: bytes.len() as u64, start });
-    };
-    // Version field after the magic number: version 1 of layer 0 is a module, layer 1 is for
-    // components.
-    match binary.get(4..8) {
-        Some([_, _, 1, 0]) => Err(ProgramError::Component),
-        _ => Ok(binary),
-    }
-}
-
-/// Returns the bytes as text if they look like WebAssembly text. This is so if a parenthesis opens
-/// after comments.
-fn wat_text(bytes: &[u8]) -> Option<&str> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let mut rest = text.trim_start();
-    loop {
-        if let Some(comment) = rest.strip_prefix(";;") {
-            rest = comment.split_once('\n')?.1.trim_start();
-        } else if let Some(comment) = rest.strip_prefix("(;") {
-            rest = comment.split_once(";)")?.1.trim_start();
-        } else {
-            return rest.starts_with('(').then_some(text);
-        }
-    }
-}
-
-/// Returns the roles declared by a WebAssembly module, such as `reduce`.
-pub(crate) fn declared(module: &[u8]) -> Roles {
-    custom_section(module, SECTION).map(Roles::declared).unwrap_or_default()
-}
-
-/// Returns the payload of a custom section of a valid WebAssembly module. See
-/// <https://webassembly.github.io/spec/core/binary/modules.html#sections>.
-fn custom_section<'a>(module: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
-    let mut rest = module.get(8..)?;
-    while let Some((&id, after)) = rest.split_first() {
-        let (size, after) = leb128(after)?;
-        let (section, after) = after.split_at_checked(size)?;
-        if id == 0 {
-            let (length, section) = leb128(section)?;
-            let (name, payload) = section.split_at_checked(length)?;
-            if name == wanted.as_bytes() {
-                return Some(payload);
-            }
-        }
-        rest = after;
-    }
-    None
-}
-
-/// Decodes an unsigned LEB128 number of at most 32 bits, and also returns the bytes after it.
-pub(crate) fn leb128(bytes: &[u8]) -> Option<(usize, &[u8])> {
-    let mut value = 0u64;
-    for (i, &byte) in bytes.iter().take(5).enumerate() {
-        value |= u64::from(byte & 0x7f) << (7 * i);
-        if byte & 0x80 == 0 {
-            return Some((usize::try_from(value).ok()?, &bytes[i + 1..]));
-        }
-    }
-    None
 }

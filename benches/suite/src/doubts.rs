@@ -5,12 +5,6 @@ use essaim_jobs::Diagnostic;
 use crate::format::{count, factor, percent};
 use crate::report::{Report, Run, Spread};
 
-/// Distance from the median above which a round is an outlier, as a multiple of the median absolute
-/// deviation. As in hyperfine, this is ten standard deviations of a normal distribution.
-const OUTLIER: f64 = 14.826;
-/// Minimum distance of an outlier from the median, as a fraction of the median. It matters if all
-/// other rounds took nearly the same time.
-const FAR: f64 = 0.1;
 /// Maximum distance between the fastest and the slowest round of a calm machine, as a fraction of
 /// the median.
 const CALM: f64 = 0.5;
@@ -19,16 +13,6 @@ const CALM: f64 = 0.5;
 const POSSIBLE: f64 = 1.15;
 /// Maximum load of an idle machine, as a fraction of its cores.
 const IDLE: f64 = 0.25;
-
-/// Counts the outliers among `seconds`, which is sorted.
-pub(crate) fn outliers(seconds: &[f64]) -> usize {
-    let median = |sorted: &[f64]| sorted.get(sorted.len() / 2).copied().unwrap_or(0.0);
-    let middle = median(seconds);
-    let mut distances: Vec<f64> = seconds.iter().map(|time| (time - middle).abs()).collect();
-    distances.sort_by(f64::total_cmp);
-    let limit = (OUTLIER * median(&distances)).max(FAR * middle);
-    distances.iter().filter(|distance| **distance > limit).count()
-}
 
 /// Returns a measured speed-up, or NaN if it is impossible. The work of one peer alone, or of as
 /// many native threads, was then slowed down by other programs, or by a debug build.
@@ -128,14 +112,6 @@ fn range(run: &Run) -> f64 {
 mod tests {
     use super::*;
     use crate::html::sample;
-
-    #[test]
-    fn a_round_far_from_the_others_is_an_outlier() {
-        assert_eq!(outliers(&[1.0, 1.01, 1.01, 1.02, 1.6]), 1);
-        assert_eq!(outliers(&[1.0, 1.0, 1.0, 1.0, 1.01]), 0, "the difference is small");
-        assert_eq!(outliers(&[0.5, 1.0, 1.5, 2.0, 2.5]), 0, "no round differs from the others");
-        assert_eq!((outliers(&[1.0]), outliers(&[])), (0, 0));
-    }
 
     #[test]
     fn two_peers_cannot_do_the_work_of_six() {

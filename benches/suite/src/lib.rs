@@ -16,6 +16,7 @@ mod input;
 mod kernels;
 mod measure;
 mod native;
+mod outliers;
 mod phases;
 mod prepared;
 pub mod report;

@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use essaim_os::machine::{load_per_core, processor};
 use serde::Serialize;
 
-use crate::doubts::outliers;
 use crate::format::count;
+use crate::outliers::outliers;
 
 /// Report on one benchmark, as produced by the command `essaim bench`. Its JSON form is printed by
 /// `--json`.

@@ -2,6 +2,7 @@
 //! nothing else.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::process::ExitCode;
@@ -14,22 +15,22 @@ use essaim_os::file::AtOffset;
 use essaim_os::stdio::stdout_file;
 use serde::{Deserialize, Serialize};
 
-use super::compile::cannot_compile;
-use super::{Protection, frame};
+use super::frame;
+use super::protection::{CHECK, Protection};
 use crate::engine::{EngineConfig, Interrupt, Mode, Unstarted};
 use crate::error::{ProgramError, bounded};
-use crate::input::Input;
+use crate::input::{Handle, Input};
 use crate::message::{Chunk, ProgramId, Report, Request};
 use crate::meter::Meter;
+use crate::module::PROGRAM_BYTES;
 use crate::pool::Pool;
-use crate::program::{PROGRAM_BYTES, Program};
-use crate::sandbox::{Data, DataFile, Handle};
+use crate::program::Program;
+use crate::sandbox::{Data, DataFile};
 
 /// First command-line argument of a sandbox process, which selects its purpose. The process runs
-/// chunks, compiles a program, or only checks its own protection.
+/// chunks or compiles a program, unless it only checks its own protection ([`CHECK`]).
 pub(super) const RUN: &str = "run";
 pub(super) const COMPILE: &str = "compile";
-pub(super) const CHECK: &str = "check";
 /// Returns the identifier used by each sandbox process for its only program.
 pub(super) fn only_program() -> ProgramId {
     ProgramId::plain([0; 32])
@@ -122,7 +123,7 @@ fn config_of(mode: Mode) -> EngineConfig {
 
 /// Runs chunks until the node closes the socket.
 fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken> {
-    let words = |error: &dyn std::fmt::Display| error.to_string();
+    let words = |error: &dyn Display| error.to_string();
     let engine = Unstarted::new(EngineConfig { memory_bytes, ..config_of(mode) })
         .map_err(|error| words(&error))?;
     let file = stdout_file().map_err(|error| words(&error))?;
@@ -276,4 +277,9 @@ fn compile(
     let compiled = threads.install(|| engine.load(&bytes))?.serialize()?;
     to.write_all(&compiled)
         .map_err(|error| cannot_compile(format!("the result cannot be written: {error}")))
+}
+
+/// Returns the error for a program that this machine cannot compile. The program may be valid.
+pub(super) fn cannot_compile(reason: impl Display) -> ProgramError {
+    ProgramError::Host { message: bounded(format!("cannot compile here: {reason}")) }
 }

@@ -1,7 +1,6 @@
 //! Compilation of programs in sandbox processes, one process per program. The process writes the
 //! compiled code to a file, or reports an error.
 
-use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::process::{Child, ExitStatus, Stdio};
@@ -10,12 +9,13 @@ use std::time::Duration;
 
 use essaim_os::process::{Death, Resource, cpu_time, death, describe_end, limit, set_suspended};
 
+use super::ProcessConfig;
 use super::cache::{self, Cache, Entry};
-use super::{ProcessConfig, child};
-use crate::error::{ProgramError, bounded};
+use super::child::{self, cannot_compile};
+use crate::error::ProgramError;
 use crate::input::Input;
 use crate::message::ProgramId;
-use crate::program::{PROGRAM_BYTES, leb128};
+use crate::module::{PROGRAM_BYTES, leb128};
 use crate::sandbox::Author;
 
 /// Maximum length of an error message from a compiler process, in bytes.
@@ -254,11 +254,6 @@ fn code_bytes(program: &Input) -> Option<u64> {
         at += (read - content.len() + length) as u64;
     }
     None
-}
-
-/// Returns the error for a program that this machine cannot compile. The program may be valid.
-pub(super) fn cannot_compile(reason: impl Display) -> ProgramError {
-    ProgramError::Host { message: bounded(format!("cannot compile here: {reason}")) }
 }
 
 /// Returns the error for a compiler process that has ended without an answer. Limits that the

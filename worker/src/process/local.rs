@@ -14,7 +14,8 @@ use super::{child, compile};
 use crate::engine::{self, Engine};
 use crate::error::ProgramError;
 use crate::message::ProgramId;
-use crate::program::{Program, compile_error, declared, to_binary};
+use crate::module::{compile_error, declared, to_binary};
+use crate::program::Program;
 
 /// Loads a program that the engine `engine` of this process will run. Takes the program from the
 /// cache folder `root`, or compiles it and adds it to the folder. Calls `on_compile` before it

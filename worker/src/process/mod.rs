@@ -9,10 +9,12 @@
 mod cache;
 mod child;
 mod compile;
+mod conversation;
 mod frame;
 mod local;
 mod protection;
 mod queue;
+mod shared;
 mod shares;
 mod supervisor;
 mod worker;

@@ -7,7 +7,10 @@ use std::process::Stdio;
 use essaim_os::confine::{self, Purpose};
 use serde::{Deserialize, Serialize};
 
-use super::{Launch, child};
+use super::Launch;
+
+/// First command-line argument of a sandbox process that only checks its protection.
+pub(super) const CHECK: &str = "check";
 
 /// Protection by the operating system, in addition to WebAssembly, in a sandbox process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +29,7 @@ impl Protection {
     /// # Errors
     /// Returns an error if the process cannot be started, or cannot give up its rights.
     pub fn find(launch: &Launch) -> io::Result<Protection> {
-        let mut command = launch.command(&[child::CHECK.to_owned()]);
+        let mut command = launch.command(&[CHECK.to_owned()]);
         let done = command.stderr(Stdio::piped()).output()?;
         match postcard::from_bytes::<Result<Protection, String>>(&done.stderr) {
             Ok(Ok(protection)) if done.status.success() => Ok(protection),

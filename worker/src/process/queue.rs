@@ -16,8 +16,7 @@ use essaim_jobs::Role;
 use essaim_os::process::set_suspended;
 
 use super::compile::Cancel;
-use super::shares::Shares;
-use super::worker::SHORT_MICROS;
+use super::shares::{Shares, TURN};
 use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
 use crate::input::Input;
@@ -25,14 +24,14 @@ use crate::message::{Chunk, ProgramId};
 use crate::sandbox::{Author, JobSpec};
 use compiling::Compiling;
 
-/// Maximum time that a worker runs one program while others of the same author wait. Also the CPU
-/// time that a core at work counts in advance for its author.
-pub(super) const TURN: Duration = Duration::from_secs(1);
 /// CPU time that an author may use while another one finds no memory or no process for any chunk.
 /// After that, a running chunk is given back to the queue if it has run for as long itself, and
 /// next time for twice as long. For an author who is that far ahead of another one, no program is
 /// compiled, either.
 const SHUT_OUT: Duration = Duration::from_secs(10);
+/// Duration below which a chunk counts as short, in microseconds. A process receives the next
+/// chunks before it has finished a short one, and does not report the start of a short one.
+pub(super) const SHORT_MICROS: u64 = 10_000;
 /// Limits on a batch of chunks for one sandbox process. They are the target duration in
 /// microseconds, the maximum bytes of the inputs, and the maximum number of chunks.
 const BATCH_MICROS: u64 = 2_000;

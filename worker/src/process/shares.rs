@@ -12,9 +12,11 @@ use std::time::Duration;
 
 use essaim_jobs::AuthorId;
 
-use super::queue::TURN;
 use crate::sandbox::Author;
 
+/// Maximum time that a worker runs one program while others of the same author wait. Also the CPU
+/// time that a core at work counts in advance for its author.
+pub(super) const TURN: Duration = Duration::from_secs(1);
 /// CPU time per core that new authors get in addition to their shares. Half of an author's time is
 /// free until the author has used twice as much as this. So a job of one minute beside a long one
 /// takes 100 s instead of two minutes. All new authors together get the head start once.

@@ -1,22 +1,22 @@
 //! Thread that manages one sandbox process. It starts the process, sends it chunks, receives its
 //! reports, ends it when a chunk exceeds its time, and starts it again when it has died.
 
-use std::collections::HashMap;
-use std::io;
 use std::process::{Child, ExitStatus};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{io, thread};
 
-use essaim_os::channel::{FILES, ToChild};
+use essaim_os::channel::ToChild;
 use essaim_os::process::{Death, HAS_CPU_TIME, Resource, cpu_time, death, describe_end, limit};
 
 use super::child::{self, Broken, Message};
+use super::conversation::{Process, Sorted, now_under_way, send, sort};
 use super::frame::{self, Reader};
-use super::queue::{Batch, Item, Next, Queue, Service, TURN, WorkerState};
-use super::supervisor::{Shared, failed};
+use super::queue::{Batch, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
+use super::shared::{Shared, failed, stopped};
+use super::shares::TURN;
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
-use crate::sandbox::JobSpec;
 
 /// Timeout for the start of a sandbox process.
 const START_WITHIN: Duration = Duration::from_secs(30);
@@ -30,60 +30,22 @@ const STUCK: Duration = Duration::from_secs(60);
 /// of zero for none.
 const LOOK: Duration = Duration::from_secs(1);
 const SHORTEST: Duration = Duration::from_millis(1);
-/// CPU time after which a sandbox process reports that a chunk has started.
-const BEFORE_SAID: Duration = Duration::from_millis(20);
-/// Duration below which a chunk counts as short, in microseconds. A process receives the next
-/// chunks before it has finished a short one, and does not report the start of a short one.
-pub(super) const SHORT_MICROS: u64 = 10_000;
 /// Minimum CPU time that is charged to an author at once.
 const CHARGED: Duration = Duration::from_millis(10);
 /// Pause after a failed attempt to start a sandbox process.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Maximum number of jobs stored in a sandbox process. Above it, all of them are sent again.
-const KNOWN_JOBS: usize = 64;
-
-// The data files of a job travel in one message.
-const _: () = assert!(essaim_jobs::bounds::MOUNTS <= FILES);
-
-/// A running sandbox process.
-struct Process {
-    pid: u32,
-    service: Service,
-    node: Reader<ToChild>,
-    /// Jobs that the process has, by number. A later job may take the number of an earlier one.
-    jobs: HashMap<u64, Weak<JobSpec>>,
-    /// Job with data files, which is then the only one of `jobs`. The process has the files open,
-    /// and their names in memory.
-    data_job: Option<u64>,
-    /// True if the process keeps much memory that a chunk has used. It gets no more chunks.
-    is_worn: bool,
-    since: Instant,
-    /// Moving average of the chunk duration, in microseconds.
-    micros: u64,
-    used: Used,
-    /// CPU time of the sandbox process that was already charged to its author.
-    charged: Duration,
-    /// Ticket number, start and time limit of the running chunk. The start is the CPU time that the
-    /// process had used before.
-    started: Option<(u64, Duration, Duration)>,
-    /// Ticket number of the chunk whose start was most recently reported to the node.
-    under_way: Option<u64>,
-    /// Progress of an output that arrives in parts. The values are the chunk's ticket number, the
-    /// number of received bytes, and the total number of bytes.
-    parts: Option<(u64, u64, u64)>,
-}
-
-/// CPU time of a sandbox process, and the time when this value last changed.
-struct Used {
-    cpu: Duration,
-    at: Instant,
-    /// CPU time of the sandbox process at the first check after its latest report. `None` if there
-    /// was no such check.
-    heard: Option<Duration>,
+/// Starts the thread of a further worker, which has a core if `lent` is true.
+pub(super) fn add(shared: &Arc<Shared>, queue: &mut Queue, lent: bool) -> io::Result<()> {
+    let (shared, number) = (Arc::clone(shared), queue.workers.len());
+    let thread = thread::Builder::new().name(format!("essaim-worker-{number}"));
+    // The thread finds its state, because the queue is locked until then.
+    thread.spawn(move || serve(&shared, number))?;
+    queue.workers.push(WorkerState { lent, ..WorkerState::default() });
+    Ok(())
 }
 
 /// Manages one sandbox process. Returns when the supervisor is dropped.
-pub(super) fn serve(shared: &Arc<Shared>, worker: usize) {
+fn serve(shared: &Arc<Shared>, worker: usize) {
     let mut process: Option<Process> = None;
     loop {
         let (service, data_job, since, micros) =
@@ -109,7 +71,7 @@ pub(super) fn serve(shared: &Arc<Shared>, worker: usize) {
                 }
                 Err(Broken { message, .. }) => {
                     refuse(shared, worker, &message);
-                    std::thread::sleep(PAUSE);
+                    thread::sleep(PAUSE);
                     continue;
                 }
             }
@@ -162,22 +124,7 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
         }
     }
     shared.queue().workers[worker].attach(child);
-    let used = Used { cpu: cpu_time(pid), at: Instant::now(), heard: None };
-    Ok(Process {
-        pid,
-        service,
-        node,
-        jobs: HashMap::new(),
-        data_job: None,
-        is_worn: false,
-        since: Instant::now(),
-        micros: 0,
-        used,
-        charged,
-        started: None,
-        under_way: None,
-        parts: None,
-    })
+    Ok(Process::new(pid, service, node, charged))
 }
 
 /// Sends a batch of chunks to an idle sandbox process.
@@ -191,31 +138,6 @@ fn begin_batch(
     let started = now_under_way(&shared.queue().workers[worker], process);
     shared.report(started.into_iter().collect());
     Ok(())
-}
-
-/// Sends chunks to a sandbox process. The data of their job is sent first, unless the process has
-/// it.
-fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
-    let Batch { job, spec, role, chunks, .. } = batch;
-    let to = process.node.get_ref();
-    let say = |request: &Request| to.send(&frame::frame(request)?, []);
-    if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
-        let has_data = !spec.data.files().is_empty();
-        if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
-            process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;
-            process.data_job = has_data.then_some(job);
-        }
-        let request = frame::frame(&Request::Job {
-            job,
-            program: child::only_program(),
-            spec: (*spec).clone(),
-        })?;
-        to.send(&request, spec.data.files().iter().filter_map(|data| data.file.0.as_deref()))?;
-        process.jobs.insert(job, Arc::downgrade(&spec));
-    }
-    let files: Vec<_> =
-        chunks.iter().filter_map(|chunk| chunk.input.stretch()?.file.0.clone()).collect();
-    to.send(&frame::frame(&Request::Run { job, role, chunks })?, files.iter().map(|file| &**file))
 }
 
 /// Receives the reports of a sandbox process until the process has no unfinished chunk left.
@@ -241,17 +163,6 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
         }
         look = check(shared, worker, process);
     }
-}
-
-/// Actions resulting from the reports of a sandbox process.
-#[derive(Default)]
-struct Sorted {
-    /// Reports to pass on to the node.
-    told: Vec<Report>,
-    /// Chunks returned by the sandbox process without being run.
-    back: Vec<Item>,
-    /// Ticket numbers of the chunks to request back from the sandbox process.
-    recall: Vec<u64>,
 }
 
 /// Forwards the reports of a sandbox process to the node, and sends the process more chunks.
@@ -300,125 +211,6 @@ fn handle_reports(
     Ok(is_busy)
 }
 
-/// Updates the state of a sandbox process after one of its reports.
-fn sort(
-    state: &mut WorkerState,
-    process: &mut Process,
-    report: Report,
-    sorted: &mut Sorted,
-) -> io::Result<()> {
-    let ticket = match report {
-        Report::Started { ticket }
-        | Report::Progress { ticket, .. }
-        | Report::Part { ticket, .. }
-        | Report::Finished { ticket, .. }
-        | Report::Failed { ticket, .. } => ticket,
-        // A sandbox process has no reports about programs.
-        Report::Loaded { .. } | Report::Refused { .. } => return Ok(()),
-    };
-    let Some(at) = state.window.iter().position(|item| item.chunk.ticket == ticket) else {
-        return Ok(());
-    };
-    match report {
-        Report::Started { .. } => {
-            let limit = Duration::from_millis(state.window[at].spec.limits.millis);
-            let base = cpu_time(process.pid).saturating_sub(BEFORE_SAID);
-            process.started = Some((ticket, base, limit));
-            state.started = Some(ticket);
-            if state.abandoned.contains(&ticket) {
-                state.kill(ticket, Failure::Stopped);
-            }
-            // The chunks behind a long one are requested back, and run elsewhere.
-            let behind =
-                state.window.iter().map(|item| item.chunk.ticket).filter(|other| *other != ticket);
-            sorted.recall.extend(behind.filter(|other| !state.recalled.contains(other)));
-            state.recalled.extend(&sorted.recall);
-        }
-        Report::Progress { .. } => sorted.told.push(report),
-        Report::Part { at: begins, len, ref bytes, .. } => {
-            let most = state.window[at].spec.limits.output_bytes;
-            add_part(process, ticket, begins, len, bytes.len() as u64, most)?;
-            if !state.abandoned.contains(&ticket) {
-                sorted.told.push(report);
-            }
-        }
-        _ => {
-            let Some(item) = state.window.remove(at) else { return Ok(()) };
-            if state.started == Some(ticket) {
-                (state.started, process.started) = (None, None);
-            }
-            let recalled = state.recalled.remove(&ticket);
-            let abandoned = state.abandoned.remove(&ticket);
-            if abandoned {
-                sorted.told.push(failed(ticket, Failure::Stopped));
-            } else if recalled && matches!(report, Report::Failed { failure: Failure::Stopped, .. })
-            {
-                sorted.back.push(item);
-            } else {
-                sorted.told.push(validated(process, &item, report));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Checks that a part of a chunk's output directly follows the parts received earlier. The part has
-/// `added` bytes at offset `begins` of `len`; at most `most` bytes are allowed.
-fn add_part(
-    process: &mut Process,
-    ticket: u64,
-    begins: u64,
-    len: u64,
-    added: u64,
-    most: u64,
-) -> io::Result<()> {
-    let so_far = process.parts.filter(|_| begins > 0);
-    let (of, has, whole) = so_far.unwrap_or((ticket, 0, len));
-    let has = has + added;
-    let fits = (of, begins.saturating_add(added), len) == (ticket, has, whole)
-        && has < whole
-        && whole <= most;
-    if !fits || added == 0 {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a part that does not fit"));
-    }
-    process.parts = Some((ticket, has, whole));
-    Ok(())
-}
-
-/// Returns a report that the oldest chunk of a sandbox process has started. `None` if it was
-/// reported before.
-fn now_under_way(state: &WorkerState, process: &mut Process) -> Option<Report> {
-    let first = state.window.front().map(|item| item.chunk.ticket);
-    let before = std::mem::replace(&mut process.under_way, first);
-    first.filter(|ticket| before != Some(*ticket)).map(|ticket| Report::Started { ticket })
-}
-
-/// Checks that the final report of a chunk matches the received output. Returns the report, or a
-/// failure if the report contradicts the limits or the parts.
-fn validated(process: &mut Process, item: &Item, report: Report) -> Report {
-    let parts = process.parts.take().filter(|(of, ..)| *of == item.chunk.ticket);
-    let (has, whole) = parts.map_or((0, None), |(_, has, whole)| (has, Some(whole)));
-    match report {
-        Report::Finished { ticket, output, .. }
-            if has + output.len() as u64 > item.spec.limits.output_bytes
-                || whole.is_some_and(|whole| whole != has + output.len() as u64) =>
-        {
-            let message = format!("it gave {} bytes, not what it could", has + output.len() as u64);
-            failed(ticket, Failure::Internal { message })
-        }
-        Report::Finished { wall_micros, .. } => {
-            process.micros = if process.micros == 0 {
-                wall_micros
-            } else {
-                (7 * process.micros + wall_micros) / 8
-            };
-            process.micros = process.micros.max(1);
-            report
-        }
-        other => other,
-    }
-}
-
 /// Charges the CPU time of a sandbox process to its author. `cpu` is the time used since the start
 /// of the process.
 fn charge(queue: &mut Queue, worker: usize, process: &mut Process, cpu: Duration) {
@@ -458,7 +250,7 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
         if !stuck {
             // The chunks behind this one were returned meanwhile.
             if ran >= TURN / 2 {
-                shared.preempt(&mut queue, worker, ran);
+                preempt(shared, &mut queue, worker, ran);
             }
             return (limit - ran).min(LOOK);
         }
@@ -472,6 +264,21 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
         );
     }
     LOOK
+}
+
+/// Lets another author use the core of a sandbox process in the middle of a chunk, if it is the
+/// other author's turn. The chunk has used the CPU time `ran`.
+fn preempt(shared: &Arc<Shared>, queue: &mut Queue, worker: usize, ran: Duration) {
+    let has_spare = queue.workers.iter().any(WorkerState::is_spare);
+    let own = queue.workers[worker].author();
+    let has_rival = queue.ready.iter().any(|lane| Some(lane.kind.author) != own);
+    if has_rival && !has_spare && queue.workers.len() < 2 * shared.config.cpus + SPARE {
+        // If the system refuses a thread, authors take turns as if all workers were in use.
+        let _ = add(shared, queue, false);
+    }
+    if queue.preempt(worker, ran, Instant::now()) {
+        shared.cores.notify_all();
+    }
 }
 
 /// Decides what happens to the chunks of a failed sandbox process. The process has died or has
@@ -532,11 +339,6 @@ fn refuse(shared: &Shared, worker: usize, why: &str) {
     let failure = Failure::Internal { message: bounded(why) };
     let refused = window.iter().map(|item| failed(item.chunk.ticket, failure.clone()));
     shared.report(refused.chain(stopped(&abandoned)).collect());
-}
-
-/// Creates failure reports for chunks whose output is no longer needed.
-pub(super) fn stopped(items: &[Item]) -> Vec<Report> {
-    items.iter().map(|item| failed(item.chunk.ticket, Failure::Stopped)).collect()
 }
 
 /// Ends a sandbox process, and returns its exit status if the process existed. The rest of its CPU

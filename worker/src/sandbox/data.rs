@@ -7,14 +7,13 @@ use std::sync::{Arc, OnceLock};
 
 use essaim_jobs::archive::{Entry, Index, malformed};
 use essaim_jobs::bounds;
-use essaim_os::file::AtOffset;
 use serde::{Deserialize, Serialize};
 
 use super::clock::WALL_START;
 use super::content::Content;
 use super::errno;
 use super::tree::{Device, Folder, NODE_BYTES, NodeData, Tree};
-use crate::input::{Input, Stretch};
+use crate::input::{Handle, Input, Stretch};
 
 /// Devices that each program finds.
 const DEVICES: [(&str, Device); 6] = [
@@ -46,30 +45,6 @@ impl DataFile {
     /// Returns an error if the length of the file is unknown.
     pub fn of(name: String, file: Arc<File>) -> io::Result<DataFile> {
         Ok(DataFile { name, len: file.metadata()?.len(), file: Handle(Some(file)) })
-    }
-}
-
-/// Handle of an open file. Empty after serialization, as the file crosses to another process
-/// separately.
-#[derive(Debug, Clone, Default)]
-pub struct Handle(pub(crate) Option<Arc<File>>);
-
-impl PartialEq for Handle {
-    fn eq(&self, other: &Handle) -> bool {
-        match (&self.0, &other.0) {
-            (Some(one), Some(other)) => Arc::ptr_eq(one, other),
-            (None, None) => true,
-            _ => false,
-        }
-    }
-}
-
-impl Eq for Handle {}
-
-impl Handle {
-    /// Reads bytes from the file, starting at offset `at`. Returns 0 at the end.
-    pub(crate) fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
-        self.0.as_ref().ok_or(io::ErrorKind::NotFound)?.read_at(into, at)
     }
 }
 

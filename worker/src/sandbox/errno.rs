@@ -22,3 +22,17 @@ pub(super) const NOTSUP: i32 = 58;
 pub(super) const PERM: i32 = 63;
 pub(super) const SPIPE: i32 = 70;
 pub(super) const NOTCAPABLE: i32 = 76;
+
+/// Result of a WASI function: success, an error number, or an error that ends the program.
+pub(super) type Answer = wasmtime::Result<Result<(), i32>>;
+
+/// Works like `?`, but returns the error number to the sandboxed program.
+macro_rules! attempt {
+    ($result:expr) => {
+        match $result {
+            Ok(value) => value,
+            Err(errno) => return Ok(Err(errno)),
+        }
+    };
+}
+pub(super) use attempt;

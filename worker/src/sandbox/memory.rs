@@ -1,10 +1,6 @@
 //! Gives host functions access to the memory of a WebAssembly program. No pointer reaches anything
 //! outside.
 
-use wasmtime::{Caller, Extern};
-
-use super::Guest;
-
 /// Maximum amount of a program's memory requested as large pages, in bytes. Each guest reserves
 /// this much, unless the process has little address space.
 const ADVISED_BYTES: usize = 1 << 30;
@@ -16,17 +12,6 @@ pub(super) struct Memory<'a>(pub(super) &'a mut [u8]);
 /// lookups. The result of a program does not depend on the answer.
 pub(crate) fn in_large_pages(memory: &wasmtime::Memory, store: impl wasmtime::AsContext) {
     essaim_os::memory::prefer_large_pages(memory.data_ptr(store), ADVISED_BYTES);
-}
-
-/// Returns the memory and the state of the program that called a host function.
-pub(super) fn of<'a>(
-    caller: &'a mut Caller<'_, Guest>,
-) -> wasmtime::Result<(Memory<'a>, &'a mut Guest)> {
-    let Some(Extern::Memory(memory)) = caller.get_export("memory") else {
-        return Err(wasmtime::Error::msg("the program exports no memory named `memory`"));
-    };
-    let (memory, guest) = memory.data_and_store_mut(caller);
-    Ok((Memory(memory), guest))
 }
 
 impl Memory<'_> {

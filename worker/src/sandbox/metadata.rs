@@ -1,11 +1,12 @@
 //! Functions of WASI preview 1 that describe file descriptors, files and folders, or change their
 //! flags and times. `wasi_snapshot_preview1.witx` defines the layouts.
 
-use super::descriptors::{Answer, attempt, seekable};
+use super::descriptors::seekable;
+use super::errno::{self, Answer, attempt};
 use super::files::ROOT_DESCRIPTOR;
+use super::guest::Guest;
 use super::memory::Memory;
 use super::tree::{Device, Inode, Kind, ROOT, Status, Times, Tree};
-use super::{Guest, errno};
 
 const UNKNOWN: u8 = 0;
 pub(super) const DIRECTORY: u8 = 3;

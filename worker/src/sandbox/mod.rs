@@ -15,31 +15,23 @@ mod data;
 mod descriptors;
 mod errno;
 mod files;
+pub(crate) mod guest;
+pub(crate) mod linker;
 mod memory;
 mod metadata;
-mod out_files;
+pub(crate) mod out_files;
 mod paths;
 mod poll;
 mod stdio;
 mod surroundings;
 mod tree;
 
-use std::iter;
-
 use essaim_jobs::{AuthorId, ExitStatuses, Limits, Role};
-use rand_chacha::ChaCha12Rng;
-use rand_chacha::rand_core::SeedableRng;
 use serde::{Deserialize, Serialize};
-use wasmtime::Linker;
 
-use crate::limits::{Breach, MemoryLimit, Watch};
-use clock::Clock;
-pub use data::{Data, DataFile, Handle};
-use files::Files;
+pub use data::{Data, DataFile};
 pub(crate) use memory::in_large_pages;
-pub(crate) use out_files::Output;
 pub(crate) use stdio::{Sink, Source, Stdio};
-use surroundings::Strings;
 
 /// Name of the WebAssembly module with the functions available to programs.
 pub(crate) const WASI: &str = "wasi_snapshot_preview1";
@@ -119,83 +111,4 @@ impl ChunkSpec {
         };
         role << 32 | u64::from(self.chunk)
     }
-}
-
-/// State of one running WebAssembly program.
-pub(crate) struct Guest {
-    arguments: Strings,
-    environment: Strings,
-    clock: Clock,
-    random: ChaCha12Rng,
-    pub(crate) stdio: Stdio,
-    pub(crate) files: Files,
-    pub(crate) memory: MemoryLimit,
-    pub(crate) watch: Watch,
-}
-
-impl Guest {
-    /// Creates the state of a WebAssembly program that is about to run. `host_memory_bytes` is the
-    /// maximum memory of one instance on this machine.
-    pub(crate) fn new(
-        job: &JobSpec,
-        chunk: ChunkSpec,
-        stdio: Stdio,
-        host_memory_bytes: u64,
-        watch: Watch,
-    ) -> Guest {
-        let mut random = ChaCha12Rng::from_seed(job.seed);
-        random.set_stream(chunk.stream());
-        let (mut arguments, mut environment) = (Strings::default(), Strings::default());
-        iter::once(&job.name).chain(&job.argv).for_each(|argument| arguments.push(&[argument]));
-        for (name, value) in &job.env {
-            if name != "ESSAIM_CHUNK" && name != "ESSAIM_ROLE" {
-                environment.push(&[name, "=", value]);
-            }
-        }
-        environment.push(&["ESSAIM_CHUNK=", &chunk.chunk.to_string()]);
-        environment.push(&["ESSAIM_ROLE=", chunk.role.as_str()]);
-        // The names of the data files take memory, too.
-        let data_bytes = job.data.used_bytes();
-        let job_bytes = job.limits.memory_bytes.saturating_sub(data_bytes);
-        let host_bytes = host_memory_bytes.saturating_sub(data_bytes);
-        Guest {
-            arguments,
-            environment,
-            clock: Clock::default(),
-            random,
-            stdio,
-            files: Files::new(&job.data),
-            memory: MemoryLimit::new(job_bytes, host_bytes),
-            watch,
-        }
-    }
-
-    /// Runs an operation that may change files, and counts their memory.
-    fn change<T>(
-        &mut self,
-        change: impl FnOnce(&mut Files) -> Result<T, i32>,
-    ) -> wasmtime::Result<Result<T, i32>> {
-        let tree = self.files.tree();
-        (tree.now, tree.max_bytes) = (self.clock.wall(), self.memory.left_for_files());
-        let result = change(&mut self.files);
-        let refused = matches!(result, Err(errno::NOSPC)) || self.files.tree().has_cut_write;
-        self.count_files(refused)?;
-        Ok(result)
-    }
-
-    /// Counts the memory of the files. `refused` is true if a file found no memory.
-    fn count_files(&mut self, refused: bool) -> wasmtime::Result<()> {
-        self.memory.count_files(self.files.used_bytes(), refused)
-    }
-}
-
-/// Returns a linker with every function that a program may import.
-pub(crate) fn linker(engine: &wasmtime::Engine) -> wasmtime::Result<Linker<Guest>> {
-    let mut linker = Linker::new(engine);
-    linker.func_wrap(WASI, "proc_exit", |status: i32| -> wasmtime::Result<()> {
-        Err(wasmtime::Error::new(Breach::Exit(status)))
-    })?;
-    linker.func_wrap(WASI, "poll_oneoff", poll::poll_oneoff)?;
-    descriptors::add_to(&mut linker)?;
-    Ok(linker)
 }

@@ -9,8 +9,9 @@ use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{STDERR, TAIL_BYTES, archive_path, is_ambiguous, to_tail};
 use essaim_jobs::{Role, bounds};
 
+use super::JobSpec;
+use super::guest::Guest;
 use super::tree::{Inode, Kind, ROOT, Tree};
-use super::{Guest, JobSpec};
 use crate::error::{Failure, bounded};
 
 /// Maximum number of written files that the message about a missing one names.

@@ -1,11 +1,11 @@
 //! Functions of WASI preview 1 that take a path. Paths lead through the program's own tree of files
 //! ([`super::tree`]), and never out of the open folder at which they begin.
 
-use super::descriptors::{Answer, attempt};
+use super::errno::{self, Answer, attempt};
+use super::guest::Guest;
 use super::memory::Memory;
 use super::metadata::{RIGHT_READ, RIGHT_WRITE, filestat, set_times};
 use super::tree::{Inode, Mode, Times};
-use super::{Guest, errno};
 
 /// Maximum length of a path, in bytes.
 const PATH_BYTES: u32 = 4_096;

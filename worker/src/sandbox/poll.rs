@@ -5,8 +5,9 @@
 use wasmtime::Caller;
 
 use super::clock::{MONOTONIC, REALTIME};
-use super::memory::{self, Memory};
-use super::{Guest, errno};
+use super::errno;
+use super::guest::{self, Guest};
+use super::memory::Memory;
 
 const SUBSCRIPTION_BYTES: u32 = 48;
 const EVENT_BYTES: u32 = 32;
@@ -33,7 +34,7 @@ pub(super) fn poll_oneoff(
     count: u32,
     written: u32,
 ) -> wasmtime::Result<i32> {
-    let (mut memory, guest) = memory::of(&mut caller)?;
+    let (mut memory, guest) = guest::of_caller(&mut caller)?;
     if count == 0 || count > SUBSCRIPTIONS {
         return Ok(errno::INVAL);
     }

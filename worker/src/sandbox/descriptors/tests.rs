@@ -17,7 +17,8 @@ use rustix::io::Errno;
 use tempfile::TempDir;
 
 use super::super::files::ROOT_DESCRIPTOR;
-use super::super::metadata::{DIRECTORY, RIGHT_READ, RIGHT_WRITE, SYMBOLIC_LINK};
+use super::super::metadata::*;
+use super::super::paths::*;
 use super::super::{ChunkSpec, Data, DataFile, JobSpec, Sink, Source, Stdio};
 use super::*;
 use crate::limits::{StopFlag, Watch};

@@ -1,0 +1,246 @@
+//! The node's side of the conversation with one sandbox process: what the process has got, and what
+//! its reports mean. The process may be taken over by its program, so its reports are checked.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use essaim_os::channel::{FILES, ToChild};
+use essaim_os::process::cpu_time;
+
+use super::child;
+use super::frame::{self, Reader};
+use super::queue::{Batch, Item, Service, WorkerState};
+use super::shared::failed;
+use crate::error::Failure;
+use crate::message::{Report, Request};
+use crate::sandbox::JobSpec;
+
+/// CPU time after which a sandbox process reports that a chunk has started.
+const BEFORE_SAID: Duration = Duration::from_millis(20);
+/// Maximum number of jobs stored in a sandbox process. Above it, all of them are sent again.
+const KNOWN_JOBS: usize = 64;
+
+// The data files of a job travel in one message.
+const _: () = assert!(essaim_jobs::bounds::MOUNTS <= FILES);
+
+/// A running sandbox process.
+pub(super) struct Process {
+    pub(super) pid: u32,
+    pub(super) service: Service,
+    pub(super) node: Reader<ToChild>,
+    /// Jobs that the process has, by number. A later job may take the number of an earlier one.
+    jobs: HashMap<u64, Weak<JobSpec>>,
+    /// Job with data files, which is then the only one of `jobs`. The process has the files open,
+    /// and their names in memory.
+    pub(super) data_job: Option<u64>,
+    /// True if the process keeps much memory that a chunk has used. It gets no more chunks.
+    pub(super) is_worn: bool,
+    pub(super) since: Instant,
+    /// Moving average of the chunk duration, in microseconds.
+    pub(super) micros: u64,
+    pub(super) used: Used,
+    /// CPU time of the sandbox process that was already charged to its author.
+    pub(super) charged: Duration,
+    /// Ticket number, start and time limit of the running chunk. The start is the CPU time that the
+    /// process had used before.
+    pub(super) started: Option<(u64, Duration, Duration)>,
+    /// Ticket number of the chunk whose start was most recently reported to the node.
+    under_way: Option<u64>,
+    /// Progress of an output that arrives in parts. The values are the chunk's ticket number, the
+    /// number of received bytes, and the total number of bytes.
+    parts: Option<(u64, u64, u64)>,
+}
+
+/// CPU time of a sandbox process, and the time when this value last changed.
+pub(super) struct Used {
+    pub(super) cpu: Duration,
+    pub(super) at: Instant,
+    /// CPU time of the sandbox process at the first check after its latest report. `None` if there
+    /// was no such check.
+    pub(super) heard: Option<Duration>,
+}
+
+impl Process {
+    /// Describes a process that has just become ready. `charged` is the CPU time that is not to be
+    /// charged to its author.
+    pub(super) fn new(
+        pid: u32,
+        service: Service,
+        node: Reader<ToChild>,
+        charged: Duration,
+    ) -> Process {
+        let used = Used { cpu: cpu_time(pid), at: Instant::now(), heard: None };
+        Process {
+            pid,
+            service,
+            node,
+            jobs: HashMap::new(),
+            data_job: None,
+            is_worn: false,
+            since: Instant::now(),
+            micros: 0,
+            used,
+            charged,
+            started: None,
+            under_way: None,
+            parts: None,
+        }
+    }
+}
+
+/// Sends chunks to a sandbox process. The data of their job is sent first, unless the process has
+/// it.
+pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
+    let Batch { job, spec, role, chunks, .. } = batch;
+    let to = process.node.get_ref();
+    let say = |request: &Request| to.send(&frame::frame(request)?, []);
+    if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
+        let has_data = !spec.data.files().is_empty();
+        if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
+            process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;
+            process.data_job = has_data.then_some(job);
+        }
+        let request = frame::frame(&Request::Job {
+            job,
+            program: child::only_program(),
+            spec: (*spec).clone(),
+        })?;
+        to.send(&request, spec.data.files().iter().filter_map(|data| data.file.0.as_deref()))?;
+        process.jobs.insert(job, Arc::downgrade(&spec));
+    }
+    let files: Vec<_> =
+        chunks.iter().filter_map(|chunk| chunk.input.stretch()?.file.0.clone()).collect();
+    to.send(&frame::frame(&Request::Run { job, role, chunks })?, files.iter().map(|file| &**file))
+}
+
+/// Actions resulting from the reports of a sandbox process.
+#[derive(Default)]
+pub(super) struct Sorted {
+    /// Reports to pass on to the node.
+    pub(super) told: Vec<Report>,
+    /// Chunks returned by the sandbox process without being run.
+    pub(super) back: Vec<Item>,
+    /// Ticket numbers of the chunks to request back from the sandbox process.
+    pub(super) recall: Vec<u64>,
+}
+
+/// Updates the state of a sandbox process after one of its reports.
+pub(super) fn sort(
+    state: &mut WorkerState,
+    process: &mut Process,
+    report: Report,
+    sorted: &mut Sorted,
+) -> io::Result<()> {
+    let ticket = match report {
+        Report::Started { ticket }
+        | Report::Progress { ticket, .. }
+        | Report::Part { ticket, .. }
+        | Report::Finished { ticket, .. }
+        | Report::Failed { ticket, .. } => ticket,
+        // A sandbox process has no reports about programs.
+        Report::Loaded { .. } | Report::Refused { .. } => return Ok(()),
+    };
+    let Some(at) = state.window.iter().position(|item| item.chunk.ticket == ticket) else {
+        return Ok(());
+    };
+    match report {
+        Report::Started { .. } => {
+            let limit = Duration::from_millis(state.window[at].spec.limits.millis);
+            let base = cpu_time(process.pid).saturating_sub(BEFORE_SAID);
+            process.started = Some((ticket, base, limit));
+            state.started = Some(ticket);
+            if state.abandoned.contains(&ticket) {
+                state.kill(ticket, Failure::Stopped);
+            }
+            // The chunks behind a long one are requested back, and run elsewhere.
+            let behind =
+                state.window.iter().map(|item| item.chunk.ticket).filter(|other| *other != ticket);
+            sorted.recall.extend(behind.filter(|other| !state.recalled.contains(other)));
+            state.recalled.extend(&sorted.recall);
+        }
+        Report::Progress { .. } => sorted.told.push(report),
+        Report::Part { at: begins, len, ref bytes, .. } => {
+            let most = state.window[at].spec.limits.output_bytes;
+            add_part(process, ticket, begins, len, bytes.len() as u64, most)?;
+            if !state.abandoned.contains(&ticket) {
+                sorted.told.push(report);
+            }
+        }
+        _ => {
+            let Some(item) = state.window.remove(at) else { return Ok(()) };
+            if state.started == Some(ticket) {
+                (state.started, process.started) = (None, None);
+            }
+            let recalled = state.recalled.remove(&ticket);
+            let abandoned = state.abandoned.remove(&ticket);
+            if abandoned {
+                sorted.told.push(failed(ticket, Failure::Stopped));
+            } else if recalled && matches!(report, Report::Failed { failure: Failure::Stopped, .. })
+            {
+                sorted.back.push(item);
+            } else {
+                sorted.told.push(validated(process, &item, report));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a part of a chunk's output directly follows the parts received earlier. The part has
+/// `added` bytes at offset `begins` of `len`; at most `most` bytes are allowed.
+fn add_part(
+    process: &mut Process,
+    ticket: u64,
+    begins: u64,
+    len: u64,
+    added: u64,
+    most: u64,
+) -> io::Result<()> {
+    let so_far = process.parts.filter(|_| begins > 0);
+    let (of, has, whole) = so_far.unwrap_or((ticket, 0, len));
+    let has = has + added;
+    let fits = (of, begins.saturating_add(added), len) == (ticket, has, whole)
+        && has < whole
+        && whole <= most;
+    if !fits || added == 0 {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "a part that does not fit"));
+    }
+    process.parts = Some((ticket, has, whole));
+    Ok(())
+}
+
+/// Returns a report that the oldest chunk of a sandbox process has started. `None` if it was
+/// reported before.
+pub(super) fn now_under_way(state: &WorkerState, process: &mut Process) -> Option<Report> {
+    let first = state.window.front().map(|item| item.chunk.ticket);
+    let before = std::mem::replace(&mut process.under_way, first);
+    first.filter(|ticket| before != Some(*ticket)).map(|ticket| Report::Started { ticket })
+}
+
+/// Checks that the final report of a chunk matches the received output. Returns the report, or a
+/// failure if the report contradicts the limits or the parts.
+fn validated(process: &mut Process, item: &Item, report: Report) -> Report {
+    let parts = process.parts.take().filter(|(of, ..)| *of == item.chunk.ticket);
+    let (has, whole) = parts.map_or((0, None), |(_, has, whole)| (has, Some(whole)));
+    match report {
+        Report::Finished { ticket, output, .. }
+            if has + output.len() as u64 > item.spec.limits.output_bytes
+                || whole.is_some_and(|whole| whole != has + output.len() as u64) =>
+        {
+            let message = format!("it gave {} bytes, not what it could", has + output.len() as u64);
+            failed(ticket, Failure::Internal { message })
+        }
+        Report::Finished { wall_micros, .. } => {
+            process.micros = if process.micros == 0 {
+                wall_micros
+            } else {
+                (7 * process.micros + wall_micros) / 8
+            };
+            process.micros = process.micros.max(1);
+            report
+        }
+        other => other,
+    }
+}
