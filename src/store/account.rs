@@ -14,10 +14,9 @@ use std::time::Duration;
 use essaim_jobs::{AuthorId, decode, encode};
 
 use super::Home;
+use super::layout::ACCOUNT;
 use crate::private_files;
 
-/// Name of the file with the account in a home folder.
-pub(super) const FILE: &str = "account";
 /// Maximum number of people in an account. Those who have given least are forgotten first.
 const PEOPLE: usize = 4_096;
 /// Maximum length of an account's file, in bytes. An entry has a key of 32 bytes, and a number.
@@ -38,12 +37,15 @@ pub struct Account {
     is_shared: bool,
 }
 
-impl Account {
-    /// Returns the account of a home folder.
-    pub(super) fn of(home: &Home) -> Account {
-        Account { file: home.dir().join(FILE), is_shared: home.is_default() }
+impl Home {
+    /// Returns the account of the work that other people's machines have done for this user.
+    #[must_use]
+    pub fn account(&self) -> Account {
+        Account { file: self.dir().join(ACCOUNT), is_shared: self.is_default() }
     }
+}
 
+impl Account {
     /// Adds CPU time that people's machines have given. Blocks.
     ///
     /// # Errors
@@ -62,7 +64,7 @@ impl Account {
     #[must_use]
     pub fn total(&self) -> Given {
         let others = if self.is_shared { Home::defaults().unwrap_or_default() } else { Vec::new() };
-        let others = others.into_iter().map(|home| home.join(FILE));
+        let others = others.into_iter().map(|home| home.join(ACCOUNT));
         let files = others.filter(|file| *file != self.file).chain([self.file.clone()]);
         let mut total = Given::new();
         for file in files {
@@ -111,7 +113,7 @@ mod tests {
     }
 
     fn account(dir: &tempfile::TempDir) -> Account {
-        Account { file: dir.path().join(FILE), is_shared: false }
+        Account { file: dir.path().join(ACCOUNT), is_shared: false }
     }
 
     #[test]

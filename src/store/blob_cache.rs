@@ -15,8 +15,8 @@ use std::time::SystemTime;
 use essaim_jobs::{AuthorId, BlobRef};
 use essaim_os::file::bytes_on_disk;
 
-use super::PartialBlob;
 use super::disk_budget::DiskBudget;
+use super::partial_blob::{self, PartialBlob};
 use crate::blob::Pieces;
 use crate::private_files;
 
@@ -40,18 +40,14 @@ pub struct CachedBlob {
 /// Disk space of a cached blob in use, which is free again when this value is dropped. The space
 /// grows with each piece that arrives.
 #[derive(Debug)]
-pub(super) struct Space {
+struct Space {
     cache: Arc<BlobCache>,
     payer: Option<AuthorId>,
 }
 
-impl Space {
-    /// Reserves space for `bytes` more bytes of the blob, and evicts other blobs if necessary.
-    ///
-    /// # Errors
-    /// Returns the errors of [`BlobCache::reserve`].
-    pub(super) fn grow(self: &Arc<Space>, bytes: u64) -> io::Result<()> {
-        self.cache.reserve(self.payer, bytes, self)
+impl partial_blob::Space for Space {
+    fn grow(self: Arc<Space>, bytes: u64) -> io::Result<()> {
+        self.cache.reserve(self.payer, bytes, &self)
     }
 }
 
@@ -189,7 +185,7 @@ impl BlobCache {
         let space = Arc::new(Space { cache: Arc::clone(self), payer });
         let stored = bytes_on_disk(&fs::metadata(&blob.paths()[0])?);
         self.budget.reserve(payer, stored, &space)?;
-        blob.occupy(&space);
+        blob.occupy(Arc::<Space>::downgrade(&space));
         self.evict(&mut state, payer, Some(name))?;
         let cached = Arc::new(CachedBlob { blob, _space: space });
         state.in_use.insert(name, Arc::downgrade(&cached));

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId};
 use essaim_os::file::AtOffset;
 
+use super::disk_budget::{SEGMENT_BYTES, segment_bytes};
 use super::{BlobCache, CompleteBlob, Inputs, KeptJob};
 use crate::blob::{Blob, PIECE, Pieces};
 
@@ -25,18 +26,6 @@ const IN_MEMORY_BYTES: usize = 4 << 10;
 /// Maximum total size of the blobs kept in memory, in bytes. Many blobs accumulate, since an author
 /// may be away for days.
 const ALL_IN_MEMORY_BYTES: usize = 32 << 20;
-/// Size at which a temporary file for blobs is considered full, in bytes. The next blob then goes
-/// to a new file.
-const SEGMENT_BYTES: u64 = 64 << 20;
-/// Minimum number of temporary files over which other people's blobs are spread if they fill the
-/// disk budget. The space of a file is free only when all its blobs are forgotten.
-const SEGMENTS: u64 = 64;
-
-/// Returns the size at which a file with other people's blobs is full, if the disk budget has
-/// `disk_bytes` bytes.
-pub(super) fn segment_bytes(disk_bytes: u64) -> u64 {
-    (disk_bytes / SEGMENTS).min(SEGMENT_BYTES)
-}
 
 /// The blob store of one node, shared by reference among threads.
 #[derive(Debug)]

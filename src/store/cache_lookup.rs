@@ -11,14 +11,15 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 
-use essaim_jobs::{BlobRef, IntervalSet, JobId, NodeId, Page, bounds, decode};
+use essaim_jobs::{BlobRef, IntervalSet, JobId, Manifest, NodeId, Page, bounds, decode};
 use essaim_os::file::AtOffset;
 
-use super::database::Batch;
 use super::inputs::PAGES;
-use super::outputs::{Disk, FILE as OUTPUTS, PIECE};
-use super::result_cache::{BatchDigest, CachedOutput, cache_dir, cached_outputs, files, limits};
-use super::{SavedJob, Store, StoreError, runs};
+use super::layout::OUTPUTS;
+use super::outputs::{Disk, PIECE};
+use super::result_cache::{CachedOutput, cache_dir, cached_outputs, files, limits};
+use super::rows::{Batch, BatchDigest};
+use super::{Store, StoreError, runs};
 use crate::private_files;
 
 /// Maximum number of cached jobs compared with a new job. The latest are compared first.
@@ -243,8 +244,13 @@ impl<'a> CacheLookup<'a> {
 ///
 /// # Errors
 /// Returns an error if the database cannot be used. Any other fault counts as a cache miss.
-pub(super) fn look_up(home: &Path, saved: &SavedJob, store: &Store) -> Result<u32, StoreError> {
-    let (manifest, id) = (&saved.row().manifest.body, saved.id());
+pub(super) fn look_up(
+    home: &Path,
+    store: &Store,
+    id: JobId,
+    dir: &Path,
+    manifest: &Manifest,
+) -> Result<u32, StoreError> {
     let Some(key) = store.cache_key(id)? else { return Ok(0) };
     let past = cache_dir(home);
     let mut alike = store.cached_jobs()?;
@@ -262,9 +268,9 @@ pub(super) fn look_up(home: &Path, saved: &SavedJob, store: &Store) -> Result<u3
     if alike.is_empty() {
         return Ok(0);
     }
-    let path = saved.dir().join(OUTPUTS);
+    let path = dir.join(OUTPUTS);
     let file = Arc::new(private_files::options().create(true).truncate(true).open(path)?);
-    let table = Table::open(&saved.dir().join(PAGES), &manifest.pages)?;
+    let table = Table::open(&dir.join(PAGES), &manifest.pages)?;
     let mut taking = CacheLookup::new(store, id, &file, manifest.chunks)?;
     let mut of_use = Vec::new();
     for (job, about, limited, is_raised) in &alike {
@@ -284,7 +290,7 @@ pub(super) fn look_up(home: &Path, saved: &SavedJob, store: &Store) -> Result<u3
         if *is_raised {
             limited.iter().for_each(|chunk| wanted[chunk as usize] = false);
         } else {
-            runs::add_limited(saved.dir(), &limited)?;
+            runs::add_limited(dir, &limited)?;
         }
         match opened {
             Ok(outputs) => taking.take_all(*job, &outputs, &wanted)?,

@@ -18,15 +18,13 @@ use redb::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::StoreError;
+use super::backup::Backup;
 use super::database_file::{self, DatabaseFile};
-use super::repair::Backup;
-use super::result_cache::{BatchDigest, CacheKey, CachedJob};
-use super::saved_job::JobRow;
-use super::{StoreError, migration};
+use super::layout::VERSION;
+use super::rows::{self, Batch, BatchDigest, CacheKey, CachedJob, JobRow};
 use crate::private_files;
 
-/// Version of the data format of a home folder.
-pub const VERSION: u64 = 1;
 /// Maximum length of one database row, in bytes. The longest rows contain a manifest and the paths
 /// of its files.
 const ROW_BYTES: usize = 256 << 20;
@@ -59,28 +57,6 @@ const PEERS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("peers");
 const OWN: TableDefinition<[u8; 32], ()> = TableDefinition::new("own peers");
 /// Maximum number of nodes with a stored reputation. The least recently seen are forgotten first.
 pub const PEERS_KEPT: usize = 4_096;
-
-/// Batch of outputs written together to a job's output file. They are adjacent in the file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Batch {
-    /// Offset of the batch in the job's output file, in bytes.
-    pub offset: u64,
-    /// List of outputs: chunk number, length in bytes, and index of the worker in `workers`.
-    pub outputs: Vec<(u32, u32, u32)>,
-    /// Workers that ran the chunks of the batch.
-    pub workers: Vec<NodeId>,
-    /// Positions of the permanently failed chunks in `outputs`. They are ascending, and are stored
-    /// in a table of their own.
-    #[serde(skip)]
-    pub failed: Vec<u32>,
-}
-
-impl Batch {
-    /// Returns the offset after the batch in the job's output file, in bytes.
-    pub fn end(&self) -> u64 {
-        self.offset + self.outputs.iter().map(|(_, len, _)| u64::from(*len)).sum::<u64>()
-    }
-}
 
 /// Reputation of a node: how often its results agreed with those of other nodes. Only chunks that
 /// other nodes ran too are counted.
@@ -525,7 +501,7 @@ pub(super) fn version_of(read: &ReadTransaction) -> Result<Option<u64>, StoreErr
 
 /// Decodes the database row of a job. Returns `None` if a later version of essaim has saved it.
 fn job_row(job: JobId, bytes: &[u8]) -> Option<JobRow> {
-    let row = migration::job_row(job, bytes);
+    let row = rows::job_row(job, bytes);
     if row.is_none() {
         tracing::warn!(job = %job.short(), "a later version of essaim saved this job");
     }

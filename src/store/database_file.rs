@@ -5,10 +5,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use essaim_os::file::free_bytes;
 use redb::backends::FileBackend;
 use redb::{Builder, Database, DatabaseError, StorageError};
 
-use super::{StoreError, free_bytes};
+use super::StoreError;
 use crate::private_files;
 
 /// Maximum memory for the database's cache, in bytes.

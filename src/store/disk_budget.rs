@@ -7,6 +7,7 @@
 
 use std::any::Any;
 use std::io::{self, ErrorKind};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use essaim_jobs::AuthorId;
@@ -180,6 +181,28 @@ fn fits(bytes: u64, left: u64) -> io::Result<()> {
         return Err(io::Error::new(ErrorKind::StorageFull, NoRoom { bytes, left }));
     }
     Ok(())
+}
+
+/// Size at which a temporary file for blobs is considered full, in bytes. The next blob then goes
+/// to a new file.
+pub(super) const SEGMENT_BYTES: u64 = 64 << 20;
+/// Minimum number of temporary files over which other people's blobs are spread if they fill the
+/// disk budget. The space of a file is free only when all its blobs are forgotten.
+const SEGMENTS: u64 = 64;
+
+/// Returns the size at which a file with other people's blobs is full, if the disk budget has
+/// `disk_bytes` bytes.
+pub(super) fn segment_bytes(disk_bytes: u64) -> u64 {
+    (disk_bytes / SEGMENTS).min(SEGMENT_BYTES)
+}
+
+/// Returns the free space on the disk that contains a folder, in bytes. Counts only the space that
+/// this user may use.
+///
+/// # Errors
+/// Returns the system's error if the folder does not exist.
+pub fn free_bytes(dir: &Path) -> io::Result<u64> {
+    essaim_os::file::free_bytes(dir)
 }
 
 #[cfg(test)]

@@ -17,19 +17,14 @@ use tempfile::TempDir;
 use super::Home;
 use super::home::JOBS;
 use super::http_files::HttpFiles;
-use super::inputs::{BlobLocation, Files};
-use super::saved_job::{self, JobRow, SavedJob};
+use super::inputs::{BlobLocation, FileNumber, Files};
+use super::layout::AUTHOR_KEY;
+use super::rows::JobRow;
+use super::saved_job::{self, SavedJob};
 use super::{CacheKey, StoreError, inputs};
 use crate::private_files;
 
 pub(crate) use self::parcel::DraftParcel;
-
-/// Maximum length of the command line that is stored with a job, in bytes.
-const COMMAND_BYTES: usize = 1_000;
-
-/// Index of a file in the list of a job's files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileNumber(pub(super) u32);
 
 /// WebAssembly code of a job's program.
 #[derive(Clone, Debug)]
@@ -61,20 +56,9 @@ impl Code {
     fn write(&self, path: &Path) -> io::Result<()> {
         match self {
             Code::Bytes(bytes) => private_files::write(path, bytes),
-            Code::File(from, _) => link(from, path),
+            Code::File(from, _) => private_files::link(from, path),
         }
     }
-}
-
-/// Returns a command line in the form in which a job stores it.
-pub(super) fn shortened(command: &str) -> String {
-    let short = bounds::cut(command.to_owned(), COMMAND_BYTES);
-    if command.len() > COMMAND_BYTES { short + "…" } else { short }
-}
-
-/// Gives a file a second name. Copies the file if the disk cannot do so.
-pub(super) fn link(from: &Path, to: &Path) -> io::Result<()> {
-    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
 }
 
 /// File in the folder of a draft for the long inputs of [`Draft::push_copy`].
@@ -178,7 +162,7 @@ impl Draft {
         let from = other.files.path(file).ok_or(io::ErrorKind::NotFound)?;
         let name = self.unused_name();
         let to = self.dir.path().join(&name);
-        link(&from, &to)?;
+        private_files::link(&from, &to)?;
         Ok(self.files.add(name, Arc::new(File::open(to)?)))
     }
 
@@ -195,13 +179,13 @@ impl Draft {
     /// # Errors
     /// Returns the system's error if the file cannot be written.
     pub fn set_author_key(&self, seed: &[u8; 32]) -> io::Result<()> {
-        private_files::write(&self.dir.path().join(saved_job::AUTHOR_KEY), seed)
+        private_files::write(&self.dir.path().join(AUTHOR_KEY), seed)
     }
 
     /// Stores the command line that submits the job, so that the user can repeat it later. No other
     /// machine receives it. The end of a long command line is replaced by `…`.
     pub fn set_command(&mut self, command: &str) {
-        self.command = Some(shortened(command));
+        self.command = Some(inputs::shortened(command));
     }
 
     /// Stores notes with the job, such as the destination of its output. They mean nothing to the
@@ -225,7 +209,7 @@ impl Draft {
     pub fn file(&mut self, path: &Path, file: Arc<File>) -> io::Result<FileNumber> {
         if self.http.contain(path) {
             let name = self.unused_name();
-            link(path, &self.dir.path().join(&name))?;
+            private_files::link(path, &self.dir.path().join(&name))?;
             return Ok(self.files.add(name, file));
         }
         Ok(self.files.add(std::path::absolute(path)?, file))

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use essaim_jobs::WireError;
 
-use super::database::VERSION;
 use super::disk_budget::is_full;
+use super::layout::VERSION;
 
 /// Reason why a database cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::{decode, encode};
 
 use super::checked_file;
-use super::home::PEERS;
+use super::layout::PEERS;
 use crate::private_files;
 
 /// Version of the file's format.

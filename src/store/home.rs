@@ -8,45 +8,15 @@ use std::sync::Arc;
 
 use essaim_jobs::{JobId, Keypair};
 
-use super::{Account, Repair, Store, StoreError, account, is_full};
-use super::{migration, programs, repair, result_cache, saved_job};
+use super::layout::{
+    self, AUTHOR_KEY, BLOBS, CONTROL, HTTP, JOBS, LOCK, NAMES, PAST, PEERS, STORE,
+};
+use super::{Repair, Store, StoreError, is_full, migration, repair, result_cache};
 use crate::private_files;
 
 /// Maximum number of default home folders per user. A node that starts without a named folder uses
 /// one of them.
 const SLOTS: usize = 64;
-/// File name of the database in a home folder.
-pub(super) const STORE: &str = "store.redb";
-const LOCK: &str = "lock";
-pub(super) const JOBS: &str = "jobs";
-pub(super) const KEPT: &str = "kept";
-const BLOBS: &str = "blobs";
-pub(super) const PAST: &str = "past";
-const CONTROL: &str = "control";
-pub(super) const PEERS: &str = "peers";
-pub(super) const HTTP: &str = "http";
-/// Name of the folder with the compiled programs. It is in a home only if the home cannot use the
-/// folder that the user's nodes share.
-pub(crate) const COMPILED: &str = "compiled";
-/// Names of all files and folders that essaim creates in a home folder.
-const NAMES: [&str; 16] = [
-    STORE,
-    LOCK,
-    JOBS,
-    KEPT,
-    BLOBS,
-    PAST,
-    CONTROL,
-    PEERS,
-    HTTP,
-    account::FILE,
-    programs::FOLDER,
-    COMPILED,
-    migration::FORMAT,
-    repair::LOST,
-    "node.key",
-    "author.key",
-];
 
 /// Reason why a home folder cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -120,15 +90,6 @@ impl HomeError {
             _ => false,
         }
     }
-}
-
-/// Returns the free space on the disk that contains a folder, in bytes. Counts only the space that
-/// this user may use.
-///
-/// # Errors
-/// Returns the system's error if the folder does not exist.
-pub fn free_bytes(dir: &Path) -> io::Result<u64> {
-    essaim_os::file::free_bytes(dir)
 }
 
 /// A home folder that this process has locked.
@@ -211,7 +172,7 @@ impl Home {
         let home = Home { dir: dir.to_owned(), store, refused: None, _lock: lock };
         migration::run(dir, &home.store, &mut || Ok(()))
             .and_then(|()| repair::complete_backups(dir, &home.store))
-            .and_then(|()| saved_job::sweep(&home))
+            .and_then(|()| repair::sweep_jobs(dir, &home.store))
             .and_then(|()| result_cache::sweep(&home.store, dir))
             .map_err(spoilt)?;
         // A server that was killed has left its address.
@@ -330,18 +291,12 @@ impl Home {
 
     /// Returns the folder for one of the author's jobs.
     pub(super) fn job_dir(&self, job: JobId) -> PathBuf {
-        self.jobs_dir().join(job.to_string())
+        layout::job_dir(&self.dir, job)
     }
 
     /// True if this is one of the user's default homes.
     pub(super) fn is_default(&self) -> bool {
         Home::root().is_ok_and(|root| self.dir.parent() == Some(root.as_path()))
-    }
-
-    /// Returns the account of the work that other people's machines have done for this user.
-    #[must_use]
-    pub fn account(&self) -> Account {
-        Account::of(self)
     }
 
     /// Returns the secret seed for the key of the node or the author. The `name` is `node` or
@@ -383,8 +338,8 @@ impl Home {
 /// Works as [`Home::author_key_file`] does, for a home that may be in use.
 pub(crate) fn author_key_file(home: &Path, job: JobId) -> PathBuf {
     // A job that was submitted with another key has a file of its own.
-    let own = home.join(JOBS).join(job.to_string()).join(saved_job::AUTHOR_KEY);
-    if own.exists() { own } else { home.join(saved_job::AUTHOR_KEY) }
+    let own = home.join(JOBS).join(job.to_string()).join(AUTHOR_KEY);
+    if own.exists() { own } else { home.join(AUTHOR_KEY) }
 }
 
 /// Returns the error for a home whose database cannot be used.

@@ -10,8 +10,7 @@ use essaim_jobs::{BlobId, BlobRef};
 use essaim_os::file::touched;
 use tempfile::{NamedTempFile, TempDir};
 
-use super::draft::link;
-use super::home::HTTP;
+use super::layout::HTTP;
 use crate::private_files;
 
 const URL: &str = "url";
@@ -193,7 +192,7 @@ impl UploadNames {
         let folder = self.dir.path().join(self.count.to_string()).join(inner);
         private_files::new_folder(&folder)?;
         let path = folder.join("..").join(name);
-        link(&self.uploads.join(id.to_string()), &path)?;
+        private_files::link(&self.uploads.join(id.to_string()), &path)?;
         Ok(path)
     }
 }

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use essaim_jobs::{BlobId, BlobRef, ChunkInput, Manifest, Page, decode};
 use essaim_os::file::AtOffset;
 
-use super::draft::FileNumber;
 use crate::blob::Blob;
 use crate::private_files;
 
@@ -28,12 +27,24 @@ pub(super) const COMMAND: &str = "command";
 /// Name of the file with the notes of the program that submitted the job, if it has made any.
 pub(super) const NOTES: &str = "notes";
 
+/// Maximum length of the command line that is stored with a job, in bytes.
+const COMMAND_BYTES: usize = 1_000;
 /// Maximum number of input files open at the same time.
 const OPEN: usize = 128;
 /// Size of an encoded [`BlobLocation`] in bytes: hash, length, file number and offset.
 const LOCATION_BYTES: usize = 32 + 8 + 4 + 8;
 /// Size of an encoded position in bytes: file number and offset.
 const POSITION_BYTES: usize = 4 + 8;
+
+/// Returns a command line in the form in which a job stores it.
+pub(super) fn shortened(command: &str) -> String {
+    let short = essaim_jobs::bounds::cut(command.to_owned(), COMMAND_BYTES);
+    if command.len() > COMMAND_BYTES { short + "…" } else { short }
+}
+
+/// Index of a file in the list of a job's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct FileNumber(pub(super) u32);
 
 /// Location of a blob in one of the job's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::{JobId, NodeId, decode, encode};
 
 use super::checked_file;
-use super::home::JOBS;
+use super::layout::JOBS;
 use crate::private_files;
 
 /// Version of the file's format.

@@ -15,10 +15,11 @@ use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, JobId, Leaf};
 use essaim_os::file::sync;
 use tracing::warn;
 
+use super::BlobCache;
 use super::checked_file::{self, Unusable};
-use super::home::KEPT;
+use super::disk_budget::segment_bytes;
 use super::kept_log::{Entry, KeptResult, Log};
-use super::{BlobCache, blobs};
+use super::layout::KEPT;
 use crate::blob::Blob;
 use crate::private_files;
 
@@ -221,7 +222,7 @@ impl KeptJob {
         result: &KeptResult,
         output: Option<&Blob>,
     ) -> io::Result<()> {
-        let full = blobs::segment_bytes(self.cache.max_bytes());
+        let full = segment_bytes(self.cache.max_bytes());
         self.write(|writer| {
             let log = match writer.results.clone().filter(|log| log.index().end < full) {
                 Some(log) => log,

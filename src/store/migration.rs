@@ -4,29 +4,24 @@
 //! A migration runs whenever a home is opened, and does nothing if it finds nothing old. It deletes
 //! an old form only once the new one would survive a loss of power.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io;
 use std::path::Path;
 
 use essaim_jobs::legacy::manifest_2;
 use essaim_jobs::{AuthorId, BlobRef, JobId, JobOptions, Keypair, Manifest, Role, Signed};
-use essaim_jobs::{bounds, decode, encode};
+use essaim_jobs::{bounds, encode};
 use essaim_os::file::sync;
 use redb::{ReadOnlyDatabase, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::Deserialize;
 
-use super::database::{CACHE_KEYS, VERSION, version_of};
-use super::draft::link;
-use super::home::STORE;
+use super::database::{CACHE_KEYS, version_of};
 use super::inputs::{LOCATIONS, PAGES, PROGRAM};
-use super::outputs::FILE as OUTPUTS;
+use super::layout::{AUTHOR_KEY, FORMAT, OUTPUTS, STORE, VERSION, job_dir};
 use super::result_cache::{ROW, cache_dir};
 use super::{JobRow, Store, StoreError};
 use crate::private_files;
 
-/// Name of the file with the format version of a home, as a decimal number. Homes of version 1 have
-/// none.
-pub(super) const FORMAT: &str = "format";
 /// Database table in which homes with manifests of version 2 have their cache keys.
 const OLD_KEYS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("kins");
 
@@ -46,18 +41,6 @@ pub(super) fn refuse_later_database(dir: &Path) -> Result<(), StoreError> {
 fn refuse(version: Option<u64>) -> Result<(), StoreError> {
     let later = version.filter(|version| *version > VERSION);
     later.map_or(Ok(()), |version| Err(StoreError::Version(version)))
-}
-
-/// Decodes the database row of the job `job`, with a manifest of any version that a release has
-/// written.
-pub(super) fn job_row(job: JobId, bytes: &[u8]) -> Option<JobRow> {
-    let read = |bytes: &[u8]| decode::<JobRow>(bytes, bytes.len()).ok();
-    let converted = || {
-        let (manifest, rest) = manifest_2::read(bytes)?;
-        let row = read(&[&encode(&manifest), rest].concat())?;
-        (row.manifest.body.id() == job).then_some(row)
-    };
-    converted().or_else(|| read(bytes)).filter(|row| row.manifest.body.has_known_version())
 }
 
 /// Migrates the home in the folder `dir`. Calls `power` before each write to a file or folder;
@@ -96,6 +79,25 @@ pub(super) fn move_cache_keys(store: &Store) -> Result<(), StoreError> {
         change.delete_table(old)?;
         Ok(())
     })
+}
+
+/// Moves the seed of the author's key from a job's database row to a file that only this user can
+/// read. Older versions stored the seed in the row.
+pub(super) fn move_key(
+    home: &Path,
+    store: &Store,
+    job: JobId,
+    row: &JobRow,
+) -> Result<(), StoreError> {
+    let Some(seed) = row.legacy_key else { return Ok(()) };
+    let dir = job_dir(home, job);
+    private_files::folder(&dir)?;
+    let path = dir.join(AUTHOR_KEY);
+    private_files::write(&path, &seed)?;
+    // The row keeps the seed until the file would survive a crash.
+    sync(&path)?;
+    sync(&dir)?;
+    store.put_job(job, &JobRow { legacy_key: None, ..row.clone() }, None)
 }
 
 /// Makes up the row of an ended job of which only the outcome, the chunk table and the outputs were
@@ -144,7 +146,7 @@ fn make_folder(
     let draft = private_files::temporary_folder(past, ".draft-")?.keep();
     for name in [OUTPUTS, PAGES] {
         power()?;
-        link(&past.join(format!("{job}.{name}")), &draft.join(name))?;
+        private_files::link(&past.join(format!("{job}.{name}")), &draft.join(name))?;
         private_files::restrict(&draft.join(name));
     }
     for (name, bytes) in [(ROW, encode(row)), (PROGRAM, Vec::new()), (LOCATIONS, Vec::new())] {

@@ -6,8 +6,30 @@ use std::collections::BTreeMap;
 
 use essaim_jobs::NodeId;
 use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::outputs::Output;
+use crate::blob::Blob;
+
+/// Output of a chunk, to be stored on disk.
+#[derive(Debug)]
+pub struct Output {
+    /// Index of the chunk that produced the output.
+    pub chunk: u32,
+    /// Worker that ran the chunk.
+    pub worker: NodeId,
+    /// Bytes of the output.
+    pub bytes: Blob,
+    /// True if the chunk failed and will not run again. The bytes are then an encoded
+    /// [`FailureNote`](essaim_jobs::FailureNote).
+    pub failed: bool,
+    /// Approximate processor time of the chunk in microseconds; 0 if unknown.
+    pub cpu_micros: u32,
+    /// True if later jobs may reuse the output. False for every failure.
+    pub cacheable: bool,
+    /// Semaphore permit, released once the output is safely on disk. The permits bound the number
+    /// of outputs in transit.
+    pub permit: Option<OwnedSemaphorePermit>,
+}
 
 /// The index of one job's outputs.
 #[derive(Debug, Default)]

@@ -12,35 +12,13 @@ use essaim_jobs::{IntervalSet, JobId, NodeId};
 use essaim_os::file::AtOffset;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::database::Batch;
-use super::output_index::{IndexPart, OutputEntry, OutputIndex, OutputState, Workers};
-use super::result_cache::{self, BatchDigest};
+use super::layout::OUTPUTS;
+use super::output_index::{IndexPart, Output, OutputEntry, OutputIndex, OutputState, Workers};
+use super::result_cache;
+use super::rows::{Batch, BatchDigest};
 use super::{Runs, SealedOutput, Store, StoreError};
 use crate::blob::Blob;
 use crate::private_files;
-
-pub(super) const FILE: &str = "outputs";
-
-/// Output of a chunk, to be stored on disk.
-#[derive(Debug)]
-pub struct Output {
-    /// Index of the chunk that produced the output.
-    pub chunk: u32,
-    /// Worker that ran the chunk.
-    pub worker: NodeId,
-    /// Bytes of the output.
-    pub bytes: Blob,
-    /// True if the chunk failed and will not run again. The bytes are then an encoded
-    /// [`FailureNote`](essaim_jobs::FailureNote).
-    pub failed: bool,
-    /// Approximate processor time of the chunk in microseconds; 0 if unknown.
-    pub cpu_micros: u32,
-    /// True if later jobs may reuse the output. False for every failure.
-    pub cacheable: bool,
-    /// Semaphore permit, released once the output is safely on disk. The permits bound the number
-    /// of outputs in transit.
-    pub permit: Option<OwnedSemaphorePermit>,
-}
 
 /// Description of a chunk whose output is final.
 #[derive(Clone, Copy, Debug)]
@@ -107,7 +85,7 @@ impl Outputs {
         job: JobId,
         chunks: u32,
     ) -> Result<Outputs, StoreError> {
-        let file = private_files::options().create(true).truncate(false).open(dir.join(FILE))?;
+        let file = private_files::options().create(true).truncate(false).open(dir.join(OUTPUTS))?;
         let file = Arc::new(file);
         let outputs = Outputs::on(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
         Ok(Outputs {
@@ -143,7 +121,7 @@ impl Outputs {
         job: JobId,
         chunks: u32,
     ) -> Result<Outputs, StoreError> {
-        let file = Arc::new(File::open(dir.join(FILE))?);
+        let file = Arc::new(File::open(dir.join(OUTPUTS))?);
         let outputs = Outputs::indexed(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
         outputs.close();
         Ok(outputs)

@@ -22,7 +22,6 @@ use bytes::Bytes;
 use essaim_jobs::{BlobRef, IntervalSet};
 use essaim_os::file::{AtOffset, sync};
 
-use super::blob_cache::Space;
 use super::hash_tree;
 use crate::blob::{Blob, PieceError, Pieces};
 use crate::private_files;
@@ -36,7 +35,13 @@ pub struct PartialBlob {
     /// Indices of the stored pieces. Unknown until the files have been read and verified.
     have: OnceLock<Mutex<IntervalSet>>,
     /// Disk space of the blob while it is in use. The cache counts the bytes of other blobs itself.
-    space: Mutex<Weak<Space>>,
+    space: Mutex<Option<Weak<dyn Space>>>,
+}
+
+/// Disk space that grows with each piece of a blob that arrives.
+pub(super) trait Space: Send + Sync {
+    /// Reserves space for `bytes` more bytes of the blob. Fails if there is none.
+    fn grow(self: Arc<Self>, bytes: u64) -> io::Result<()>;
 }
 
 impl PartialBlob {
@@ -74,8 +79,8 @@ impl PartialBlob {
     }
 
     /// Reserves disk space for each piece that arrives from now on, as long as `space` exists.
-    pub(super) fn occupy(&self, space: &Arc<Space>) {
-        *self.space.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(space);
+    pub(super) fn occupy(&self, space: Weak<dyn Space>) {
+        *self.space.lock().unwrap_or_else(PoisonError::into_inner) = Some(space);
     }
 
     /// Reads and verifies all stored bytes. Only the first call does so; others wait for its end.
@@ -172,7 +177,8 @@ impl Pieces for PartialBlob {
             if known { hash_tree::decode(self.name, &self.layout, piece, encoded) } else { None };
         let (bytes, pairs) = decoded.ok_or(PieceError::Wrong(piece))?;
         let disk = |error| PieceError::Disk(piece, error);
-        let space = self.space.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        let space = self.space.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let space = space.and_then(|space| space.upgrade());
         space.map_or(Ok(()), |space| space.grow(bytes.len() as u64)).map_err(disk)?;
         let (data, hashes) = self.files().map_err(disk)?;
         // Concurrent writes of one piece are harmless, since both have verified, equal bytes.

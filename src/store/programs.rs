@@ -10,11 +10,10 @@ use std::str::FromStr;
 use bytes::Bytes;
 use essaim_jobs::BlobId;
 
+use super::layout::PROGRAMS;
 use super::{Home, HomeError, is_full};
 use crate::private_files;
 
-/// Name of the folder with the installed programs.
-pub(super) const FOLDER: &str = "programs";
 /// End of the file name of an installed program.
 const ENDING: &str = ".program";
 /// First bytes in the file of an installed program. The hash of the program follows, and then the
@@ -123,7 +122,7 @@ impl Programs {
     /// Returns [`HomeError::NoDefault`] if the user has no data folder.
     pub fn of(home: Option<&Path>) -> Result<Programs, HomeError> {
         let parent = home.map_or_else(Home::root, |home| Ok(home.to_owned()))?;
-        Ok(Programs { dir: parent.join(FOLDER) })
+        Ok(Programs { dir: parent.join(PROGRAMS) })
     }
 
     /// Returns the names of the installed programs in alphabetical order.

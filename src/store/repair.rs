@@ -1,83 +1,36 @@
 //! Repair of a home whose database or outputs are damaged, for example by an incomplete copy.
 //!
-//! Each unfinished job has a file in its folder with a copy of its database rows, one per line. A
-//! line is added after its transaction, and is not synced: a lost line only means that some chunks
-//! run again. What cannot be restored moves to the folder `lost`. Nothing is deleted.
+//! Unfinished jobs are restored from their backups. What cannot be restored moves to the folder
+//! `lost`. A repair deletes nothing.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
-use data_encoding::BASE64;
-use essaim_jobs::{JobId, decode, encode};
+use essaim_jobs::{JobId, Role};
 use essaim_os::file::sync;
-use serde::{Deserialize, Serialize};
 
-use super::database::Batch;
-use super::home::{JOBS, PAST, STORE};
-use super::outputs::FILE as OUTPUTS;
-use super::result_cache::BatchDigest;
-use super::{CacheKey, JobRow, Store, StoreError, database_file};
+use super::backup::{Backup, path, unless_missing};
+use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE};
+use super::rows::{Batch, JobRow};
+use super::{Store, StoreError, database_file, migration};
 use crate::private_files;
 
-/// Name of the file with the copy of a job's database rows.
-const BACKUP: &str = "backup";
-/// Name of the folder in a home for the files that a repair cannot use.
-pub(super) const LOST: &str = "lost";
-/// Length of the hash at the beginning of each line, in bytes.
-const HASH_BYTES: usize = 8;
-
-/// Copy of the rows that one transaction has written about a job.
-#[derive(Serialize, Deserialize)]
-pub(super) enum Backup {
-    Job(Box<JobRow>, Option<CacheKey>),
-    Outputs { number: u32, batch: Batch, failed: Vec<u32>, digest: Option<BatchDigest> },
-}
-
-impl Backup {
-    pub(super) fn of_outputs(number: u32, batch: Batch, digest: Option<BatchDigest>) -> Backup {
-        Backup::Outputs { number, failed: batch.failed.clone(), batch, digest }
-    }
-
-    /// Appends the rows to the backup of the job `job` in the home folder `home`.
-    pub(super) fn append(&self, home: &Path, job: JobId) {
-        let bytes = encode(self);
-        let line = BASE64.encode(&[&hash(&bytes)[..], &bytes].concat());
-        let file = private_files::options().create(true).append(true).open(path(home, job));
-        // The line end comes first, because the last line may be incomplete.
-        if let Err(error) = file.and_then(|mut file| file.write_all(format!("\n{line}").as_bytes()))
-        {
-            tracing::debug!(%error, "the backup of a job is incomplete");
+/// Deletes the folders of unfinished drafts and of jobs missing from the database. Combine jobs,
+/// which only serve the run that submitted them, are deleted too.
+pub(super) fn sweep_jobs(home: &Path, store: &Store) -> Result<(), StoreError> {
+    let (jobs, orphans): (Vec<_>, Vec<_>) =
+        store.jobs()?.into_iter().partition(|(_, row)| row.manifest.body.role != Role::Combine);
+    orphans.iter().try_for_each(|(job, _)| store.remove_job(*job))?;
+    jobs.iter().try_for_each(|(job, row)| migration::move_key(home, store, *job, row))?;
+    // The folders of jobs that another version saved are kept for that version.
+    let names: Vec<String> = store.job_ids()?.iter().map(JobId::to_string).collect();
+    for entry in fs::read_dir(home.join(JOBS))? {
+        let entry = entry?;
+        if !names.iter().any(|name| entry.file_name() == name.as_str()) {
+            fs::remove_dir_all(entry.path())?;
         }
     }
-
-    /// Returns the intact rows in the backup of a job.
-    fn read(home: &Path, job: JobId) -> io::Result<Vec<Backup>> {
-        let text = unless_missing(fs::read(path(home, job)))?;
-        let intact = |line: &[u8]| {
-            let line = BASE64.decode(line).ok()?;
-            let (_, bytes) =
-                line.split_first_chunk().filter(|(sum, bytes)| **sum == hash(bytes))?;
-            decode(bytes, bytes.len()).ok()
-        };
-        Ok(text.split(|byte| *byte == b'\n').filter_map(intact).collect())
-    }
-}
-
-fn path(home: &Path, job: JobId) -> PathBuf {
-    home.join(JOBS).join(job.to_string()).join(BACKUP)
-}
-
-fn hash(bytes: &[u8]) -> [u8; HASH_BYTES] {
-    let hash = blake3::hash(bytes);
-    std::array::from_fn(|at| hash.as_bytes()[at])
-}
-
-fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
-        other => other,
-    }
+    Ok(())
 }
 
 /// Writes the backups that are missing, such as those of jobs that an earlier release has stored.
@@ -143,7 +96,7 @@ fn set_aside(home: &Path, path: &Path) -> io::Result<()> {
             to = lost.join(format!("{}.{number}", name.display()));
         }
         fs::rename(path, to)?;
-        sync(lost)?;
+        sync(&lost)?;
     }
     Ok(())
 }

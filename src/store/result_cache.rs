@@ -3,27 +3,24 @@
 //!
 //! While a job runs, the only cost is a hash per batch of outputs. When a job is forgotten, its
 //! files get hard links in the folder `past`, and its database row moves to the table of cached
-//! jobs. A new job with the same [`CacheKey`] compares its chunk table with those of cached jobs,
-//! page by page, and reuses the outputs of chunks with the same number and input. None of its
-//! limits may be lower than those of the cached job.
+//! jobs. A new job with the same [`CacheKey`](super::CacheKey) compares its chunk table with those
+//! of cached jobs, page by page, and reuses the outputs of chunks with the same number and input.
+//! None of its limits may be lower than those of the cached job.
 //!
 //! The author can also print the outputs of a cached job again: its folder in `past` has all files
 //! that this needs.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::{BlobRef, JobId, JobOptions, Limits, Manifest, decode, encode};
-use essaim_os::file::sync;
-use serde::{Deserialize, Serialize};
+use essaim_jobs::{JobId, Limits, Manifest, decode, encode};
+use essaim_os::file::{free_bytes, sync};
 
-use super::database::Batch;
-use super::home::PAST;
 use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
-use super::outputs::FILE as OUTPUTS;
-use super::saved_job::JobRow;
-use super::{Home, SavedJob, Store, StoreError, free_bytes, runs};
+use super::layout::{OUTPUTS, PAST, job_dir};
+use super::rows::{Batch, BatchDigest, CachedJob, JobRow};
+use super::{Store, StoreError, runs};
 use crate::private_files;
 
 /// Maximum total size of all cached jobs, in bytes. They may use at most the free disk space
@@ -36,81 +33,6 @@ const MAX_JOBS: usize = 256;
 const ROW_BYTES: u64 = 16;
 /// Name of the file with the encoded [`JobRow`] of a cached job.
 pub(super) const ROW: &str = "row";
-
-/// Key for finding jobs with reusable outputs in the result cache. It is a hash of everything that
-/// determines a chunk's output, except the chunk's number and input and the job's limits. Chunks with
-/// equal number and input have equal outputs in jobs with the same key, unless they meet a limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CacheKey([u8; 32]);
-
-impl CacheKey {
-    /// Returns the cache key of a job whose chunks run on `engine`.
-    #[must_use]
-    pub fn of(manifest: &Manifest, engine: &str) -> CacheKey {
-        // All fields are listed, so that a new field must be included or excluded explicitly.
-        let Manifest {
-            version,
-            name,
-            program,
-            role,
-            argv,
-            values,
-            invoke,
-            env,
-            data,
-            out_files,
-            chunks: _,
-            first_chunk,
-            pages: _,
-            options:
-                JobOptions {
-                    limits: _,
-                    strict,
-                    ok,
-                    trust: _,
-                    copies: _,
-                    retries: _,
-                    halt: _,
-                    reduces: _,
-                    keep_seconds: _,
-                },
-            author: _,
-            swarm: _,
-            created_ms: _,
-            nonce: _,
-        } = manifest;
-        let out_files: Vec<_> = out_files.iter().map(|file| &file.path).collect();
-        let all = encode(&(
-            (env!("CARGO_PKG_VERSION"), engine, version, strict, ok),
-            (name, program, role, first_chunk, argv, values, invoke, env, data, out_files),
-        ));
-        CacheKey(blake3::derive_key("essaim 2026 key of results v4", &all))
-    }
-}
-
-/// Digest for verifying a batch of cached outputs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct BatchDigest {
-    /// BLAKE3 hash of all outputs in the batch.
-    pub hash: [u8; 32],
-    /// Positions, within the batch, of outputs that other jobs may not reuse. They are ascending.
-    pub excluded: Vec<u32>,
-    /// True if the outputs came from the result cache.
-    pub from_cache: bool,
-}
-
-/// The database row of a finished job whose outputs are cached.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct CachedJob {
-    pub key: CacheKey,
-    /// Strictness of the checks on the cached outputs, from [`JobOptions::assurance`].
-    pub copies: u8,
-    pub pages: Vec<BlobRef>,
-    /// Total size of the job's files and database rows, in bytes.
-    pub bytes: u64,
-    /// Sequence number of the latest use of the cached job.
-    pub used: u64,
-}
 
 /// Returns the folder of a cached job. `past` is the folder of all cached jobs.
 fn folder(past: &Path, job: JobId) -> PathBuf {
@@ -139,11 +61,16 @@ pub(super) fn limits(home: &Path, job: JobId) -> Option<(PathBuf, Limits)> {
 
 /// Moves the outputs of the finished `job` to the result cache, if there are any. Later jobs can
 /// reuse them, and the author can print them again. Returns true if the job's row was moved.
+/// `is_unchanged` tells if the job's data files are as they were at its submission.
 ///
 /// # Errors
 /// Returns an error if the database cannot be read or written.
-pub(super) fn keep(home: &Home, job: JobId) -> Result<bool, StoreError> {
-    let store = home.store();
+pub(super) fn keep(
+    store: &Store,
+    home: &Path,
+    job: JobId,
+    is_unchanged: impl FnOnce(JobRow) -> bool,
+) -> Result<bool, StoreError> {
     let (Some(key), Some(row)) = (store.cache_key(job)?, store.job(job)?) else { return Ok(false) };
     let (manifest, encoded) = (&row.manifest.body, encode(&row));
     let (mut good, mut news, mut bytes) = (0, 0, encoded.len() as u64);
@@ -156,17 +83,17 @@ pub(super) fn keep(home: &Home, job: JobId) -> Result<bool, StoreError> {
     if good == 0 {
         return Ok(false);
     }
-    let dir = home.job_dir(job);
+    let dir = job_dir(home, job);
     let names = needed(&dir, manifest);
     for name in &names {
         bytes += fs::metadata(dir.join(name)).map_or(0, |about| about.len());
     }
     // Outputs from the cache were computed with the same data in any case.
-    let is_valid = news == 0 || SavedJob::of_row(home, job, row.clone()).data_is_unchanged();
-    if !is_valid || !make_room(store, home.dir(), bytes)? {
+    let is_valid = news == 0 || is_unchanged(row.clone());
+    if !is_valid || !make_room(store, home, bytes)? {
         return Ok(false);
     }
-    let past = cache_dir(home.dir());
+    let past = cache_dir(home);
     if let Err(error) = link(&dir, &names, &folder(&past, job), &encoded) {
         tracing::debug!(%error, "the outputs of a job are not cached");
         remove_files(&past, job);
@@ -180,7 +107,7 @@ pub(super) fn keep(home: &Home, job: JobId) -> Result<bool, StoreError> {
     for (other, past) in &all {
         let is_alike = past.key == key && past.pages == manifest.pages && past.copies <= copies;
         let is_same = |(_, limits): (PathBuf, Limits)| limits == manifest.options.limits;
-        if is_alike && limits(home.dir(), *other).is_some_and(is_same) {
+        if is_alike && limits(home, *other).is_some_and(is_same) {
             let theirs = reusable(store, *other, manifest.chunks)?;
             if theirs.iter().zip(&ours).all(|(theirs, ours)| *ours || !*theirs) {
                 superseded.push(*other);

@@ -6,100 +6,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Role, Signed};
-use essaim_os::file::sync;
-use serde::{Deserialize, Serialize};
+use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Signed};
 
-use super::home::{JOBS, read_key};
-use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM};
+use super::home::read_key;
+use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM, shortened};
+use super::layout::{AUTHOR_KEY, JOBS};
+use super::rows::JobRow;
 use super::{CacheKey, Home, HomeError, Outputs, Store, StoreError, cache_lookup, result_cache};
 use crate::blob::Blob;
 use crate::private_files;
 
 /// Prefix of the folder name of a job that is still being prepared.
 pub(super) const DRAFT: &str = ".draft-";
-/// Name of the file that contains the seed of the author's key. The file exists only if the job was
-/// submitted with another key than the home's own.
-pub(super) const AUTHOR_KEY: &str = "author.key";
-
-/// The database row of a job.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct JobRow {
-    /// Manifest of the job.
-    pub manifest: Signed<Manifest>,
-    /// Number of times the author has restarted the job without its earlier outputs.
-    pub term: u64,
-    /// True if the job's inputs are stored by peers instead of on this machine. Such a job was
-    /// submitted from another home.
-    pub remote: bool,
-    /// Seed of the author's key, as older versions stored it. Always `None` in an open home: the
-    /// seed moves to a file of its own. See [`SavedJob::author_key`].
-    pub legacy_key: Option<[u8; 32]>,
-    /// Files that contain the job's inputs. They are absolute paths, or names in the job's folder.
-    #[serde(with = "path_bytes")]
-    pub files: Vec<PathBuf>,
-}
-
-/// Encoding of paths as bytes, because a path need not be UTF-8. A path that is UTF-8 has the same
-/// encoding as text.
-mod path_bytes {
-    use std::path::PathBuf;
-
-    use essaim_os::file::{bytes_of_name, name_of_bytes};
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub fn serialize<S: Serializer>(paths: &[PathBuf], to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(paths.iter().map(|path| bytes_of_name(path.as_os_str())))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<PathBuf>, D::Error> {
-        let paths = Vec::<Vec<u8>>::deserialize(from)?;
-        Ok(paths.iter().map(|path| name_of_bytes(path).into()).collect())
-    }
-}
-
-impl JobRow {
-    /// Returns the database row of a new job.
-    #[must_use]
-    pub fn new(manifest: Signed<Manifest>) -> JobRow {
-        JobRow { manifest, term: 0, remote: false, legacy_key: None, files: Vec::new() }
-    }
-}
-
-/// Deletes the folders of unfinished drafts and of jobs missing from the database. Combine jobs,
-/// which only serve the run that submitted them, are deleted too.
-pub(super) fn sweep(home: &Home) -> Result<(), StoreError> {
-    let (jobs, orphans): (Vec<_>, Vec<_>) = home
-        .store()
-        .jobs()?
-        .into_iter()
-        .partition(|(_, row)| row.manifest.body.role != Role::Combine);
-    orphans.iter().try_for_each(|(job, _)| home.store().remove_job(*job))?;
-    jobs.iter().try_for_each(|(job, row)| move_key(home, *job, row))?;
-    // The folders of jobs that another version saved are kept for that version.
-    let names: Vec<String> = home.store().job_ids()?.iter().map(JobId::to_string).collect();
-    for entry in fs::read_dir(home.jobs_dir())? {
-        let entry = entry?;
-        if !names.iter().any(|name| entry.file_name() == name.as_str()) {
-            fs::remove_dir_all(entry.path())?;
-        }
-    }
-    Ok(())
-}
-
-/// Moves the seed of the author's key from a job's database row to a file that only this user can
-/// read. Older versions stored the seed in the row.
-fn move_key(home: &Home, job: JobId, row: &JobRow) -> Result<(), StoreError> {
-    let Some(seed) = row.legacy_key else { return Ok(()) };
-    let dir = home.job_dir(job);
-    private_files::folder(&dir)?;
-    let path = dir.join(AUTHOR_KEY);
-    private_files::write(&path, &seed)?;
-    // The row keeps the seed until the file would survive a crash.
-    sync(&path)?;
-    sync(&dir)?;
-    home.store().put_job(job, &JobRow { legacy_key: None, ..row.clone() }, None)
-}
 
 /// A job stored on disk.
 #[derive(Debug)]
@@ -119,7 +37,7 @@ impl SavedJob {
     }
 
     /// Returns the stored job described by a database row.
-    pub(super) fn of_row(home: &Home, job: JobId, row: JobRow) -> SavedJob {
+    fn of_row(home: &Home, job: JobId, row: JobRow) -> SavedJob {
         let dir = home.job_dir(job);
         let files = Files::of(dir.clone(), row.files.clone());
         SavedJob::of(home, job, row, dir, files)
@@ -196,7 +114,7 @@ impl SavedJob {
     /// home may be in use by another process.
     #[must_use]
     pub fn submitted_by(home: &Path, command: &str) -> Vec<JobId> {
-        let command = super::draft::shortened(command);
+        let command = shortened(command);
         let job = |entry: fs::DirEntry| {
             let job = JobId::parse(entry.file_name().to_str()?)?;
             (fs::read_to_string(entry.path().join(COMMAND)).ok()? == command).then_some(job)
@@ -242,12 +160,14 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the database cannot be used, or if the disk is full.
     pub fn reuse(&self) -> Result<u32, StoreError> {
-        cache_lookup::look_up(&self.home, self, &self.store).map_err(|error| error.at(&self.home))
+        let manifest = &self.row.manifest.body;
+        cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest)
+            .map_err(|error| error.at(&self.home))
     }
 
     /// True if the job's data files have not changed since the job was submitted. The files are
     /// read in place.
-    pub(super) fn data_is_unchanged(self) -> bool {
+    fn data_is_unchanged(self) -> bool {
         let manifest = &self.row.manifest.body;
         // The time is rounded down, and an archive is often packed within the same millisecond.
         let submitted = UNIX_EPOCH + Duration::from_millis(manifest.created_ms.saturating_add(1));
@@ -331,7 +251,9 @@ impl SavedJob {
     /// Returns an error if the database cannot be written. A file that cannot be deleted is deleted
     /// when the home is opened again.
     pub fn remove(home: &Home, job: JobId) -> Result<(), StoreError> {
-        let is_kept = result_cache::keep(home, job).unwrap_or_else(|error| {
+        let is_unchanged = |row| SavedJob::of_row(home, job, row).data_is_unchanged();
+        let is_kept = result_cache::keep(home.store(), home.dir(), job, is_unchanged);
+        let is_kept = is_kept.unwrap_or_else(|error| {
             tracing::warn!(%error, "the outputs of a job are not cached");
             false
         });
@@ -345,27 +267,5 @@ impl SavedJob {
             _ => {}
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::ffi::OsStr;
-    use std::os::unix::ffi::OsStrExt;
-
-    use essaim_jobs::{decode, encode};
-
-    use super::*;
-
-    #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct Paths(#[serde(with = "path_bytes")] Vec<PathBuf>);
-
-    #[test]
-    fn paths_are_stored_as_bytes_in_the_same_form_as_text() {
-        let text = vec!["/a/b".to_owned(), "input-0".to_owned()];
-        let paths = Paths(text.iter().map(PathBuf::from).collect());
-        assert_eq!(encode(&paths), encode(&text));
-        let paths = Paths(vec![OsStr::from_bytes(b"/caf\xe9").into(), "".into()]);
-        assert_eq!(decode::<Paths>(&encode(&paths), 100), Ok(paths));
     }
 }

@@ -1,0 +1,61 @@
+//! Names of the files and folders in a home, and the version of their format.
+
+use std::path::{Path, PathBuf};
+
+use essaim_jobs::JobId;
+
+/// Version of the data format of a home folder.
+pub(super) const VERSION: u64 = 1;
+
+/// File name of the database in a home folder.
+pub(super) const STORE: &str = "store.redb";
+pub(super) const LOCK: &str = "lock";
+pub(super) const JOBS: &str = "jobs";
+pub(super) const KEPT: &str = "kept";
+pub(super) const BLOBS: &str = "blobs";
+pub(super) const PAST: &str = "past";
+pub(super) const CONTROL: &str = "control";
+pub(super) const PEERS: &str = "peers";
+pub(super) const HTTP: &str = "http";
+/// Name of the folder with the compiled programs. It is in a home only if the home cannot use the
+/// folder that the user's nodes share.
+pub(crate) const COMPILED: &str = "compiled";
+/// Name of the file with the account in a home folder.
+pub(super) const ACCOUNT: &str = "account";
+/// Name of the folder with the installed programs.
+pub(super) const PROGRAMS: &str = "programs";
+/// Name of the file with the format version of a home, as a decimal number. Homes of version 1 have
+/// none.
+pub(super) const FORMAT: &str = "format";
+/// Name of the folder in a home for the files that a repair cannot use.
+pub(super) const LOST: &str = "lost";
+/// Names of all files and folders that essaim creates in a home folder.
+pub(super) const NAMES: [&str; 16] = [
+    STORE,
+    LOCK,
+    JOBS,
+    KEPT,
+    BLOBS,
+    PAST,
+    CONTROL,
+    PEERS,
+    HTTP,
+    ACCOUNT,
+    PROGRAMS,
+    COMPILED,
+    FORMAT,
+    LOST,
+    "node.key",
+    "author.key",
+];
+
+/// Name of the file with the outputs in a job's folder.
+pub(super) const OUTPUTS: &str = "outputs";
+/// Name of the file that contains the seed of the author's key. The file exists only if the job was
+/// submitted with another key than the home's own.
+pub(super) const AUTHOR_KEY: &str = "author.key";
+
+/// Returns the folder of one of the author's unfinished jobs in the home folder `home`.
+pub(super) fn job_dir(home: &Path, job: JobId) -> PathBuf {
+    home.join(JOBS).join(job.to_string())
+}
