@@ -19,6 +19,8 @@ use toml::Value;
 
 /// Commands that can have their own section (TOML table) in the settings file.
 const VERBS: [&str; 3] = ["join", "run", "peers"];
+/// Earlier and present name of an option of `essaim run`. The settings file may contain both.
+const RENAMED: (&str, &str) = ("output", "max-output");
 
 /// Contents of the settings file.
 #[derive(Debug, Default)]
@@ -41,6 +43,7 @@ impl Config {
         let mut values = BTreeMap::new();
         let mut insert = |verb: Option<&'static str>, of: &Command, key: String, value: Value| {
             let place = verb.map_or_else(String::new, |verb| format!("[{verb}] "));
+            let key = if key == RENAMED.0 && verb == Some("run") { RENAMED.1.into() } else { key };
             let known = options(of).any(|option| option.get_long() == Some(&key));
             if !known {
                 let all: Vec<&str> = options(of).filter_map(Arg::get_long).collect();
@@ -55,7 +58,12 @@ impl Config {
                     path.display()
                 )
             })?;
-            values.insert((verb, key), words);
+            if values.insert((verb, key), words.clone()).is_some_and(|other| other != words) {
+                let (old, new) = RENAMED;
+                let message = format!("{}: {place}{old} and {new} differ", path.display());
+                let hint = format!("{old} is the earlier name of {new}: delete its line");
+                return Err(Diagnostic::new(message, hint).to_string());
+            }
             Ok(())
         };
         for (key, value) in table {
@@ -172,6 +180,12 @@ impl Config {
             }
             let value = toml(option, &words);
             let _ = match value {
+                Some(value) if name == RENAMED.1 => writeln!(
+                    text,
+                    "{name} = {value} # {origin}\n# The same under its earlier name:\n\
+                     {} = {value} # {origin}",
+                    RENAMED.0
+                ),
                 Some(value) => writeln!(text, "{name} = {value} # {origin}"),
                 None => writeln!(text, "# {name} is not set"),
             };

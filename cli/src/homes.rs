@@ -46,7 +46,7 @@ pub async fn access(home: Storage) -> Result<Access, Fail> {
 /// of the job.
 pub fn in_use(job: &str, home: &Path) -> Fail {
     let message = format!("job {job} is saved in {}, which another process uses", home.display());
-    Fail::new(message, "end that process first: `essaim finish`, or Ctrl-C where it runs")
+    Fail::new(message, "end that process first: `essaim stop`, or Ctrl-C where it runs")
 }
 
 /// Returns the error for a node that does not answer a request.

@@ -9,7 +9,7 @@ use crate::http::Listener;
 use crate::node::{self, NodeOptions};
 use crate::resident::stay;
 
-/// Lends this machine's cores until `essaim finish`, Ctrl-C, SIGTERM, or the end of the terminal.
+/// Lends this machine's cores until `essaim stop`, Ctrl-C, SIGTERM, or the end of the terminal.
 ///
 /// # Errors
 /// Returns an error if the node cannot start.

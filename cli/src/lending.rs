@@ -1,4 +1,4 @@
-//! `essaim status`, `pause`, `resume` and `finish`: commands that control the nodes on this
+//! `essaim status`, `pause`, `resume` and `stop`: commands that control the nodes on this
 //! machine.
 
 use std::time::Duration;

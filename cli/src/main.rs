@@ -3,6 +3,7 @@
 mod args;
 mod at_peers;
 mod bench;
+mod clean;
 mod command_line;
 mod config;
 mod console;
@@ -162,8 +163,9 @@ async fn run(
         Command::Explain(explain) => explain::explain(console, options, &explain).await,
         Command::Doctor { repair } => doctor::doctor(console, options, repair).await,
         Command::Top => top::top(console, options).await,
-        Command::Shell(setup) => shell::set_up(console, &args::command(), setup.print),
+        Command::Shell(setup) => shell::set_up(console, &args::manual(), setup.print),
         Command::Bench(bench) => bench::bench(console, options, *bench).await,
+        Command::Clean(args) => clean::clean(console, options, &args),
         Command::Config => stdio::print(configured.as_bytes()),
         Command::Status => lending::send(console, options, LendingRequest::Status).await,
         Command::Pause => lending::send(console, options, LendingRequest::Pause).await,

@@ -32,7 +32,7 @@ struct Running {
     swarm: Option<String>,
     /// Identifier of the node's swarm. Nodes of earlier releases do not tell it.
     swarm_id: Option<[u8; 32]>,
-    /// True if `essaim finish` ends the node.
+    /// True if `essaim stop` ends the node.
     can_finish: bool,
 }
 
@@ -119,7 +119,7 @@ impl Running {
             format!("the running node {}in {home} stays in {swarm}", label.unwrap_or_default());
         let hint = if self.can_finish {
             let home = shlex::try_quote(&home).unwrap_or_default();
-            format!("to move it, end it with `essaim finish --home {home}`, and start it again")
+            format!("to move it, end it with `essaim stop --home {home}`, and start it again")
         } else {
             "its jobs go on in that swarm; to move it, end its command and start it again"
                 .to_owned()

@@ -16,7 +16,7 @@ use crate::private_files;
 const URL: &str = "url";
 const TOKEN: &str = "token";
 const REDIRECT: &str = "open.html";
-const UPLOADS: &str = "uploads";
+pub(super) const UPLOADS: &str = "uploads";
 /// Time after its last use at which an upload is deleted.
 const UPLOADS_KEPT: Duration = Duration::from_secs(24 * 3_600);
 

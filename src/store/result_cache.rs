@@ -230,7 +230,8 @@ pub(super) fn shrink(store: &Store, home: &Path, most: u64, jobs: usize) -> Resu
     forget(store, home, &go)
 }
 
-fn forget(store: &Store, home: &Path, jobs: &[JobId]) -> Result<(), StoreError> {
+/// Removes jobs from the result cache.
+pub(super) fn forget(store: &Store, home: &Path, jobs: &[JobId]) -> Result<(), StoreError> {
     if !jobs.is_empty() {
         store.remove_cached(jobs)?;
         jobs.iter().for_each(|job| remove_files(&cache_dir(home), *job));

@@ -39,15 +39,19 @@ def options(user, _, verb=()):
         yield from (f"{name} {option}{value}" for option in names if option not in ["-h", "--help"])
         yield from (f"{name} {names[-1]}={one}" for one in re.findall(r"^ +- ([\w-]+)(?::|$)", block, re.M))
         yield from (f"{name} {names[-1]} from ${one}" for one in re.findall(r"\[env:\s+(\w+)", block))
-    listed = re.search(r"^Commands:\n(.*?)\n\n", text, re.M | re.S)
-    for sub in re.findall(r"^  ([a-z]+)", listed[1] if listed else "", re.M):
+    listed = re.findall(r"^Commands[ a-z]*:\n(.*?\n)\n", text, re.M | re.S)
+    for sub in re.findall(r"^  ([a-z]+)", "".join(listed), re.M):
         if sub != "help":
             yield from options(user, _, (*verb, sub))
 
 
-def is_hidden_option(user, fact):
+def is_hidden_option(user, fact, present):
     """True if a fact is about an option that works, although the help does not list it."""
     words = fact.split()[1:]
+    if "from" in words:
+        # The verb accepts an option of `essaim` itself, which is read from the variable.
+        option, variable = fact.split(" from ")
+        return f"essaim {words[-3]} from {variable}" in present and is_hidden_option(user, f"{option} VALUE", present)
     ran = user.run(*[word for word in words if word != "VALUE"], "--help")
     return b"a value is required" in ran.stderr if "VALUE" in words else ran.returncode == 0
 
@@ -208,7 +212,7 @@ def check(essaim, *parts):
             for record in records:
                 facts = record.read_text().splitlines()
                 gone = [fact for fact in facts if fact not in present]
-                gone = [fact for fact in gone if not (name == "options" and is_hidden_option(user, fact))]
+                gone = [fact for fact in gone if not (name == "options" and is_hidden_option(user, fact, present))]
                 print(
                     f"{record.relative_to(HERE)}: {len(facts) - len(gone)} of {len(facts)} facts hold", *gone, sep="\n  gone: "
                 )

@@ -57,7 +57,7 @@ fn pairing_names_the_running_nodes_and_its_hint_moves_them() {
     assert_eq!((&named["peer"], &named["swarm"]), (&json!(worker.peer), &json!("public")));
 
     let home = named["home"].as_str().unwrap();
-    assert!(named["hint"].as_str().unwrap().contains(&format!("`essaim finish --home {home}`")));
+    assert!(named["hint"].as_str().unwrap().contains(&format!("`essaim stop --home {home}`")));
     run(there.bare("finish").args(["--home", home]), b"").well();
     worker.ends();
     let mut worker = join();

@@ -140,7 +140,7 @@ fn a_node_in_the_home_of_a_job_does_not_hide_the_job() {
         let error = ran.event("error");
         let says = |field: &str, words: &str| error[field].as_str().unwrap().contains(words);
         assert!(ran.status == 1 && says("message", "which another process uses"), "{error}");
-        assert!(says("hint", "essaim finish"), "{error}");
+        assert!(says("hint", "essaim stop"), "{error}");
     }
     node.interrupt();
     tell(&kept.world, "resume", &kept.worker_home);

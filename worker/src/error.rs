@@ -357,7 +357,7 @@ impl Failure {
             }
             Failure::HostMemory { .. } => "let a machine with more memory run it",
             Failure::OutputTooLarge { .. } => {
-                "allow more output (--output), or make the chunks smaller"
+                "allow more output (--max-output), or make the chunks smaller"
             }
             Failure::OutFile { .. } => {
                 "compare the path with that of --out-file; --collect keeps all files in a folder, \

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use super::Run;
 use super::values::latency;
 
-/// Measure how much faster programs run on more cores, or with your other machines.
+/// Measure how much faster programs run on more cores or machines.
 ///
 /// essaim starts one process (a peer) per core. The peers run test programs with known results, and
 /// essaim checks every result. For comparison, a single process without essaim does the same work
@@ -19,7 +19,7 @@ use super::values::latency;
 /// peers.
 ///
 /// If other programs seem to have disturbed the measurement, essaim says so, and leaves out
-/// impossible figures.
+/// impossible figures. With --json, the results are printed as JSON.
 #[derive(Debug, Args)]
 #[command(
     subcommand_precedence_over_arg = true,
@@ -28,13 +28,9 @@ use super::values::latency;
     after_help = "\
 Examples:
   essaim bench                               run all test programs
-  essaim bench --list                        list the test programs
   essaim bench primes wordcount --html report.html
-  essaim bench --simulate 500 primes         predict the speed of 500 peers
   essaim bench --on 1,4 run my.wasm big.txt  measure your own program
-  essaim bench --peers run my.wasm big.txt   the same with your other machines
-
-With --json, the results are printed as JSON."
+  essaim bench --peers run my.wasm big.txt   the same with your other machines"
 )]
 pub struct Bench {
     /// Test programs to run, such as `primes` (see --list) [default: all]
@@ -49,7 +45,8 @@ pub struct Bench {
     /// size from which on a job gains from them. The default test program is then `n-body`. As with
     /// `essaim run`, the other machines see the program and its input. Each measurement begins with
     /// a round that is not counted. There is no report as CSV or HTML, and no simulation.
-    #[arg(long = "peers", conflicts_with_all = ["list", "strong", "simulate", "latency", "csv", "html"])]
+    #[arg(long = "peers")]
+    #[arg(conflicts_with_all = ["list", "strong", "simulate", "latency", "csv", "html"])]
     pub with_peers: bool,
     /// Measure the speed with 1, 4 and 8 cores (for 1,4,8), or as many machines with --peers
     /// [default: 1, 2, 4 … up to all]
@@ -67,7 +64,7 @@ pub struct Bench {
     ///
     /// The remaining measurements show strong scaling: the same work on more cores. The skipped
     /// ones show weak scaling.
-    #[arg(long)]
+    #[arg(long, hide_short_help = true)]
     pub strong: bool,
     /// Also predict, by simulation, how fast a swarm of PEERS machines would be
     ///
@@ -78,10 +75,10 @@ pub struct Bench {
     pub simulate: Option<u16>,
     /// Set the network delay between two machines in the simulation (see --simulate)
     #[arg(long, value_name = "TIME", default_value = "20ms", value_parser = latency)]
-    #[arg(requires = "simulate")]
+    #[arg(requires = "simulate", hide_short_help = true)]
     pub latency: Duration,
     /// Also write the results to FILE as CSV, for a spreadsheet
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub csv: Option<PathBuf>,
     /// Also write the results to FILE as a web page with charts
     #[arg(long, value_name = "FILE")]

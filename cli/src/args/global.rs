@@ -9,8 +9,8 @@ use super::values::{self, Listen, bytes, dht_node, listen, peer, upload};
 
 /// Heading of the options that every command accepts.
 pub(super) const GENERAL: &str = "Options for all commands";
-/// Heading of the network options, which every command accepts, too.
-const NETWORK: &str = "Network options for all commands";
+/// Heading of the network options. Every command accepts them, but not every help shows them.
+pub(super) const NETWORK: &str = "Network options";
 
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = GENERAL)]
@@ -24,10 +24,11 @@ pub struct Global {
     /// option, they look only into DIR.
     #[arg(long, global = true, value_name = "DIR", env = "ESSAIM_HOME")]
     pub home: Option<PathBuf>,
-    /// Swarm to join: its name, or the key file of a private swarm (see `essaim swarm`)
+    /// Swarm to join: its name, or the key file of a private swarm
     ///
     /// Only machines in the same swarm work together. Everybody who knows the name of a public
-    /// swarm can join it. A private swarm is open only to machines that have its key.
+    /// swarm can join it. A private swarm is open only to machines that have its key (see `essaim
+    /// swarm`).
     ///
     /// NAME can also be the text in the key file. On the command line, however, other users of this
     /// machine can read the text in the list of running processes. With a file, they cannot.
@@ -41,7 +42,7 @@ pub struct Global {
     /// would learn the host name, a machine has a name only with this option. NAME can have up to
     /// 32 letters, digits and the characters `-`, `_` and `.`.
     #[arg(long = "name", global = true, value_name = "NAME", value_parser = values::machine_name)]
-    #[arg(help_heading = NETWORK)]
+    #[arg(help_heading = NETWORK, hide_short_help = true)]
     pub machine_name: Option<MachineName>,
     /// Connect to another machine that runs essaim, at the address HOST:PORT
     ///
@@ -76,12 +77,13 @@ pub struct Global {
     /// Set a fixed port if a firewall or a router must let the connections through. The option can
     /// be repeated. ADDR can also be only a port, or a libp2p multiaddress.
     #[arg(long, global = true, value_name = "ADDR", value_parser = listen, help_heading = NETWORK)]
+    #[arg(hide_short_help = true)]
     pub listen: Vec<Listen>,
     /// Do not search the local network for other machines that run essaim
     ///
     /// Other essaim processes on this machine are not searched for, either. To connect to a
     /// machine, use --peer.
-    #[arg(long, global = true, help_heading = NETWORK)]
+    #[arg(long, global = true, help_heading = NETWORK, hide_short_help = true)]
     pub no_mdns: bool,
     /// In a private swarm, read input files from the folder DIR that all machines see
     ///
@@ -98,6 +100,7 @@ pub struct Global {
     ///
     /// The limit applies to files and to large outputs, but not to short messages.
     #[arg(long, global = true, value_name = "SIZE", value_parser = upload, help_heading = NETWORK)]
+    #[arg(hide_short_help = true)]
     pub upload: Option<u64>,
     /// Use at most SIZE of disk space for other people's jobs
     ///
@@ -106,6 +109,7 @@ pub struct Global {
     /// When the space is full, essaim deletes the files that have not been used for the longest
     /// time.
     #[arg(long, global = true, value_name = "SIZE", default_value = "10GiB", value_parser = bytes)]
+    #[arg(help_heading = NETWORK, hide_short_help = true)]
     pub disk: u64,
     /// Print messages and lists as JSON instead of text
     ///

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use essaim_jobs::Diagnostic;
 
+use super::bench::Own;
 use super::{Command, SandboxArg, ThisMachine};
 
 /// Options of GNU parallel that `essaim run` does not have, each with a hint on its replacement.
@@ -73,30 +74,72 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
     ),
 ];
 
-/// Replaces the error for an unknown option if essaim knows what the user means. `words` are the
+/// Commands that concern this machine's cores, each with a hint for a user who names a job.
+const WITHOUT_JOB: [(&str, &str); 4] = [
+    ("stop", "`essaim cancel JOB` ends a job"),
+    ("pause", "a job cannot be paused; after Ctrl-C, `essaim attach JOB` continues it"),
+    ("resume", "`essaim attach JOB` continues a job"),
+    ("status", "`essaim jobs` and `essaim explain JOB` show the state of a job"),
+];
+
+/// Replaces clap's error by one with a hint if essaim knows what the user means. `words` are the
 /// words of the command line.
 pub fn explain(command: &mut clap::Command, words: &[OsString], error: clap::Error) -> clap::Error {
-    let Some(ContextValue::String(option)) = error.get(ContextKind::InvalidArg) else {
-        return error;
+    better(words, &error).map(|better| command.error(error.kind(), better)).unwrap_or(error)
+}
+
+fn better(words: &[OsString], error: &clap::Error) -> Option<Diagnostic> {
+    let has = |word: &str| words.iter().any(|other| other == word);
+    let context = |kind| error.get(kind).map(ContextValue::to_string).unwrap_or_default();
+    let (option, other) = (context(ContextKind::InvalidArg), context(ContextKind::PriorArg));
+    let with = |hint: &str| {
+        let text = error.to_string();
+        let message = text.trim_start_matches("error: ").split("\n\n").next()?;
+        Some(Diagnostic::new(message, hint))
     };
-    if error.kind() != ErrorKind::UnknownArgument {
-        return error;
+    let is_of_peers = has("bench") && [&option, &other].iter().any(|it| it.contains("--peers"));
+    match error.kind() {
+        ErrorKind::ArgumentConflict if option == other => with("give the option only once"),
+        ErrorKind::ArgumentConflict if is_of_peers => with(
+            "--peers measures real machines, and prints only a table or --json: leave out one of \
+             the options",
+        ),
+        ErrorKind::ArgumentConflict => with("leave out one of the options"),
+        ErrorKind::TooManyValues if is_of_peers => with("--peers --on 4 measures four machines"),
+        ErrorKind::UnknownArgument if is_of_peers => with("write --peers before `run`"),
+        ErrorKind::MissingRequiredArgument if option.starts_with("--simulate") => {
+            with("--latency is a setting of the simulation: add --simulate 100, for example")
+        }
+        ErrorKind::ValueValidation if option.starts_with("--on ") => {
+            with("write numbers of cores or machines, such as --on 1,4,8")
+        }
+        ErrorKind::ValueValidation if option.starts_with("--max-output") && has("--output") => {
+            with(
+                "--output is the earlier name of --max-output; -o FILE writes the output to a file",
+            )
+        }
+        ErrorKind::UnknownArgument if !option.starts_with('-') => {
+            with(WITHOUT_JOB.iter().find(|(verb, _)| has(verb))?.1)
+        }
+        ErrorKind::UnknownArgument => unknown_option(words, &option, has("run") || has("submit")),
+        _ => None,
     }
-    let is_run = words.iter().any(|word| word == "run");
+}
+
+/// Explains a negative number, or an option of GNU parallel.
+fn unknown_option(words: &[OsString], option: &str, is_run: bool) -> Option<Diagnostic> {
     if option.strip_prefix('-').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit())) {
         let is_it = |word: &&OsString| word.as_encoded_bytes().starts_with(option.as_bytes());
-        let Some(word) = words.iter().find(is_it) else { return error };
         let message = format!(
             "`{}` begins with a minus sign, and essaim takes only numbers from 0 on",
-            word.display()
+            words.iter().find(is_it)?.display()
         );
         let hint = if is_run { "the program's own arguments go after `--`" } else { "" };
-        return command.error(ErrorKind::ValueValidation, Diagnostic::new(message, hint));
+        return Some(Diagnostic::new(message, hint));
     }
-    let of_parallel = OF_PARALLEL.iter().find(|(names, _)| names.contains(&option.as_str()));
-    let Some((_, hint)) = of_parallel.filter(|_| is_run) else { return error };
+    let (_, hint) = OF_PARALLEL.iter().find(|(names, _)| is_run && names.contains(&option))?;
     let message = format!("GNU parallel has the option `{option}`, but essaim does not");
-    command.error(ErrorKind::UnknownArgument, Diagnostic::new(message, hint))
+    Some(Diagnostic::new(message, hint))
 }
 
 /// Returns a message if two options contradict one another because of their values.
@@ -109,6 +152,12 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
             let message = "`join --sandbox none` is not allowed: a program of another person that \
                            breaks out of WebAssembly could read your files and keys";
             return Some(Diagnostic::new(message, "leave out `--sandbox none`"));
+        }
+        Command::Bench(bench) => {
+            let Own::Run(run) = bench.own.as_ref()?;
+            let message = "`essaim bench` runs its jobs to their end";
+            let hint = "leave out --dry-run and --detach, or use them with `essaim run`";
+            return (run.job.dry_run || run.job.detach).then(|| Diagnostic::new(message, hint));
         }
         _ => return None,
     };

@@ -3,6 +3,7 @@
 pub mod bench;
 mod convert;
 mod global;
+mod help;
 pub mod http;
 mod mistakes;
 pub mod programs;
@@ -36,6 +37,9 @@ use essaim::store::Home;
 
 /// Heading of the conditions for jobs of other people.
 const GUESTS: &str = "Jobs of other people";
+/// Kinds of clap's errors that are help texts.
+const HELP: [ErrorKind; 2] =
+    [ErrorKind::DisplayHelp, ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand];
 
 /// Run a program on many machines at once, without a central server.
 #[derive(Debug, Parser)]
@@ -50,16 +54,14 @@ Examples:
   essaim run examples/primes 0..1000000  build a Rust program, and run it
   essaim run simulate.wasm ::: 1 2 3 4   run a program once for each value
   essaim new hello                       create a Rust program to start from
+  essaim pair                            create a swarm of your own machines
   essaim peers                           list the machines that lend cores
   essaim top                             watch the progress of jobs
   essaim serve                           submit and watch jobs in a browser
-  essaim jobs                            list your unfinished jobs
   essaim explain                         find out why a job is stuck
-  essaim doctor                          check this machine for problems
 
-`essaim help run` describes `essaim run` in detail. The options above can be
-written before or after the command. Options that you always use can be set in
-the file essaim.toml. `essaim config` prints the path of this file."
+`essaim run -h` summarizes a command, and `essaim help run` has all details.
+Options that you always use can be set in essaim.toml (see `essaim config`)."
 )]
 pub struct Cli {
     #[command(flatten)]
@@ -72,7 +74,9 @@ pub struct Cli {
 // paragraphs of the struct's text.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    #[command(alias = "lend")]
     Join(Join),
+    #[command(alias = "submit")]
     Run(Box<Run>),
     /// Create a folder with a small Rust program to run and extend
     New {
@@ -89,10 +93,13 @@ pub enum Command {
     ///
     /// If other machines continue a job without you, they are asked how far it is. That takes at
     /// most two seconds, and does not disturb the job.
+    #[command(aliases = ["ls", "list", "ps"])]
     Jobs,
     Attach(Attach),
     Results(Results),
+    #[command(alias = "kill")]
     Cancel(Cancel),
+    #[command(alias = "nodes")]
     Peers(Peers),
     Pair(Pair),
     Swarm(SwarmKeys),
@@ -121,6 +128,9 @@ pub enum Command {
     /// defaults. The first line of the output contains the path of essaim.toml. The output has the
     /// format of this file, so you can copy lines from the output to the file.
     Config,
+    #[command(aliases = ["gc", "prune"])]
+    Clean(Clean),
+    #[command(alias = "completions")]
     Shell(Setup),
     Serve(Serve),
     Open(Open),
@@ -133,11 +143,31 @@ pub enum Command {
     /// Programs that are running for other machines are suspended until then.
     Pause,
     /// Lend this machine's cores again after `essaim pause`
+    #[command(alias = "unpause")]
     Resume,
     /// Stop lending this machine's cores when the running work is finished
     ///
     /// Work that has not started yet is handed back to other machines. `essaim join` then exits.
+    #[command(name = "stop", alias = "finish")]
     Finish,
+}
+
+/// Free the disk space of ended jobs and of caches.
+///
+/// The command deletes the saved outputs of ended jobs, cached files of other people's jobs, files
+/// uploaded through the web page, and compiled programs. `essaim results` then cannot print an ended
+/// job again, and later jobs compute their results anew.
+///
+/// Unfinished jobs, keys, accounts, settings, installed programs and your own files always stay. So
+/// does everything that a running essaim process uses.
+#[derive(Debug, Args)]
+pub struct Clean {
+    /// Delete only the saved outputs of this ended job (the first four digits are enough)
+    #[arg(value_name = "JOB")]
+    pub job: Option<String>,
+    /// Show how much space would be freed, and delete nothing
+    #[arg(long, short = 'n')]
+    pub dry_run: bool,
 }
 
 /// Install tab completion for your shell, and man pages for essaim.
@@ -160,6 +190,7 @@ pub struct Setup {
 pub struct Join {
     /// Lend at most N processor cores [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    #[arg(alias = "cores")]
     pub cpus: Option<u16>,
     /// Lend cores at any time (`always`), or only while no other program needs them (`idle`)
     ///
@@ -184,17 +215,19 @@ pub struct Join {
     #[arg(long)]
     pub on_battery: bool,
     /// Lend at most SIZE of memory, such as 4GiB [default: half of this machine's memory]
-    #[arg(long, value_name = "SIZE", value_parser = memory)]
+    #[arg(long, alias = "max-memory", value_name = "SIZE", value_parser = memory)]
     pub memory: Option<u64>,
     /// Refuse jobs whose limit of CPU time per chunk is higher than TIME [default: no limit]
     #[arg(long, value_name = "TIME", value_parser = chunk_time, help_heading = GUESTS)]
+    #[arg(hide_short_help = true)]
     pub max_chunk_time: Option<Duration>,
     /// Delete a job if its author stays disconnected for TIME [default: chosen by the author]
     #[arg(long, value_name = "TIME", value_parser = keep, help_heading = GUESTS)]
+    #[arg(hide_short_help = true)]
     pub max_keep: Option<Duration>,
     /// Work on at most N jobs from the same person at once
     #[arg(long, value_name = "N", default_value_t = JOBS_PER_AUTHOR, help_heading = GUESTS)]
-    #[arg(value_parser = clap::value_parser!(u16).range(1..=64))]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=64), hide_short_help = true)]
     pub max_jobs_per_author: u16,
     /// Accept jobs only from the person with the public key KEY (can be repeated)
     ///
@@ -237,6 +270,7 @@ pub struct Serve {
 pub struct ThisMachine {
     /// Use N cores of this machine, or only other machines if N is 0 [default: all cores]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=1024))]
+    #[arg(alias = "cores")]
     pub cpus: Option<u16>,
     /// Lend the cores that your own job does not need to other people until the command exits
     #[arg(long)]
@@ -246,7 +280,7 @@ pub struct ThisMachine {
     /// In both cases, WebAssembly prevents the programs from reading your files and using the
     /// network. On Linux, `process` adds a second barrier, which the operating system enforces.
     /// Programs of other people always run in separate processes.
-    #[arg(long, value_name = "KIND", default_value = "process")]
+    #[arg(long, value_name = "KIND", default_value = "process", hide_short_help = true)]
     pub sandbox: SandboxArg,
 }
 
@@ -258,7 +292,7 @@ pub struct Out {
     #[arg(long)]
     pub unordered: bool,
     /// Print outputs in the order of the input, which is the default
-    #[arg(long, short = 'k', overrides_with = "unordered")]
+    #[arg(long, short = 'k', overrides_with = "unordered", hide_short_help = true)]
     pub keep_order: bool,
     /// Begin each line of the output with the value that it belongs to, and a TAB
     ///
@@ -306,7 +340,7 @@ pub struct Out {
     ///
     /// +FILE appends to an existing log, and `-` is standard output. After `essaim attach`, the log
     /// has one line for each chunk, too.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, alias = "job-log", value_name = "FILE")]
     pub joblog: Option<PathBuf>,
 }
 
@@ -446,6 +480,11 @@ pub fn command() -> clap::Command {
     unless_empty(command).mut_subcommands(unless_empty)
 }
 
+/// Returns the definition of the command line for man pages and completions.
+pub fn manual() -> clap::Command {
+    help::manual(command())
+}
+
 /// Ignores an environment variable that is set to an empty text.
 fn without_empty_variable(arg: Arg) -> Arg {
     let value = arg.get_env().and_then(std::env::var_os);
@@ -513,6 +552,9 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let mut defaults = command.clone();
     let mut matches = match command.try_get_matches_from_mut(&words) {
         Ok(matches) => matches,
+        Err(error) if HELP.contains(&error.kind()) => {
+            return Err(help::requested(defaults, &words).unwrap_or(error));
+        }
         Err(error) => {
             let error = mistakes::explain(&mut command, &words, without_key(error));
             return Err(config.explain(&mut command, error));

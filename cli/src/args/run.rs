@@ -24,22 +24,25 @@ use essaim::run::DataOption;
 const EXAMPLES: &str = "\
 Examples:
   essaim run wordcount.wasm < corpus.txt
-  essaim run examples/mandelbrot 0..1080 > mandelbrot.png
   essaim run --per-file thumbnail.wasm photos/*.jpg
+  essaim run sim.wasm -- --seed {} ::: 1 2 3   pass each value as an argument";
+
+/// Further examples, for the long help.
+const MORE_EXAMPLES: &str = "
+  essaim run examples/mandelbrot 0..1080 > mandelbrot.png
   tail -f log | essaim run parse.wasm          process lines as they arrive
   essaim run --ok 0,1 grep.wasm text -- honey  pass arguments to the program
   essaim run tally.py sales.tsv -- 2           run a Python script
   essaim run fold.wasm ::: 1 2 3 4             run once per value: 4 times
   essaim run model.wasm ::: a b ::: 1 2        run once per pair: 4 times
   essaim run fetch.wasm :::: names.txt         run once per line of a file
-  essaim run sim.wasm -- --seed {} ::: 1 2 3   pass each value as an argument
   essaim run --per-file ocr.wasm *.jpg -- {.}  pass the name of each file
   find . -name '*.jpg' | essaim run --per-file ocr.wasm --files-from -";
 
 /// End of the short help.
 const MORE: &str = "\
-`essaim help run` also explains placeholders such as {.}, files, chunk sizes,
-random numbers, Ctrl-C and the exit status.";
+`essaim help run` has all options, and explains placeholders such as {.}, files,
+chunk sizes, random numbers, Ctrl-C and the exit status.";
 
 /// Explanations at the end of the long help.
 const TOPICS: &str = "\
@@ -129,13 +132,12 @@ pub enum TrustArg {
     override_usage = "essaim run [OPTIONS] PROGRAM [INPUT]... [-- ARGS]...\n       \
                       essaim run [OPTIONS] PROGRAM [-- ARGS]... ::: VALUES... [:::: FILES...]",
     after_help = format!("{EXAMPLES}\n\n{MORE}"),
-    after_long_help = format!("{EXAMPLES}\n\n{TOPICS}"),
+    after_long_help = format!("{EXAMPLES}{MORE_EXAMPLES}\n\n{TOPICS}"),
     // Otherwise, the program would be taken for the address.
     mut_arg("http", |http| http.require_equals(true).conflicts_with_all(["detach", "dry_run"]))
 )]
 pub struct Run {
-    /// Program to run: a WebAssembly file, a Python script, the folder of a Rust program, or the
-    /// name of an installed program
+    /// WebAssembly file, Python script, folder of a Rust program, or installed program
     ///
     /// A WebAssembly file (.wasm or .wat) must contain a WASI command, or a library together with
     /// the option --invoke. A Rust program is built first.
@@ -232,7 +234,7 @@ pub struct ChunkArgs {
     /// By default, essaim runs the program on a few samples of the input, and then chooses a
     /// suitable size. If the input is a range of integers, SIZE is the number of integers per
     /// chunk.
-    #[arg(long, value_name = "SIZE", value_parser = block)]
+    #[arg(long, aliases = ["block-size", "chunk-size"], value_name = "SIZE", value_parser = block)]
     pub block: Option<NonZeroU64>,
     /// Split the input into chunks of N lines each
     ///
@@ -288,7 +290,7 @@ pub struct ProgramArgs {
     /// a Rust program with the compiler flags `-Ctarget-feature=+simd128
     /// -Cllvm-args=-force-vector-interleave=4`. If you set other flags in RUSTFLAGS, or in cargo's
     /// configuration of the target wasm32-wasip1, essaim adds none.
-    #[arg(long)]
+    #[arg(long, hide = true)]
     pub no_simd: bool,
     /// Make floating-point results identical on all types of processors, at the cost of speed
     ///
@@ -312,11 +314,13 @@ pub struct LimitArgs {
     ///
     /// With a high limit, a machine may run the program on fewer cores at once.
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = chunk_memory)]
+    #[arg(alias = "max-memory")]
     pub memory: u64,
     /// Stop the program with an error if it prints more than SIZE for one chunk of the input
     ///
     /// The files that --out-file and --collect save count, too.
-    #[arg(long, value_name = "SIZE", default_value = "64MiB", value_parser = chunk_output)]
+    #[arg(long = "max-output", alias = "output", value_name = "SIZE", default_value = "64MiB")]
+    #[arg(value_parser = chunk_output)]
     pub output: u64,
     /// Limit the program to N WebAssembly instructions for each chunk of the input
     ///
@@ -446,8 +450,8 @@ pub struct JobArgs {
     /// By default, essaim reuses the result for a chunk of the input if an earlier job had the same
     /// chunk with the same number. The program, its name, arguments, environment variables and data
     /// files, each PATH of --out-file and --collect, --invoke, --strict and --ok must also be the
-    /// same. --memory, --output, --timeout and --fuel may be higher, but not lower. A chunk that was
-    /// refused memory and went on is run again with a higher --memory. The result must have been
+    /// same. --memory, --max-output, --timeout and --fuel may be higher, but not lower. A chunk that
+    /// was refused memory and went on is run again with a higher --memory. The result must have been
     /// checked at least as strictly as --trust and --copies require now.
     ///
     /// With this option, the results of the new job are not stored for later jobs, either. An
@@ -455,6 +459,6 @@ pub struct JobArgs {
     #[arg(long)]
     pub no_cache: bool,
     /// Show how the input would be split, without running the job
-    #[arg(long)]
+    #[arg(long, alias = "dryrun")]
     pub dry_run: bool,
 }

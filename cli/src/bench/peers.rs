@@ -61,10 +61,6 @@ pub async fn measure(
         let message = "--peers compares with this machine alone, which runs nothing with --cpus 0";
         return Err(Fail::new(message, "leave out --cpus, or give --cpus 1").wrong_use());
     }
-    if own.is_some_and(|run| run.dry_run || run.detach) {
-        let message = "`essaim bench --peers` runs its jobs to their end";
-        return Err(Fail::new(message, "leave out --dry-run and --detach").wrong_use());
-    }
     let mut interrupts = Interrupts::listen();
     let (dir, home) = scratch_home()?;
     let node = options

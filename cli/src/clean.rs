@@ -1,0 +1,98 @@
+//! `essaim clean`: shows and frees the disk space of ended jobs and of caches.
+
+use std::path::PathBuf;
+
+use essaim::store::{CleanError, Cleaning, HomeError};
+use essaim_jobs::{Diagnostic, JobId};
+use serde_json::json;
+
+use crate::args::Clean;
+use crate::console::{Console, print};
+use crate::fail::Fail;
+use crate::format::size;
+use crate::homes::homes;
+use crate::jobs::job_prefix;
+use crate::node::NodeOptions;
+
+/// Cleans the homes of this user, and prints the space of each kind of files.
+///
+/// # Errors
+/// Returns an error if a home is damaged or a file cannot be deleted, after it has cleaned the rest.
+/// Also returns an error if the outputs of the named job are missing or in use.
+pub fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Result<(), Fail> {
+    let mut cleaning = Cleaning::default();
+    cleaning.is_dry = args.dry_run;
+    let homes = homes(options)?;
+    if let Some(job) = &args.job {
+        for (home, job) in find(&homes, &job_prefix(job)?)? {
+            cleaning.home(home, Some(job)).map_err(|error| explain(&error))?;
+        }
+        return report(console, &cleaning, 1);
+    }
+    let mut results: Vec<_> = homes.iter().map(|home| cleaning.home(home, None)).collect();
+    results.push(cleaning.shared_cache());
+    report(console, &cleaning, usize::MAX)?;
+    let mut done = Ok(());
+    for error in results.into_iter().filter_map(Result::err) {
+        if done.is_err() || matches!(error, CleanError::Home(HomeError::InUse(_))) {
+            console.warn(&explain(&error), "not-cleaned");
+        } else {
+            done = Err(explain(&error).into());
+        }
+    }
+    done
+}
+
+/// Returns the homes with outputs of the one ended job whose identifier begins with `prefix`.
+fn find<'a>(homes: &'a [PathBuf], prefix: &str) -> Result<Vec<(&'a PathBuf, JobId)>, Fail> {
+    let ended =
+        |home: &'a PathBuf| Cleaning::ended_jobs(home).into_iter().map(move |job| (home, job));
+    let found: Vec<_> = homes
+        .iter()
+        .flat_map(ended)
+        .filter(|(_, job)| job.to_string().starts_with(prefix))
+        .collect();
+    match found.first() {
+        Some((_, first)) if found.iter().all(|(_, job)| job == first) => Ok(found),
+        Some(_) => Err(Fail::new(format!("several jobs begin with {prefix}"), "give more digits")),
+        None => Err(Fail::new(
+            format!("this machine has no outputs of an ended job {prefix}"),
+            "`essaim jobs` lists the jobs; `essaim cancel` ends an unfinished one",
+        )),
+    }
+}
+
+fn explain(error: &CleanError) -> Diagnostic {
+    match error {
+        CleanError::Home(HomeError::InUse(home)) => Diagnostic::new(
+            format!("the files in {} stay, because a process uses them", home.display()),
+            "end that process first: `essaim stop`, or Ctrl-C where it runs",
+        ),
+        CleanError::Home(home) => Diagnostic::of(error, home.hint()),
+        _ => Diagnostic::of(error, "check the permissions of its folder"),
+    }
+}
+
+/// Prints the first `rows` kinds of files with their space, as a table or as lines of JSON.
+fn report(console: Console, cleaning: &Cleaning, rows: usize) -> Result<(), Fail> {
+    let kinds = [
+        ("outputs", "outputs of ended jobs", cleaning.outputs),
+        ("blobs", "cached files of other people's jobs", cleaning.blobs),
+        ("uploads", "uploaded files", cleaning.uploads),
+        ("compiled", "compiled programs", cleaning.compiled),
+        ("unfinished", "unfinished jobs", cleaning.unfinished),
+    ];
+    if !console.is_json() {
+        let freed = if cleaning.is_dry { "WOULD FREE" } else { "FREED" };
+        print(format!("{:35}  {freed:>10}  {:>10}", "FILES", "KEPT"))?;
+    }
+    kinds.into_iter().take(rows).try_for_each(|(kind, name, space)| {
+        print(if console.is_json() {
+            let (freed, kept, dry) = (space.freed, space.kept, cleaning.is_dry);
+            json!({ "kind": kind, "freed_bytes": freed, "kept_bytes": kept, "dry_run": dry })
+                .to_string()
+        } else {
+            format!("{name:35}  {:>10}  {:>10}", size(space.freed), size(space.kept))
+        })
+    })
+}

@@ -1,0 +1,169 @@
+//! Deletion of the files that essaim can do without: outputs of ended jobs, and caches.
+//!
+//! Locks keep running nodes safe. A home is cleaned only while this process has its lock, and a
+//! compiled program only if no process has locked its file.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use essaim_jobs::JobId;
+
+use super::blob_cache::bytes_on_disk;
+use super::home::{BLOBS, COMPILED, HTTP, JOBS, KEPT, LOCK, PAST, STORE};
+use super::http_files::UPLOADS;
+use super::{Home, HomeError, result_cache};
+use crate::machine;
+
+/// Disk space of one kind of files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Space {
+    /// Size of the deleted files, in bytes.
+    pub freed: u64,
+    /// Size of the files that stay, in bytes.
+    pub kept: u64,
+}
+
+/// Reason why disk space cannot be freed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CleanError {
+    /// The home cannot be opened, or another process uses it.
+    #[error(transparent)]
+    Home(#[from] HomeError),
+    /// The operating system refuses to delete a file.
+    #[error("cannot delete {0}")]
+    Delete(PathBuf, #[source] io::Error),
+}
+
+/// Cleaning of homes and caches, with the sums of their disk space so far.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Cleaning {
+    /// True if nothing is deleted. The sums are the same.
+    pub is_dry: bool,
+    /// Saved outputs of ended jobs (the result cache).
+    pub outputs: Space,
+    /// Cached programs, data and inputs of other people's jobs.
+    pub blobs: Space,
+    /// Files that were uploaded over HTTP. Jobs have hard links of their own to them.
+    pub uploads: Space,
+    /// Compiled programs.
+    pub compiled: Space,
+    /// Unfinished jobs of this user and of absent authors. They are never deleted.
+    pub unfinished: Space,
+}
+
+impl Cleaning {
+    /// Returns the ended jobs whose outputs are in the home folder `dir`, which may be in use.
+    #[must_use]
+    pub fn ended_jobs(dir: &Path) -> Vec<JobId> {
+        let entries = fs::read_dir(dir.join(PAST)).into_iter().flatten().flatten();
+        entries.filter_map(|entry| JobId::parse(entry.file_name().to_str()?)).collect()
+    }
+
+    /// Cleans the home folder `dir`. With `only`, deletes just the outputs of this ended job. A
+    /// folder that is no home is left alone.
+    ///
+    /// # Errors
+    /// Returns [`HomeError::InUse`] if a node runs there, the other errors of [`Home::open`], and
+    /// [`CleanError::Delete`]. The sums include the files that stay for these reasons.
+    pub fn home(&mut self, dir: &Path, only: Option<JobId>) -> Result<(), CleanError> {
+        if !dir.join(STORE).is_file() {
+            return Ok(());
+        }
+        let past = only.map_or(dir.join(PAST), |job| dir.join(PAST).join(job.to_string()));
+        let before = size(&past);
+        // Opening a home can change it.
+        let home = match self.is_dry {
+            true if is_locked(&dir.join(LOCK)) => Err(HomeError::InUse(dir.to_owned())),
+            true => Ok(None),
+            false => Home::open(dir).and_then(|home| forget(&home, only).map(|()| Some(home))),
+        };
+        let kept = if self.is_dry && home.is_ok() { 0 } else { size(&past) };
+        self.outputs.freed += before.saturating_sub(kept);
+        self.outputs.kept += kept;
+        let mut done = Ok(());
+        if only.is_none() {
+            self.unfinished.kept += size(&dir.join(JOBS)) + size(&dir.join(KEPT));
+            for (space, folder) in [
+                (&mut self.blobs, dir.join(BLOBS)),
+                (&mut self.uploads, dir.join(HTTP).join(UPLOADS)),
+                (&mut self.compiled, dir.join(COMPILED)),
+            ] {
+                match home {
+                    Ok(_) => done = done.and(space.free(&folder, self.is_dry)),
+                    Err(_) => space.kept += size(&folder),
+                }
+            }
+        }
+        home.map_err(CleanError::from).and(done)
+    }
+
+    /// Deletes the compiled programs that the user's nodes share, except those in use.
+    ///
+    /// # Errors
+    /// Returns [`CleanError::Delete`] for the first file that cannot be deleted.
+    pub fn shared_cache(&mut self) -> Result<(), CleanError> {
+        let folder = machine::cache_place().map(|place| place.join(COMPILED));
+        folder.map_or(Ok(()), |folder| self.compiled.free(&folder, self.is_dry))
+    }
+}
+
+impl Space {
+    /// Deletes the files in a folder that no process has locked, and counts all of them.
+    fn free(&mut self, folder: &Path, is_dry: bool) -> Result<(), CleanError> {
+        let mut done = Ok(());
+        for (path, bytes) in files(folder) {
+            // The file stays locked until it is deleted. NFS locks only files open for writing.
+            let file = File::options().write(true).open(&path);
+            if file.as_ref().is_ok_and(|file| is_refused(file.try_lock())) {
+                self.kept += bytes;
+                continue;
+            }
+            match if is_dry { Ok(()) } else { fs::remove_file(&path) } {
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    self.kept += bytes;
+                    done = done.and(Err(CleanError::Delete(path, error)));
+                }
+                _ => self.freed += bytes,
+            }
+        }
+        done
+    }
+}
+
+/// Removes one job, or all of them, from the result cache of a home.
+fn forget(home: &Home, only: Option<JobId>) -> Result<(), HomeError> {
+    let (store, dir) = (home.store(), home.dir());
+    let done = match only {
+        Some(job) => result_cache::forget(store, dir, &[job]),
+        None => result_cache::forget_all(store, dir).map(drop),
+    };
+    done.map_err(|error| HomeError::Store { path: dir.to_owned(), source: error.at(dir) })
+}
+
+/// True if a process has an exclusive lock on a file.
+fn is_locked(path: &Path) -> bool {
+    File::open(path).is_ok_and(|file| is_refused(file.try_lock_shared()))
+}
+
+fn is_refused(lock: Result<(), TryLockError>) -> bool {
+    matches!(lock, Err(TryLockError::WouldBlock))
+}
+
+/// Returns the regular files in a folder and its subfolders, with their sizes. Follows no links.
+fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let found = entries.flat_map(|entry| match entry.metadata() {
+        Ok(about) if about.is_dir() => files(&entry.path()),
+        Ok(about) if about.is_file() => vec![(entry.path(), bytes_on_disk(&about))],
+        _ => Vec::new(),
+    });
+    found.collect()
+}
+
+fn size(folder: &Path) -> u64 {
+    files(folder).iter().map(|(_, bytes)| bytes).sum()
+}
