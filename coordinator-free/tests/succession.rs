@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coordinator_free::message::{Contact, Record, Seal};
 use coordinator_free::{Config, Input, Load, Member, Message, Output, Resume, Tuning};
-use essaim_jobs::{AuthorId, ChunkIndex, ChunkSet, JobId, Keypair, NodeId, Signed, Trust};
+use essaim_jobs::{AuthorId, ChunkIndex, ChunkSet, JobId, Keypair, Leaf, NodeId, Signed, Trust};
 
 const JOB: JobId = JobId([7; 32]);
 const MS: Duration = Duration::from_millis(1);
@@ -330,8 +330,21 @@ fn inherited_chunks_wait_until_the_author_has_sent_its_seals() {
 #[test]
 fn inherited_chunks_are_run_after_a_while_if_the_author_does_not_answer() {
     let (mut heir, now, _) = heir_of_nine();
-    heir.tick(now + MS * 1_000);
-    assert!(!runs(&drain(&mut heir)).is_empty());
+    heir.tick(now + Tuning::default().patience - MS);
+    assert_eq!(runs(&drain(&mut heir)), ChunkSet::new(), "the author may still answer");
+    let (mut now, mut all) = (now + MS * 1_000, Vec::new());
+    heir.tick(now);
+    while let started = runs(&drain(&mut heir))
+        && !started.is_empty()
+    {
+        all.extend(started.iter());
+        let results = started.iter().map(|chunk| (chunk, Leaf::Inline("right".into()))).collect();
+        now += MS;
+        heir.handle(now, Input::Finished { results, cpu_micros: 1_000, wall_micros: 1_000 });
+        heir.tick(now);
+    }
+    all.sort_unstable();
+    assert_eq!(all, (0..100).map(ChunkIndex).collect::<Vec<_>>(), "each chunk runs once");
 }
 
 #[test]

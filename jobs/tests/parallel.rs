@@ -2,6 +2,9 @@
 //! arguments.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "../../tests/support/src/skip.rs"]
+mod skip;
+
 use std::process::{Command, Stdio};
 
 use essaim_jobs::placeholder::replace_placeholders;
@@ -141,7 +144,7 @@ fn the_installed_parallel_agrees() {
     // Another program of this name belongs to moreutils.
     let version = parallel().arg("--version").output().map(|output| output.stdout);
     if !version.is_ok_and(|version| version.starts_with(b"GNU parallel")) {
-        eprintln!("skipped: GNU parallel is not installed");
+        skip::cannot_run("GNU parallel is not installed");
         return;
     }
     for case in CASES {

@@ -6,7 +6,7 @@ import pytest
 
 import essaim
 
-util = pytest.importorskip("test.test_concurrent_futures.util", reason="this Python does not have its own tests")
+util = pytest.importorskip("test.test_concurrent_futures.util", reason="optional: this Python does not have its own tests")
 
 # Tests that fail, with the reason.
 DIFFERENT = {

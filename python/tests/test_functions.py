@@ -129,7 +129,7 @@ def test_only_the_function_is_sent_and_not_its_file(swarm, module, tmp_path):
     assert b"return x" in sent and b"hunter2" not in sent and bytes(tmp_path) not in sent
 
 
-@pytest.mark.skipif(sys.version_info < (3, 13), reason="the guest knows all syntax of this version")
+@pytest.mark.skipif(sys.version_info < (3, 13), reason="optional: the guest knows all syntax of this version")
 def test_newer_syntax_is_refused(swarm, module):
     newer = module("newer", "def f():\n    def g[T = int](): pass\n")
     with pytest.raises(CannotSend, match="needs a newer Python"):

@@ -8,9 +8,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::JobId;
+use essaim_os::file::bytes_on_disk;
 
-use super::blob_cache::bytes_on_disk;
-use super::home::{BLOBS, COMPILED, HTTP, JOBS, KEPT, LOCK, PAST, STORE};
+use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, LOCK, PAST, STORE};
 use super::http_files::UPLOADS;
 use super::{Home, HomeError, result_cache};
 use crate::machine;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use essaim::net::parse_listen;
 use essaim::node::StartError;
 use essaim::swarm::{Config, Error, Kind, Swarm, Whose};
-use essaim_test_support::{guest, process, until};
+use essaim_test_support::{cannot_run, guest, process, until};
 
 fn main() {
     essaim::sandbox::init();
@@ -16,7 +16,7 @@ fn main() {
         return;
     }
     if !cfg!(target_os = "linux") {
-        println!("skipped: the test finds processes in /proc");
+        cannot_run("the test finds processes in /proc");
         return;
     }
     tokio::runtime::Runtime::new()

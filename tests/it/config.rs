@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Output};
 
-use essaim_test_support::{World, essaim};
+use essaim_test_support::{World, copy_env, essaim, guest};
 
 /// Runs `essaim` with the given arguments and with `text` as the user's `essaim.toml`.
 fn with(text: &str, arguments: &[&str]) -> Output {
@@ -12,7 +12,8 @@ fn with(text: &str, arguments: &[&str]) -> Output {
     fs::create_dir_all(&dir).unwrap();
     fs::write(dir.join("essaim.toml"), text).unwrap();
     let mut command = Command::new(essaim());
-    command.args(arguments).env("XDG_CONFIG_HOME", world.dir.path().join("config"));
+    copy_env(&world.bare("config"), &mut command);
+    command.args(arguments);
     command
         .env("ESSAIM_HOME", world.dir.path().join("home"))
         .env("ESSAIM_SWARM", "of-the-environment");
@@ -47,6 +48,23 @@ fn every_value_is_shown_with_its_origin() {
 }
 
 #[test]
+fn a_renamed_option_has_both_names() {
+    for name in ["output", "max-output"] {
+        let shown = with(&format!("[run]\n{name} = '1KiB'"), &["config"]).stdout;
+        let shown = String::from_utf8(shown).unwrap();
+        for line in ["\noutput = \"1KiB\" # essaim.toml", "\nmax-output = \"1KiB\" # essaim.toml"] {
+            assert!(shown.contains(line), "no line {line:?} in\n{shown}");
+        }
+        let flood = guest("flood");
+        let words =
+            ["run", "--no-mdns", "--listen=127.0.0.1:0", flood.to_str().unwrap(), ":::", "a"];
+        let stderr = with(&format!("[run]\n{name} = '1KiB'"), &words).stderr;
+        let stderr = String::from_utf8(stderr).unwrap();
+        assert!(stderr.contains("1.0 KiB") && stderr.contains("(--max-output)"), "{stderr}");
+    }
+}
+
+#[test]
 fn a_peer_without_an_address_is_an_error_only_on_the_command_line() {
     let peer = "head-node.invalid:4001";
     // The machine of the setting may be offline.
@@ -68,6 +86,7 @@ fn an_invalid_setting_is_reported_with_the_file() {
             ["join"],
         ),
         ("[join]\nmemory = '1k'", "too little memory to run any program\n  hint: ", ["join"]),
+        ("[run]\noutput = '1k'\nmax-output = '2k'", "output and max-output differ", ["config"]),
         ("swarm = ", "is not TOML", ["status"]),
     ] {
         let output = with(text, &words);

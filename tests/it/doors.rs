@@ -44,7 +44,7 @@ fn every_door_gives_the_same_bytes_failures_and_settings() {
     swarm.write(&data.join("default.swarm")).unwrap();
     world.file("config/essaim/essaim.toml", SETTINGS);
     let text = world.file("text", "a\nb\nc\nd\ne\n");
-    let calls = json!({ "halt": "never", "no-reduce": true, "output": "256MiB" });
+    let calls = json!({ "halt": "never", "no-reduce": true, "max-output": "256MiB" });
     // The spec without its program, the output, and the number of failed chunks.
     let cases = [
         ("echo", json!({ "values": [["a", "b"]], "options": calls }), "a\nb\n", 0),
@@ -209,6 +209,6 @@ fn python(world: &World, home: &Path, spec: &Value) -> Answer {
     to.write_all(&[&(request.len() as u32).to_le_bytes(), request.as_bytes()].concat()).unwrap();
     drop(to);
     assert!(node.wait().unwrap().success());
-    let is_ok = results.iter().all(|(_, event)| event["event"] == "output");
+    let is_ok = results.iter().all(|(_, event)| event["event"] == "max-output");
     (results.into_iter().flat_map(|(bytes, _)| bytes).collect(), is_ok)
 }

@@ -328,7 +328,7 @@ fn a_limit_is_reached() {
     for (program, option, given, limit, number) in [
         ("hoard", "--memory", "1MiB", "memory", 1 << 20),
         ("loop", "--timeout", "200ms", "time", 200),
-        ("flood", "--output", "64KiB", "output", 64 << 10),
+        ("flood", "--max-output", "64KiB", "output", 64 << 10),
         ("loop", "--fuel", "100000", "fuel", 100_000),
     ] {
         let options = ["--retries", "0", option, given];

@@ -10,7 +10,9 @@ use std::process::{Child, Command, Stdio};
 use serde_json::Value;
 
 use crate::owner::tell;
-use essaim_test_support::{Ran, Worker, World, example, guest, run, spawn, until, wait_for};
+use essaim_test_support::{
+    Ran, Worker, World, cannot_run, example, guest, run, spawn, until, wait_for,
+};
 
 /// Size of the test's disk, in KiB.
 const SIZE: u64 = 16 << 10;
@@ -24,8 +26,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Mounts a disk in memory, or returns `None` if this machine does not allow mounting. The
-    /// reason is then printed.
+    /// Mounts a disk in memory, or returns `None` if this machine does not allow mounting
+    /// ([`cannot_run`]).
     pub fn new(world: &World) -> Option<Disk> {
         let at = world.dir.path().join("small");
         fs::create_dir(&at).unwrap();
@@ -38,13 +40,13 @@ impl Disk {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .inspect_err(|error| eprintln!("skipped: `unshare` cannot be run: {error}"))
+            .inspect_err(|error| cannot_run(format!("`unshare` cannot be run: {error}")))
             .ok()?;
         let mut line = String::new();
         BufReader::new(mounted.stdout.take().unwrap()).read_line(&mut line).unwrap();
         if line != "mounted\n" {
             let said = mounted.wait_with_output().unwrap().stderr;
-            eprintln!("skipped: no small disk can be mounted: {}", String::from_utf8_lossy(&said));
+            cannot_run(format!("no small disk can be mounted: {}", String::from_utf8_lossy(&said)));
             return None;
         }
         let dir = PathBuf::from(format!("/proc/{}/root{}", mounted.id(), at.display()));

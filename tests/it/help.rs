@@ -4,11 +4,11 @@
 //! After a text has changed, run `TRYCMD=overwrite cargo test --test it help::` and read the
 //! changes.
 
-use essaim_test_support::{World, root, run};
+use essaim_test_support::{World, guest, root, run};
 use snapbox::{Assert, Data};
 
-/// Line that replaces the options for all commands, which `jobs-80.txt` and `jobs-120.txt` contain.
-const COMMON: &str = "(Options for all commands: see jobs)";
+/// Headings of the sections that many long helps share. Only the files of `jobs` contain their text.
+const COMMON: [&str; 2] = ["Options for all commands:", "Network options:"];
 
 /// Returns the help text of a command such as `swarm new`. The name of `essaim` itself is empty.
 /// Without a terminal, the variable `COLUMNS` sets the width.
@@ -24,9 +24,8 @@ fn help(world: &World, verb: &str, option: &str, columns: usize) -> String {
 
 /// Returns the names of all subcommands of `verb`, and of their subcommands.
 fn verbs(world: &World, verb: &str) -> Vec<String> {
-    let text = help(world, verb, "-h", 120);
-    let Some((_, commands)) = text.split_once("\nCommands:\n") else { return Vec::new() };
-    let lines = commands.lines().take_while(|line| !line.is_empty());
+    let text = help(world, verb, "--help", 120);
+    let lines = text.split("\n\n").filter(|part| part.starts_with("Commands")).flat_map(str::lines);
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let names = names.filter(|name| !name.is_empty() && *name != "help");
     names
@@ -49,8 +48,9 @@ fn the_help_is_as_in_the_files() {
     let texts = |verb: &str| {
         WIDTHS.map(|columns| ["-h", "--help"].map(|option| help(&world, verb, option, columns)))
     };
-    let common = texts("jobs").map(|texts| {
-        texts.map(|text| text[text.find("Options for all commands:").unwrap()..].to_owned())
+    let common = texts("jobs").map(|[_, long]| {
+        let [general, network] = COMMON.map(|heading| long.find(heading).unwrap());
+        [&long[general..network], &long[network..]].map(|section| section.trim().to_owned())
     });
     let all = verbs(&world, "");
     assert!(all.len() > 20 && all.iter().any(|verb| verb == "swarm new"), "{all:?}");
@@ -60,8 +60,10 @@ fn the_help_is_as_in_the_files() {
         assert_eq!(examples(&narrow[0]), examples(&wide[0]), "an example of `{verb}` is wrapped");
         for ((columns, texts), common) in WIDTHS.iter().zip([narrow, wide]).zip(&common) {
             let mut shown = String::new();
-            for ((option, text), common) in ["-h", "--help"].iter().zip(&texts).zip(common) {
-                let own = if verb == "jobs" { text } else { &text.replace(common.trim(), COMMON) };
+            for (option, mut own) in ["-h", "--help"].into_iter().zip(texts) {
+                for (heading, section) in COMMON.iter().zip(common).filter(|_| verb != "jobs") {
+                    own = own.replace(section, &format!("({heading} see jobs)"));
+                }
                 let command = ["essaim", verb, option].join(" ").replace("  ", " ");
                 shown.push_str(&format!("$ {command}\n{own}\n"));
             }
@@ -69,5 +71,41 @@ fn the_help_is_as_in_the_files() {
             let path = root().join(format!("tests/help/{name}-{columns}.txt"));
             assert.eq(Data::text(shown), Data::read_from(&path, None).raw());
         }
+    }
+}
+
+#[test]
+fn each_short_help_fits_one_screen() {
+    let world = World::new("help-short");
+    for verb in verbs(&world, "").iter().map(String::as_str).chain(["", "bench run"]) {
+        let text = help(&world, verb, "-h", 100);
+        assert!(text.lines().count() <= 40, "{} lines:\n{text}", text.lines().count());
+    }
+}
+
+#[test]
+fn only_commands_that_use_the_network_show_its_options() {
+    let world = World::new("help-network");
+    let mut online = verbs(&world, "");
+    // `World::bare` gives network options to each command, so all of them accept these.
+    online.retain(|verb| help(&world, verb, "--help", 100).contains("--listen <ADDR>"));
+    assert_eq!(online.join(" "), "run attach cancel jobs serve join peers pair bench doctor");
+    assert!(help(&world, "swarm show", "-h", 100).contains("--swarm <NAME>"));
+}
+
+#[test]
+fn earlier_and_guessed_names_work_although_the_help_hides_them() {
+    let world = World::new("help-names");
+    let listed = verbs(&world, "");
+    for (guess, verb) in [("finish", "stop"), ("ls", "jobs"), ("kill", "cancel"), ("gc", "clean")] {
+        assert_eq!(help(&world, guess, "--help", 100), help(&world, verb, "--help", 100));
+        assert!(!listed.iter().any(|name| name == guess), "{guess}");
+    }
+    let text = help(&world, "run", "--help", 100);
+    for words in ["--output 1KiB", "--no-simd", "--max-memory 1MiB", "--cores 1", "--chunk-size 1k"]
+    {
+        let mut command = world.alone("run");
+        run(command.arg("--dryrun").args(words.split(' ')).arg(guest("echo")), b"a\n").well();
+        assert!(!text.contains(words.split(' ').next().unwrap()), "{words}");
     }
 }

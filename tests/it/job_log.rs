@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Ran, Worker, World, guest, run, spawn, submitted, until};
+use essaim_test_support::{Ran, Worker, World, cannot_run, guest, run, spawn, submitted, until};
 
 /// Author that logs its jobs in one file.
 struct Author(World);
@@ -49,8 +49,7 @@ impl Author {
     /// log, or `None` without GNU parallel.
     fn parallel_runs(&self, option: &str, values: &str) -> Option<String> {
         if Command::new("parallel").arg("--version").output().is_err() {
-            assert!(std::env::var_os("CI").is_none(), "GNU parallel is not installed");
-            eprintln!("skipped: GNU parallel is not installed");
+            cannot_run("GNU parallel is not installed");
             return None;
         }
         let copy = self.0.dir.path().join("copy");

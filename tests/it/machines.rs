@@ -1,8 +1,8 @@
 //! Tests of essaim on machines with restrictions: without a network, with inherited limits, with
 //! folders that cannot be written, in a container, and with a copied home folder.
 //!
-//! Most restrictions exist only in a namespace of the test. A test is skipped if the system does
-//! not allow such a namespace; it then prints the reason.
+//! Most restrictions exist only in a namespace of the test. A test cannot run if the system does
+//! not allow such a namespace.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use essaim_test_support::{Ran, Worker, World, copy_env, essaim, guest, run};
+use essaim_test_support::{Ran, Worker, World, cannot_run, copy_env, essaim, guest, run};
 
 /// User and group of the tests that need a user without special rights, if the tests run as root.
 const NOBODY: u32 = 65_534;
@@ -37,28 +37,41 @@ fn in_namespaces(world: &World, kinds: &str, trial: &str, text: &str) -> Option<
     match script(world, &shell, trial).output() {
         Ok(tried) if tried.status.success() => Some(run(&mut script(world, &shell, text), b"")),
         tried => {
-            eprintln!("skipped: `unshare {kinds}` does not allow `{trial}`: {tried:?}");
+            cannot_run(format!("`unshare {kinds}` does not allow `{trial}`: {tried:?}"));
             None
         }
     }
 }
 
-/// Runs a script as a user without special rights. Returns `None` if that user cannot read the
-/// files of the test.
+/// Runs a script as a user without special rights. Returns `None` if that user can use
+/// neither the files of the test nor copies of them.
 fn as_plain_user(world: &World, text: &str) -> Option<Ran> {
-    let user = |text| {
+    let user = |text, [essaim, program]: &[PathBuf; 2]| {
         let mut command = script(world, &["sh"], text);
+        command.env("essaim", essaim).env("program", program).current_dir(world.dir.path());
         if fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0) {
             chown(world.dir.path(), Some(NOBODY), Some(NOBODY)).unwrap();
             command.uid(NOBODY).gid(NOBODY);
         }
         command
     };
-    if !user(r#"test -x "$essaim" && test -r "$program""#).status().unwrap().success() {
-        eprintln!("skipped: a plain user cannot read the command");
+    let can_use = |files: &[PathBuf; 2]| {
+        user(r#"test -x "$essaim" && test -r "$program""#, files).status().unwrap().success()
+    };
+    let mut files = [essaim(), guest("brief")];
+    if !can_use(&files) {
+        // The repository may be in the home folder of root. A process that another test starts
+        // meanwhile would keep a file of this process open for writing, so `cp` writes the copies.
+        let folder = world.dir.path().join("copies");
+        let copy = r#"umask 022; mkdir "$0"; cp "$@" "$0"; chmod a+rx "$0"/*"#;
+        run(Command::new("sh").args(["-ec", copy]).arg(&folder).args(&files), b"").well();
+        files = files.map(|file| folder.join(file.file_name().unwrap()));
+    }
+    if !can_use(&files) {
+        cannot_run("a plain user cannot run the command");
         return None;
     }
-    Some(run(&mut user(text), b""))
+    Some(run(&mut user(text, &files), b""))
 }
 
 #[test]
@@ -198,7 +211,7 @@ impl Group {
     /// Creates a group, or returns `None` if this machine does not allow it.
     fn new(bytes: u64) -> Option<Group> {
         let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let (parent, limit) = own.lines().find_map(|line| {
+        let found = own.lines().find_map(|line| {
             let mut fields = line.splitn(3, ':').skip(1);
             match (fields.next()?, fields.next()?) {
                 ("memory", path) => {
@@ -207,11 +220,15 @@ impl Group {
                 ("", path) => Some((format!("/sys/fs/cgroup{path}"), "memory.max")),
                 _ => None,
             }
-        })?;
+        });
+        let Some((parent, limit)) = found else {
+            cannot_run("the test is in no control group");
+            return None;
+        };
         let group = Group(PathBuf::from(parent).join(format!("essaim-{}", std::process::id())));
         let created = fs::create_dir(&group.0)
             .and_then(|()| fs::write(group.0.join(limit), bytes.to_string()));
-        created.inspect_err(|error| eprintln!("skipped: no group with a limit: {error}")).ok()?;
+        created.inspect_err(|error| cannot_run(format!("no group with a limit: {error}"))).ok()?;
         Some(group)
     }
 }

@@ -28,7 +28,7 @@ const IDLE: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_relay_carries_large_files() {
-    let Some(_turn) = begin("relay", Extent::Whole) else { return };
+    let Some(_turn) = begin(Extent::Whole) else { return };
     let internet = Internet::new();
     let swarm = Swarm::with_server(&internet);
     let [author, worker] = [(), ()].map(|()| internet.home(Nat::Symmetric));
@@ -66,7 +66,7 @@ fn a_relay_carries_large_files() {
 
 #[test]
 fn idle_nodes() {
-    let Some(_turn) = begin("idle nodes", Extent::Whole) else { return };
+    let Some(_turn) = begin(Extent::Whole) else { return };
     let internet = Internet::new();
     let swarm = Swarm::with_server(&internet);
     let homes = [Nat::PortRestricted, Nat::Symmetric].map(|nat| (nat, internet.home(nat)));

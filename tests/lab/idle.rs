@@ -13,7 +13,7 @@ use crate::{Extent, begin};
 
 #[test]
 fn only_the_load_of_a_nodes_own_processors_counts() {
-    let Some(_turn) = begin("idle", Extent::Short) else { return };
+    let Some(_turn) = begin(Extent::Short) else { return };
     let (machine, dir, own) =
         (Namespace::new("host"), tempfile::tempdir().unwrap(), sched_getcpu());
     let stat = File::create(dir.path().join("stat")).unwrap();

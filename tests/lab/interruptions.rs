@@ -50,7 +50,7 @@ impl Interruption {
 
 #[test]
 fn interrupted_jobs_go_on() {
-    let Some(_turn) = begin("interruptions", Extent::Short) else { return };
+    let Some(_turn) = begin(Extent::Short) else { return };
     let internet = &Internet::new();
     let pauses = thread::scope(|scope| {
         let running =

@@ -51,7 +51,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use essaim_test_support::process::cpu_seconds;
-use essaim_test_support::{Process, noise};
+use essaim_test_support::{Process, cannot_run, noise, not_selected};
 use links::Links;
 use tempfile::TempDir;
 
@@ -81,29 +81,21 @@ struct Plan {
 
 #[test]
 fn essaim() {
-    measure("essaim", nodes::run);
+    measure("essaim", links::missing, nodes::run);
 }
 
 #[test]
 fn bittorrent() {
-    if let Some(reason) = torrent::missing() {
-        eprintln!("bittorrent: skipped: {reason}");
-        return;
-    }
-    measure("aria2", torrent::run);
+    measure("aria2", || torrent::missing().or_else(links::missing), torrent::run);
 }
 
 #[test]
 fn plain_download_by_all_from_one() {
-    measure("plain", plain::run);
+    measure("plain", links::missing, plain::run);
 }
 
-fn measure(what: &str, run: impl Fn(&Links, &Path, &Path) -> Run) {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(reason) = skipped() {
-        eprintln!("{what}: skipped: {reason}");
-        return;
-    }
+fn measure(what: &str, missing: fn() -> Option<String>, run: impl Fn(&Links, &Path, &Path) -> Run) {
+    let Some(_turn) = begin_with(Extent::Whole, missing) else { return };
     let plan = plan();
     let ideal = plan.bytes as f64 * 8.0 / (plan.mbit as f64 * 1e6);
     for &takers in &plan.takers {
@@ -149,30 +141,30 @@ fn is_selected(extent: Extent) -> bool {
     }
 }
 
-/// Waits until no other test runs, before a test in the simulated internet. If the test is skipped,
-/// prints the reason and returns `None`.
-fn begin(what: &str, extent: Extent) -> Option<MutexGuard<'static, ()>> {
+/// Waits until no other test runs. Returns `None` if the test is not selected, or if `missing` names
+/// something that this machine lacks.
+fn begin_with(
+    extent: Extent,
+    missing: impl FnOnce() -> Option<String>,
+) -> Option<MutexGuard<'static, ()>> {
+    if !is_selected(extent) {
+        not_selected("the test takes minutes; ESSAIM_LAB=1 runs it");
+        return None;
+    }
     let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let missing = match is_selected(extent) {
-        true => internet::missing(),
-        false => Some("the test takes minutes; ESSAIM_LAB=1 runs it".to_owned()),
-    };
-    let Some(reason) = missing else { return Some(turn) };
-    eprintln!("{what}: skipped: {reason}");
+    let Some(reason) = missing() else { return Some(turn) };
+    cannot_run(reason);
     None
+}
+
+/// Begins a test in the simulated internet.
+fn begin(extent: Extent) -> Option<MutexGuard<'static, ()>> {
+    begin_with(extent, internet::missing)
 }
 
 /// Formats a measured time.
 fn seconds(time: Duration) -> String {
     format!("{:.1} s", time.as_secs_f64())
-}
-
-/// Returns the reason for which the tests with slow links are skipped, or `None` if they run.
-fn skipped() -> Option<String> {
-    if !is_selected(Extent::Whole) {
-        return Some("the test takes minutes; ESSAIM_LAB=1 runs it".into());
-    }
-    links::missing()
 }
 
 fn plan() -> Plan {

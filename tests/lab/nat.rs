@@ -195,7 +195,7 @@ impl fmt::Display for Nat {
 
 #[test]
 fn routers_behave_as_their_kind_says() {
-    let Some(_turn) = begin("routers", Extent::Short) else { return };
+    let Some(_turn) = begin(Extent::Short) else { return };
     let internet = Internet::new();
     let servers = [internet.server(), internet.server()];
     let homes = Nat::ALL.map(|nat| (nat, internet.home(nat)));

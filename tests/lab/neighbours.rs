@@ -91,7 +91,7 @@ impl Networks {
 
 #[test]
 fn neighbours_meet_when_their_networks_are_joined() {
-    let Some(_turn) = begin("neighbours", Extent::Short) else { return };
+    let Some(_turn) = begin(Extent::Short) else { return };
     let rows = thread::scope(|scope| {
         let cases = [lone_nodes, a_waiting_job].map(|case| scope.spawn(case));
         cases.map(|case| case.join().unwrap())
@@ -136,7 +136,7 @@ fn a_waiting_job() -> String {
 
 #[test]
 fn neighbours_meet_again_after_a_broken_cable() {
-    let Some(_turn) = begin("broken cable", Extent::Whole) else { return };
+    let Some(_turn) = begin(Extent::Whole) else { return };
     let networks = Networks::new(&[0, 1]);
     networks.plug("up");
     let _nodes = [0, 1].map(|machine| {

@@ -4,13 +4,12 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::PoisonError;
 
 use essaim_test_support::{Worker, guest, run, spawn, wait_for};
 use serde_json::{Value, json};
 
 use crate::links::Links;
-use crate::{TURN, nodes, skipped};
+use crate::{Extent, begin_with, links, nodes};
 
 /// The machine that shows the code.
 const HERE: usize = 0;
@@ -25,14 +24,9 @@ struct Machines {
 }
 
 impl Machines {
-    /// Connects two machines by a network with an eavesdropper. Returns `None` if this test is
-    /// skipped.
-    fn new() -> Option<Machines> {
-        if let Some(reason) = skipped() {
-            eprintln!("pairing: skipped: {reason}");
-            return None;
-        }
-        Some(Machines { links: Links::new(2, 100), dir: tempfile::tempdir().unwrap() })
+    /// Connects two machines by a network with an eavesdropper.
+    fn new() -> Machines {
+        Machines { links: Links::new(2, 100), dir: tempfile::tempdir().unwrap() }
     }
 
     fn essaim(&self, machine: usize, verb: &str) -> Command {
@@ -47,8 +41,8 @@ impl Machines {
 
 #[test]
 fn paired_machines_share_a_key_that_nobody_overhears() {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let Some(machines) = Machines::new() else { return };
+    let Some(_turn) = begin_with(Extent::Whole, links::missing) else { return };
+    let machines = Machines::new();
     let eavesdropper = machines.links.eavesdropper();
     let (mut offer, events) = spawn(machines.essaim(HERE, "pair").arg("--json"));
     let shown = wait_for(&events, "code");
@@ -91,8 +85,8 @@ fn paired_machines_share_a_key_that_nobody_overhears() {
 
 #[test]
 fn a_wrong_code_is_the_only_guess() {
-    let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
-    let Some(machines) = Machines::new() else { return };
+    let Some(_turn) = begin_with(Extent::Whole, links::missing) else { return };
+    let machines = Machines::new();
     let (mut offer, events) = spawn(machines.essaim(HERE, "pair").arg("--json"));
     let shown = wait_for(&events, "code");
     let right = shown["code"].as_str().unwrap();

@@ -40,7 +40,7 @@ fn pairs_without_a_public_peer() {
 
 #[test]
 fn peers_are_listed_with_their_route() {
-    let Some(_turn) = begin("routes of peers", Extent::Short) else { return };
+    let Some(_turn) = begin(Extent::Short) else { return };
     let internet = Internet::new();
     let swarm = Swarm::with_server(&internet);
     let [here, home] = [(), ()].map(|()| internet.home(Nat::Symmetric));
@@ -62,7 +62,7 @@ fn peers_are_listed_with_their_route() {
 /// Lets all pairs work together, and prints a table. Without a public peer, these are the pairs
 /// that can connect directly.
 fn measure(what: &str, has_server: bool) {
-    let Some(_turn) = begin(what, Extent::Short) else { return };
+    let Some(_turn) = begin(Extent::Short) else { return };
     let internet = &Internet::new();
     let [authors, workers] = [(), ()].map(|()| Nat::ALL.map(|nat| internet.home(nat)));
     let mut swarms = Nat::ALL.map(|_| match has_server {

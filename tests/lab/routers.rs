@@ -13,7 +13,7 @@ const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
 
 #[test]
 fn routers_forward_ports_while_a_node_runs() {
-    let Some(_turn) = begin("routers", Extent::Short) else { return };
+    let Some(_turn) = begin(Extent::Short) else { return };
     // Unit tests ask all kinds of routers on loopback.
     let quirks = match crate::is_selected(Extent::Whole) {
         true => &Quirk::ALL[..],

@@ -28,7 +28,7 @@ fn searches(command: &mut Command, dht: &Dht) {
 
 #[test]
 fn strangers_meet_through_a_distributed_hash_table() {
-    let Some(_turn) = begin("strangers", Extent::Short) else { return };
+    let Some(_turn) = begin(Extent::Short) else { return };
     eprintln!(
         "\n| addresses announced by an attacker | dialled | first output |\n| --- | --- | --- |"
     );

@@ -1,6 +1,5 @@
-//! Tests that programs in other languages print the same bytes as the Rust program. A language
-//! without a compiler on this machine is skipped with a message; with `ESSAIM_LANGUAGES=all` it
-//! fails.
+//! Tests that programs in other languages print the same bytes as the Rust program. A test
+//! cannot run if this machine has no compiler for its language.
 //!
 //! These tests are a binary of their own: programs are compiled at the lowest priority, and other
 //! tests would starve a large program.
@@ -10,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-use essaim_test_support::{Ran, World, example, run};
+use essaim_test_support::{Ran, World, cannot_run, example, run};
 
 /// Returns a test table that is larger than one read, one pipe and one chunk. Some names are empty
 /// or not ASCII.
@@ -57,19 +56,12 @@ fn is_alike(program: &Path, options: &[&str]) {
     }
 }
 
-/// Prints the reason for skipping a language, or fails if all languages are required.
-#[track_caller]
-fn leave_out(language: &str, why: &str) {
-    assert_ne!(std::env::var("ESSAIM_LANGUAGES").as_deref(), Ok("all"), "{language}: {why}");
-    eprintln!("{language}: NOT TESTED, {}", why.trim());
-}
-
 /// Builds the program of a language with its `build.sh`, or returns `None` if there is no compiler.
 fn built(language: &str) -> Option<PathBuf> {
     let folder = example("languages").join(language);
     let made = run(&mut Command::new(folder.join("build.sh")), b"");
     if made.status == 127 {
-        leave_out(language, &made.stderr);
+        cannot_run(made.stderr.trim());
         return None;
     }
     assert_eq!(made.status, 0, "{}", made.stderr);
@@ -109,12 +101,7 @@ fn a_python_script() {
     let script = example("languages/python/tally.py");
     match std::env::var("ESSAIM_PYTHON") {
         Ok(python) => is_alike(&script, &["--python", &python]),
-        Err(_) => {
-            leave_out(
-                "python",
-                "ESSAIM_PYTHON names no Python; hint: examples/languages/README.md",
-            );
-        }
+        Err(_) => cannot_run("ESSAIM_PYTHON names no Python; hint: examples/languages/README.md"),
     }
 }
 

@@ -24,7 +24,7 @@ def with_palette(picture):
     return reduced
 
 
-@pytest.mark.skipif(not FOLDER, reason="ESSAIM_SCREENSHOTS names no folder")
+@pytest.mark.skipif(not FOLDER, reason="optional: ESSAIM_SCREENSHOTS names no folder")
 def test_screenshots_of_a_running_job(world, screen):
     peers = [world.join("lab-3"), world.join("workstation")]
     for peer in peers:

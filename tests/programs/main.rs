@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use essaim_test_support::{World, copy_env, essaim, example, process, root};
+use essaim_test_support::{World, cannot_run, copy_env, essaim, example, process, root};
 use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
 use serde::Deserialize;
 use tempfile::TempDir;
@@ -90,11 +90,8 @@ fn assert_same(one: &Ran, other: &Ran, command: &str) {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "takes long in a debug build; hint: cargo test --release")]
 fn programs_of_others_write_the_same_bytes_as_natively() {
-    if cfg!(debug_assertions) {
-        eprintln!("NOT TESTED, as it takes long in a debug build; hint: cargo test --release");
-        return;
-    }
     let list = fs::read_to_string(example("programs/programs.toml")).unwrap();
     let gallery: Gallery = toml::from_str(&list).unwrap();
     assert!(gallery.program.len() >= 8);
@@ -110,7 +107,7 @@ fn programs_of_others_write_the_same_bytes_as_natively() {
     for program in &gallery.program {
         let Program { name, toolchain, work, essaim, parallel } = program;
         if !built.join("done").join(name).exists() {
-            eprintln!("{name}: NOT TESTED, it is not built; hint: run examples/programs/build");
+            cannot_run(format!("{name} is not built; hint: run examples/programs/build"));
             continue;
         }
         let native = ran(&world, &built, parallel);

@@ -13,6 +13,9 @@
     reason = "a test program: it talks to its reader"
 )]
 
+#[path = "../../tests/support/src/skip.rs"]
+mod skip;
+
 #[cfg(target_os = "linux")]
 mod deeds {
     use std::fs::{self, File};
@@ -251,11 +254,11 @@ mod processes {
     pub fn check_user() -> usize {
         let users = std::fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
         if !rustix::process::geteuid().is_root() {
-            println!("another user than root: skipped, as this test does not run as root");
+            crate::skip::cannot_run("the change to another user needs root");
             return 0;
         }
         if users.lines().count() == 1 && users.trim_end().ends_with(" 1") {
-            println!("another user than root: skipped, as this container has none");
+            crate::skip::cannot_run("this container has no other user than root");
             return 0;
         }
         judge("another user than root", again(&["user"]).status().unwrap().success())

@@ -407,8 +407,9 @@ mod tests {
 
     /// Writes sample HTML reports to the folder named by the environment variable `ESSAIM_SAMPLE`.
     #[test]
+    #[ignore = "writes pages for a person to look at"]
     fn sample_pages_are_written() {
-        let Some(folder) = std::env::var_os("ESSAIM_SAMPLE") else { return };
+        let folder = std::env::var_os("ESSAIM_SAMPLE").expect("ESSAIM_SAMPLE names a folder");
         let reports = [
             ("1", sample::report(1)),
             ("2", sample::report(2)),

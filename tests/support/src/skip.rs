@@ -1,0 +1,31 @@
+//! Messages of tests that do not run. The test harness counts such a test as passed, so the message
+//! bypasses its capture of the output.
+//!
+//! Crates below the command include this file by its path, so it uses only the standard library.
+
+use std::fmt::Display;
+use std::io::Write;
+
+/// Environment variable that turns each call of [`cannot_run`] into a failure. `.ci/run` sets it if
+/// it runs as root.
+const NO_SKIPS: &str = "ESSAIM_NO_SKIPS";
+
+/// Reports that this machine lacks something that the running test needs. The caller then leaves
+/// out the test, or a part of it.
+///
+/// # Panics
+/// Panics if the environment variable `ESSAIM_NO_SKIPS` is `1`.
+#[track_caller]
+pub fn cannot_run(reason: impl Display) {
+    let is_required = std::env::var_os(NO_SKIPS).is_some_and(|value| value == "1");
+    assert!(!is_required, "the test cannot run, and {NO_SKIPS} is set: {reason}");
+    not_selected(reason);
+}
+
+/// Reports that the running test is left out because it runs only on request.
+pub fn not_selected(reason: impl Display) {
+    let test = std::thread::current();
+    let line = format!("NOT TESTED: {}: {reason}\n", test.name().unwrap_or_default());
+    // Without standard error, nobody reads the result either.
+    let _ = std::io::stderr().write_all(line.as_bytes());
+}
