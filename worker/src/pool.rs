@@ -194,6 +194,11 @@ impl Pool {
         (!is_compiled).then_some(Compilation { percent: None })
     }
 
+    /// Returns the number of threads that run chunks.
+    pub(crate) fn threads(&self) -> usize {
+        self.shared.stops.len()
+    }
+
     fn load(&self, program: ProgramId, bytes: Input) {
         let mut queue = self.shared.queue();
         let answer = match queue.programs.get(&program) {
@@ -226,7 +231,7 @@ impl fmt::Debug for Pool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let queue = self.shared.queue();
         f.debug_struct("Pool")
-            .field("threads", &self.shared.stops.len())
+            .field("threads", &self.threads())
             .field("waiting", &(queue.ready.len() + queue.held))
             .field("running", &queue.running.iter().flatten().count())
             .finish()

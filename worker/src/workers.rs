@@ -56,6 +56,21 @@ impl Workers {
         }
     }
 
+    /// Lets the programs of this node's user run on `cores` cores, even if fewer are lent. Replaces
+    /// the previous claim. Returns the number of cores granted, which is lower only if this process
+    /// has fewer threads for chunks.
+    #[must_use]
+    pub fn claim(&self, cores: usize) -> usize {
+        match self {
+            Workers::Threads(pool) => cores.min(pool.threads()),
+            #[cfg(unix)]
+            Workers::Processes(processes) => {
+                processes.claim(cores);
+                cores
+            }
+        }
+    }
+
     /// Sets the weights by which other authors share the cores. An author without a weight has the
     /// highest one. Threads of this process run only chunks of this node's user.
     pub fn set_weights(&self, weights: BTreeMap<AuthorId, u32>) {

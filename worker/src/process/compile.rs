@@ -34,7 +34,7 @@ const SECTIONS: usize = 64;
 /// Conditions under which a program is compiled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Terms {
-    /// Number of threads, at most the number of lent cores.
+    /// Number of threads, at most the number of cores that may work for the author.
     pub(super) threads: usize,
     /// Memory that the node lends, in bytes.
     pub(super) memory_bytes: u64,
@@ -50,7 +50,7 @@ pub(super) struct Cancel(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     cancelled: bool,
-    /// True while the node lends no cores. The compiler process is suspended.
+    /// True while no core may work for the program. The compiler process is suspended.
     suspended: bool,
     child: Option<Child>,
     /// Clock of the compiler process at its start, as returned by [`cpu_time`].
@@ -123,6 +123,12 @@ impl Cancel {
     #[cfg(test)]
     pub(super) fn set_used(&self, used: Duration) {
         self.state().used = used;
+    }
+
+    /// True if the compiler process is suspended, or will be when it starts.
+    #[cfg(test)]
+    pub(super) fn is_suspended(&self) -> bool {
+        self.state().suspended
     }
 
     /// Suspends the compiler process, or resumes it.

@@ -5,6 +5,7 @@
 //! core works for another author, whose turn it is ([`Shares`]).
 
 mod compiling;
+mod cores;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::File;
@@ -23,6 +24,7 @@ use crate::input::Input;
 use crate::message::{Chunk, ProgramId};
 use crate::sandbox::{Author, JobSpec};
 use compiling::Compiling;
+pub(super) use cores::Core;
 
 /// CPU time that an author may use while another one finds no memory or no process for any chunk.
 /// After that, a running chunk is given back to the queue if it has run for as long itself, and
@@ -55,6 +57,10 @@ pub(super) struct Queue {
     /// Chunks that are ready to run, grouped by author, program and memory limit.
     pub(super) ready: Lanes<Service, Item>,
     pub(super) shares: Shares,
+    /// Number of cores that the node lends.
+    pub(super) lent: usize,
+    /// Number of cores that this node's user may use, even if the node lends fewer.
+    pub(super) claimed: usize,
     /// Maximum memory of one chunk on this machine, in bytes.
     pub(super) memory_bytes: u64,
     pub(super) waiting: usize,
@@ -115,8 +121,8 @@ impl Item {
 /// State of one sandbox process and its chunks. Other threads read it.
 #[derive(Default)]
 pub(super) struct WorkerState {
-    /// True if the sandbox process may run. Otherwise it is suspended.
-    pub(super) lent: bool,
+    /// Core of the sandbox process. Without one, the process is suspended.
+    pub(super) core: Option<Core>,
     pub(super) child: Option<Child>,
     /// Author and program of the latest chunks of the sandbox process.
     pub(super) service: Option<Service>,
@@ -176,7 +182,7 @@ impl WorkerState {
 
     /// True if the sandbox process has neither a core nor chunks.
     pub(super) fn is_spare(&self) -> bool {
-        !self.lent && self.window.is_empty()
+        self.core.is_none() && self.window.is_empty()
     }
 
     /// Returns the author whose chunks the sandbox process has, if there are any.
@@ -203,10 +209,18 @@ impl WorkerState {
         }
     }
 
-    /// Resumes the sandbox process if it may run, and suspends it otherwise.
-    pub(super) fn signal(&mut self) {
+    /// True if the sandbox process has a core that may work for its author. An idle process of
+    /// another author can have a claimed core, and is replaced when the core finds work.
+    pub(super) fn may_run(&self) -> bool {
+        self.core.is_some_and(|core| core.serves(self.service.map(|service| service.author)))
+    }
+
+    /// Changes the core of the sandbox process, and resumes or suspends the process accordingly.
+    fn set_core(&mut self, core: Option<Core>) {
+        self.core = core;
+        let may_run = self.may_run();
         if let Some(child) = &mut self.child {
-            set_suspended(child, !self.lent);
+            set_suspended(child, !may_run);
         }
     }
 
@@ -214,8 +228,8 @@ impl WorkerState {
     pub(super) fn attach(&mut self, child: Child) {
         (self.started, self.killed, self.evicted) = (None, None, false);
         self.child = Some(child);
-        if !self.lent {
-            self.signal();
+        if !self.may_run() {
+            self.set_core(self.core);
         }
     }
 }
@@ -248,7 +262,7 @@ impl Queue {
 
     /// Returns the number of sandbox processes that may run at the same time.
     pub(super) fn cores(&self) -> usize {
-        self.workers.iter().filter(|worker| worker.lent).count()
+        self.cores_for(Some(Author::Own))
     }
 
     /// Returns the authors that have chunks without a core, possibly several times.
@@ -261,7 +275,7 @@ impl Queue {
     /// one core's part of the memory, other cores may find none, and count as used, too (dominant
     /// resource fairness, Ghodsi et al. 2011).
     pub(super) fn charge_chunk(&mut self, worker: usize, author: Author, used: Duration) {
-        let cores = self.cores() as u64;
+        let cores = self.cores_for(Some(author)) as u64;
         let bytes = self.workers[worker].taken();
         let part = cores.saturating_mul(bytes).checked_div(self.ready.total()).unwrap_or(1);
         self.charge(author, used * part.clamp(1, cores.max(1)) as u32);
@@ -273,9 +287,9 @@ impl Queue {
         if author == Author::Own {
             return;
         }
-        let cores = self.cores().max(1) as u32;
+        let cores = self.cores_for(Some(author)).max(1) as u32;
         let mut wanted = HashMap::new();
-        let running = self.workers.iter().filter(|worker| worker.lent);
+        let running = self.workers.iter().filter(|worker| worker.may_run());
         for other in running.filter_map(WorkerState::author) {
             *wanted.entry(other).or_default() += 1;
         }
@@ -300,14 +314,6 @@ impl Queue {
         };
         let first = self.waiting().map(rank).min();
         move |service| first.is_none_or(|first| rank(service.author) <= first)
-    }
-
-    /// Lets another sandbox process run instead of one that is suspended.
-    fn pass_core(&mut self, from: usize, to: usize) {
-        for (worker, lent) in [(from, false), (to, true)] {
-            self.workers[worker].lent = lent;
-            self.workers[worker].signal();
-        }
     }
 
     /// Returns the next batch of chunks for a sandbox process, and removes it from the queue. A
@@ -345,6 +351,9 @@ impl Queue {
     /// count. The author whose turn it is comes first, and suspended chunks come before new ones.
     /// Among the author's programs, the one of the process comes first, unless another one has
     /// waited for its turn; then the one that has waited longest.
+    ///
+    /// A claimed core disregards other authors, and their memory, too: their chunks may stay
+    /// suspended for as long as the owner wants.
     pub(super) fn choose(
         &self,
         worker: usize,
@@ -352,18 +361,19 @@ impl Queue {
         since: Instant,
         now: Instant,
     ) -> Option<Work> {
-        let WorkerState { lent: true, .. } = &self.workers[worker] else { return None };
+        let core = self.workers[worker].core?;
         let others = self
             .workers
             .iter()
             .enumerate()
-            .filter(|(other, _)| *other != worker)
+            .filter(|(other, state)| *other != worker && core.serves(state.author()))
             .map(|(_, other)| other.taken());
         let open = self.ready.open(others, self.workers[worker].taken(), now, self.has_turn());
         let open: Vec<_> = open.collect();
         let authors = || {
             let suspended = self.suspended().map(|(_, author)| author);
-            open.iter().map(|lane| lane.kind.author).chain(suspended)
+            let all = open.iter().map(|lane| lane.kind.author).chain(suspended);
+            all.filter(|author| core.serves(Some(*author)))
         };
         let own = current.map(|current| current.author);
         let own = own.filter(|own| authors().any(|author| author == *own));
@@ -386,7 +396,7 @@ impl Queue {
     /// Returns the numbers of the processes that were suspended in the middle of a chunk, each with
     /// its author.
     fn suspended(&self) -> impl Iterator<Item = (usize, Author)> {
-        let suspended = self.workers.iter().enumerate().filter(|(_, worker)| !worker.lent);
+        let suspended = self.workers.iter().enumerate().filter(|(_, worker)| !worker.may_run());
         suspended.filter_map(|(number, worker)| Some((number, worker.author()?)))
     }
 
@@ -418,7 +428,7 @@ impl Queue {
     /// works for the author.
     fn served(&self, worker: usize, author: Author) -> Duration {
         let others = self.workers.iter().enumerate().filter(|(other, _)| *other != worker);
-        let cores = others.filter(|(_, other)| other.lent && other.author() == Some(author));
+        let cores = others.filter(|(_, other)| other.may_run() && other.author() == Some(author));
         self.shares.due(author) + self.shares.weigh(author, TURN * cores.count() as u32)
     }
 
@@ -427,7 +437,7 @@ impl Queue {
     /// chunk has used.
     pub(super) fn preempt(&mut self, worker: usize, ran: Duration, now: Instant) -> bool {
         let state = &self.workers[worker];
-        let Some(own) = state.author().filter(|_| state.lent) else { return false };
+        let Some(own) = state.author().filter(|_| state.may_run()) else { return false };
         let idle = self.workers.iter().position(WorkerState::is_spare);
         // The suspended process keeps its memory.
         let taken = self.workers.iter().map(WorkerState::taken);

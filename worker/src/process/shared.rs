@@ -233,11 +233,11 @@ impl Shared {
             if current.is_some_and(|current| !queue.programs.contains_key(&current.program)) {
                 return Next::End;
             }
-            let had_core = queue.workers[worker].lent;
+            let had_core = queue.workers[worker].core.is_some();
             if let Some(batch) = queue.next(worker, current, since, micros, Instant::now()) {
                 return Next::Run(batch);
             }
-            let has_core = queue.workers[worker].lent;
+            let has_core = queue.workers[worker].core.is_some();
             if had_core && !has_core {
                 self.cores.notify_all();
             }

@@ -9,7 +9,7 @@ use essaim_jobs::AuthorId;
 
 use super::cache::{Cache, is_compiled};
 use super::compile::Cancel;
-use super::queue::{Loading, Queue, Uncompiled};
+use super::queue::{Core, Loading, Queue, Uncompiled};
 use super::shared::Shared;
 use super::{ProcessConfig, worker};
 use crate::admission::Lanes;
@@ -48,6 +48,7 @@ impl Processes {
         let queue = Queue {
             ready: Lanes::new(config.total_bytes),
             memory_bytes: config.memory_bytes,
+            lent: config.cpus,
             ..Queue::default()
         };
         let shared = Arc::new(Shared {
@@ -63,7 +64,7 @@ impl Processes {
         let (shared, refused) =
             (&processes.shared, |e| EngineError::Thread { message: bounded(e) });
         for _ in 0..shared.config.cpus {
-            worker::add(shared, &mut shared.queue(), true).map_err(refused)?;
+            worker::add(shared, &mut shared.queue(), Some(Core::Lent)).map_err(refused)?;
         }
         for number in 0..COMPILERS {
             let shared = Arc::clone(shared);
@@ -84,11 +85,15 @@ impl Processes {
                 if queue.jobs.len() < JOBS || queue.jobs.contains_key(&job) {
                     queue.jobs.insert(job, (program, Arc::new(spec)));
                 }
+                queue.suspend_compilers();
             }
             Request::Run { job, role, chunks } => self.shared.run(job, role, chunks),
             Request::Stop { tickets } => self.shared.stop(&tickets.into_iter().collect()),
             Request::ForgetJob { job } => {
-                self.shared.queue().jobs.remove(&job);
+                let mut queue = self.shared.queue();
+                queue.jobs.remove(&job);
+                queue.suspend_compilers();
+                drop(queue);
                 // An idle process may have the data files of the job.
                 self.shared.wake_all();
             }
@@ -98,25 +103,19 @@ impl Processes {
 
     /// Lets `cpus` sandbox processes run, and suspends the others within milliseconds. Processes
     /// with chunks have precedence, first those of this node's user. With 0, the compilers are
-    /// suspended, too.
+    /// suspended, too. Cores that the user has claimed ([`Processes::claim`]) keep working.
     pub fn lend(&self, cpus: usize) {
-        let cpus = cpus.min(self.shared.config.cpus);
         let mut queue = self.shared.queue();
-        queue.programs.values().for_each(|loading| loading.cancel.suspend(cpus == 0));
-        let mut order: Vec<usize> = (0..queue.workers.len()).collect();
-        order.sort_by_key(|&worker| {
-            let worker = &queue.workers[worker];
-            (worker.author() != Some(Author::Own), worker.window.is_empty(), !worker.lent)
-        });
-        for (rank, worker) in order.into_iter().enumerate() {
-            let worker = &mut queue.workers[worker];
-            if worker.lent != (rank < cpus) {
-                worker.lent = rank < cpus;
-                worker.signal();
-            }
-        }
-        drop(queue);
-        self.shared.wake_all();
+        queue.lent = cpus.min(self.shared.config.cpus);
+        worker::assign_cores(&self.shared, queue);
+    }
+
+    /// Lets the programs of this node's user run on `cores` cores, even if fewer are lent or
+    /// configured. Other authors keep to the lent cores. Replaces the previous claim.
+    pub fn claim(&self, cores: usize) {
+        let mut queue = self.shared.queue();
+        queue.claimed = cores;
+        worker::assign_cores(&self.shared, queue);
     }
 
     /// Sets the weights by which other authors share the cores. An author without a weight has the

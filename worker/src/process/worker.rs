@@ -2,7 +2,7 @@
 //! reports, ends it when a chunk exceeds its time, and starts it again when it has died.
 
 use std::process::{Child, ExitStatus};
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -12,7 +12,7 @@ use essaim_os::process::{Death, HAS_CPU_TIME, Resource, cpu_time, death, describ
 use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, now_under_way, send, sort};
 use super::frame::{self, Reader};
-use super::queue::{Batch, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
+use super::queue::{Core, Batch, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
 use super::shared::{Shared, failed, stopped};
 use super::shares::TURN;
 use crate::error::{Failure, bounded};
@@ -34,13 +34,25 @@ const SHORTEST: Duration = Duration::from_millis(1);
 const CHARGED: Duration = Duration::from_millis(10);
 /// Pause after a failed attempt to start a sandbox process.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Starts the thread of a further worker, which has a core if `lent` is true.
-pub(super) fn add(shared: &Arc<Shared>, queue: &mut Queue, lent: bool) -> io::Result<()> {
+/// Gives the lent and the claimed cores to workers, and starts further workers if there are too few.
+pub(super) fn assign_cores(shared: &Arc<Shared>, mut queue: MutexGuard<'_, Queue>) {
+    let missing = queue.assign_cores();
+    if missing > 0 {
+        // If the system refuses a thread, a core stays unused.
+        let _ = (0..missing).try_for_each(|_| add(shared, &mut queue, None));
+        queue.assign_cores();
+    }
+    drop(queue);
+    shared.wake_all();
+}
+
+/// Starts the thread of a further worker.
+pub(super) fn add(shared: &Arc<Shared>, queue: &mut Queue, core: Option<Core>) -> io::Result<()> {
     let (shared, number) = (Arc::clone(shared), queue.workers.len());
     let thread = thread::Builder::new().name(format!("essaim-worker-{number}"));
     // The thread finds its state, because the queue is locked until then.
     thread.spawn(move || serve(&shared, number))?;
-    queue.workers.push(WorkerState { lent, ..WorkerState::default() });
+    queue.workers.push(WorkerState { core, ..WorkerState::default() });
     Ok(())
 }
 
@@ -215,7 +227,7 @@ fn handle_reports(
 /// of the process.
 fn charge(queue: &mut Queue, worker: usize, process: &mut Process, cpu: Duration) {
     let used = cpu.saturating_sub(process.charged);
-    if !HAS_CPU_TIME && !queue.workers[worker].lent {
+    if !HAS_CPU_TIME && !queue.workers[worker].may_run() {
         // The clock of these systems goes on while the process is suspended.
         process.charged = cpu;
         if let Some((_, base, _)) = &mut process.started {
@@ -235,7 +247,7 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
     charge(&mut queue, worker, process, cpu);
     let state = &mut queue.workers[worker];
     let Some(first) = state.window.front().map(|item| item.chunk.ticket) else { return LOOK };
-    if cpu > process.used.cpu || !state.lent {
+    if cpu > process.used.cpu || !state.may_run() {
         (process.used.cpu, process.used.at) = (cpu, Instant::now());
     }
     let heard = *process.used.heard.get_or_insert(cpu);
@@ -272,9 +284,9 @@ fn preempt(shared: &Arc<Shared>, queue: &mut Queue, worker: usize, ran: Duration
     let has_spare = queue.workers.iter().any(WorkerState::is_spare);
     let own = queue.workers[worker].author();
     let has_rival = queue.ready.iter().any(|lane| Some(lane.kind.author) != own);
-    if has_rival && !has_spare && queue.workers.len() < 2 * shared.config.cpus + SPARE {
+    if has_rival && !has_spare && queue.workers.len() < 2 * shared.config.cpus.max(queue.claimed) + SPARE {
         // If the system refuses a thread, authors take turns as if all workers were in use.
-        let _ = add(shared, queue, false);
+        let _ = add(shared, queue, None);
     }
     if queue.preempt(worker, ran, Instant::now()) {
         shared.cores.notify_all();

@@ -15,6 +15,7 @@ const FOR_OTHERS: usize = 2;
 
 /// Program that is being compiled.
 pub(in crate::process) struct Compiling {
+    program: ProgramId,
     /// Author for whom the program is compiled. `None` if no job needs the program.
     author: Option<Author>,
     cancel: Cancel,
@@ -30,10 +31,9 @@ fn is_own(author: Option<Author>) -> bool {
 impl Queue {
     /// Removes and returns the next program to compile. A compilation counts in advance for its
     /// author, so that many new authors with low weights come after one with a high weight. Returns
-    /// `None` while the node lends no cores, and if all programs must wait for other authors.
+    /// `None` if all programs must wait for a core or for other authors.
     pub(in crate::process) fn next_program(&mut self) -> Option<(Uncompiled, Terms)> {
         self.uncompiled.retain(|waiting| !waiting.cancel.is_cancelled());
-        let cores = Some(self.cores()).filter(|cores| *cores > 0)?;
         self.charge_compilers();
         let due = |author| self.shares.due(author);
         let rank = |author: Option<Author>| (!is_own(author), author.map_or(Duration::MAX, due));
@@ -46,15 +46,28 @@ impl Queue {
             return None;
         }
         // Other people's programs are compiled on the cores without a chunk, but on one at least.
-        let busy = self.workers.iter().filter(|worker| worker.lent && !worker.window.is_empty());
-        let threads = if is_own(author) { cores } else { (cores - busy.count()).max(1) };
+        let cores = self.cores_for(author);
+        let busy =
+            self.workers.iter().filter(|worker| worker.may_run() && !worker.window.is_empty());
+        let threads =
+            if is_own(author) { cores } else { cores.saturating_sub(busy.count()).max(1) };
         let total = self.ready.total();
         let memory_bytes = if is_own(author) { total } else { total / FOR_OTHERS as u64 };
         let next = self.uncompiled.remove(next);
         next.cancel.reset();
+        next.cancel.suspend(false);
         let (cancel, charged) = (next.cancel.clone(), Duration::ZERO);
-        self.compiling.push(Compiling { author, cancel, charged });
+        self.compiling.push(Compiling { program: next.program, author, cancel, charged });
         Some((next, Terms { threads, memory_bytes, author }))
+    }
+
+    /// Suspends the compilers for which no core may work, and resumes the others. A compilation
+    /// that began for another author continues if this node's user needs the same program.
+    pub(in crate::process) fn suspend_compilers(&self) {
+        for running in &self.compiling {
+            let authors = [running.author, self.author_of(running.program)];
+            running.cancel.suspend(authors.iter().all(|author| self.cores_for(*author) == 0));
+        }
     }
 
     /// Records that a compilation has ended.
@@ -132,6 +145,7 @@ impl Queue {
         let is_behind =
             |other: Author| other != Author::Own && self.shares.used(other) + SHUT_OUT <= used;
         let has_compiler = self.compiling.iter().any(|running| running.author == author);
-        !has_compiler && (is_own(author) || !self.waiting().any(is_behind))
+        let has_core = self.cores_for(author) > 0;
+        has_core && !has_compiler && (is_own(author) || !self.waiting().any(is_behind))
     }
 }

@@ -73,14 +73,15 @@ impl Machine {
         let compiled = Some(Arc::new(tempfile::tempfile().unwrap()));
         let loading =
             Loading { bytes: None, compiled, cancel: Cancel::default(), held: Vec::new() };
-        let worker = |number| WorkerState { lent: number < cores, ..WorkerState::default() };
-        let queue = Queue {
+        let mut queue = Queue {
             programs: HashMap::from([(program(), loading)]),
             ready: Lanes::new(MEMORY),
             memory_bytes: MEMORY,
-            workers: (0..2 * cores + SPARE).map(worker).collect(),
+            lent: cores,
+            workers: (0..2 * cores + SPARE).map(|_| WorkerState::default()).collect(),
             ..Queue::default()
         };
+        queue.assign_cores();
         let (start, now) = (Instant::now(), Duration::ZERO);
         Machine { queue, start, now, chunks: Vec::new(), used: HashMap::new() }
     }
@@ -113,7 +114,7 @@ impl Machine {
             self.now += STEP;
             let now = self.start + self.now;
             let running: Vec<usize> = (0..self.queue.workers.len())
-                .filter(|worker| self.queue.workers[*worker].lent)
+                .filter(|worker| self.queue.workers[*worker].may_run())
                 .collect();
             for worker in running {
                 self.run_chunk(worker, now);
@@ -126,7 +127,34 @@ impl Machine {
                     assert_eq!(batch.service.author, batch.spec.author);
                 }
             }
+            self.check_cores();
         }
+    }
+
+    /// Changes the numbers of lent and of claimed cores.
+    fn set_cores(&mut self, lent: usize, claimed: usize) {
+        (self.queue.lent, self.queue.claimed) = (lent, claimed);
+        assert_eq!(self.queue.assign_cores(), 0);
+        self.check_cores();
+    }
+
+    /// Checks that no core is lost, and that other authors have no more than the node lends. Their
+    /// idle processes count, too.
+    fn check_cores(&self) {
+        let queue = &self.queue;
+        assert_eq!(queue.cores(), queue.lent.max(queue.claimed));
+        let is_other = |service: Service| service.author != Author::Own;
+        let others = || queue.workers.iter().filter(|worker| worker.service.is_some_and(is_other));
+        assert!(others().filter(|worker| worker.may_run()).count() <= queue.lent);
+        assert!(others().map(WorkerState::taken).sum::<u64>() <= MEMORY);
+    }
+
+    /// Returns the numbers of running chunks of this node's user and of other authors.
+    fn running(&self) -> (usize, usize) {
+        let running = self.queue.workers.iter().filter(|worker| worker.may_run());
+        let authors: Vec<Author> = running.filter_map(WorkerState::author).collect();
+        let own = authors.iter().filter(|author| **author == Author::Own).count();
+        (own, authors.len() - own)
     }
 
     /// Runs while a crowd attacks the authors `honest`, who have the given weights. Returns the
@@ -344,10 +372,59 @@ fn chunks_of_this_nodes_user_run_first_and_without_a_pause() {
 }
 
 #[test]
+fn claimed_cores_work_for_the_user_while_other_authors_stand_still_with_all_memory() {
+    let mut machine = Machine::new(2);
+    machine.submit(author(1), 10, ENDLESS, MEMORY / 2);
+    machine.run(Duration::from_secs(5));
+    machine.set_cores(0, 2);
+    let own = machine.submit(Author::Own, 6, Duration::from_secs(10), MEMORY / 2);
+    let before = machine.used[&author(1)];
+    machine.run(Duration::from_secs(5));
+    assert_eq!(machine.running(), (2, 0));
+    machine.run(Duration::from_secs(60));
+    assert!(machine.chunks[own].ended.is_some());
+    assert_eq!(machine.used[&author(1)], before);
+    machine.set_cores(2, 0);
+    machine.run(STEP);
+    assert_eq!(machine.running(), (0, 2));
+    assert!(machine.chunks[0].ran > Duration::from_secs(4), "the chunk has not started again");
+}
+
+#[test]
+fn the_user_gets_the_claimed_or_the_lent_cores_and_others_only_lent_ones() {
+    let mut machine = Machine::new(2);
+    machine.submit(author(1), 10, ENDLESS, 1);
+    machine.submit(author(2), 10_000, STEP, 1);
+    let running = |machine: &mut Machine, lent, claimed| {
+        machine.set_cores(lent, claimed);
+        machine.run(Duration::from_secs(5));
+        machine.running()
+    };
+    assert_eq!(running(&mut machine, 1, 4), (0, 1));
+    machine.submit(Author::Own, 10, ENDLESS, 1);
+    for (lent, claimed, own) in [(1, 4, 4), (0, 4, 4), (2, 1, 2), (0, 0, 0), (0, 3, 3), (1, 0, 1)] {
+        assert_eq!(
+            running(&mut machine, lent, claimed),
+            (own, 0),
+            "{lent} lent, {claimed} claimed"
+        );
+    }
+}
+
+#[test]
+fn the_users_chunks_on_claimed_cores_keep_to_the_memory() {
+    let mut machine = Machine::new(1);
+    machine.set_cores(0, 4);
+    machine.submit(Author::Own, 10, ENDLESS, MEMORY / 3);
+    machine.run(Duration::from_secs(5));
+    assert_eq!(machine.running(), (3, 0));
+}
+
+#[test]
 fn a_kill_that_comes_too_late_does_not_protect_the_next_process() {
     // Without a signal, the process ends with its input.
     let start = || Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
-    let mut worker = WorkerState { lent: true, ..WorkerState::default() };
+    let mut worker = WorkerState { core: Some(Core::Lent), ..WorkerState::default() };
     for ticket in [1, 2] {
         worker.attach(start());
         worker.kill(ticket, Failure::Stopped);
@@ -375,14 +452,35 @@ fn next_program(queue: &mut Queue) -> Option<(u8, Option<Author>)> {
 
 #[test]
 fn programs_are_compiled_on_lent_cores_only() {
-    let mut queue = Machine::new(2).queue;
-    load(&mut queue, 1, Author::Own);
-    queue.workers.iter_mut().for_each(|worker| worker.lent = false);
-    assert!(queue.next_program().is_none());
-    queue.workers[0].lent = true;
-    let (_, terms) = queue.next_program().unwrap();
+    let mut machine = Machine::new(2);
+    load(&mut machine.queue, 1, Author::Own);
+    machine.set_cores(0, 0);
+    assert!(machine.queue.next_program().is_none());
+    machine.set_cores(1, 0);
+    let (_, terms) = machine.queue.next_program().unwrap();
     let author = Some(Author::Own);
     assert_eq!(terms, Terms { threads: 1, memory_bytes: MEMORY, author });
+}
+
+#[test]
+fn claimed_cores_compile_only_programs_that_this_nodes_user_needs() {
+    let mut machine = Machine::new(1);
+    let begun = load(&mut machine.queue, 1, author(1));
+    assert_eq!(next_program(&mut machine.queue), Some((1, Some(author(1)))));
+    machine.set_cores(0, 3);
+    assert!(begun.is_suspended());
+    let queue = &mut machine.queue;
+    load(queue, 2, author(2));
+    assert_eq!(next_program(queue), None);
+    let own = load(queue, 3, Author::Own);
+    assert_eq!(queue.next_program().unwrap().1.threads, 3);
+    // The user's job ends, and the next one has the program of the other author.
+    queue.jobs.get_mut(&3).unwrap().0 = ProgramId::plain([1; 32]);
+    queue.suspend_compilers();
+    assert!(!begun.is_suspended());
+    assert!(!own.is_suspended(), "it occupies the user's only compiler");
+    machine.set_cores(0, 0);
+    assert!(begun.is_suspended() && own.is_suspended());
 }
 
 #[test]
