@@ -8,7 +8,7 @@ use essaim::net::{
 };
 use essaim::node::{Config, Node, Terms, Whose};
 use essaim::sandbox;
-use essaim::service::Service;
+use essaim::service::{Service, Storage};
 use essaim::store::Home;
 use essaim_jobs::Diagnostic;
 use serde_json::json;
@@ -154,6 +154,19 @@ impl NodeOptions {
             None => Home::open_default(),
         };
         home.map_err(|e| Fail::of(&e, e.hint()))
+    }
+
+    /// Returns the home whose records of peers the user's next job obeys: that of the running node,
+    /// or else the one that a new node would open.
+    ///
+    /// # Errors
+    /// Returns an error if no node runs, and the home cannot be used.
+    pub async fn records(&self) -> Result<Storage, Fail> {
+        let machine = Machine { cpus: all_cpus(), lends: false, sandbox: sandbox::Kind::Process };
+        Ok(match self.running(machine, 0).await {
+            Some(service) => service.home(),
+            None => Storage::Open(self.open_home()?.into()),
+        })
     }
 
     /// Starts a node that lends this machine's cores under the conditions in `terms`.

@@ -18,7 +18,7 @@ use super::peer_label::{peer_label, peer_name};
 use essaim::net::Found;
 use essaim::node::{self, Node, PeerReputation, Terms};
 use essaim::sandbox::Kind;
-use essaim::store::Home;
+use essaim::service::Storage;
 
 /// Number of consecutive searches without a new peer before the list is considered complete.
 const QUIET_QUERIES: u32 = 2;
@@ -31,12 +31,11 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(300);
 /// # Errors
 /// Returns an error if the node cannot start, or if no peer was found.
 pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Result<(), Fail> {
-    let home = options.open_home()?;
+    let home = options.records().await?;
     if let Some(name) = &peers.forgive {
         return forgive(console, &home, name);
     }
-    let known = node::reputations(&home).map_err(|e| Fail::of(&e, e.hint()))?;
-    let mut own = node::own_peers(&home).map_err(|e| Fail::of(&e, e.hint()))?;
+    let (known, mut own) = (home.reputations()?, home.own_peers()?);
     if let Some(name) = &peers.not_mine {
         let node = identify(name, own.iter().copied())?;
         return set_own(console, &home, node, false);
@@ -44,13 +43,15 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     if let Some(node) = peers.mine.as_deref().and_then(NodeId::parse) {
         return set_own(console, &home, node, true);
     }
-    let node = options.start(home, Kind::Process, Terms::always(0, u64::MAX)).await?;
+    drop(home);
+    let node =
+        options.start(options.open_home()?, Kind::Process, Terms::always(0, u64::MAX)).await?;
     report_unreached(console, &node);
     let found = find_lenders(&node, peers.within).await;
     let connected = node.net().peers().await.len();
     node.shutdown().await;
     if let Some(name) = &peers.mine {
-        let home = options.open_home()?;
+        let home = options.records().await?;
         let node = identify(name, found.keys().copied())?;
         return set_own(console, &home, node, true);
     }
@@ -120,8 +121,8 @@ fn is_named(node: &NodeId, label: &str) -> bool {
 }
 
 /// Marks a peer as a machine of this user, or removes the mark.
-fn set_own(console: Console, home: &Home, node: NodeId, is_own: bool) -> Result<(), Fail> {
-    node::set_own(home, node, is_own).map_err(|e| Fail::of(&e, e.hint()))?;
+fn set_own(console: Console, home: &Storage, node: NodeId, is_own: bool) -> Result<(), Fail> {
+    home.set_own(node, is_own)?;
     let (message, event) = match is_own {
         true => ("is yours now: its results are not checked", "mine"),
         false => ("is not yours any more: its results are checked", "not-mine"),
@@ -133,8 +134,8 @@ fn set_own(console: Console, home: &Home, node: NodeId, is_own: bool) -> Result<
 
 /// Forgets a peer's wrong results, so that the peer is trusted again. `name` is the beginning of
 /// the peer's identifier.
-fn forgive(console: Console, home: &Home, name: &str) -> Result<(), Fail> {
-    let known = node::reputations(home).map_err(|e| Fail::of(&e, e.hint()))?;
+fn forgive(console: Console, home: &Storage, name: &str) -> Result<(), Fail> {
+    let known = home.reputations()?;
     let mut named = known.iter().filter(|known| is_named(&known.node, name));
     let (Some(one), None) = (named.next(), named.next()) else {
         let message = format!(
@@ -146,7 +147,7 @@ fn forgive(console: Console, home: &Home, name: &str) -> Result<(), Fail> {
             "`essaim peers` lists the peers that are not trusted; --home DIR selects another home",
         ));
     };
-    node::forgive(home, one.node).map_err(|e| Fail::of(&e, e.hint()))?;
+    home.forgive(one.node)?;
     let message = format!("essaim: peer {} is trusted again", one.node.short());
     console.report(message, "forgiven", json!({ "peer": one.node.to_string() }));
     Ok(())

@@ -37,6 +37,8 @@ pub use authoring::survey::{SurveyPurpose, SurveyedJob, survey};
 pub use config::{Config, StartError};
 pub use failure::NodeFailure;
 pub use lending::admission::{Admission, JOBS_PER_AUTHOR};
+#[doc(hidden)]
+pub use lending::claims::CoreClaim;
 pub use lending::governor::{Terms, When, Whose};
 pub use lending::hours::{HourRange, Hours, HoursError};
 pub use lending::power::on_battery;
@@ -50,9 +52,9 @@ pub use observing::status::{JobStatus, LendingLimit, Status};
 pub use observing::text_position::TextPosition;
 pub use running::assets::spec;
 pub use segment::Segment;
+pub(crate) use submitting::opening::NOTICES;
 pub use submitting::opening::{mounted, saved_progress};
 pub use submitting::submission::{Submission, SubmitError};
-pub(crate) use submitting::opening::NOTICES;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -69,12 +71,13 @@ pub use crate::net::Reachability;
 use crate::sandbox::Protection;
 use crate::store::{BlobCache, Blobs, Home, SavedJob, StoreError};
 use crate::{machine, net};
+use authoring::own_nodes::OwnNodes;
 pub use coordinator_free::Checks;
 pub use coordinator_free::message::Reason;
-use authoring::own_nodes::OwnNodes;
 use event_loop::{Command, EventLoop, Parts};
 use failure::Alarm;
 use gossip::GossipFilter;
+use lending::claims::Claims;
 use lending::governor::OwnerRequest;
 use wire::Ownership;
 
@@ -94,6 +97,7 @@ pub struct Node {
     commands: mpsc::Sender<Command>,
     status: watch::Receiver<Status>,
     requests: watch::Sender<OwnerRequest>,
+    claims: watch::Sender<Claims>,
     /// End of the event loop. The value is true unless the loop has panicked.
     event_loop: Shared<BoxFuture<'static, bool>>,
     alarm: Alarm,
@@ -155,6 +159,7 @@ impl Node {
         let (commands, incoming) = mpsc::channel(COMMANDS);
         let (status, watching) = watch::channel(Status::default());
         let (requests, requested) = watch::channel(OwnerRequest::Lend);
+        let claims = watch::Sender::default();
         let alarm = Alarm::new();
         let event_loop = EventLoop::new(Parts {
             alarm: alarm.clone(),
@@ -169,6 +174,7 @@ impl Node {
             sandbox,
             terms: config.terms.clone(),
             requests: requested,
+            claims: claims.subscribe(),
             status,
             store: Arc::clone(config.home.store()),
             account: config.home.account(),
@@ -187,6 +193,7 @@ impl Node {
             commands,
             status,
             requests,
+            claims,
             event_loop,
             alarm,
             protection,
@@ -246,6 +253,18 @@ impl Node {
     #[must_use]
     pub fn is_paused(&self) -> bool {
         *self.requests.borrow() == OwnerRequest::Pause
+    }
+
+    /// While the claim lives, the jobs of this node's user may use `cores` cores of this machine,
+    /// whatever the node lends. These jobs together get the largest claim or the lent cores,
+    /// whichever is more. Other people's jobs keep to the lent cores. Never blocks.
+    ///
+    /// A claim does not lift three limits. A node with [`Terms::cpus`] of 0 runs no chunks. The
+    /// user's chunks keep to [`Terms::memory_bytes`], but suspended chunks of others take none of
+    /// it from claimed cores. A node without sandbox processes has only [`Terms::cpus`] threads.
+    #[doc(hidden)]
+    pub fn claim_cores(&self, cores: u16) -> CoreClaim {
+        CoreClaim::new(self.claims.clone(), cores)
     }
 
     /// Leaves a job, while the job's other members continue to run it. The job stays on the disk

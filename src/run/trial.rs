@@ -254,9 +254,8 @@ impl Trial<'_> {
         }
         let threads = (self.threads)();
         // Distant peers connect only after the trial, but those of earlier jobs are known.
-        if self.is_audited
-            && (threads.are_elsewhere || self.home.is_some_and(Storage::has_met_peers))
-        {
+        let has_met = |home: &Storage| home.reputations().is_ok_and(|peers| !peers.is_empty());
+        if self.is_audited && (threads.are_elsewhere || self.home.is_some_and(has_met)) {
             sizer.expect_checks();
         }
         let ChunkSize { block, nanos, is_measured } = sizer.choose(threads.count);

@@ -16,7 +16,7 @@ use super::messages::{About, Call, Continuing, Lender, reply};
 use super::{blocking, session, storage};
 use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Requests, Response};
 use crate::net::{Found, SwarmName};
-use crate::node::{Job, Node, Submission, SubmitError, Whose, runs_here};
+use crate::node::{CoreClaim, Job, Node, Submission, SubmitError, Whose, runs_here};
 use crate::report::format::is_command_line;
 use crate::report::{Error, labels};
 use crate::store::{SavedJob, StoreError};
@@ -27,8 +27,6 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(50);
 /// Interval between two looks at the peers of a discarded job, once it has one.
 const LATER_POLL: Duration = Duration::from_millis(500);
-
-type CoreClaim = u16;
 
 /// Request on the control socket for the command that runs the node, with its connection.
 pub type Guest = (Value, Connection);
@@ -214,7 +212,7 @@ impl Host {
         };
         let resume = matches!(rule, Continuing::IfSame | Continuing::Always);
         let opening = self.admit().await?;
-        let claim = cores;
+        let claim = self.node.claim_cores(cores);
         match self.node.submit_or_find(Submission { resume, ..work }, is_wanted).await? {
             Either::Left(job) => Ok(self.hold(job, Some(claim))),
             Either::Right(saved) => {
@@ -226,7 +224,7 @@ impl Host {
 
     pub async fn attach(&self, id: JobId, cores: u16) -> Result<Opened, Error> {
         let _opening = self.admit().await?;
-        let (claim, (to, taken)) = (Some(cores), oneshot::channel());
+        let (claim, (to, taken)) = (Some(self.node.claim_cores(cores)), oneshot::channel());
         let parked = lock(&self.jobs).get_mut(&id).and_then(|held| held.parked.take());
         drop(parked.map(|parked| parked.send(to)));
         if let Ok(mut opened) = taken.await {

@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::JobId;
 use essaim_os::file::bytes_on_disk;
 
-use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, LOCK, PAST, STORE};
 use super::http_files::UPLOADS;
+use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, LOCK, PAST, STORE};
 use super::{Home, HomeError, result_cache};
 use crate::machine;
 

@@ -8,6 +8,8 @@ mod account;
 mod again;
 mod bare_net;
 mod bench;
+#[cfg(target_os = "linux")]
+mod claims;
 mod clean;
 mod compiled;
 mod config;

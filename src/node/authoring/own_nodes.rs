@@ -25,7 +25,8 @@ const FOLDER: &str = "nodes";
 #[derive(Debug)]
 pub struct OwnNodes {
     me: NodeId,
-    named: HashSet<NodeId>,
+    /// Nodes on other machines that the user has named.
+    pub named: HashSet<NodeId>,
 }
 
 /// Node that the current user has started on this machine. It is the content of the node's file.

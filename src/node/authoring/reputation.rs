@@ -14,7 +14,7 @@ use crate::store::{Home, Reputation, StoreError};
 const GOOD: u64 = 40;
 
 /// Reputation of one node, as recorded in a home folder.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, serde::Serialize, serde::Deserialize)]
 pub struct PeerReputation {
     /// Identifier of the node.
     pub node: NodeId,

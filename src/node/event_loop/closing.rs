@@ -82,7 +82,7 @@ impl EventLoop {
             // The outcome of a combine job is a part of the outcome of its run.
             if let Some(segment) = segment.filter(|_| manifest.role != Role::Combine) {
                 fellows::remember_helpers(&self.ctx, &author).await;
-                author.evidence.bottleneck = author.bottleneck(&member, self.ctx.node.cpus);
+                author.evidence.bottleneck = author.bottleneck(&member, self.cores.own(&self.ctx));
                 self.diagnoses.on_end(job, author.evidence.bottleneck);
                 let (node, evidence) = (&self.ctx.node, std::mem::take(&mut author.evidence));
                 let is_handed_over = reason.is_none() && author.handed.is_some();

@@ -69,11 +69,17 @@ impl EventLoop {
             Command::Diagnose(job, chunk, reply) => {
                 let connected = self.ctx.node.net.peers().await;
                 // The receiver may be gone.
-                let _ = reply.send(self.diagnoses.diagnose(&self.ctx, job, chunk, &connected));
+                let _ = reply.send(self.diagnoses.diagnose(
+                    &self.ctx,
+                    &self.cores,
+                    job,
+                    chunk,
+                    &connected,
+                ));
             }
             Command::Bottleneck(job, reply) => {
                 // The receiver may be gone.
-                let _ = reply.send(self.diagnoses.bottleneck(&self.ctx, job));
+                let _ = reply.send(self.diagnoses.bottleneck(&self.ctx, &self.cores, job));
             }
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => {

@@ -1,10 +1,11 @@
-//! Distribution of the lent cores among this node's jobs. The jobs of this node's user come first;
-//! other authors share the cores that are left by their weights.
+//! Distribution of the lent cores among this node's jobs. The jobs of this node's user come first,
+//! and may have claimed more cores. Other authors share the lent cores that are left by their weights.
 
 use std::collections::BTreeMap;
 
 use coordinator_free::io::Input;
 use essaim_jobs::{AuthorId, JobId};
+use essaim_worker::Workers;
 use tokio::sync::watch;
 use tracing::info;
 
@@ -12,6 +13,7 @@ use super::accounts::Accounts;
 use super::context::Context;
 use super::status::StatusBoard;
 use crate::node::job::JobState;
+use crate::node::lending::claims::Claims;
 use crate::node::lending::governor::Lent;
 
 /// Need of one job for cores.
@@ -29,6 +31,9 @@ struct Need {
 /// Cores that this node lends, and their distribution.
 pub(super) struct Cores {
     lent: watch::Receiver<Lent>,
+    claims: watch::Receiver<Claims>,
+    /// Number of cores that the worker pool grants to this node's user, whatever is lent.
+    claimed: u16,
     /// Number of idle cores in this node's advert.
     advertised: Option<u16>,
     /// Weights by which the authors of this node's jobs share the cores.
@@ -36,8 +41,8 @@ pub(super) struct Cores {
 }
 
 impl Cores {
-    pub(super) fn new(lent: watch::Receiver<Lent>) -> Cores {
-        Cores { lent, advertised: None, weights: BTreeMap::new() }
+    pub(super) fn new(lent: watch::Receiver<Lent>, claims: watch::Receiver<Claims>) -> Cores {
+        Cores { lent, claims, claimed: 0, advertised: None, weights: BTreeMap::new() }
     }
 
     /// Returns the number of cores that the node currently lends.
@@ -45,11 +50,23 @@ impl Cores {
         *self.lent.borrow()
     }
 
-    /// Waits until the governor lends another number of the `cpus` cores. Fails if it has ended.
-    pub(super) async fn changed(&mut self, cpus: u16) -> Result<(), watch::error::RecvError> {
-        self.lent.changed().await?;
-        let Lent { cores, why } = *self.lent.borrow_and_update();
-        info!(lent = cores, of = cpus, ?why, "cores lent");
+    /// Returns the number of this machine's cores that the jobs of this node's user can expect.
+    pub(super) fn own(&self, ctx: &Context) -> u16 {
+        if self.claimed == 0 { ctx.node.cpus } else { self.claimed.max(self.lent().cores) }
+    }
+
+    /// Waits until the lent or the claimed cores change. Fails if the governor has ended.
+    pub(super) async fn changed(&mut self, pool: &Workers) -> Result<(), watch::error::RecvError> {
+        tokio::select! {
+            changed = self.lent.changed() => {
+                changed?;
+                let Lent { cores, why } = *self.lent.borrow_and_update();
+                info!(lent = cores, ?why, "cores lent");
+            }
+            Ok(()) = self.claims.changed() => {
+                self.claimed = pool.claim(self.claims.borrow_and_update().largest().into()) as u16;
+            }
+        }
         Ok(())
     }
 
@@ -69,7 +86,7 @@ impl Cores {
         let is_ready = |state: &&JobState| state.ready && !state.is_full && !is_left(state);
         let ready: Vec<&JobState> = ctx.jobs.states().filter(is_ready).collect();
         let needs: Vec<Need> = ready.iter().map(|state| need(ctx, state)).collect();
-        let threads = shares(self.lent().cores, &needs, &self.weights);
+        let threads = shares(self.lent().cores, self.claimed, &needs, &self.weights);
         let changed: Vec<(JobId, u16)> = ready
             .iter()
             .zip(threads)
@@ -106,12 +123,13 @@ fn is_left(state: &JobState) -> bool {
     state.author.as_ref().is_some_and(|author| author.handing.is_some() || author.trouble.is_some())
 }
 
-/// Returns how many chunks each job may run at the same time on `cores` cores. The jobs of this
-/// node's user get all cores for which they have chunks. Other authors get parts of the rest in
-/// proportion to their weights, however many jobs they have, and one chunk more while there are no
-/// more authors than cores. A job that is over takes nothing from the others. It keeps its cores,
-/// in case that results are lost.
-fn shares(cores: u16, needs: &[Need], weights: &BTreeMap<AuthorId, u32>) -> Vec<u16> {
+/// Returns how many chunks each job may run at the same time. The jobs of this node's user get all
+/// `lent` or `claimed` cores for which they have chunks. Other authors get parts of the rest of the
+/// lent cores in proportion to their weights, however many jobs they have, and one chunk more while
+/// there are no more authors than cores. A job that is over takes nothing from the others. It keeps
+/// its cores, in case that results are lost.
+fn shares(lent: u16, claimed: u16, needs: &[Need], weights: &BTreeMap<AuthorId, u32>) -> Vec<u16> {
+    let cores = lent.max(claimed);
     let mut jobs_of: BTreeMap<Option<AuthorId>, u16> = BTreeMap::new();
     // Other people's jobs request chunks only after they have got cores.
     let counts = |need: &&Need| !need.is_over && (need.author.is_some() || need.chunks > 0);
@@ -124,7 +142,7 @@ fn shares(cores: u16, needs: &[Need], weights: &BTreeMap<AuthorId, u32>) -> Vec<
     };
     let own = needs.iter().filter(|need| need.author.is_none());
     let used: u32 = own.map(|need| need.chunks.min(part(cores, need).into())).sum();
-    let left = u32::from(cores).saturating_sub(used) as u16;
+    let left = u32::from(lent).saturating_sub(used) as u16;
     let weight = |author: &AuthorId| u64::from(weights.get(author).copied().unwrap_or(1));
     let total: u64 = jobs_of.keys().flatten().map(weight).sum();
     let authors = jobs_of.keys().flatten().count();
@@ -163,36 +181,46 @@ mod tests {
     fn other_authors_share_the_cores_equally() {
         let needs = [need(1, 0, 100), need(1, 50, 100), need(2, 9, 100), need(3, 9, 2)];
         let equal = BTreeMap::new();
-        assert_eq!(shares(12, &needs, &equal), [3, 3, 5, 2]);
+        assert_eq!(shares(12, 0, &needs, &equal), [3, 3, 5, 2]);
         let crowded = [1, 2, 3].map(|author| need(author, 9, 100));
-        assert_eq!(shares(2, &crowded, &equal), [1, 1, 1]);
-        assert_eq!(shares(0, &needs, &equal), [0; 4]);
+        assert_eq!(shares(2, 0, &crowded, &equal), [1, 1, 1]);
+        assert_eq!(shares(0, 0, &needs, &equal), [0; 4]);
     }
 
     #[test]
     fn a_job_whose_author_only_has_to_collect_the_results_takes_no_cores_from_others() {
         let over = || Need { is_over: true, ..need(1, 0, 100) };
-        assert_eq!(shares(8, &[over(), need(2, 9, 100)], &BTreeMap::new()), [5, 8]);
-        assert_eq!(shares(8, &[over()], &BTreeMap::new()), [8]);
+        assert_eq!(shares(8, 0, &[over(), need(2, 9, 100)], &BTreeMap::new()), [5, 8]);
+        assert_eq!(shares(8, 0, &[over()], &BTreeMap::new()), [8]);
     }
 
     #[test]
     fn an_author_with_a_high_weight_gets_more_cores() {
         let needs = [need(1, 9, 100), need(2, 9, 100)];
         let weights = [(1, 900), (2, 100)].map(|(author, weight)| (AuthorId([author; 32]), weight));
-        assert_eq!(shares(2, &needs, &weights.into()), [2, 2]);
-        assert_eq!(shares(20, &needs, &weights.into()), [19, 3]);
+        assert_eq!(shares(2, 0, &needs, &weights.into()), [2, 2]);
+        assert_eq!(shares(20, 0, &needs, &weights.into()), [19, 3]);
     }
 
     #[test]
     fn this_nodes_user_gets_all_cores_for_which_there_are_chunks() {
         let beside = |own| {
             let needs = [own, need(0, 0, 100), need(1, 9, 100), need(2, 9, 100)];
-            shares(8, &needs, &BTreeMap::new())
+            shares(8, 0, &needs, &BTreeMap::new())
         };
         assert_eq!(beside(need(0, 1_000, 100)), [8, 8, 0, 0]);
         assert_eq!(beside(need(0, 2, 100)), [8, 8, 4, 4]);
         assert_eq!(beside(need(0, 1_000, 4)), [4, 8, 3, 3], "no more fit into memory");
         assert_eq!(beside(need(0, 0, 100)), [8, 8, 5, 5]);
+    }
+
+    #[test]
+    fn only_this_nodes_user_gets_claimed_cores() {
+        let beside = |lent, claimed, chunks| {
+            shares(lent, claimed, &[need(0, chunks, 100), need(1, 9, 100)], &BTreeMap::new())
+        };
+        assert_eq!([beside(0, 8, 9), beside(0, 8, 0)], [[8, 0], [8, 0]]);
+        assert_eq!([beside(3, 8, 9), beside(3, 8, 1), beside(3, 8, 0)], [[8, 0], [8, 2], [8, 3]]);
+        assert_eq!(beside(3, 2, 9), [3, 0]);
     }
 }

@@ -6,6 +6,7 @@ use essaim_jobs::{ChunkIndex, Diagnostic, JobId, JobOptions, NodeId, Trust};
 use tokio::time::Instant;
 
 use super::context::Context;
+use super::cores::Cores;
 use crate::net::PeerInfo;
 use crate::node::observing::bottleneck::Bottleneck;
 use crate::node::observing::diagnosis::{Cause, Diagnosis, Finding};
@@ -33,9 +34,14 @@ impl Diagnoses {
     }
 
     /// Returns the bottleneck of an open or recently ended job of this node's user.
-    pub(super) fn bottleneck(&self, ctx: &Context, job: JobId) -> Option<Bottleneck> {
+    pub(super) fn bottleneck(
+        &self,
+        ctx: &Context,
+        cores: &Cores,
+        job: JobId,
+    ) -> Option<Bottleneck> {
         match ctx.jobs.get(&job) {
-            Some(state) => state.author.as_ref()?.bottleneck(&state.member, ctx.node.cpus),
+            Some(state) => state.author.as_ref()?.bottleneck(&state.member, cores.own(ctx)),
             None => self.bottlenecks.iter().rfind(|(ended, _)| *ended == job).map(|(_, it)| *it),
         }
     }
@@ -46,6 +52,7 @@ impl Diagnoses {
     pub(super) fn diagnose(
         &self,
         ctx: &Context,
+        cores: &Cores,
         job: JobId,
         chunk: Option<u32>,
         connected: &[PeerInfo],
@@ -80,7 +87,7 @@ impl Diagnoses {
         let findings = match chunk {
             None => {
                 let limited = |found: Finding| match found.cause {
-                    Cause::GoesOn => found.limited_by(self.bottleneck(ctx, job)),
+                    Cause::GoesOn => found.limited_by(self.bottleneck(ctx, cores, job)),
                     _ => found,
                 };
                 diagnosis.of_job().into_iter().map(limited).collect()

@@ -15,7 +15,7 @@
 //! | [`DormantJobs`] | jobs of absent authors that are on the disk, but not open |
 //! | [`Programs`] | programs of earlier jobs |
 //! | [`Accounts`] | the work that other people's machines have done for the user |
-//! | [`Cores`] | the lent cores, and the authors' weights |
+//! | [`Cores`] | the lent and the claimed cores, and the authors' weights |
 //! | [`Standby`] | the reasons that keep this node from working, and who knows them |
 //! | [`StatusBoard`], [`Diagnoses`] | counters, problems and bottlenecks |
 
@@ -61,6 +61,7 @@ use tracing::Instrument;
 use crate::net::{self, Events, Topic};
 use crate::node::authoring::own_nodes::OwnNodes;
 use crate::node::failure::{Alarm, NodeFailure};
+use crate::node::lending::claims::Claims;
 use crate::node::lending::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
 use crate::node::lending::power::Power;
 use crate::node::observing::status::Status;
@@ -106,6 +107,7 @@ pub struct Parts {
     pub sandbox: Sandbox,
     pub terms: Terms,
     pub requests: watch::Receiver<OwnerRequest>,
+    pub claims: watch::Receiver<Claims>,
     pub status: watch::Sender<Status>,
     pub store: Arc<Store>,
     pub account: Account,
@@ -176,6 +178,7 @@ impl EventLoop {
             sandbox,
             terms,
             requests,
+            claims,
             status,
             store,
             account,
@@ -237,7 +240,7 @@ impl EventLoop {
             dormant: DormantJobs::default(),
             programs: Programs::default(),
             accounts,
-            cores: Cores::new(lent.clone()),
+            cores: Cores::new(lent.clone(), claims),
             standby: Standby::new(lent, is_crowded, disk.clone()),
             status: StatusBoard::new(status, disk, gauges),
             diagnoses: Diagnoses::default(),
@@ -290,7 +293,7 @@ impl EventLoop {
                     Some(command) => self.on_command(command).await,
                     None => return,
                 },
-                changed = self.cores.changed(cpus), if cpus > 0 => match changed {
+                changed = self.cores.changed(&self.ctx.node.pool), if cpus > 0 => match changed {
                     Ok(()) => self.on_lent().await,
                     Err(_) => return alarm.raise(NodeFailure::Governor),
                 },

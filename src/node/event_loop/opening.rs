@@ -48,6 +48,10 @@ impl EventLoop {
         if own.again {
             outcome::forget(&self.ctx.node.store, job).await;
         }
+        // `essaim peers --mine` may have changed them.
+        if let Ok(named) = self.ctx.node.store.own_peers() {
+            self.ctx.peers.own_mut().named = named;
+        }
         let is_resumed = own.again;
         let author = AuthorSide::new(own);
         // The node may be joining the job as a worker, or be a member already.

@@ -2,6 +2,7 @@
 //! keeps for their authors.
 
 pub mod admission;
+pub mod claims;
 mod cpu_limits;
 pub mod governor;
 pub mod hours;

@@ -12,7 +12,7 @@ use essaim_os::process::{Death, HAS_CPU_TIME, Resource, cpu_time, death, describ
 use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, now_under_way, send, sort};
 use super::frame::{self, Reader};
-use super::queue::{Core, Batch, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
+use super::queue::{Batch, Core, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
 use super::shared::{Shared, failed, stopped};
 use super::shares::TURN;
 use crate::error::{Failure, bounded};
@@ -284,7 +284,10 @@ fn preempt(shared: &Arc<Shared>, queue: &mut Queue, worker: usize, ran: Duration
     let has_spare = queue.workers.iter().any(WorkerState::is_spare);
     let own = queue.workers[worker].author();
     let has_rival = queue.ready.iter().any(|lane| Some(lane.kind.author) != own);
-    if has_rival && !has_spare && queue.workers.len() < 2 * shared.config.cpus.max(queue.claimed) + SPARE {
+    if has_rival
+        && !has_spare
+        && queue.workers.len() < 2 * shared.config.cpus.max(queue.claimed) + SPARE
+    {
         // If the system refuses a thread, authors take turns as if all workers were in use.
         let _ = add(shared, queue, None);
     }

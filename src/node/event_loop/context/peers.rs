@@ -54,6 +54,10 @@ impl Peers {
         &self.own
     }
 
+    pub fn own_mut(&mut self) -> &mut OwnNodes {
+        &mut self.own
+    }
+
     /// Returns the living members of a job that are connected to this node.
     pub fn connected_members(&self, state: &JobState) -> BTreeSet<NodeId> {
         let members = state.member.view().members.into_iter().filter(|member| member.alive);
