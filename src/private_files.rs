@@ -75,7 +75,7 @@ pub fn restrict(path: &Path) {
 
 /// Gives a file a second name. Copies the file if the disk cannot do so.
 pub fn link(from: &Path, to: &Path) -> io::Result<()> {
-    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
+    std::fs::hard_link(from, to).or_else(|_| std::fs::copy(from, to).map(drop))
 }
 
 #[cfg(test)]

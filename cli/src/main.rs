@@ -1,5 +1,7 @@
 //! Command-line program `essaim`, based on the library of the same name.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
+
 mod args;
 mod at_peers;
 mod bench;
@@ -45,8 +47,8 @@ use essaim::machine::{all_cpus, check_threads};
 use essaim::report::{format, labels as peer_label};
 use essaim::service::Service;
 use essaim_jobs::{TerminalFilter, printable};
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
-use tokio::signal::unix::{SignalKind, signal};
+use essaim_os::process::raise_file_limit;
+use essaim_os::signal::survive_long_files;
 
 use crate::args::Command;
 use crate::console::Console;
@@ -56,8 +58,6 @@ use crate::node::NodeOptions;
 
 /// Exit status for invalid command-line arguments.
 const USAGE: u8 = 2;
-/// Maximum number of open files on a system that reports no maximum. macOS refuses a higher number.
-const OPEN_FILES: u64 = 10_240;
 
 /// Parses the command line, and runs the command. The exit status is 0 after complete success, 2
 /// after a wrong use, 124 if a job has exceeded its time limit, 130 after an interruption by the
@@ -98,18 +98,6 @@ fn main() -> ExitCode {
     }
 }
 
-/// Raises the number of files that this process may open to the maximum for this user. The usual
-/// limit is low for the sake of old programs.
-fn raise_file_limit() {
-    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let most = maximum.unwrap_or(OPEN_FILES);
-    // The current limit may be higher than `OPEN_FILES`.
-    if current.is_some_and(|current| current < most) {
-        // The old limit is enough for most jobs.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(most), maximum });
-    }
-}
-
 /// Prints a message about the command line, or the help text. If it repeats an argument that could
 /// control the terminal or fake a message, such as a strange file name, it is escaped and has no
 /// colours.
@@ -139,9 +127,7 @@ async fn run(
     command: Command,
     configured: &str,
 ) -> Result<(), Fail> {
-    // With a handler, a file beyond `ulimit -f` causes an error. Otherwise, the signal would end
-    // the command without a message.
-    let _ = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()));
+    survive_long_files();
     options.check_peers().await?;
     match command {
         Command::Join(join) => join::join(console, options, &join).await,

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use essaim::net::SwarmName;
 use essaim::store::Home;
-use rustix::fs::{FileType, Mode, fchmod, fstat};
+use essaim_os::private::restrict_open;
+use essaim_os::stdio::stdout_file;
 use serde_json::json;
 
 use super::args::swarm::SwarmAction;
@@ -40,11 +41,10 @@ pub async fn manage(
 /// Prints a new key, and returns its swarm. If standard output is a file, only its owner can read
 /// it afterwards.
 fn print_key(name: &SwarmName) -> Result<SwarmName, Fail> {
-    let out = io::stdout();
-    let is_file = fstat(&out).is_ok_and(|about| FileType::from_raw_mode(about.st_mode).is_file());
-    if is_file {
-        let owner_only = fchmod(&out, Mode::RUSR | Mode::WUSR);
-        owner_only.map_err(|error| stdio::unwritten(error.into()))?;
+    if let Ok(out) = stdout_file()
+        && out.metadata().is_ok_and(|about| about.is_file())
+    {
+        restrict_open(&out).map_err(stdio::unwritten)?;
     }
     let new = name.with_new_key();
     print(new.key_text().unwrap_or_default())?;

@@ -22,6 +22,7 @@
 //! Each of these components keeps its state private and takes the shared `context` as an argument;
 //! `member` wires them.
 
+#![warn(clippy::disallowed_types)]
 #![warn(missing_docs)]
 
 mod author;

@@ -8,6 +8,7 @@
 //! The kit that a job's author links into a program is the crate `essaim-guest`, in the folder
 //! `guest/`.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
 #![warn(missing_docs)]
 
 pub mod ability;

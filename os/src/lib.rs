@@ -18,7 +18,7 @@ pub mod file {
     pub use crate::system::file::{
         bytes_of_name, bytes_on_disk, free_bytes, identify, identify_open, is_device,
         is_of_this_process, is_pipe, lock_holder, name_of_bytes, open_shared, read_within, sync,
-        touched,
+        touched, usual_permissions,
     };
 
     /// Access to a [`File`](std::fs::File) at offsets in bytes. Several threads may use one file at

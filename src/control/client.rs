@@ -6,13 +6,12 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use essaim_jobs::JobId;
+use essaim_os::socket;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::UnixStream;
 
 use super::{
-    Connection, JobSummary, LendingRequest, NodeStatus, RESPONSE_BYTES, Request, Response,
-    SocketPath,
+    Connection, JobSummary, LendingRequest, NodeStatus, RESPONSE_BYTES, Request, Response, SOCKET,
 };
 use crate::node::{Finding, JobOutcome, Snapshot};
 
@@ -110,7 +109,7 @@ fn none<T>(response: Option<Response>) -> io::Result<Option<T>> {
 pub async fn connect(home: &Path, request: &impl Serialize) -> io::Result<Connection> {
     let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
-    let mut stream = UnixStream::connect(&SocketPath::new(home)?.path).await?;
+    let mut stream = socket::Connection::connect(&home.join(SOCKET)).await?;
     stream.write_all(&line).await?;
     Ok(BufReader::new(stream))
 }

@@ -4,13 +4,13 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::Duration;
 
+use essaim_os::socket::{self, Listener, User};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::{Connection, REQUEST_BYTES, Request, Response, SOCKET, SocketPath};
+use super::{Connection, REQUEST_BYTES, Request, Response, SOCKET};
 
 /// Keys of the requests whose connections last longer: a client, a job, and a page.
 const OTHERS: [&str; 3] = ["client", "run", "page"];
@@ -66,14 +66,8 @@ type Others = Option<mpsc::Sender<(Value, Connection)>>;
 
 /// Serves the control socket as [`listen`] does, and passes other connections on.
 pub(crate) fn listen_also(home: &Path, others: Others) -> io::Result<Requests> {
-    use std::os::unix::fs::PermissionsExt;
     let path = home.join(SOCKET);
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let listener = UnixListener::bind(&SocketPath::new(home)?.path)?;
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+    let mut listener = Listener::bind(&path)?;
     let (sender, calls) = mpsc::channel(WAITING_REQUESTS);
     let listener = tokio::spawn(async move {
         let mut connections = JoinSet::new();
@@ -84,7 +78,7 @@ pub(crate) fn listen_also(home: &Path, others: Others) -> io::Result<Requests> {
                 accepted = listener.accept() => accepted,
             };
             // The client has gone, or no descriptor is free: the next accept may succeed.
-            let Ok((stream, _)) = accepted else {
+            let Ok(stream) = accepted else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             };
@@ -102,9 +96,12 @@ pub(crate) fn listen_also(home: &Path, others: Others) -> io::Result<Requests> {
 }
 
 /// Reads one request from a connection and writes the response.
-async fn serve(stream: UnixStream, calls: &mpsc::Sender<Call>, others: Others) -> io::Result<()> {
-    let this_user = rustix::process::geteuid().as_raw();
-    if ![0, this_user].contains(&stream.peer_cred()?.uid()) {
+async fn serve(
+    stream: socket::Connection,
+    calls: &mpsc::Sender<Call>,
+    others: Others,
+) -> io::Result<()> {
+    if stream.user()? == User::Other {
         return Ok(());
     }
     let (mut connection, mut line) = (BufReader::new(stream), String::new());

@@ -43,7 +43,7 @@ pub const ANNOUNCEMENT_BYTES: usize =
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(24 * 3_600);
 /// Minimum time that a node keeps a job while its author is absent. A broken connection is often
 /// restored.
-const LEAST_KEPT: Duration = Duration::from_secs(60);
+pub(super) const LEAST_KEPT: Duration = Duration::from_secs(60);
 /// Maximum size of a direct message between two nodes, in bytes.
 const DIRECT_BYTES: usize = MESSAGE_BYTES + ANNOUNCEMENT_BYTES;
 

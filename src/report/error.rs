@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::iter::successors;
 
 use essaim_jobs::Diagnostic;
-use rustix::io::Errno;
+use essaim_os::error::is_out_of_files;
 use serde::{Deserialize, Serialize};
 
 /// Reason why a job did not start or did not succeed. It is displayed with its hint.
@@ -43,8 +43,7 @@ impl Error {
     /// meet the limit on open files, so that cause has a hint of its own.
     pub fn of(error: &dyn std::error::Error, hint: impl Display) -> Error {
         let causes = successors(error.source(), |cause| (*cause).source());
-        let mut codes = causes.filter_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
-        if codes.any(|code| code == Errno::MFILE) {
+        if causes.filter_map(|cause| cause.downcast_ref()).any(is_out_of_files) {
             return Diagnostic::of(error, "raise `ulimit -n`").into();
         }
         Diagnostic::of(error, hint).into()
@@ -110,6 +109,8 @@ impl std::error::Error for Error {}
 
 #[cfg(test)]
 mod tests {
+    use rustix::io::Errno;
+
     use super::*;
     use crate::store::HomeError;
 

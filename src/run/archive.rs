@@ -4,11 +4,11 @@ use std::ffi::OsStr;
 use std::fmt::Display;
 use std::fs;
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use essaim_jobs::archive::{Entry, INDEX_BYTES, Index};
 use essaim_jobs::bounds;
+use essaim_os::file::{FileId, identify};
 
 use super::files::{StoredInput, check_length, not_stored, unreadable};
 use crate::report::Error;
@@ -53,11 +53,10 @@ fn list_below(
     path: &str,
     open: &mut dyn FnMut(&Path) -> Result<StoredInput, Error>,
     items: &mut Vec<Item>,
-    above: &mut Vec<(u64, u64)>,
+    above: &mut Vec<FileId>,
 ) -> Result<(), Error> {
     let unreadable = |error| unreadable(folder.as_os_str(), &error);
-    let about = fs::metadata(folder).map_err(unreadable)?;
-    let id = (about.dev(), about.ino());
+    let (id, _) = identify(folder).map_err(unreadable)?;
     if above.contains(&id) {
         let message = format!("{} leads back to a folder that contains it", folder.display());
         return Err(Error::new(message, "remove this link, or name the other files with --data"));

@@ -3,15 +3,14 @@
 use std::borrow::Cow;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, IsTerminal, Read, Seek, Write};
-use std::os::fd::AsFd;
-use std::os::unix::fs::{FileExt, FileTypeExt};
+use std::io::{self, ErrorKind, IsTerminal, Seek, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::io::Errno;
+use essaim_os::error::is_out_of_files;
+use essaim_os::file::{AtOffset, is_device, read_within};
+use essaim_os::stdio::stdin_file;
 use serde_json::json;
 
 use crate::report::format::size;
@@ -77,11 +76,7 @@ impl OpenInput {
     /// # Errors
     /// Returns an error if the input cannot be opened.
     pub fn open(name: &OsStr) -> Result<OpenInput, Error> {
-        let opened = if name == "-" {
-            io::stdin().as_fd().try_clone_to_owned().map(File::from)
-        } else {
-            File::open(name)
-        };
+        let opened = if name == "-" { stdin_file() } else { File::open(name) };
         let file = opened.map_err(|error| unreadable(name, &error))?;
         Ok(OpenInput { name: name.to_owned(), file })
     }
@@ -111,14 +106,7 @@ impl OpenInput {
         into: &mut [u8],
         timeout: Option<Duration>,
     ) -> Result<Option<usize>, Error> {
-        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
-        let ready = poll(&mut [PollFd::new(&self.file, PollFlags::IN)], timeout.as_ref());
-        let read = match ready {
-            Ok(0) => return Ok(None),
-            Ok(_) => self.file.read(into),
-            Err(error) => Err(error.into()),
-        };
-        match read {
+        match read_within(&self.file, into, timeout) {
             Ok(n) => Ok(Some(n)),
             Err(error)
                 if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) =>
@@ -223,8 +211,7 @@ impl OpenInput {
 
     /// True if the input is a device that may have no end, such as `/dev/zero`.
     fn is_endless(&self) -> bool {
-        let is_device = |about: fs::Metadata| about.file_type().is_char_device();
-        self.file.metadata().is_ok_and(is_device) && !self.is_terminal()
+        is_device(&self.file) && !self.is_terminal()
     }
 
     /// Tells the user that a long input is being copied.
@@ -273,9 +260,9 @@ pub fn name_for_program(name: &OsStr) -> Cow<'_, str> {
 
 /// Returns the error for an input that cannot be read.
 pub fn unreadable(name: &OsStr, error: &io::Error) -> Error {
-    let hint = match Errno::from_io_error(error) {
-        Some(Errno::ACCESS | Errno::PERM) => "check its permissions",
-        Some(Errno::MFILE | Errno::NFILE) => "raise `ulimit -n`",
+    let hint = match error.kind() {
+        ErrorKind::PermissionDenied => "check its permissions",
+        _ if is_out_of_files(error) => "raise `ulimit -n`",
         _ => "check that it can be read to its end",
     };
     Error::new(format!("cannot read {}: {error}", shown(name)), hint)

@@ -2,14 +2,14 @@
 //! interpreter.
 
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use essaim_jobs::bounds;
 use essaim_jobs::placeholder::{has_placeholder, without_values};
 use essaim_jobs::split::{List, Source, parameter_lists};
+use essaim_os::file::name_of_bytes;
 
 use super::files::{check, metadata};
 use super::input::{Method, file_names};
@@ -127,7 +127,7 @@ impl Invocation {
         let words = options.input.values.iter().flatten().map(|word| word.as_encoded_bytes());
         for List { source, .. } in parameter_lists(words).unwrap_or_default() {
             if let Source::File(list) = source {
-                sources.push((Purpose::List, OsStr::from_bytes(list).into()));
+                sources.push((Purpose::List, name_of_bytes(list).into()));
             }
         }
         if self.method.reads_files() {

@@ -1,13 +1,13 @@
 //! All options of a run, after the settings and the defaults have completed its spec.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust};
+use essaim_os::file::{bytes_of_name, name_of_bytes};
 use regex::bytes::Regex;
 
 /// Default maximum time that other machines keep a job while its author is offline.
@@ -216,14 +216,14 @@ impl DataOption {
     /// # Errors
     /// Returns an error if the text has an `=`, but no name or no file beside it.
     pub fn parse(value: OsString) -> Result<DataOption, String> {
-        let bytes = value.as_bytes();
+        let bytes = bytes_of_name(&value);
         let sign = bytes.iter().position(|byte| *byte == b'=');
         let Some(sign) = sign.filter(|_| !Path::new(&value).exists()) else {
             return Ok(DataOption { name: None, file: value.into() });
         };
         match (str::from_utf8(&bytes[..sign]), &bytes[sign + 1..]) {
             (Ok(name), file) if !name.is_empty() && !file.is_empty() => {
-                let file = OsStr::from_bytes(file).into();
+                let file = name_of_bytes(file).into();
                 Ok(DataOption { name: Some(name.to_owned()), file })
             }
             _ => Err("write it as FILE or NAME=FILE".to_owned()),

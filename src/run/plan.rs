@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::{BlobId, Halt, Limits, Trust, encode};
+use essaim_os::stdio::stdin_path;
 use essaim_worker::{Engine, EngineConfig, JobSpec, Mode};
 use serde_json::json;
 
@@ -193,7 +194,7 @@ fn notes(
     let source = |(purpose, path): &(Purpose, PathBuf)| match absolute(path) {
         // Standard input may be a file, whose path only the system knows.
         _ if is_dash(path) => {
-            Some((*purpose, full_path("/dev/stdin".as_ref()))).filter(|(_, path)| path.is_file())
+            Some((*purpose, full_path(stdin_path()))).filter(|(_, path)| path.is_file())
         }
         Ok(path) if *purpose != Purpose::Input || !listed.contains(&path) => Some((*purpose, path)),
         _ => None,

@@ -6,16 +6,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf, absolute};
 
 use essaim_jobs::{Diagnostic, JobId};
+use essaim_os::file::is_of_this_process;
 use serde::{Deserialize, Serialize};
 
 use crate::report::Reporter;
 use crate::run::options::{OutputOptions, is_dash};
 use crate::run::used_files::{Purpose, UsedFiles};
 use crate::store::{ChunkSizeKey, JobFiles, SavedJob, StoredChunkSize};
-
-/// Paths that lead to another place in each process, and are therefore not remembered.
-const OF_THIS_PROCESS: [&str; 6] =
-    ["/dev/stdout", "/dev/stderr", "/dev/tty", "/dev/pts", "/dev/fd", "/proc/self"];
 
 /// Notes of a job. They are stored as JSON, and all paths in them are absolute.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -141,6 +138,6 @@ impl Remembered {
 
 /// Returns the path by which another process finds a file, if there is one.
 fn lasting(path: &Path) -> Option<OsString> {
-    let is_own = is_dash(path) || OF_THIS_PROCESS.iter().any(|own| path.starts_with(own));
+    let is_own = is_dash(path) || is_of_this_process(path);
     absolute(path).ok().filter(|_| !is_own).map(Into::into)
 }

@@ -4,7 +4,7 @@
 //! budget of `--disk` with everything else that the node stores for other people.
 
 use std::collections::HashMap;
-use std::fs::{self, Metadata};
+use std::fs::{self};
 use std::io;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};

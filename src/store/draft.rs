@@ -11,14 +11,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, ChunkInput, FileName, Page, bounds, encode};
 use essaim_os::file::{AtOffset, sync};
-use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::Home;
-use super::home::JOBS;
 use super::http_files::HttpFiles;
 use super::inputs::{BlobLocation, FileNumber, Files};
 use super::layout::AUTHOR_KEY;
+use super::layout::JOBS;
 use super::rows::JobRow;
 use super::saved_job::{self, SavedJob};
 use super::{CacheKey, StoreError, inputs};

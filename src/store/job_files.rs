@@ -66,7 +66,7 @@ impl JobFiles {
     /// Opens the inputs and the outputs of the job, only for reading.
     pub(crate) fn open(&self) -> Result<(Inputs, Outputs), StoreError> {
         let (dir, manifest) = (Path::new(&self.dir), &self.row.manifest.body);
-        let file = File::open(dir.join(super::outputs::FILE))?;
+        let file = File::open(dir.join(super::layout::OUTPUTS))?;
         let outputs = Outputs::mirror(dir, file, self.id, manifest.chunks);
         outputs.add_part(self.outputs.clone());
         let files = Files::of(dir.to_owned(), self.row.files.clone());

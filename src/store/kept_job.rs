@@ -5,7 +5,7 @@
 //! over several logs, each of which is deleted once the author has collected its results.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -160,5 +160,5 @@ fn make_folder(
     power()?;
     fs::rename(draft, past.join(job.to_string()))?;
     power()?;
-    sync(&past)
+    sync(past)
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use essaim_jobs::{IntervalSet, JobId, NodeId};
 use essaim_os::file::AtOffset;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::layout::OUTPUTS;
 use super::output_index::{IndexPart, Output, OutputEntry, OutputIndex, OutputState, Workers};

@@ -182,7 +182,8 @@ def rust(user, checkout):
     rustdoc.write_text('#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc "$@"\n')
     rustdoc.chmod(0o755)
     document = ["cargo", "doc", "--quiet", "--locked", "--workspace", "--no-deps", "--lib"]
-    env = os.environ | {"RUSTDOC": str(rustdoc), "RUSTDOCFLAGS": "-Zunstable-options --output-format=json"}
+    flags = "-Zunstable-options --output-format=json --document-hidden-items"
+    env = os.environ | {"RUSTDOC": str(rustdoc), "RUSTDOCFLAGS": flags}
     subprocess.run(document, cwd=checkout, env=env, check=True)
     for crate in CRATES:
         file = checkout / env.get("CARGO_TARGET_DIR", "target") / "doc" / f"{crate.replace('-', '_')}.json"

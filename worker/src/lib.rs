@@ -6,6 +6,7 @@
 //! addressed by numbers, so that they can run in another process. This crate knows nothing of
 //! peers, of the network or of the ledger.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
 #![warn(missing_docs)]
 
 mod admission;

@@ -4,6 +4,8 @@
 //! This crate holds the suite of workloads, the native reference, the statistics and the reports.
 //! Starting the nodes and submitting a job are left to the [`Swarm`] that the caller brings.
 
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
+
 pub mod answer;
 mod cases;
 

@@ -1,7 +1,6 @@
 //! Conversion of parsed command-line arguments into options that do not depend on clap.
 
 use std::ffi::OsStr;
-use std::os::unix::ffi::OsStrExt;
 
 use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg};
 use crate::command_line::command_line;
@@ -17,6 +16,7 @@ use essaim::run::{
     InputOptions, JobSpec, Options, OutputOptions, ReducePlace, RunOptions, Settings,
 };
 use essaim::sandbox::Kind as Sandbox;
+use essaim_os::file::{bytes_of_name, name_of_bytes};
 
 impl Global {
     /// Returns the settings for a command's messages.
@@ -126,7 +126,7 @@ impl Out {
     /// Returns the options for writing a job's outputs.
     pub fn options(&self) -> OutputOptions {
         let appended =
-            self.joblog.as_ref().and_then(|log| log.as_os_str().as_bytes().strip_prefix(b"+"));
+            self.joblog.as_ref().and_then(|log| bytes_of_name(log.as_os_str()).strip_prefix(b"+"));
         let appended = appended.filter(|name| !name.is_empty());
         OutputOptions {
             unordered: self.unordered && !self.keep_order,
@@ -134,9 +134,7 @@ impl Out {
             tag: self.tag,
             file: self.out.clone(),
             folder: self.results.clone(),
-            job_log: appended
-                .map(|log| OsStr::from_bytes(log).into())
-                .or_else(|| self.joblog.clone()),
+            job_log: appended.map(|log| name_of_bytes(log).into()).or_else(|| self.joblog.clone()),
             appends_log: appended.is_some(),
             is_kept: false,
         }

@@ -12,6 +12,7 @@
 //! the piece from that peer. The driver limits the total send rate with a [`TokenBucket`] that all
 //! blobs share.
 
+#![warn(clippy::disallowed_types)]
 #![warn(missing_docs)]
 
 mod announce;

@@ -10,6 +10,7 @@
 //! Like the core, the simulator reads no clock, opens no file, and starts no thread. The same seed
 //! gives the same bytes.
 
+#![warn(clippy::disallowed_types)]
 #![warn(missing_docs)]
 
 mod attack;

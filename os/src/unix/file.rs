@@ -1,10 +1,10 @@
 //! Files, by their descriptors and inodes.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::{self, File, Metadata};
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
+use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Component, Path};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -96,8 +96,22 @@ pub fn is_device(file: &File) -> bool {
 
 /// True if `path` leads to another place in each process, like `/dev/stdout`.
 pub fn is_of_this_process(path: &Path) -> bool {
-    let places = ["/dev/stdout", "/dev/stderr", "/dev/tty", "/dev/pts", "/dev/fd", "/proc/self"];
+    let places = [
+        "/dev/stdin",
+        "/dev/stdout",
+        "/dev/stderr",
+        "/dev/tty",
+        "/dev/pts",
+        "/dev/fd",
+        "/proc/self",
+        "/proc/thread-self",
+    ];
     places.iter().any(|own| path.starts_with(own))
+}
+
+/// Returns the permissions of an ordinary new file, before the umask is applied.
+pub fn usual_permissions() -> Permissions {
+    Permissions::from_mode(0o666)
 }
 
 /// Returns the length of a file in bytes, without the parts that were never written.

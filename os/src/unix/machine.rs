@@ -67,7 +67,8 @@ fn runs_down(supplies: &Path) -> bool {
         && batteries.iter().any(|folder| word(folder, "status") == "Discharging")
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 

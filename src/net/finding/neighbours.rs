@@ -11,11 +11,10 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use essaim_os::socket::shared_udp;
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::{PeerId, mdns};
-use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 use tokio::time::Instant;
 
 use crate::net::limits;
@@ -178,16 +177,7 @@ fn unspecified(like: IpAddr) -> IpAddr {
 /// Opens a socket that receives multicast DNS at the address `group`, and does not block. Other
 /// programs on this machine may have one, too.
 pub fn open(group: IpAddr) -> io::Result<UdpSocket> {
-    let family = if group.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let socket = socket(family, SocketType::DGRAM, None)?;
-    fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    sockopt::set_socket_reuseport(&socket, true)?;
-    if group.is_ipv6() {
-        sockopt::set_ipv6_v6only(&socket, true)?;
-    }
-    bind(&socket, &SocketAddr::new(unspecified(group), PORT))?;
-    let socket = UdpSocket::from(socket);
+    let socket = shared_udp(SocketAddr::new(unspecified(group), PORT))?;
     socket.set_nonblocking(true)?;
     // Without a route there is no such interface, but Linux also delivers what other sockets of
     // this machine have joined.

@@ -39,6 +39,12 @@ pub struct SwarmName {
 }
 
 impl SwarmName {
+    /// Returns the name under which the two sides of a pairing meet. No user's swarm has it,
+    /// since it contains a space.
+    pub(in crate::net) fn of_pairing(number: impl fmt::Display) -> SwarmName {
+        SwarmName { name: format!("pair {number}"), key: None }
+    }
+
     /// Returns the swarm's name as text, without its key.
     #[must_use]
     pub fn as_str(&self) -> &str {

@@ -126,7 +126,7 @@ fn swarm(number: u8, mdns: bool) -> Result<Swarm<Behaviour>, NetError> {
     let key = Keypair::generate_ed25519();
     let me = key.public().to_peer_id();
     // No swarm of nodes has a name with a space.
-    let name = SwarmName { name: format!("pair {number}"), key: None };
+    let name = SwarmName::of_pairing(number);
     let behaviour = Behaviour {
         limits: connection_limits::Behaviour::new(),
         streams: streams::Behaviour::new(&name),

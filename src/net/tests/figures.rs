@@ -1,11 +1,11 @@
 //! Performance figures: `cargo test -p essaim --lib figures -- --ignored --nocapture`.
 
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use essaim_jobs::BlobRef;
+use essaim_os::file::AtOffset;
 use futures::{StreamExt, stream};
 
 use super::*;

@@ -11,11 +11,11 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobId, BlobRef, NodeId};
+use essaim_os::file::AtOffset;
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, WriteHalf};
 use libp2p::Stream;
 use tokio::sync::Semaphore;

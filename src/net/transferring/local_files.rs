@@ -13,24 +13,17 @@
 //! `blob_fetch`. The response consists of the blob's offset in the file (u64, big-endian), and comes
 //! with the open file. A node without a file that contains the blob closes the connection instead.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, ErrorKind, IoSlice, IoSliceMut};
-use std::mem::MaybeUninit;
-use std::os::fd::AsFd;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, NodeId};
+use essaim_os::file::AtOffset;
+use essaim_os::socket::{Connection, Listener, User};
 use futures::future::Either;
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
-};
-use rustix::process::geteuid;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
@@ -43,13 +36,6 @@ use crate::net::limits;
 use crate::net::naming::swarm_key::SwarmName;
 use crate::net::tuning::TRANSFERS;
 use crate::private_files;
-
-/// Flags for receiving an open file. On Linux, child processes do not inherit the file. Elsewhere
-/// they could, in the moment until the blob is copied.
-#[cfg(target_os = "linux")]
-const FLAGS: RecvFlags = RecvFlags::CMSG_CLOEXEC;
-#[cfg(not(target_os = "linux"))]
-const FLAGS: RecvFlags = RecvFlags::empty();
 
 /// Nodes from whose files this node copies blobs: this user's other nodes on this machine in the
 /// same swarm, and all peers if there is a shared folder.
@@ -152,54 +138,23 @@ fn socket_path(folder: &Path, full_name: &blake3::Hash) -> PathBuf {
     folder.join(&full_name.to_hex()[..8]).with_extension("files")
 }
 
-/// True if the process at the other end of a connection belongs to this user.
-fn is_of_this_user(stream: &UnixStream) -> io::Result<bool> {
-    Ok(stream.peer_cred()?.uid() == geteuid().as_raw())
-}
-
 /// Requests the file that contains the blob `name` from the node that listens at `socket`. The
 /// bytes in the file are not verified, and the file may be too short.
 async fn request(socket: PathBuf, full_name: blake3::Hash, name: BlobRef) -> io::Result<Blob> {
-    let mut stream = UnixStream::connect(socket).await?;
-    if !is_of_this_user(&stream)? {
+    let mut stream = Connection::connect(&socket).await?;
+    if stream.user()? != User::This {
         return Err(ErrorKind::PermissionDenied.into());
     }
     stream.write_all(&[full_name.as_slice(), &encode_blob_ref(name)].concat()).await?;
-    let received = stream.async_io(Interest::READABLE, || receive(&stream)).await?;
-    let (file, offset) = received.ok_or(ErrorKind::NotFound)?;
+    let mut offset = [0; 8];
+    let (len, mut files) = stream.receive(&mut offset).await?;
+    let file = files.pop().filter(|_| len == offset.len()).ok_or(ErrorKind::NotFound)?;
+    let offset = u64::from_be_bytes(offset);
     // Reads from pipes and devices could block for ever.
     if !file.metadata()?.is_file() {
         return Err(ErrorKind::InvalidInput.into());
     }
     Ok(Blob::File { file: Arc::new(file), offset, len: name.len })
-}
-
-/// Receives an open file, and the offset of the requested blob in it. Returns `None` if the
-/// connection was closed.
-fn receive(from: &UnixStream) -> io::Result<Option<(File, u64)>> {
-    let mut offset = [0; 8];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = RecvAncillaryBuffer::new(&mut space);
-    let pieces = &mut [IoSliceMut::new(&mut offset)];
-    let received = recvmsg(from, pieces, &mut control, FLAGS)?;
-    let file = control.drain().find_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(mut files) => files.next(),
-        _ => None,
-    });
-    let file = file.filter(|_| received.bytes == offset.len());
-    Ok(file.map(|file| (File::from(file), u64::from_be_bytes(offset))))
-}
-
-/// Sends an open file, and the offset of the requested blob in it.
-fn send(to: &UnixStream, file: &File, offset: u64) -> io::Result<()> {
-    let (bytes, files) = (offset.to_be_bytes(), [file.as_fd()]);
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    if !control.push(SendAncillaryMessage::ScmRights(&files)) {
-        return Err(ErrorKind::InvalidInput.into());
-    }
-    sendmsg(to, &[IoSlice::new(&bytes)], &mut control, SendFlags::NOSIGNAL)?;
-    Ok(())
 }
 
 /// Creates the socket of the node `me` of `swarm` in `folder`. The returned future answers the
@@ -223,31 +178,24 @@ pub fn answer(
 /// Socket through which other nodes request files of this node. It is deleted on drop.
 #[derive(Debug)]
 struct Socket {
-    listener: UnixListener,
+    listener: Listener,
     path: PathBuf,
 }
 
 impl Socket {
     fn new(folder: &Path, path: PathBuf) -> io::Result<Socket> {
         private_files::folder(folder)?;
-        // A node that was killed has left its socket.
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let socket = Socket { listener: UnixListener::bind(&path)?, path };
-        fs::set_permissions(&socket.path, Permissions::from_mode(0o600))?;
-        Ok(socket)
+        Ok(Socket { listener: Listener::bind(&path)?, path })
     }
 
-    async fn answer(self, full_name: blake3::Hash, serve: Serve) {
+    async fn answer(mut self, full_name: blake3::Hash, serve: Serve) {
         let mut answers = JoinSet::new();
         loop {
             tokio::select! {
                 Some(_) = answers.join_next() => {}
                 accepted = self.listener.accept(), if answers.len() < limits::SERVES => {
                     match accepted {
-                        Ok((stream, _)) => {
+                        Ok(stream) => {
                             let answer = pass_file(stream, full_name, Serve::clone(&serve));
                             answers.spawn(timeout(TRANSFERS.local_request, answer));
                         }
@@ -271,13 +219,13 @@ impl Drop for Socket {
 /// Reads a request for a blob, and passes the file that contains the blob. A blob in memory has no
 /// file, and is sent over the network.
 async fn pass_file(
-    mut stream: UnixStream,
+    mut stream: Connection,
     full_name: blake3::Hash,
     serve: Serve,
 ) -> io::Result<()> {
     let (mut meant, mut request) = ([0; blake3::OUT_LEN], [0; BLOB_REF_BYTES]);
     stream.read_exact(&mut meant).await?;
-    if !is_of_this_user(&stream)? || full_name != meant {
+    if stream.user()? != User::This || full_name != meant {
         return Ok(());
     }
     stream.read_exact(&mut request).await?;
@@ -286,7 +234,7 @@ async fn pass_file(
     let found = spawn_blocking(move || serve(wanted.id)).await.map_err(io::Error::other)?;
     match found {
         Some(Blob::File { file, offset, len }) if len == wanted.len => {
-            stream.async_io(Interest::WRITABLE, || send(&stream, &file, offset)).await
+            stream.send(&offset.to_be_bytes(), &[&file]).await
         }
         _ => Ok(()),
     }

@@ -10,18 +10,16 @@
 //! the file (u64, big-endian) and the file's path inside the folder. A node without such a file
 //! closes the stream instead.
 
-use std::ffi::OsStr;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, ErrorKind};
-use std::os::unix::ffi::OsStrExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_jobs::{BlobId, BlobRef, NodeId};
+use essaim_os::file::{bytes_of_name, name_of_bytes, open_shared};
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use libp2p::Stream;
-use rustix::fs::{Mode, OFlags};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
@@ -92,7 +90,7 @@ impl SharedFiles {
         let (mut offset, mut path) = ([0; 8], Vec::new());
         read_exact(&mut stream, &mut offset).await?;
         stream.take(limits::PATH_BYTES).read_to_end(&mut path).await?;
-        let file = self.blocking(move |shared| shared.open(Path::new(OsStr::from_bytes(&path))));
+        let file = self.blocking(move |shared| shared.open(name_of_bytes(&path).as_ref()));
         let file = Arc::new(file.await??);
         Ok(Blob::File { file, offset: u64::from_be_bytes(offset), len: name.len })
     }
@@ -106,7 +104,7 @@ impl SharedFiles {
             Some((shared.inside(&path)?, offset))
         });
         if let Some((path, offset)) = found.await? {
-            let response = [&offset.to_be_bytes(), path.as_os_str().as_bytes()].concat();
+            let response = [&offset.to_be_bytes(), bytes_of_name(path.as_os_str())].concat();
             write_all(&mut stream, &response).await?;
         }
         with_stall_timeout(stream.close()).await
@@ -121,19 +119,7 @@ impl SharedFiles {
     /// Opens a regular file that a peer has named by its path inside the folder. Follows no symbolic
     /// links, which everybody with access to the folder could direct at any file of this machine.
     fn open(&self, path: &Path) -> io::Result<File> {
-        // A pipe would otherwise block until somebody writes to it.
-        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
-        let mut file = File::open(&self.folder)?;
-        for part in path.components() {
-            let Component::Normal(name) = part else { return Err(ErrorKind::InvalidInput.into()) };
-            file = rustix::fs::openat(&file, name, flags, Mode::empty())?.into();
-            if !Mode::from_raw_mode(rustix::fs::fstat(&file)?.st_mode)
-                .intersects(Mode::RGRP | Mode::ROTH)
-            {
-                return Err(ErrorKind::PermissionDenied.into());
-            }
-        }
-        if file.metadata()?.is_file() { Ok(file) } else { Err(ErrorKind::InvalidInput.into()) }
+        open_shared(&self.folder, path)
     }
 }
 

@@ -8,6 +8,7 @@ use coordinator_free::message::Reason;
 use coordinator_free::{Checks, MemberView};
 use essaim_jobs::{JobId, Manifest, NodeId};
 use essaim_worker::{DataFile, JobSpec};
+use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::handover::Handed;

@@ -60,7 +60,7 @@ impl EventLoop {
             Command::Cancel(job) => self.ctx.input(job, Input::Cancel),
             Command::WillDetach(job) => self.ctx.input(job, Input::WillLeave),
             Command::Detach(job, grace) => {
-                self.hand_over(job, grace).instrument(spans::job(job)).await
+                self.hand_over(job, grace).instrument(spans::job(job)).await;
             }
             Command::Find(prefix, reply) => {
                 self.search.want(prefix, reply);

@@ -222,7 +222,7 @@ impl EventLoop {
                 self.ctx.input(job, Input::Collected { chunk, worker, safe: false });
             }
             TaskEvent::Copied { job, chunk, leaf } => {
-                outputs::on_copied(&mut self.ctx, job, chunk, leaf)
+                outputs::on_copied(&mut self.ctx, job, chunk, leaf);
             }
             TaskEvent::InCustody { job, kept, promise } => {
                 let missing = promise.without.len();
@@ -234,7 +234,7 @@ impl EventLoop {
                 saving::answer_when_saved(&mut self.ctx, job, promise);
             }
             TaskEvent::Saved { job, number, saved } => {
-                saving::on_saved(&mut self.ctx, job, number, saved)
+                saving::on_saved(&mut self.ctx, job, number, saved);
             }
             TaskEvent::HandedOver { job, outcome } => self.on_handed_over(job, outcome).await,
             TaskEvent::Parted { job } => self.end(job, None, None).await,

@@ -73,7 +73,7 @@ fn job(
         sealed: cells.iter().map(|cell| cell.sealed).sum(),
         seconds: state.opened.elapsed().as_secs(),
         traffic: state.traffic,
-        members: view.members.iter().map(|member| member(ctx, standby, state, member)).collect(),
+        members: view.members.iter().map(|it| member(ctx, standby, state, it)).collect(),
         more,
         cells: cells.into_iter().map(|cell| cell_of(cell, &view.members)).collect(),
     }

@@ -6,7 +6,7 @@ use essaim_jobs::{AuthorId, Diagnostic, JobOptions, Manifest, ability};
 
 use crate::node::observing::diagnosis::Cause;
 use crate::node::observing::standby::StandbyNotice;
-use crate::node::wire::keep_time;
+use crate::node::wire::{LEAST_KEPT, keep_time};
 
 /// Default maximum number of jobs of one author on which a node works at the same time.
 pub const JOBS_PER_AUTHOR: u16 = 16;

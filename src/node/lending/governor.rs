@@ -447,30 +447,20 @@ mod tests {
     fn a_machine_that_is_unplugged_lends_nothing_until_it_is_plugged_in() {
         use crate::node::failure::{Alarm, NodeFailure};
         use essaim_worker::{Engine, EngineConfig, Sandbox};
-        use std::fs;
-
-        let supplies = tempfile::tempdir().unwrap();
-        for (name, file, text) in
-            [("AC", "type", "Mains"), ("BAT", "type", "Battery"), ("BAT", "status", "Discharging")]
-        {
-            fs::create_dir_all(supplies.path().join(name)).unwrap();
-            fs::write(supplies.path().join(name).join(file), text).unwrap();
-        }
-        let plug = |online: &str| fs::write(supplies.path().join("AC/online"), online).unwrap();
-        plug("0");
+        static IS_UNPLUGGED: AtomicBool = AtomicBool::new(true);
         let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() }).unwrap();
         let workers = Arc::new(Workers::new(Sandbox::Threads(engine, 1), |_| {}).unwrap());
         let (_owner, requests) = watch::channel(OwnerRequest::Lend);
         let governor = Governor::new(terms(2, When::Always), 2);
-        let power = Power::read_from(supplies.path());
+        let power = Power::new(|| IS_UNPLUGGED.load(Ordering::Relaxed));
         let guard = Alarm::new().watch(NodeFailure::Governor);
         let lent = watch_machine(governor, workers, requests, power, guard, Arc::default());
         let mut lent = lent.unwrap();
         assert_eq!(*lent.borrow(), nothing(LendingLimit::OnBattery), "not even at first");
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        plug("1");
+        IS_UNPLUGGED.store(false, Ordering::Relaxed);
         runtime.block_on(lent.wait_for(|lent| *lent == all(2))).unwrap();
-        plug("0");
+        IS_UNPLUGGED.store(true, Ordering::Relaxed);
         runtime.block_on(lent.wait_for(|lent| *lent == nothing(LendingLimit::OnBattery))).unwrap();
     }
 }

@@ -2,10 +2,10 @@
 
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::printable_line;
+use essaim_os::file::AtOffset;
 
 use crate::store::{FileNumber, TextPart};
 

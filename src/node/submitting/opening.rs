@@ -242,7 +242,7 @@ impl Node {
 
     /// Returns a source that fetches blobs from all connected peers, also from those that connect
     /// later. A search for a blob waits until a peer has it.
-    pub(super) async fn source(&self) -> Source {
+    pub(in crate::node) async fn source(&self) -> Source {
         let (known, holders) = watch::channel(all_peers(&self.net).await);
         let net = self.net.clone();
         tokio::spawn(async move {

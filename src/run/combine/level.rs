@@ -2,12 +2,12 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc as threads;
 
 use essaim_jobs::bounds;
+use essaim_os::file::AtOffset;
 use tokio::sync::mpsc;
 
 use super::{Estimate, Part, Request};

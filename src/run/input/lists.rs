@@ -2,7 +2,8 @@
 //! input.
 
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStringExt;
+
+use essaim_os::file::name_of_bytes;
 
 use crate::report::Error;
 use crate::run::files::{OpenInput, check, shown};
@@ -48,7 +49,7 @@ pub fn file_names(list: &OsStr, by_null: bool) -> Result<Vec<OsString>, Error> {
         let message = format!("the names in {shown} end with zero bytes");
         return Err(Error::new(message, "add --null").wrong_use());
     }
-    Ok(names.into_iter().map(OsString::from_vec).collect())
+    Ok(names.iter().map(|name| name_of_bytes(name)).collect())
 }
 
 fn empty(what: &str, list: &OsStr, hint: &str) -> Error {
@@ -94,7 +95,7 @@ mod tests {
         };
         let (values, names) = read(b"a\xe9 b\r\n\nc", false);
         assert_eq!(values.unwrap(), [&b"a\xe9 b"[..], b"", b"c"]);
-        let expected = [&b"a\xe9 b"[..], b"c"].map(|name| OsString::from_vec(name.to_vec()));
+        let expected = [&b"a\xe9 b"[..], b"c"].map(name_of_bytes);
         assert_eq!(names.unwrap(), expected);
         let (values, names) = read(b"a\nb\r\0c\0", true);
         assert_eq!(values.unwrap(), [&b"a\nb\r"[..], b"c"]);

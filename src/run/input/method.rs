@@ -1,16 +1,16 @@
 //! Method for splitting the input into chunks, as requested on the command line. Options that
 //! contradict one another are refused.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, has_placeholder, replace_placeholders};
 use essaim_jobs::split::{self, Block, Items, List, Parameters, Source};
 use essaim_jobs::{OutFile, bounds};
+use essaim_os::file::name_of_bytes;
 
 use super::{lists, split_failed};
 use crate::report::Error;
@@ -239,7 +239,7 @@ fn values(words: &[OsString], input: &InputOptions, args: &[String]) -> Result<P
     for List { source, is_linked } in lists.map_err(wrong)? {
         let values = match source {
             Source::Values(values) => values.into_iter().map(<[u8]>::to_vec).collect(),
-            Source::File(name) => lists::values(OsStr::from_bytes(name), input.null)?,
+            Source::File(name) => lists::values(&name_of_bytes(name), input.null)?,
         };
         let added = match &input.column_separator {
             None => parameters.add(&values, is_linked, |value| vec![value]),

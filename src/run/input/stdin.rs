@@ -7,7 +7,6 @@
 use std::fs::File;
 use std::io;
 use std::num::NonZeroU64;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -16,6 +15,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use essaim_jobs::split::{Block, Items};
+use essaim_os::file::AtOffset;
 use tokio::sync::mpsc;
 
 use super::chunker::Chunker;

@@ -3,11 +3,11 @@
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::num::NonZeroU64;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use bytes::Bytes;
 use essaim_jobs::split::{self, Block, InputSize, Items, TextSplitter};
+use essaim_os::file::AtOffset;
 
 use super::chunker::Chunker;
 use super::stdin::{self, Beginning};

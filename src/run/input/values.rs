@@ -4,12 +4,12 @@ use std::ffi::{OsStr, OsString};
 use std::io::Read;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::split::{self, InputSize, Parameters};
 use essaim_jobs::{BlobRef, FileName};
+use essaim_os::file::{bytes_of_name, name_of_bytes};
 use serde_json::json;
 
 use super::method::check_arguments;
@@ -44,14 +44,14 @@ impl InputCutter<'_> {
         if spec.values == 0 || !spec.data.files().is_empty() {
             return;
         }
-        let mut values = input.split(|byte| *byte == b'\t').map(OsStr::from_bytes);
+        let mut values = input.split(|byte| *byte == b'\t').map(name_of_bytes);
         if let Some(file) = values.find(|value| Path::new(value).is_file()) {
             let message = format!(
                 "essaim: {} is a file, and the program gets only its name; to send the file, too, \
                  write it before `--`, and add --per-file",
-                shown(file)
+                shown(&file)
             );
-            self.reporter.report(message, "name-only", json!({ "file": shown(file) }));
+            self.reporter.report(message, "name-only", json!({ "file": shown(&file) }));
         }
     }
 
@@ -100,7 +100,7 @@ impl InputCutter<'_> {
                 let hint = "change to the folder of the files, or leave out the placeholders";
                 Error::of(&error, hint).in_context(shown(name)).wrong_use()
             })?;
-        check_arguments(&spec.argv, spec.values, name.as_bytes(), self.draft.chunks() as u32)?;
+        check_arguments(&spec.argv, spec.values, bytes_of_name(name), self.draft.chunks() as u32)?;
         Ok(Some(argument))
     }
 

@@ -7,11 +7,11 @@
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
 use essaim_jobs::{FailureKind, FailureNote, NodeId, Resource, printable_line};
+use essaim_os::file::AtOffset;
 
 use super::{OutputError, not_written};
 use crate::node::{ChunkLabel, ChunkLabels, Segment};

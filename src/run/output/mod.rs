@@ -17,8 +17,8 @@ use std::thread::JoinHandle;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::{FailureNote, OutFile, printable_line};
+use essaim_os::error::is_device_lost;
 use essaim_worker::{JobSpec, Program, StopFlag};
-use rustix::io::Errno;
 use serde_json::json;
 
 use self::arrivals::{Arrivals, in_step, no_thread};
@@ -409,7 +409,7 @@ fn not_written(error: io::Error) -> OutputError {
             OutputError::Full("cannot write the output: the disk is full".into())
         }
         _ => {
-            let is_lost = error.raw_os_error() == Some(Errno::IO.raw_os_error());
+            let is_lost = is_device_lost(&error);
             let message = format!("cannot write the output: {error}");
             let fail = Error::new(message, "check where it is written to");
             if is_lost { OutputError::Lost(fail) } else { OutputError::Failed(fail) }

@@ -1,19 +1,16 @@
 //! Destination of the output: standard output, or a file. A new file gets its name only when it is
 //! complete.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, IsTerminal, LineWriter, Write};
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::TerminalFilter;
+use essaim_os::file::{is_pipe, usual_permissions};
 use tempfile::{Builder, NamedTempFile};
 
 use super::{OutputError, not_written};
 use crate::report::{Error, Reporter, Writer};
-
-/// Permissions of a new output file, before the umask is applied.
-const MODE: u32 = 0o666;
 
 /// Destination of the output.
 pub enum Sink {
@@ -80,8 +77,7 @@ impl Sink {
     /// # Errors
     /// Returns the error of [`Sink::file`].
     pub fn check(path: &Path) -> Result<(), Error> {
-        let is_pipe = fs::metadata(path).is_ok_and(|about| about.file_type().is_fifo());
-        if is_pipe { Ok(()) } else { Sink::file(path, &Reporter::default()).map(drop) }
+        if is_pipe(path) { Ok(()) } else { Sink::file(path, &Reporter::default()).map(drop) }
     }
 
     /// Opens a file as the destination of the output.
@@ -138,7 +134,7 @@ impl Sink {
 /// to `path`. It has the permissions of the file that it will replace, if there is one.
 pub fn new_beside(path: &Path) -> io::Result<NamedTempFile> {
     let replaced = fs::metadata(path).map(|about| about.permissions());
-    let mode = replaced.unwrap_or_else(|_| Permissions::from_mode(MODE));
+    let mode = replaced.unwrap_or_else(|_| usual_permissions());
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     Builder::new().prefix(".essaim-").permissions(mode).tempfile_in(dir)
 }

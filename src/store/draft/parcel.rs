@@ -5,9 +5,10 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::mem::take;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use essaim_jobs::BlobRef;
+use essaim_os::file::{identify, is_of_this_process};
 use serde::{Deserialize, Serialize};
 
 use super::Draft;
@@ -22,16 +23,16 @@ const ABANDONED: Duration = Duration::from_secs(60);
 pub(crate) struct DraftParcel {
     /// Name of the draft's folder.
     dir: OsString,
-    /// Path of each file, with its time of birth or change as the client sees it.
-    files: Vec<(OsString, Option<SystemTime>)>,
+    /// Path of each file, with its identity as the client sees it.
+    files: Vec<(OsString, Option<(u64, u64)>)>,
     table: (Vec<BlobRef>, Vec<BlobLocation>, u64, u64),
     labels: (Vec<u8>, Vec<u8>, Option<String>, Option<Vec<u8>>),
 }
 
-/// Returns a time by which two processes notice that one path leads them to different files.
-fn birth(path: &Path) -> Option<SystemTime> {
-    let about = fs::metadata(path).ok().filter(|_| path.is_absolute())?;
-    about.created().or_else(|_| about.modified()).ok()
+/// Returns numbers by which two processes notice that one path leads them to different files.
+fn identity(path: &Path) -> Option<(u64, u64)> {
+    let (id, _) = identify(path).ok().filter(|_| path.is_absolute())?;
+    Some((id.disk, id.number))
 }
 
 impl Draft {
@@ -40,11 +41,10 @@ impl Draft {
         let pages = self.pages()?;
         self.pages.flush()?;
         let describe = |path: PathBuf| {
-            // These folders have links that lead each process to files of its own.
-            let is_own = path.starts_with("/dev") || path.starts_with("/proc");
+            let is_own = is_of_this_process(&path);
             let path = if is_own { fs::canonicalize(&path).unwrap_or(path) } else { path };
-            let birth = birth(&path);
-            (path.into(), birth)
+            let identity = identity(&path);
+            (path.into(), identity)
         };
         let (positions, names) = (take(&mut self.positions), take(&mut self.names));
         Ok(DraftParcel {
@@ -58,7 +58,7 @@ impl Draft {
     /// Takes over a client's draft. Fails if this process does not see the client's input files.
     pub(crate) fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
         let DraftParcel { dir, files, table, labels } = parcel;
-        if let Some((path, _)) = files.iter().find(|(path, time)| birth(path.as_ref()) != *time) {
+        if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
             let path = Path::new(path).display();
             return Err(io::Error::other(format!("your running node does not find {path}")));
         }

@@ -6,10 +6,10 @@
 
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex};
 
 use essaim_jobs::{AuthorId, IntervalSet, JobId, Keypair, NodeId, Signed};
+use essaim_os::file::AtOffset;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use redb::{Database, StorageBackend};

@@ -17,7 +17,6 @@ use crate::error::{EngineError, ProgramError, bounded};
 use crate::input::Input;
 use crate::message::{Compilation, ProgramId, Report, Request};
 use crate::pool::{JOBS, PROGRAMS};
-use crate::sandbox::Author;
 
 /// Maximum number of programs compiled at the same time. One compiler is for this node's user, who
 /// never waits for others, and two are for everybody else.
