@@ -10,7 +10,6 @@ use crate::args::Clean;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::format::size;
-use crate::homes::homes;
 use crate::jobs::job_prefix;
 use crate::node::NodeOptions;
 
@@ -22,7 +21,7 @@ use crate::node::NodeOptions;
 pub fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Result<(), Fail> {
     let mut cleaning = Cleaning::default();
     cleaning.is_dry = args.dry_run;
-    let homes = homes(options)?;
+    let homes = options.homes()?;
     if let Some(job) = &args.job {
         for (home, job) in find(&homes, &job_prefix(job)?)? {
             cleaning.home(home, Some(job)).map_err(|error| explain(&error))?;

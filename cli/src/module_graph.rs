@@ -161,9 +161,6 @@ fn circles(modules: &BTreeMap<Module, String>) -> Vec<String> {
     circles
 }
 
-/// Folders with circles that are being untied.
-const KNOWN: &[&str] = &[];
-
 #[test]
 fn modules_have_no_circle_of_imports() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
@@ -176,7 +173,6 @@ fn modules_have_no_circle_of_imports() {
         assert!(modules.len() > 10, "{dir} has {} modules", modules.len());
         found.extend(circles(&modules).iter().map(|circle| format!("{dir}/{circle}")));
     }
-    found.retain(|circle| !KNOWN.iter().any(|known| circle.starts_with(known)));
     assert!(found.is_empty(), "{found:#?}");
 }
 

@@ -10,7 +10,7 @@ use crate::interrupts::Interrupts;
 use crate::node::NodeOptions;
 use crate::resident::stay;
 
-/// Accepts jobs over HTTP until `essaim finish`, Ctrl-C, SIGTERM, or the end of the terminal.
+/// Accepts jobs over HTTP until `essaim stop`, Ctrl-C, SIGTERM, or the end of the terminal.
 ///
 /// # Errors
 /// Returns an error if the node or the server cannot start.

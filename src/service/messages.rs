@@ -210,7 +210,7 @@ pub fn reply<T: Serialize>(reply: Result<T, Error>) -> Vec<u8> {
 
 /// Decodes the reply to a call.
 pub fn reply_of<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
-    let hint = "end the node with `essaim finish`, and start it again";
+    let hint = "end the node with `essaim stop`, and start it again";
     decode(bytes, bytes.len()).map_err(|error| Error::of(&error, hint))?
 }
 

@@ -51,7 +51,7 @@ impl Lender {
             sandbox: Sandbox::Processes(ProcessConfig { launch, total_bytes, ..processes }),
         };
         let node = runtime.block_on(Node::start(config)).unwrap();
-        let address = runtime.block_on(node.net().addresses())[0].to_string();
+        let address = node.net().addresses()[0].to_string();
         let mut command = world.alone("run");
         command.args(["--json", "--cpus", "0", "--peer", &address]).arg(guest("loop"));
         let _stranger = spawn(command.args([":::", "1", "2", "3", "4"]).stdout(Stdio::null()));

@@ -1,7 +1,5 @@
 //! Conversion of parsed command-line arguments into options that do not depend on clap.
 
-use std::ffi::OsStr;
-
 use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg};
 use crate::command_line::command_line;
 use crate::console::Console;
