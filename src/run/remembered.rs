@@ -65,7 +65,7 @@ impl Remembered {
 
     /// Replaces the notes of an unfinished job, and warns if that fails.
     pub fn store(&self, reporter: &Reporter, home: &Path, job: JobId) {
-        if let Err(error) = SavedJob::replace_notes_in(home, job, &self.encode()) {
+        if let Err(error) = SavedJob::replace_notes(home, job, &self.encode()) {
             let message =
                 format!("job {} cannot remember where its output goes: {error}", job.short());
             let hint = "give the options again if you need `essaim attach`";

@@ -128,16 +128,8 @@ impl SavedJob {
         fs::read(self.dir.join(NOTES)).ok()
     }
 
-    /// Replaces the notes of an unfinished job.
-    ///
-    /// # Errors
-    /// Returns the system's error if the file cannot be written.
-    pub fn replace_notes(home: &Home, job: JobId, notes: &[u8]) -> io::Result<()> {
-        SavedJob::replace_notes_in(home.dir(), job, notes)
-    }
-
     /// Replaces the notes of an unfinished job in a home that may be in use.
-    pub(crate) fn replace_notes_in(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
+    pub(crate) fn replace_notes(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
         private_files::replace(&home.join(JOBS).join(job.to_string()).join(NOTES), notes)
     }
 

@@ -164,8 +164,8 @@ class Bench(Servers):
                 environment |= {"PEERS_SLOW_SLOT": "2" if variant.startswith("parallel") else "1"}
                 environment |= {"PEERS_SLOW_FILE": str(self.slow.own_file)}
         serve = {
-            "essaim": self.essaim_peers, "essaim-alone": self.essaim_alone, "dask": self.dask_peers, "ray": self.ray_peers,
-            "hyperqueue": self.hyperqueue_peers,
+            "essaim": self.essaim_peers, "essaim-alone": self.essaim_alone, "essaim-node": self.essaim_node,
+            "dask": self.dask_peers, "ray": self.ray_peers, "hyperqueue": self.hyperqueue_peers,
         }.get(server)
         self.peers = []
         with contextlib.ExitStack() as ending:

@@ -28,12 +28,17 @@ class Servers:
         swarm = self.essaim_alone(plan, environment, ending, slow)
         plan["essaim"] += ["--cpus", "0"]
         for worker in range(CORES):
-            command = [self.essaim(), "join", *swarm, "--cpus", "1", "--json"]
-            process = self.peer(command, environment, ending, slow if worker == 1 else None)
-            told = process.stderr.readline()
-            if "joined" not in told:
-                raise Missing(f"a worker did not join: {told!r}")
-            drained(process)
+            self.essaim_join([*swarm, "--cpus", "1"], environment, ending, slow if worker == 1 else None)
+
+    def essaim_node(self, plan, environment, ending, slow):
+        self.essaim_join(self.essaim_alone(plan, environment, ending, slow), environment, ending, None)
+
+    def essaim_join(self, options, environment, ending, slow):
+        process = self.peer([self.essaim(), "join", *options, "--json"], environment, ending, slow)
+        told = process.stderr.readline()
+        if "joined" not in told:
+            raise Missing(f"a worker did not join: {told!r}")
+        drained(process)
 
     def essaim_alone(self, plan, environment, ending, _):
         home = ending.enter_context(tempfile.TemporaryDirectory(dir=self.scratch, prefix="home-"))

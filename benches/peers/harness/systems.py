@@ -24,6 +24,7 @@ ITEMS = ("W1", "W2", "W3", "W6", "W7")
 SYSTEMS = [
     ("essaim", "essaim", "essaim.py", "", "essaim", (*ITEMS, "W4", "W5")),
     ("essaim-alone", "essaim, no peers", "essaim.py", "", "essaim-alone", ("W4", "W5")),
+    ("essaim-node", "essaim, running node", "essaim.py", "", "essaim-node", ("W2", "W5")),
     ("rayon", "rayon (native, one process)", "native", "", None, (*ITEMS, "W4", "W5")),
     ("mpi", "MPI, shared counter", "mpi.py", "shared", None, (*ITEMS, "W4", "W5")),
     ("mpi-master", "MPI, master", "mpi.py", "master", None, ITEMS),

@@ -17,8 +17,9 @@ pub(super) const NETWORK: &str = "Network options";
 pub struct Global {
     /// Folder in which essaim stores its data [default: a folder in ~/.local/share/essaim]
     ///
-    /// Each running essaim process needs a folder of its own. By default, a process takes the first
-    /// free folder in essaim's data folder, which is usually ~/.local/share/essaim.
+    /// Each running node needs a folder of its own. By default, a node takes the first free folder
+    /// in essaim's data folder, which is usually ~/.local/share/essaim. While `essaim join` or
+    /// `essaim serve` runs, other commands use its node instead of starting one.
     ///
     /// Commands such as `essaim jobs` and `essaim status` look into all of these folders. With this
     /// option, they look only into DIR.
