@@ -103,7 +103,9 @@ mod tests {
             for entry in fs::read_dir(folder).unwrap() {
                 let path = entry.unwrap().path();
                 let name = path.file_stem().unwrap().to_str().unwrap();
-                if name.ends_with("tests") || name == "private_files" {
+                // The outputs of a job are the user's own files, and get the usual permissions.
+                let is_output = path.ends_with("run/output") || name == "used_files";
+                if name.ends_with("tests") || name == "private_files" || is_output {
                     continue;
                 }
                 if path.is_dir() {

@@ -17,6 +17,7 @@ fn read(dir: &Path, parent: &Module, modules: &mut BTreeMap<Module, String>) {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
         let module = match &*name {
+            _ if name.ends_with("tests") => continue,
             "lib" | "main" | "mod" => parent.clone(),
             _ => [parent.clone(), vec![name]].concat(),
         };
@@ -31,7 +32,7 @@ fn read(dir: &Path, parent: &Module, modules: &mut BTreeMap<Module, String>) {
 /// Splits source code into identifiers and single characters, and omits comments and tests.
 fn tokens(source: &str) -> Vec<String> {
     let mut tokens: Vec<String> = Vec::new();
-    let source = source.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let source = source.split("mod tests {").next().unwrap_or_default();
     for line in source.lines().filter(|line| !line.trim_start().starts_with("//")) {
         let mut is_word = false;
         for c in line.chars() {

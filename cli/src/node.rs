@@ -125,8 +125,8 @@ impl NodeOptions {
         machine: Machine,
     ) -> Result<Service, Fail> {
         let node = self.start(home, machine.sandbox, machine.terms()).await?;
-        let service = Service::start(node.clone(), &self.swarm, None)?;
         report_gaps(console, &node);
+        let service = Service::start(node.clone(), &self.swarm, None)?;
         report_unreached(console, &node);
         Ok(service)
     }

@@ -39,7 +39,8 @@ pub async fn stay(
 ) -> Result<(), Fail> {
     let node = options.start(options.open_home()?, sandbox, terms).await?;
     // Scripts may send a request or a signal as soon as the node reports that it has joined.
-    let service = Service::start(node.clone(), &options.swarm, Some(options.network()))?;
+    let service = Service::start(node.clone(), &options.swarm, Some(options.network()));
+    let service = service.inspect_err(|_| node::report_gaps(console, &node))?;
     let mut interrupts = Interrupts::listen();
     if node.terms().whose == Whose::Anyones {
         report_start(console, options, &node);

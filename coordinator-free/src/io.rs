@@ -231,7 +231,33 @@ pub struct View {
     pub members: Vec<MemberView>,
     /// Statistics on the checks of other members' results. They are zero except at the author's
     /// member.
-    pub checks: crate::Checks,
+    pub checks: Checks,
+}
+
+/// Statistics about result checks in a job, for the job's summary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Checks {
+    /// Number of chunk runs that checked another member's result.
+    pub checked: u64,
+    /// Number of chunks that were run again because their results were not believed.
+    pub again: u64,
+    /// Number of results that were believed unchecked because no member could check them.
+    pub unchecked: u64,
+    /// Number of results that have arrived but are not believed yet.
+    pub held: u64,
+    /// Number of peers that returned a wrong result. Results of another engine do not count.
+    pub wrong_peers: u64,
+}
+
+impl Checks {
+    /// Adds the check statistics of the job `other` to these totals.
+    pub fn add(&mut self, other: &Checks) {
+        self.checked += other.checked;
+        self.again += other.again;
+        self.unchecked += other.unchecked;
+        self.held += other.held;
+        self.wrong_peers += other.wrong_peers;
+    }
 }
 
 /// State of one member, as seen by another member.

@@ -56,8 +56,7 @@ mod work_stealing;
 
 pub use config::{Config, GroupSize, Resume, Tuning};
 pub use invitation::Invitation;
-pub use io::{ChunkView, Holder, Input, MemberView, Notice, Output, RunReport, View};
+pub use io::{Checks, ChunkView, Holder, Input, MemberView, Notice, Output, RunReport, View};
 pub use ledger::{Ledger, Rejection};
 pub use member::{Cell, Member};
 pub use message::{Load, Message, Reason};
-pub use verification::Checks;

@@ -15,7 +15,7 @@
 //! | `observing`, `running` | describes the node and its jobs; feeds the worker pool, and stores its outputs |
 
 mod authoring;
-mod config;
+pub(crate) mod config;
 mod event_loop;
 mod failure;
 mod gossip;
@@ -44,10 +44,10 @@ pub use lending::governor::{Terms, When, Whose};
 pub use lending::hours::{HourRange, Hours, HoursError};
 pub use observing::bottleneck::{Bottleneck, Limit};
 pub use observing::chunk_label::{ChunkLabel, ChunkLabels};
+pub use observing::diagnosis::standby::StandbyNotice;
 pub use observing::diagnosis::{Cause, Finding};
 pub use observing::outcome::{JobOutcome, outcomes, record_fold};
 pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
-pub use observing::standby::StandbyNotice;
 pub use observing::status::{JobStatus, LendingLimit, Status};
 pub use observing::text_position::TextPosition;
 pub use running::assets::spec;
@@ -62,13 +62,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use essaim_jobs::{JobId, Keypair, NodeId, Signed};
 use essaim_worker::EngineError;
+use essaim_worker::process::Protection;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::net::Internet;
 pub use crate::net::Reachability;
-use crate::sandbox::Protection;
 use crate::store::{BlobCache, Blobs, Home, SavedJob, StoreError};
 use crate::{machine, net};
 use authoring::own_nodes::OwnNodes;

@@ -15,9 +15,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::blocking;
-use super::host::Opened;
 use super::messages::{About, Call, GREETING, OpenedJob, Opening, PROTOCOL, Update};
 use super::messages::{receive, reply_of, send};
+use super::opened::Opened;
 use crate::control::{self, Connection};
 use crate::node::{End, Job, NOTICES, Progress, Traffic, mounted};
 use crate::report::{Error, labels};

@@ -1,19 +1,20 @@
 //! Node in this process, with the jobs that somebody follows, and its control socket.
 
 use std::collections::HashMap;
-use std::ops::{Deref, DerefMut};
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use coordinator_free::message::Reason;
 use essaim_jobs::JobId;
-use futures::future::Either;
+use futures::future::{BoxFuture, Either};
 use serde_json::Value;
 use tokio::sync::{RwLock, mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::messages::{About, Call, Continuing, Lender, reply};
-use super::{blocking, session, storage};
+use super::opened::Opened;
+use super::{blocking, storage};
 use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Requests, Response};
 use crate::net::{Found, SwarmName};
 use crate::node::{CoreClaim, Job, Node, Submission, SubmitError, Whose, runs_here};
@@ -31,38 +32,8 @@ const LATER_POLL: Duration = Duration::from_millis(500);
 /// Request on the control socket for the command that runs the node, with its connection.
 pub type Guest = (Value, Connection);
 
-/// Job that the holder of this value follows. Nobody else can meanwhile.
-#[derive(Debug)]
-pub struct Opened {
-    pub(super) job: Job,
-    /// Changes if another command cancels the job.
-    pub(crate) cancelled: watch::Receiver<()>,
-    /// Channel that leaves the job to the node of another process, after the time sent.
-    pub(super) release: Option<oneshot::Sender<Duration>>,
-    /// True if the node of another process goes on with the job.
-    pub(crate) is_released: bool,
-    pub(super) _cores: Option<CoreClaim>,
-}
-
-impl Opened {
-    pub(super) fn release(&mut self, grace: Duration) {
-        self.is_released |= self.release.take().is_some_and(|to| to.send(grace).is_ok());
-    }
-}
-
-impl Deref for Opened {
-    type Target = Job;
-
-    fn deref(&self) -> &Job {
-        &self.job
-    }
-}
-
-impl DerefMut for Opened {
-    fn deref_mut(&mut self) -> &mut Job {
-        &mut self.job
-    }
-}
+/// Function that answers a connection of another process.
+pub type Session = fn(Arc<Host>, Guest) -> BoxFuture<'static, io::Result<()>>;
 
 /// Node's side of an [`Opened`].
 #[derive(Debug, Default)]
@@ -101,6 +72,7 @@ impl Host {
         node: Node,
         swarm: &SwarmName,
         network: Option<Vec<String>>,
+        session: Session,
     ) -> Result<Arc<Host>, Error> {
         let (dir, terms) = (node.home().dir(), node.terms());
         let (others, connections) = mpsc::channel(1);
@@ -131,7 +103,8 @@ impl Host {
             arrivals: arrivals.into(),
             socket: Mutex::default(),
         });
-        let serving = serve(Arc::downgrade(&host), host.stage.subscribe(), requests, connections);
+        let stage = host.stage.subscribe();
+        let serving = serve(Arc::downgrade(&host), stage, requests, connections, session);
         *lock(&host.socket) = Some(tokio::spawn(serving));
         Ok(host)
     }
@@ -393,6 +366,7 @@ async fn serve(
     mut stage: watch::Receiver<Stage>,
     mut requests: Requests,
     mut connections: mpsc::Receiver<Guest>,
+    session: Session,
 ) {
     let mut sessions = JoinSet::new();
     loop {
@@ -405,7 +379,7 @@ async fn serve(
                 let _ = reply.send(host.respond(request).await);
             }
             Some(guest) = connections.recv() => {
-                host.upgrade().map(|host| sessions.spawn(session::serve(host, guest)));
+                host.upgrade().map(|host| sessions.spawn(session(host, guest)));
             }
             Some(_) = sessions.join_next() => {}
         }

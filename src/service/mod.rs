@@ -7,6 +7,7 @@
 mod client;
 mod host;
 mod messages;
+mod opened;
 mod session;
 mod storage;
 
@@ -24,8 +25,9 @@ use crate::net::SwarmName;
 use crate::node::{Bottleneck, Job, Node, Submission};
 use crate::report::{Error, labels};
 
-pub use self::host::{Guest, Opened};
+pub use self::host::Guest;
 pub use self::messages::{About, Continuing, Lender};
+pub use self::opened::Opened;
 pub use self::storage::Storage;
 
 /// Access to the user's node. Cloning is cheap.
@@ -50,7 +52,8 @@ impl Service {
         network: Option<Vec<String>>,
     ) -> Result<Service, Error> {
         labels::learn_from(&node);
-        let host = Host::start(node, swarm, network)?;
+        let host =
+            Host::start(node, swarm, network, |host, it| Box::pin(session::serve(host, it)))?;
         Ok(Service { about: Arc::new(host.about.clone()), host: Some(host), cores: 0 })
     }
 

@@ -9,9 +9,10 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 
 use super::blocking;
-use super::host::{Guest, Host, Opened};
+use super::host::{Guest, Host};
 use super::messages::{Call, Continuing, OpenedJob, Opening, PROTOCOL, Update};
 use super::messages::{receive, reply, send, unpack};
+use super::opened::Opened;
 use crate::control::Connection;
 use crate::node::Progress;
 use crate::report::Error;

@@ -1,20 +1,16 @@
 //! Work whose inputs arrive while it runs. The inputs of a job are fixed, so a feed is a series of
 //! jobs. Each consists of the inputs that have arrived since the one before.
 
-use std::io;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use bytes::Bytes;
-use essaim_jobs::{FailureNote, NodeId};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::map::Options;
-use super::{Error, Program, Shared, SwarmRef, inputs, job, read};
+use super::options::Options;
+use super::{Error, Event, Program, Shared, SwarmRef, inputs, job, read};
 use crate::node::{Progress, Submission};
-use crate::store::{Draft, SealedOutput};
+use crate::store::Draft;
 
 /// Maximum number of inputs that wait in memory for their job.
 pub(super) const WAITING: usize = 4_096;
@@ -47,42 +43,6 @@ impl Feed {
 
     /// Declares that no input follows. The stream of events ends after the last result.
     pub fn close(self) {}
-}
-
-/// News about the work of a [`Feed`].
-#[derive(Clone, Debug)]
-pub enum Event {
-    /// An input has its final result.
-    Finished(Finished),
-    /// One of the feed's jobs has made progress.
-    Progress(Box<Progress>),
-}
-
-/// Final result of one chunk.
-#[derive(Clone, Debug)]
-pub struct Finished {
-    /// Number of the chunk's input, counted from 0.
-    pub input: usize,
-    /// Peer that ran the chunk.
-    pub peer: NodeId,
-    /// Approximate processor time of the chunk. `None` for a result from the disk.
-    pub cpu: Option<Duration>,
-    /// Standard output of the program, or its failure after all retries.
-    pub result: Result<Bytes, FailureNote>,
-}
-
-impl Finished {
-    /// Reads the result of the input number `input`. Blocks.
-    ///
-    /// # Errors
-    /// Returns the system's error if the disk cannot be read.
-    pub fn read(input: usize, output: &SealedOutput) -> io::Result<Finished> {
-        let result = match output.failure() {
-            Some(failure) => Err(failure),
-            None => Ok(output.printed().and_then(|all| all.read(0, all.len() as usize))?),
-        };
-        Ok(Finished { input, peer: output.worker, cpu: output.cpu, result })
-    }
 }
 
 /// Settings of all jobs of a feed.

@@ -1,25 +1,23 @@
 //! Builder for a job, with options and several ways to receive the results.
 
-use std::fs::File;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
-use essaim_jobs::manifest::check_names;
-use essaim_jobs::{BlobRef, Halt, JobOptions, Mount, Role, Trust, bounds};
+use essaim_jobs::{Halt, JobOptions, Trust};
 use futures::TryStreamExt;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::feed::{self, Event, Feed, Series};
-use super::read::{self, Read};
+use super::feed::{self, Feed, Series};
+use super::options::Options;
+use super::read::{self, Event, Read};
 use super::results::Sender;
 use super::{Error, Program, Reduced, Results, Shared, SwarmRef, job};
-use crate::node::Submission;
 use crate::run::RunOptions;
 use crate::store::Draft;
 
@@ -57,16 +55,6 @@ pub struct Map<O> {
     inputs: Result<Draft, Error>,
     options: Options,
     output: PhantomData<fn() -> O>,
-}
-
-/// Options of a job.
-#[derive(Clone, Debug)]
-pub(super) struct Options {
-    argv: Vec<String>,
-    env: Vec<(String, String)>,
-    data: Vec<(String, PathBuf)>,
-    job: JobOptions,
-    reuse: bool,
 }
 
 impl<O> Map<O> {
@@ -239,54 +227,4 @@ impl<O: DeserializeOwned + Send + 'static> IntoFuture for Map<O> {
         let results = self.in_order();
         Box::pin(results.try_collect())
     }
-}
-
-impl Options {
-    /// Creates the job from the program, the inputs and the options. Blocks while data files are
-    /// read.
-    pub(super) fn compose(
-        self,
-        program: Program,
-        mut draft: Draft,
-        reduces: bool,
-    ) -> Result<(Program, Submission), Error> {
-        let names = self.data.iter().map(|(name, _)| name.as_str());
-        check_names(names).map_err(Error::DataName)?;
-        let data = self
-            .data
-            .iter()
-            .map(|(name, path)| mount(name, path, &mut draft))
-            .collect::<Result<_, _>>()?;
-        let work = Submission {
-            name: program.name.clone(),
-            program: program.bytes.clone().into(),
-            role: Role::Map,
-            first_chunk: 0,
-            argv: self.argv,
-            values: 0,
-            invoke: None,
-            env: self.env,
-            draft,
-            data,
-            out_files: Vec::new(),
-            options: JobOptions { reduces, ..self.job },
-            resume: false,
-            reuse: self.reuse,
-        };
-        Ok((program, work))
-    }
-}
-
-/// Adds a data file to the draft of a job.
-fn mount(name: &str, path: &Path, draft: &mut Draft) -> Result<Mount, Error> {
-    let unread = |source| Error::Read { path: path.to_owned(), source };
-    let file = Arc::new(File::open(path).map_err(unread)?);
-    let number = draft.file(path, Arc::clone(&file)).map_err(unread)?;
-    let blob = BlobRef::of_reader(&*file).map_err(unread)?;
-    if blob.len > bounds::BLOB_BYTES {
-        return Err(Error::DataTooLarge { path: path.to_owned(), bytes: blob.len });
-    }
-    draft.data(blob, number);
-    let name = name.to_owned().try_into().map_err(|_| Error::DataName(name.to_owned()))?;
-    Ok(Mount { name, blob })
 }

@@ -49,6 +49,7 @@ mod feed;
 mod inputs;
 mod job;
 mod map;
+mod options;
 mod program;
 mod read;
 mod results;
@@ -60,9 +61,10 @@ pub use essaim_guest::Bytes;
 pub use essaim_jobs::{
     Diagnostic, FailureKind, FailureNote, JobId, Limit, NodeId, Resource, Trust,
 };
-pub use feed::{Event, Feed, Finished};
+pub use feed::Feed;
 pub use map::Map;
 pub use program::{Program, Source};
+pub use read::{Event, Finished};
 pub use results::{Reduced, Results};
 
 pub use crate::build::BuildError;

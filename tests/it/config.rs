@@ -60,7 +60,7 @@ fn a_renamed_option_has_both_names() {
             ["run", "--no-mdns", "--listen=127.0.0.1:0", flood.to_str().unwrap(), ":::", "a"];
         let stderr = with(&format!("[run]\n{name} = '1KiB'"), &words).stderr;
         let stderr = String::from_utf8(stderr).unwrap();
-        assert!(stderr.contains("1.0 KiB") && stderr.contains("(--max-output)"), "{stderr}");
+        assert!(stderr.contains("1024 bytes") && stderr.contains("(--max-output)"), "{stderr}");
     }
 }
 

@@ -209,6 +209,6 @@ fn python(world: &World, home: &Path, spec: &Value) -> Answer {
     to.write_all(&[&(request.len() as u32).to_le_bytes(), request.as_bytes()].concat()).unwrap();
     drop(to);
     assert!(node.wait().unwrap().success());
-    let is_ok = results.iter().all(|(_, event)| event["event"] == "max-output");
+    let is_ok = results.iter().all(|(_, event)| event["event"] == "output");
     (results.into_iter().flat_map(|(bytes, _)| bytes).collect(), is_ok)
 }

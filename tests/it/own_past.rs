@@ -135,16 +135,11 @@ fn a_node_in_the_home_of_a_job_does_not_hide_the_job() {
     let mut node = kept.come_back();
     let listed = tell(&kept.world, "jobs", &kept.home);
     assert_eq!((&listed["job"], &listed["state"]), (&kept.job.clone().into(), &"detached".into()));
-    for verb in ["attach", "results", "cancel"] {
-        let ran = run(kept.command(verb).arg(&kept.job), b"");
-        let error = ran.event("error");
-        let says = |field: &str, words: &str| error[field].as_str().unwrap().contains(words);
-        assert!(ran.status == 1 && says("message", "which another process uses"), "{error}");
-        assert!(says("hint", "essaim stop"), "{error}");
+    // Both commands get the job from the running node.
+    for verb in ["attach", "results"] {
+        assert_eq!(run(kept.command(verb).arg(&kept.job), b"").well().stdout, all_outputs());
     }
     node.interrupt();
-    tell(&kept.world, "resume", &kept.worker_home);
-    assert_eq!(kept.attach("0").stdout, all_outputs());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Conversion of parsed command-line arguments into options that do not depend on clap.
 
-use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg};
+use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg, command};
 use crate::command_line::command_line;
 use crate::console::Console;
 use crate::fail::Fail;
@@ -11,7 +11,7 @@ use essaim::machine::{all_cpus, half_memory};
 use essaim::net::{Internet, SwarmName};
 use essaim::node::{Admission, Hours, Terms, When, Whose};
 use essaim::run::{
-    InputOptions, JobSpec, Options, OutputOptions, ReducePlace, RunOptions, Settings,
+    InputOptions, JobSpec, OPTIONS, Options, OutputOptions, ReducePlace, RunOptions, Settings,
 };
 use essaim::sandbox::Kind as Sandbox;
 use essaim_os::file::{bytes_of_name, name_of_bytes};
@@ -112,6 +112,34 @@ pub fn given(run: &clap::Command, matches: &ArgMatches) -> Options {
     given
 }
 
+/// Parses the words of the options that a client of the API gives to a job.
+///
+/// # Errors
+/// Returns an error if an option is wrong, names a file on this machine, or concerns the command.
+pub fn job_options(words: &[String]) -> Result<Options, Fail> {
+    let wrong = |message: &str| {
+        let names = OPTIONS.map(|(name, _)| name).join(", --");
+        Fail::new(message, format!("the options are --{names}; `essaim help run` explains them"))
+    };
+    let run = command().find_subcommand("run").cloned();
+    let mut parser = run.unwrap_or_default().disable_help_flag(true);
+    let words = ["run", "program"].into_iter().chain(words.iter().map(String::as_str));
+    let matches = parser.try_get_matches_from_mut(words).map_err(|error| {
+        let text = error.to_string();
+        wrong(text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default())
+    })?;
+    let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+    for option in parser.get_arguments().filter(|option| is_given(option.get_id().as_str())) {
+        match option.get_long() {
+            Some(name) if Options::has(name) => {}
+            Some(name) => return Err(wrong(&format!("the API does not accept --{name}"))),
+            None if option.get_id() == "program" => {}
+            None => return Err(wrong("`options` contains a word that belongs to no option")),
+        }
+    }
+    Ok(given(&parser, &matches))
+}
+
 impl ThisMachine {
     /// Returns the part of this machine that works on the jobs. Reports if it has fewer cores.
     pub fn resolved(&self, console: Console) -> Machine {
@@ -173,7 +201,7 @@ mod tests {
 
     #[test]
     fn the_defaults_in_the_help_are_those_of_the_library() {
-        let (command, mut spec) = (super::super::command(), JobSpec::new("p"));
+        let (command, mut spec) = (command(), JobSpec::new("p"));
         let options = command.find_subcommand("run").unwrap().get_arguments();
         let mut known = 0;
         for option in options.filter(|option| option.get_long().is_some_and(Options::has)) {

@@ -21,9 +21,9 @@ const GROUPS: [(&str, &[&str]); 6] = [
 const ONLINE: [&str; 10] =
     ["run", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench", "doctor"];
 /// Options in `essaim run -h`. All of them would fill four screens.
-const SHORT_RUN: [&str; 14] = [
-    "per-file", "block", "data", "timeout", "memory", "halt", "out", "results", "detach",
-    "dry-run", "cpus", "swarm", "peer", "help",
+const SHORT_RUN: [&str; 13] = [
+    "per-file", "block", "data", "timeout", "memory", "out", "results", "detach", "dry-run",
+    "cpus", "swarm", "peer", "help",
 ];
 
 /// Prepares the definition of the command line for man pages and completions. Commands that do not

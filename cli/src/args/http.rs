@@ -3,13 +3,8 @@
 use std::net::SocketAddr;
 
 use clap::Args;
-use clap::parser::ValueSource;
 
-use super::command;
-use super::convert::given;
 use super::values::{http_address, http_host};
-use crate::fail::Fail;
-use essaim::run::{OPTIONS, Options};
 
 /// Options for the page and the API of a node.
 #[derive(Debug, Clone, Default, Args)]
@@ -40,32 +35,4 @@ pub struct Open {
     /// Only print the address
     #[arg(long)]
     pub print: bool,
-}
-
-/// Parses the words of the options that a client of the API gives to a job.
-///
-/// # Errors
-/// Returns an error if an option is wrong, names a file on this machine, or concerns the command.
-pub fn job_options(words: &[String]) -> Result<Options, Fail> {
-    let wrong = |message: &str| {
-        let names = OPTIONS.map(|(name, _)| name).join(", --");
-        Fail::new(message, format!("the options are --{names}; `essaim help run` explains them"))
-    };
-    let run = command().find_subcommand("run").cloned();
-    let mut parser = run.unwrap_or_default().disable_help_flag(true);
-    let words = ["run", "program"].into_iter().chain(words.iter().map(String::as_str));
-    let matches = parser.try_get_matches_from_mut(words).map_err(|error| {
-        let text = error.to_string();
-        wrong(text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default())
-    })?;
-    let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
-    for option in parser.get_arguments().filter(|option| is_given(option.get_id().as_str())) {
-        match option.get_long() {
-            Some(name) if Options::has(name) => {}
-            Some(name) => return Err(wrong(&format!("the API does not accept --{name}"))),
-            None if option.get_id() == "program" => {}
-            None => return Err(wrong("`options` contains a word that belongs to no option")),
-        }
-    }
-    Ok(given(&parser, &matches))
 }

@@ -22,6 +22,7 @@ use clap::{Arg, ArgAction, Args, CommandFactory, FromArgMatches, Parser, Subcomm
 use essaim_jobs::{AuthorId, split};
 
 use self::bench::{Bench, Own};
+pub use self::convert::job_options;
 use self::global::GENERAL;
 pub use self::global::Global;
 use self::http::{HttpArgs, Open};

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::handover::Handed;
+use crate::node::observing::diagnosis::standby::StandbyNotice;
 use crate::node::observing::snapshot::{JobSnapshot, Traffic};
-use crate::node::observing::standby::StandbyNotice;
 use crate::node::running::assets;
 use crate::node::segment::Segment;
 use crate::store::{Inputs, Outputs};

@@ -9,8 +9,8 @@ use super::context::Context;
 use super::cores::Cores;
 use crate::net::PeerInfo;
 use crate::node::observing::bottleneck::Bottleneck;
+use crate::node::observing::diagnosis::standby::StandbyNotice;
 use crate::node::observing::diagnosis::{Cause, Diagnosis, Finding};
-use crate::node::observing::standby::StandbyNotice;
 use crate::node::segment::Segment;
 
 /// Maximum number of ended jobs whose bottlenecks the node remembers.

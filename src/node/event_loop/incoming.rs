@@ -14,7 +14,7 @@ use super::{
 use crate::net::{Event, Topic};
 use crate::node::authoring::handover::{Answer, CustodyReply};
 use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::standby::StandbyNotice;
+use crate::node::observing::diagnosis::standby::StandbyNotice;
 use crate::node::running::assets::program_of;
 use crate::node::running::prefetch::LostInput;
 use crate::node::running::reports::PoolEvent;

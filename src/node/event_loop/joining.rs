@@ -14,7 +14,7 @@ use super::status::printable;
 use super::{EventLoop, absent_author};
 use crate::node::lending::admission::lacking_ability;
 use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::standby::StandbyNotice;
+use crate::node::observing::diagnosis::standby::StandbyNotice;
 use crate::node::running::assets::{Assets, program_of};
 use crate::node::running::source::{Holders, Lack, Source};
 use crate::node::since_1970;

@@ -14,7 +14,7 @@ use super::spans;
 use crate::node::job::JobState;
 use crate::node::lending::governor::Lent;
 use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::standby::{self, SentNotices, StandbyNotice};
+use crate::node::observing::diagnosis::standby::{self, SentNotices, StandbyNotice};
 use crate::node::observing::status::LendingLimit;
 use crate::node::running::assets::program_of;
 use crate::node::tuning::TUNING;

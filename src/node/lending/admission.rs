@@ -5,7 +5,7 @@ use std::time::Duration;
 use essaim_jobs::{AuthorId, Diagnostic, JobOptions, Manifest, ability};
 
 use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::standby::StandbyNotice;
+use crate::node::observing::diagnosis::standby::StandbyNotice;
 use crate::node::wire::{LEAST_KEPT, keep_time};
 
 /// Default maximum number of jobs of one author on which a node works at the same time.

@@ -6,7 +6,6 @@ pub mod chunk_label;
 pub mod diagnosis;
 pub mod outcome;
 pub mod snapshot;
-pub mod standby;
 pub mod status;
 pub mod text_position;
 pub mod work_done;

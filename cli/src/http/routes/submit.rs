@@ -21,7 +21,7 @@ use utoipa::openapi::schema::{ArrayBuilder, ObjectBuilder, SchemaType, Type};
 
 use super::Shared;
 use super::uploads::{BODY_TIMEOUT, too_slow};
-use crate::args::http::job_options;
+use crate::args::job_options;
 use crate::fail::Fail;
 use crate::http::api::{Api, to_the_end};
 use crate::http::problem::Problem;

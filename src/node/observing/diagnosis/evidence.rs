@@ -7,9 +7,9 @@ use coordinator_free::message::Reason;
 use essaim_jobs::{FailureNote, IntervalSet, NodeId};
 use tokio::time::Instant;
 
+use super::standby::StandbyNotice;
 use super::{Cause, FINDINGS, Finding};
 use crate::node::observing::bottleneck::Bottleneck;
-use crate::node::observing::standby::StandbyNotice;
 
 /// Maximum number of remembered standby notices (peers' reasons for not working on a job). The
 /// oldest notice is dropped first.

@@ -4,9 +4,10 @@
 
 mod evidence;
 mod finding;
+pub mod standby;
 
 pub use evidence::Evidence;
-pub use finding::{Cause, Finding, bounded};
+pub use finding::{Cause, Finding};
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use coordinator_free::io::{ChunkView, Holder, MemberView};
 use essaim_jobs::{Diagnostic, NodeId};
 use tokio::time::Instant;
 
-use super::standby::StandbyNotice;
+use self::standby::StandbyNotice;
 use crate::net::{PeerInfo, versions};
 use crate::node::tuning::TUNING;
 

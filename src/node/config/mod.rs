@@ -1,16 +1,17 @@
 //! Configuration of a node, and the errors that can occur when a node starts.
 
+pub mod launching;
+
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use essaim_worker::process::ProcessConfig;
+use essaim_worker::process::{ProcessConfig, Protection};
 use essaim_worker::{EngineError, Sandbox};
 use libp2p::Multiaddr;
 
 use super::lending::governor::Terms;
 use crate::net::{Internet, MachineName, NetError, PeerAddr, SharedFiles, SwarmName};
-use crate::sandbox::{self, Protection};
 use crate::store::{Blobs, Home, HomeError, StoreError};
 
 /// Configuration of a node.
@@ -97,7 +98,7 @@ impl Config {
             return Ok(None);
         }
         let sandbox = self.sandbox.clone();
-        let checked = tokio::task::spawn_blocking(move || sandbox::check(&sandbox)).await;
+        let checked = tokio::task::spawn_blocking(move || launching::check(&sandbox)).await;
         checked.unwrap_or_else(|error| Err(StartError::Sandbox(io::Error::other(error)))).map(Some)
     }
 }

@@ -11,7 +11,7 @@ use essaim_jobs::{Diagnostic, JobId, NodeId};
 use essaim_worker::Compilation;
 use tokio::time::Instant;
 
-use super::diagnosis::{Cause, bounded};
+use super::finding::{Cause, bounded};
 use crate::net::versions;
 use crate::node::tuning::TUNING;
 use crate::node::wire::Direct;

@@ -1,0 +1,72 @@
+//! Options of a host program's job, and the submission that they describe.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use essaim_jobs::manifest::check_names;
+use essaim_jobs::{BlobRef, JobOptions, Mount, Role, bounds};
+
+use super::{Error, Program};
+use crate::node::Submission;
+use crate::store::Draft;
+
+/// Options of a job.
+#[derive(Clone, Debug)]
+pub struct Options {
+    pub argv: Vec<String>,
+    pub env: Vec<(String, String)>,
+    pub data: Vec<(String, PathBuf)>,
+    pub job: JobOptions,
+    pub reuse: bool,
+}
+
+impl Options {
+    /// Creates the job from the program, the inputs and the options. Blocks while data files are
+    /// read.
+    pub fn compose(
+        self,
+        program: Program,
+        mut draft: Draft,
+        reduces: bool,
+    ) -> Result<(Program, Submission), Error> {
+        let names = self.data.iter().map(|(name, _)| name.as_str());
+        check_names(names).map_err(Error::DataName)?;
+        let data = self
+            .data
+            .iter()
+            .map(|(name, path)| mount(name, path, &mut draft))
+            .collect::<Result<_, _>>()?;
+        let work = Submission {
+            name: program.name.clone(),
+            program: program.bytes.clone().into(),
+            role: Role::Map,
+            first_chunk: 0,
+            argv: self.argv,
+            values: 0,
+            invoke: None,
+            env: self.env,
+            draft,
+            data,
+            out_files: Vec::new(),
+            options: JobOptions { reduces, ..self.job },
+            resume: false,
+            reuse: self.reuse,
+        };
+        Ok((program, work))
+    }
+}
+
+/// Adds a data file to the draft of a job.
+fn mount(name: &str, path: &Path, draft: &mut Draft) -> Result<Mount, Error> {
+    let unread = |source| Error::Read { path: path.to_owned(), source };
+    let file = Arc::new(File::open(path).map_err(unread)?);
+    let number = draft.file(path, Arc::clone(&file)).map_err(unread)?;
+    let blob = BlobRef::of_reader(&*file).map_err(unread)?;
+    if blob.len > bounds::BLOB_BYTES {
+        return Err(Error::DataTooLarge { path: path.to_owned(), bytes: blob.len });
+    }
+    draft.data(blob, number);
+    let name = name.to_owned().try_into().map_err(|_| Error::DataName(name.to_owned()))?;
+    Ok(Mount { name, blob })
+}
