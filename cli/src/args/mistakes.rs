@@ -85,7 +85,21 @@ const WITHOUT_JOB: [(&str, &str); 4] = [
 /// Replaces clap's error by one with a hint if essaim knows what the user means. `words` are the
 /// words of the command line.
 pub fn explain(command: &mut clap::Command, words: &[OsString], error: clap::Error) -> clap::Error {
-    better(words, &error).map(|better| command.error(error.kind(), better)).unwrap_or(error)
+    better(words, &error)
+        .map(|better| of_verb(command, words, error.kind(), better))
+        .unwrap_or(error)
+}
+
+/// Returns an error that shows the usage of the verb among `words`.
+pub fn of_verb(
+    command: &mut clap::Command,
+    words: &[OsString],
+    kind: ErrorKind,
+    text: Diagnostic,
+) -> clap::Error {
+    command.build();
+    let verb = words.iter().skip(1).find_map(|word| command.find_subcommand(word));
+    verb.unwrap_or(command).clone().error(kind, text)
 }
 
 fn better(words: &[OsString], error: &clap::Error) -> Option<Diagnostic> {

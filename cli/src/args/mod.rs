@@ -574,7 +574,12 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
     if let Some(contradiction) = mistakes::contradiction(&cli.command) {
-        return Err(command.error(ErrorKind::ArgumentConflict, contradiction));
+        return Err(mistakes::of_verb(
+            &mut command,
+            &words,
+            ErrorKind::ArgumentConflict,
+            contradiction,
+        ));
     }
     let run = match &mut cli.command {
         Command::Run(run) => Some(run),
