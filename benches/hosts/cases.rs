@@ -99,7 +99,9 @@ pub fn table() -> Vec<Case> {
     let mixed = [1.0, 0.4, 2.0, 0.6].repeat(2).into_iter().map(|speed| speed * SHARE);
     let churn = Case::items("churn", HOME, &mixed.collect::<Vec<_>>(), SECONDS);
     vec![
-        Case { has_twin: true, ..words_home },
+        Case { has_twin: true, ..words_home.clone() },
+        // However slow the processor is, no chunk arrives in time.
+        Case { has_twin: true, name: "words-slow".to_owned(), net: SLOW, ..words_home },
         Case::shared("words-lan", LAN, SHARE, 4, words),
         many("cpu-home", HOME, SECONDS),
         many("cpu-lan", LAN, SECONDS),

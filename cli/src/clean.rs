@@ -1,7 +1,8 @@
 //! `essaim clean`: shows and frees the disk space of ended jobs and of caches.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use essaim::service::Service;
 use essaim::store::{CleanError, Cleaning, HomeError};
 use essaim_jobs::{Diagnostic, JobId};
 use serde_json::json;
@@ -18,17 +19,20 @@ use crate::node::NodeOptions;
 /// # Errors
 /// Returns an error if a home is damaged or a file cannot be deleted, after it has cleaned the rest.
 /// Also returns an error if the outputs of the named job are missing or in use.
-pub fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Result<(), Fail> {
+pub async fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Result<(), Fail> {
     let mut cleaning = Cleaning::default();
     cleaning.is_dry = args.dry_run;
     let homes = options.homes()?;
     if let Some(job) = &args.job {
         for (home, job) in find(&homes, &job_prefix(job)?)? {
-            cleaning.home(home, Some(job)).map_err(|error| explain(&error))?;
+            clean_home(&mut cleaning, home, Some(job)).await.map_err(|error| explain(&error))?;
         }
         return report(console, &cleaning, 1);
     }
-    let mut results: Vec<_> = homes.iter().map(|home| cleaning.home(home, None)).collect();
+    let mut results = Vec::new();
+    for home in &homes {
+        results.push(clean_home(&mut cleaning, home, None).await);
+    }
     results.push(cleaning.shared_cache());
     report(console, &cleaning, usize::MAX)?;
     let mut done = Ok(());
@@ -40,6 +44,16 @@ pub fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Result<()
         }
     }
     done
+}
+
+/// Cleans one home. If a node runs there, it deletes the outputs.
+async fn clean_home(
+    cleaning: &mut Cleaning,
+    home: &Path,
+    only: Option<JobId>,
+) -> Result<(), CleanError> {
+    let (node, is_dry) = (Service::connect(home).await, cleaning.is_dry);
+    cleaning.home(home, only, || node.is_some_and(|node| is_dry || node.home().clean(only).is_ok()))
 }
 
 /// Returns the homes with outputs of the one ended job whose identifier begins with `prefix`.
@@ -64,7 +78,7 @@ fn find<'a>(homes: &'a [PathBuf], prefix: &str) -> Result<Vec<(&'a PathBuf, JobI
 fn explain(error: &CleanError) -> Diagnostic {
     match error {
         CleanError::Home(HomeError::InUse(home)) => Diagnostic::new(
-            format!("the files in {} stay, because a process uses them", home.display()),
+            format!("cached files in {} stay, because a process uses them", home.display()),
             "end that process first: `essaim stop`, or Ctrl-C where it runs",
         ),
         CleanError::Home(home) => Diagnostic::of(error, home.hint()),

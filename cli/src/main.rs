@@ -151,7 +151,7 @@ async fn run(
         Command::Top => top::top(console, options).await,
         Command::Shell(setup) => shell::set_up(console, &args::manual(), setup.print),
         Command::Bench(bench) => bench::bench(console, options, *bench).await,
-        Command::Clean(args) => clean::clean(console, options, &args),
+        Command::Clean(args) => clean::clean(console, options, &args).await,
         Command::Config => stdio::print(configured.as_bytes()),
         Command::Status => lending::send(console, options, LendingRequest::Status).await,
         Command::Pause => lending::send(console, options, LendingRequest::Pause).await,

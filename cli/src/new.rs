@@ -69,7 +69,7 @@ pub fn new(console: Console, path: &Path) -> Result<(), Fail> {
     }
     let shown = path.display();
     let message =
-        format!("essaim: created the job {shown}; run it with: essaim run {shown} 0..1000");
+        format!("essaim: created the program {shown}; run it with: essaim run {shown} 0..1000");
     console.report(message, "made", json!({ "folder": path.to_string_lossy() }));
     Ok(())
 }

@@ -98,12 +98,12 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
     let addresses: Vec<_> = own.iter().map(ToString::to_string).collect();
     let id = node.net().node();
     let message = format!(
-        "essaim: this machine ({}) lends {} and {} of memory to the {}swarm `{}` (home {})\n  \
+        "essaim: this machine ({}) lends {} and {} of memory to the {} swarm `{}` (home {})\n  \
          if another machine does not find it: essaim run {}{} …{}\n  press Ctrl-C to leave",
         peer_label(&id),
         count(u64::from(cpus), "core"),
         size(memory_bytes),
-        if options.swarm.is_private() { "private " } else { "" },
+        if options.swarm.is_private() { "private" } else { "public" },
         options.swarm,
         home.display(),
         swarm_option(&options.swarm),

@@ -44,7 +44,7 @@ async fn run(
     client: &mut Connection,
 ) -> Result<JobView, Error> {
     let wrong = |message: &dyn std::fmt::Display| {
-        let hint = "give `program`, an input, and `out` or `results`, with absolute paths";
+        let hint = r#"give `program`, `out` or `results`, and one of "inputs": [PATH], "range": {"start": 0, "end": 9} and "values": [["a"]], with absolute paths"#;
         Error::new(message, hint).wrong_use()
     };
     let spec: JobSpec = serde_json::from_value(spec).map_err(|error| wrong(&error))?;

@@ -102,6 +102,7 @@ pub enum HomeCall {
     SetOwn(NodeId, bool),
     Job(JobId),
     Forget(JobId),
+    Clean(Option<JobId>),
     RecordFold(JobId, Option<FailureNote>),
 }
 

@@ -15,7 +15,9 @@ use super::messages::{Call, HomeCall, reply, reply_of};
 use super::{blocking, client};
 use crate::node::{self, Node, PeerReputation, record_fold};
 use crate::report::Error;
-use crate::store::{ChunkSizeKey, Draft, Home, JobFiles, SavedJob, StoreError, StoredChunkSize};
+use crate::store::{
+    ChunkSizeKey, Cleaning, Draft, Home, JobFiles, SavedJob, StoreError, StoredChunkSize,
+};
 
 /// Home folder that this process has opened, or in which a node accepts clients.
 #[derive(Clone, Debug)]
@@ -55,6 +57,11 @@ impl Storage {
     /// Deletes a job that has ended, as [`Node::forget`] does.
     pub fn forget(&self, job: JobId) -> Result<(), Error> {
         self.ask(HomeCall::Forget(job))
+    }
+
+    /// Deletes the outputs of one ended job, or of all.
+    pub fn clean(&self, only: Option<JobId>) -> Result<(), Error> {
+        self.ask(HomeCall::Clean(only))
     }
 
     /// Returns the identifier of the home's node.
@@ -141,6 +148,9 @@ pub(super) fn answer(home: &Home, call: HomeCall) -> Vec<u8> {
             saved.map(|saved| saved.files().with_outputs_of(&saved)).transpose()
         })),
         HomeCall::Forget(job) => stored(SavedJob::remove(home, job)),
+        HomeCall::Clean(only) => {
+            reply(Cleaning::outputs_of(home, only).map_err(|error| Error::of(&error, error.hint())))
+        }
         HomeCall::RecordFold(job, failure) => {
             record_fold(home, job, failure.as_ref());
             stored(Ok(()))

@@ -1,7 +1,7 @@
 //! Deletion of the files that essaim can do without: outputs of ended jobs, and caches.
 //!
-//! Locks keep running nodes safe. A home is cleaned only while this process has its lock, and a
-//! compiled program only if no process has locked its file.
+//! Locks keep running nodes safe. Only the process that has the lock of a home deletes files there,
+//! and a compiled program is deleted only if no process has locked its file.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -64,12 +64,18 @@ impl Cleaning {
     }
 
     /// Cleans the home folder `dir`. With `only`, deletes just the outputs of this ended job. A
-    /// folder that is no home is left alone.
+    /// folder that is no home is left alone. If a node runs there, `ask_node` can make it call
+    /// [`Cleaning::outputs_of`], and returns true if it has, or would have.
     ///
     /// # Errors
     /// Returns [`HomeError::InUse`] if a node runs there, the other errors of [`Home::open`], and
     /// [`CleanError::Delete`]. The sums include the files that stay for these reasons.
-    pub fn home(&mut self, dir: &Path, only: Option<JobId>) -> Result<(), CleanError> {
+    pub fn home(
+        &mut self,
+        dir: &Path,
+        only: Option<JobId>,
+        ask_node: impl FnOnce() -> bool,
+    ) -> Result<(), CleanError> {
         if !dir.join(STORE).is_file() {
             return Ok(());
         }
@@ -79,13 +85,18 @@ impl Cleaning {
         let home = match self.is_dry {
             true if is_locked(&dir.join(LOCK)) => Err(HomeError::InUse(dir.to_owned())),
             true => Ok(None),
-            false => Home::open(dir).and_then(|home| forget(&home, only).map(|()| Some(home))),
+            false => {
+                Home::open(dir).and_then(|home| Self::outputs_of(&home, only).map(|()| Some(home)))
+            }
         };
-        let kept = if self.is_dry && home.is_ok() { 0 } else { size(&past) };
+        let is_freed = home.is_ok() || matches!(home, Err(HomeError::InUse(_))) && ask_node();
+        let kept = if self.is_dry && is_freed { 0 } else { size(&past) };
         self.outputs.freed += before.saturating_sub(kept);
         self.outputs.kept += kept;
         let mut done = Ok(());
-        if only.is_none() {
+        if only.is_some() && is_freed {
+            return done;
+        } else if only.is_none() {
             self.unfinished.kept += size(&dir.join(JOBS)) + size(&dir.join(KEPT));
             for (space, folder) in [
                 (&mut self.blobs, dir.join(BLOBS)),
@@ -99,6 +110,19 @@ impl Cleaning {
             }
         }
         home.map_err(CleanError::from).and(done)
+    }
+
+    /// Removes one job, or all of them, from the result cache of a home.
+    ///
+    /// # Errors
+    /// Returns an error if the database cannot be written.
+    pub fn outputs_of(home: &Home, only: Option<JobId>) -> Result<(), HomeError> {
+        let (store, dir) = (home.store(), home.dir());
+        let done = match only {
+            Some(job) => result_cache::forget(store, dir, &[job]),
+            None => result_cache::forget_all(store, dir).map(drop),
+        };
+        done.map_err(|error| HomeError::Store { path: dir.to_owned(), source: error.at(dir) })
     }
 
     /// Deletes the compiled programs that the user's nodes share, except those in use.
@@ -132,16 +156,6 @@ impl Space {
         }
         done
     }
-}
-
-/// Removes one job, or all of them, from the result cache of a home.
-fn forget(home: &Home, only: Option<JobId>) -> Result<(), HomeError> {
-    let (store, dir) = (home.store(), home.dir());
-    let done = match only {
-        Some(job) => result_cache::forget(store, dir, &[job]),
-        None => result_cache::forget_all(store, dir).map(drop),
-    };
-    done.map_err(|error| HomeError::Store { path: dir.to_owned(), source: error.at(dir) })
 }
 
 /// True if a process has an exclusive lock on a file.

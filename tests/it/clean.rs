@@ -105,9 +105,9 @@ fn ended_jobs_and_caches_of_all_homes_go_and_everything_else_stays() {
 }
 
 #[test]
-fn the_files_of_a_running_node_stay() {
+fn a_running_node_deletes_outputs_and_keeps_its_other_files() {
     let user = User(World::new("clean-running"));
-    let job = user.ended_job("a");
+    let jobs = [user.ended_job("a"), user.ended_job("b")];
     let blob = user.plant("data/essaim/1/blobs/blob");
     let mut join = user.0.bare("join");
     join.arg("--no-mdns");
@@ -126,15 +126,17 @@ fn the_files_of_a_running_node_stay() {
         used.retain(is_used);
         !used.is_empty()
     });
+    user.runs("clean", &[&jobs[0]]).well();
+    assert!(!user.has_output(&jobs[0]));
     for options in [&["--dry-run"][..], &[]] {
+        assert!(user.has_output(&jobs[1]));
         let ran = user.runs("clean", options).well();
         assert!(ran.event("not-cleaned")["hint"].as_str().unwrap().contains("essaim stop"));
-        assert!(matches!(space(&ran, "outputs"), (0, 1..)));
+        assert!(matches!(space(&ran, "outputs"), (1.., 0)));
         assert!(matches!(space(&ran, "compiled"), (1.., 1..)));
     }
     assert_eq!(programs().collect::<Vec<_>>(), used);
-    assert_eq!(user.runs("clean", &[&job]).status, 1);
-    assert!(blob.exists() && user.path("data/essaim/1/past").join(job).is_dir());
+    assert!(blob.exists() && !user.has_output(&jobs[1]));
 }
 
 #[test]

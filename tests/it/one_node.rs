@@ -126,6 +126,8 @@ fn nothing_is_lost_if_the_node_dies_or_leaves_under_a_client() {
         let (status, error) = client.ends("error");
         let hint = error["hint"].as_str().unwrap();
         assert!(status != 0 && hint.contains(&format!("essaim attach {}", &job[..8])), "{error}");
+        let cause = if signal == "KILL" { "has ended" } else { "your node was stopped" };
+        assert!(error["message"].as_str().unwrap().contains(cause), "{error}");
         until("the node has ended", || !process::is_running(node.process()));
         let attached = run(command(&world, "attach").arg(&job), b"").well();
         assert_eq!(attached.stdout, output);

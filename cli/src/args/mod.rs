@@ -148,7 +148,8 @@ pub enum Command {
     Resume,
     /// Stop lending this machine's cores when the running work is finished
     ///
-    /// Work that has not started yet is handed back to other machines. `essaim join` then exits.
+    /// Work that has not started yet is handed back to other machines. `essaim join` or
+    /// `essaim serve` then exits. Your own jobs on that node are left as after Ctrl-C.
     #[command(name = "stop", alias = "finish")]
     Finish,
 }

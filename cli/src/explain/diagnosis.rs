@@ -108,8 +108,8 @@ pub fn hint(found: &Finding, job: &str) -> String {
     match found.cause {
         Cause::NoPeers => {
             "run `essaim join` on another machine to lend its cores, and name that machine here \
-             with --peer ADDR; with --cpus N, this machine works too; `essaim doctor` checks this \
-             machine's network"
+             with --peer ADDR; with --cpus N, or after `essaim resume`, this machine works too; \
+             `essaim doctor` checks this machine's network"
         }
         Cause::Preparing => {
             "wait: large data takes time to fetch; --upload on this machine may limit the rate"

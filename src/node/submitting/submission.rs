@@ -101,8 +101,8 @@ impl SubmitError {
             },
             SubmitError::OtherSwarm => "add the option --swarm with which the job was submitted".into(),
             SubmitError::Unknown(_) => {
-                "`essaim jobs` lists those of this machine; others are told of by the peers that work on them: name one \
-                 with --peer ADDR"
+                "`essaim jobs` lists the jobs of this machine; for a job from another one, name a \
+                 peer that works on it with --peer ADDR"
                     .into()
             }
             SubmitError::Ambiguous(_) => "give more digits".into(),

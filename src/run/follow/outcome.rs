@@ -124,7 +124,9 @@ fn left(segments: &Segments, service: &Service) -> Error {
         segments.jobs().map(|job| format!("`essaim cancel {}`", job.id.short())).collect();
     let cancel = cancel.join(", ");
     let unread = if unread.is_empty() { String::new() } else { format!("; {unread}") };
-    let here = format!("{}: {sealed} of {of} are here", names(segments));
+    let is_stopped = service.node().is_none() && !segments.are_released();
+    let cause = if is_stopped { ", because your node was stopped" } else { "" };
+    let here = format!("{}{cause}: {sealed} of {of} are here", names(segments));
     let (message, hint) = if segments.are_released() {
         (
             format!("detached from {here}; your running node goes on{unread}"),

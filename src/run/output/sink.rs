@@ -136,6 +136,8 @@ pub fn new_beside(path: &Path) -> io::Result<NamedTempFile> {
     let replaced = fs::metadata(path).map(|about| about.permissions());
     let mode = replaced.unwrap_or_else(|_| usual_permissions());
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    // The error of the next line would name the temporary file.
+    fs::metadata(dir)?;
     Builder::new().prefix(".essaim-").permissions(mode).tempfile_in(dir)
 }
 
