@@ -35,13 +35,13 @@ pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
 pub use authoring::survey::{SurveyPurpose, SurveyedJob, survey};
 pub use config::{Config, StartError};
-pub use essaim_os::machine::on_battery;
 pub use failure::NodeFailure;
 pub use lending::admission::{Admission, JOBS_PER_AUTHOR};
 #[doc(hidden)]
 pub use lending::claims::CoreClaim;
 pub use lending::governor::{Terms, When, Whose};
 pub use lending::hours::{HourRange, Hours, HoursError};
+pub use lending::power::on_battery;
 pub use observing::bottleneck::{Bottleneck, Limit};
 pub use observing::chunk_label::{ChunkLabel, ChunkLabels};
 pub use observing::diagnosis::standby::StandbyNotice;

@@ -1,7 +1,7 @@
 //! Service: the user's node, as the code that runs a job sees it. The node is in this process, or
 //! in another one, such as `essaim join`.
 //!
-//! Both get the same [`Call`]s. The client does all that depends on its folder, its files and its
+//! Both get the same calls. The client does all that depends on its folder, its files and its
 //! terminal: it writes the job to a draft in the node's home, and reads the outputs from there.
 
 mod client;

@@ -24,6 +24,11 @@ from user import GUESTS, ROOT, User, values
 HERE = Path(__file__).parent
 # Crates whose items programs use: the library, the types that it shares, and the guest kit.
 CRATES = ["essaim", "essaim-jobs", "essaim-guest"]
+# rustdoc names these types by a private module, which no program can name. The records have their first places.
+MOVED = {
+    "essaim::node::lending::hours::Moment": "essaim::node::hours::Moment",
+    "coordinator_free::io::Checks": "coordinator_free::verification::Checks",
+}
 
 
 def options(user, _, verb=()):
@@ -188,7 +193,10 @@ def rust(user, checkout):
     for crate in CRATES:
         file = checkout / env.get("CARGO_TARGET_DIR", "target") / "doc" / f"{crate.replace('-', '_')}.json"
         command = ["cargo", "public-api", "--rustdoc-json", file, "--omit", "blanket-impls,auto-derived-impls"]
-        items = subprocess.check_output(command, cwd=checkout, text=True).splitlines()
+        text = subprocess.check_output(command, cwd=checkout, text=True)
+        for now, recorded in MOVED.items():
+            text = text.replace(now, recorded)
+        items = text.splitlines()
         # Of the automatic traits, programs rely on `Send` and `Sync`.
         yield from (item for item in items if not re.search(r"^impl.* (!|core::(panic|marker::(Freeze|Un)))", item))
         # A program can build a struct from its fields, and match all variants of an enum.

@@ -4,6 +4,12 @@ use std::time::Instant;
 
 use crate::node::tuning::TUNING;
 
+/// True if this machine runs on battery.
+#[must_use]
+pub fn on_battery() -> bool {
+    essaim_os::machine::on_battery()
+}
+
 /// Reader for the power supply state of this machine. The last answer is remembered.
 #[derive(Debug)]
 pub struct Power {
