@@ -99,7 +99,8 @@ impl NodeOptions {
             let Some(service) = Service::connect(&home).await else { continue };
             let about = service.about();
             let has = |word| about.network.iter().flatten().any(|other| other == word);
-            let has_room = about.cpus > 0 && about.memory_bytes >= memory_bytes.min(half_memory());
+            let fits = about.memory_bytes >= memory_bytes || about.memory_bytes >= half_memory();
+            let has_room = about.cpus > 0 && fits;
             // Cores that a node lends would work on the job in any case, as those of a peer.
             let is_modest = about.cpus <= machine.cpus || (about.lends && machine.cpus > 0);
             if about.swarm == self.swarm.id()

@@ -567,7 +567,8 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
         let own = |run: clap::Command| run.mut_arg("trust", |trust| trust.default_value("own"));
         defaults = defaults.mut_subcommand("run", own);
     }
-    let configured = config.show(&defaults, &matches);
+    let is_shown = matches.subcommand_name() == Some("config");
+    let configured = if is_shown { config.show(&defaults, &matches) } else { String::new() };
     let with_run = matches.subcommand_matches("bench").unwrap_or(&matches);
     let typed = command.find_subcommand("run").zip(with_run.subcommand_matches("run"));
     let given = typed.map(|(run, matches)| convert::given(run, matches));
