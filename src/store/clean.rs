@@ -13,7 +13,7 @@ use essaim_os::file::bytes_on_disk;
 use super::http_files::UPLOADS;
 use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, LOCK, PAST, STORE};
 use super::{Home, HomeError, result_cache};
-use crate::machine;
+use crate::{machine, private_files};
 
 /// Disk space of one kind of files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -141,7 +141,7 @@ impl Space {
         let mut done = Ok(());
         for (path, bytes) in files(folder) {
             // The file stays locked until it is deleted. NFS locks only files open for writing.
-            let file = File::options().write(true).open(&path);
+            let file = private_files::options().write(true).open(&path);
             if file.as_ref().is_ok_and(|file| is_refused(file.try_lock())) {
                 self.kept += bytes;
                 continue;
