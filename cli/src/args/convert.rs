@@ -211,7 +211,9 @@ mod tests {
             }
         }
         let options = Settings::default().complete(spec, &SwarmName::default()).unwrap();
-        assert_eq!(format!("{options:?}"), format!("{:?}", RunOptions::new("p".into())));
+        let python = std::env::var_os("ESSAIM_PYTHON").filter(|path| !path.is_empty());
+        let expected = RunOptions { python: python.map(Into::into), ..RunOptions::new("p".into()) };
+        assert_eq!(format!("{options:?}"), format!("{expected:?}"));
         assert_eq!(known, essaim::run::OPTIONS.len());
     }
 }
