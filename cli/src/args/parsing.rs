@@ -1,0 +1,130 @@
+//! Parsing of a command line, with the settings file as its defaults.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::FromArgMatches;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::parser::ValueSource;
+use essaim::net::SwarmName;
+use essaim::store::Home;
+use essaim_jobs::split;
+
+use super::bench::Own;
+use super::{Cli, Command, Global, command, convert, help, mistakes};
+use crate::config::Config;
+
+/// Kinds of clap's errors that are help texts.
+const HELP: [ErrorKind; 2] =
+    [ErrorKind::DisplayHelp, ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand];
+
+/// Parsed command line.
+#[derive(Debug)]
+pub struct Parsed {
+    /// Options that every command accepts.
+    pub global: Global,
+    /// Command to run, with its own options.
+    pub command: Command,
+    /// Values of all options, formatted as a settings file. Empty except for `essaim config`.
+    pub configured: String,
+}
+
+/// Removes the key of a private swarm from an error, which may end up in a log.
+fn without_key(mut error: clap::Error) -> clap::Error {
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue)
+        && SwarmName::is_secret(value)
+    {
+        error.insert(ContextKind::InvalidValue, ContextValue::String("…".to_owned()));
+    }
+    error
+}
+
+/// True if the words are `essaim swarm leave`, which must work even if the key file is damaged.
+fn leaves_swarm(command: &clap::Command, words: &[OsString]) -> bool {
+    let matches = command.clone().try_get_matches_from(words).ok();
+    let swarm = matches.as_ref().and_then(|matches| matches.subcommand_matches("swarm"));
+    swarm.and_then(|swarm| swarm.subcommand_name()) == Some("leave")
+}
+
+/// Parses the command line.
+///
+/// The words behind `:::`, `::::` and `--` are separated first, since clap does not parse them. The
+/// value lists and the arguments behind `--` may be in any order.
+///
+/// # Errors
+/// Returns an error if the settings file or the command line is wrong, or if help was requested.
+pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::Error> {
+    let mut words: Vec<OsString> = words.into_iter().collect();
+    let list_begin = |words: &[OsString]| {
+        words.iter().position(|word| split::begins_list(word.as_encoded_bytes()))
+    };
+    let dashes = |words: &[OsString]| words.iter().position(|word| word == "--");
+    let mut parameters = list_begin(&words).map(|at| words.split_off(at));
+    let mut arguments = dashes(&words).map(|at| words.split_off(at).split_off(1));
+    if let (Some(values), None) = (&mut parameters, &arguments) {
+        arguments = dashes(values).map(|at| values.split_off(at).split_off(1));
+    }
+    let mut command = command();
+    let config = Config::read(&command).map_err(|error| command.error(ErrorKind::Io, error))?;
+    // After `essaim pair`, the default is the user's own private swarm.
+    let is_used = |file: &PathBuf| SwarmName::read(file).is_ok() || !leaves_swarm(&command, &words);
+    if let Some(file) = Home::swarm_file().ok().filter(|file| file.is_file() && is_used(file)) {
+        command = command.mut_arg("swarm", |swarm| swarm.default_value(file.into_os_string()));
+    }
+    command = config.apply(command);
+    let mut defaults = command.clone();
+    let mut matches = match command.try_get_matches_from_mut(&words) {
+        Ok(matches) => matches,
+        Err(error) if HELP.contains(&error.kind()) => {
+            return Err(help::requested(defaults, &words).unwrap_or(error));
+        }
+        Err(error) => {
+            let error = mistakes::explain(&mut command, &words, without_key(error));
+            return Err(config.explain(&mut command, error));
+        }
+    };
+    let is_private = matches.get_one("swarm").is_some_and(SwarmName::is_private);
+    if is_private && !config.has("run", "trust") {
+        let own = |run: clap::Command| run.mut_arg("trust", |trust| trust.default_value("own"));
+        defaults = defaults.mut_subcommand("run", own);
+    }
+    let is_shown = matches.subcommand_name() == Some("config");
+    let configured = if is_shown { config.show(&defaults, &matches) } else { String::new() };
+    let with_run = matches.subcommand_matches("bench").unwrap_or(&matches);
+    let typed = command.find_subcommand("run").zip(with_run.subcommand_matches("run"));
+    let given = typed.map(|(run, matches)| convert::given(run, matches));
+    let peers_from = matches.value_source("peers");
+    let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
+    cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
+    if let Some(contradiction) = mistakes::contradiction(&cli.command) {
+        return Err(mistakes::of_verb(
+            &mut command,
+            &words,
+            ErrorKind::ArgumentConflict,
+            contradiction,
+        ));
+    }
+    let run = match &mut cli.command {
+        Command::Run(run) => Some(run),
+        Command::Bench(bench) => bench.own.as_mut().map(|Own::Run(run)| run),
+        _ => None,
+    };
+    match run {
+        Some(run) => {
+            run.given = given.unwrap_or_default();
+            let arguments = arguments.unwrap_or_default().into_iter().map(OsString::into_string);
+            run.args = arguments.collect::<Result<_, _>>().map_err(|word| {
+                command.error(ErrorKind::InvalidUtf8, format!("the argument {word:?} is not UTF-8"))
+            })?;
+            run.parameters = parameters;
+        }
+        None if parameters.is_some() || arguments.is_some() => {
+            return Err(command.error(
+                ErrorKind::UnknownArgument,
+                "only `essaim run` accepts `:::`, `::::` and `--`",
+            ));
+        }
+        None => {}
+    }
+    Ok(Parsed { global: cli.global, command: cli.command, configured })
+}
