@@ -199,7 +199,7 @@ impl EventLoop {
         } else {
             let governor = Governor::new(terms, crate::machine::all_cpus());
             let guard = alarm.watch(NodeFailure::Governor);
-            let (workers, power) = (Arc::clone(&pool), Power::new(essaim_os::machine::on_battery));
+            let (workers, power) = (Arc::clone(&pool), Power::new(super::on_battery));
             let crowded = Arc::clone(&is_crowded);
             let lent = watch_machine(governor, workers, requests, power, guard, crowded);
             lent.map_err(|error| EngineError::Thread { message: error.to_string() })?
