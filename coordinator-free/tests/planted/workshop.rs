@@ -12,7 +12,8 @@ use crate::plant::Plant;
 
 /// Folders to copy, with the tested crates and the files that their manifests name.
 const FOLDERS: [&str; 3] = ["jobs", "coordinator-free", "benches"];
-const FILES: [&str; 3] = ["Cargo.lock", "clippy.toml", "rust-toolchain.toml"];
+const FILES: [&str; 4] =
+    ["Cargo.lock", "clippy.toml", "rust-toolchain.toml", "tests/support/src/skip.rs"];
 
 pub struct Workshop {
     root: PathBuf,
@@ -188,5 +189,6 @@ fn write(file: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::read(file).is_ok_and(|old| old == bytes) {
         return Ok(());
     }
+    file.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::write(file, bytes)
 }
