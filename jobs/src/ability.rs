@@ -3,10 +3,12 @@
 
 /// Ability to run programs that make symbolic or hard links.
 pub const LINKS: &str = "links";
+/// Ability to fill placeholders with values that are too long for the chunk table.
+pub const LONG_VALUES: &str = "rows";
 /// Ability to work on a job that began with a manifest of version 2 ([`crate::legacy`]).
 pub const MANIFEST_2: &str = "manifest-2";
 /// Ability to read pieces of blobs that are compressed with Zstandard. No job needs it.
 pub const ZSTD: &str = "zstd";
 
 /// All abilities of this version of essaim.
-pub const ALL: [&str; 3] = [LINKS, MANIFEST_2, ZSTD];
+pub const ALL: [&str; 4] = [LINKS, MANIFEST_2, LONG_VALUES, ZSTD];

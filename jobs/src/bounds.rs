@@ -34,6 +34,8 @@ pub const PAGES: usize = 256;
 /// Maximum length of a chunk input stored directly in the chunk table, in bytes. A longer input is
 /// a blob.
 pub const INLINE_INPUT: usize = 256;
+/// Maximum length of the values of a chunk if they replace placeholders, in bytes.
+pub const VALUES_BYTES: usize = 64 << 10;
 /// Maximum length of an output sent directly in a results message, in bytes. A longer output is a
 /// blob.
 pub const INLINE_OUTPUT: usize = 1_024;

@@ -19,6 +19,8 @@ pub const VERSION: u16 = 7;
 /// Version of the manifest of a job that needs optional abilities. The fields are the same, but the
 /// first entry of [`Manifest::env`] lists the abilities. Nodes that do not know this refuse the job.
 pub const VERSION_WITH_NEEDS: u16 = 8;
+/// Lowest number of a chunk that is a part of another job's chunk.
+pub const FIRST_PART: u32 = 1 << 31;
 /// Name of the entry of [`Manifest::env`] that lists the needed abilities, separated by commas.
 const NEEDS: &str = "ESSAIM_NEEDS";
 
@@ -148,6 +150,14 @@ impl Manifest {
             self.env.insert(0, (NEEDS.to_owned().try_into()?, abilities.join(",").try_into()?));
         }
         Ok(self)
+    }
+
+    /// True if the job only serves another one: it combines its outputs, or runs the parts of one
+    /// of its chunks. No list shows such a job, and nobody continues it.
+    #[must_use]
+    pub fn is_auxiliary(&self) -> bool {
+        self.role == Role::Combine
+            || (self.first_chunk >= FIRST_PART && self.options.keep_seconds == 0)
     }
 
     /// Returns the names of the optional abilities that a node needs to work on the job.

@@ -143,7 +143,7 @@ pub fn without_values(argument: &str) -> Result<String, PlaceholderError> {
 
 /// Returns the arguments of chunk number `chunk`, with its values in place of all placeholders.
 ///
-/// `input` is the chunk's input, at most [`bounds::INLINE_INPUT`] bytes. It holds at most `values`
+/// `input` is the chunk's input, at most [`bounds::VALUES_BYTES`] bytes. It holds at most `values`
 /// values separated by TABs; a single value is the whole input. An argument that consists only of
 /// missing values is left out.
 ///
@@ -156,7 +156,7 @@ pub fn replace_placeholders(
     input: &[u8],
     chunk: u32,
 ) -> Result<Vec<String>, PlaceholderError> {
-    if input.len() > bounds::INLINE_INPUT {
+    if input.len() > bounds::VALUES_BYTES {
         return Err(PlaceholderError::TooLong);
     }
     let whole = std::str::from_utf8(input)
@@ -166,9 +166,6 @@ pub fn replace_placeholders(
     let mut replaced = Vec::with_capacity(arguments.len());
     for argument in arguments {
         values.insert(argument, &mut replaced)?;
-        if replaced.len() > bounds::ARGV {
-            return Err(PlaceholderError::TooMany);
-        }
     }
     Ok(replaced)
 }
@@ -216,11 +213,13 @@ impl Values<'_> {
             if !texts.is_empty() && texts.iter().all(Option::is_none) {
                 continue;
             }
-            let filled: String = texts.into_iter().flatten().collect();
-            if filled.len() > bounds::ARG_BYTES {
+            if texts.iter().flatten().map(|text| text.len()).sum::<usize>() > bounds::ARG_BYTES {
                 return Err(PlaceholderError::TooLong);
             }
-            replaced.push(filled);
+            if replaced.len() == bounds::ARGV {
+                return Err(PlaceholderError::TooMany);
+            }
+            replaced.push(texts.into_iter().flatten().collect());
         }
         Ok(())
     }
@@ -481,7 +480,7 @@ mod tests {
         let many = "{}".repeat(100);
         let long = "x".repeat(bounds::ARG_BYTES / 100 + 1);
         assert_eq!(filled(&many, 1, &long), Err(PlaceholderError::TooLong));
-        let long = "x".repeat(bounds::INLINE_INPUT + 1);
+        let long = "x".repeat(bounds::VALUES_BYTES + 1);
         assert_eq!(filled("{#}", 1, &long), Err(PlaceholderError::TooLong));
         let (arguments, values) = (vec!["{}".to_owned(); 8], "\t".repeat(bounds::ARGV / 8));
         let replaced = |values: &str| replace_placeholders(&arguments, 255, values.as_bytes(), 0);

@@ -12,6 +12,8 @@ mod error;
 mod frames;
 mod parameters;
 mod range;
+mod records;
+mod slow_start;
 mod text_splitter;
 
 use crate::bounds;
@@ -20,9 +22,10 @@ pub use chunk_sizer::{ChunkSize, ChunkSizer, InputSize};
 pub use delimiter::unescape;
 pub use error::{RangeFault, SplitError};
 pub use frames::{FramePart, FrameReader};
-pub use parameters::{List, Parameters, Source, begins_list, parameter_lists};
+pub use parameters::{List, Parameters, Rows, Source, begins_list, parameter_lists};
 pub use range::{looks_like_range, parse_range, range_input, split_range};
-pub use text_splitter::{Block, Items, TextSplitter};
+pub use records::{Items, Records};
+pub use text_splitter::{Block, TextSplitter};
 
 /// Maximum number of chunks of a job.
 pub const MAX_CHUNKS: u32 = (bounds::PAGE_CHUNKS * bounds::PAGES) as u32;

@@ -228,6 +228,40 @@ fn an_expensive_start_of_the_input_does_not_represent_all_of_it() {
     assert!(size.block.get() >= 64, "{size:?}");
 }
 
+#[test]
+fn a_slow_start_is_a_small_part_of_a_chunk_or_the_chunks_are_few() {
+    for start in [10, 45, 100, 200, 2_000].map(|millis| millis * MILLI) {
+        for (input, total) in [
+            (InputSize::text(36 << 20, 512 << 20), 36 << 20),
+            (InputSize::range(10_000_000), 10_000_000),
+        ] {
+            let mut sizer = ChunkSizer::new(input);
+            for _ in 0..2 {
+                while let Some((_, len)) = sizer.next_trial() {
+                    match start + 10 * len {
+                        nanos if nanos > sizer.limit_nanos() => sizer.timed_out(),
+                        nanos => sizer.measured(len, nanos, 8),
+                    }
+                }
+                if sizer.may_start_slowly() {
+                    sizer.measured_start(start);
+                }
+            }
+            let chunks = u64::div_ceil(total, sizer.choose(2).block.get());
+            assert!(chunks <= 32, "{chunks} chunks of {total} for a start of {start} ns");
+        }
+    }
+}
+
+#[test]
+fn chunks_stay_shorter_than_a_piece_that_has_exceeded_a_limit() {
+    let mut sizer = ChunkSizer::new(InputSize::range(1 << 40));
+    assert!(!sizer.clone().exceeded(1), "no chunk is shorter than one item");
+    sizer.measured(1, 1_000, 8);
+    assert!(sizer.exceeded(1 << 24));
+    assert!(sizer.choose(2).block.get() <= 1 << 23);
+}
+
 proptest! {
     #[test]
     fn trying_stays_within_its_bounds(
@@ -238,7 +272,8 @@ proptest! {
         let (mut spent, mut last) = (0_u64, 0);
         while let Some((at, len)) = sizer.next_trial() {
             prop_assert!(len >= 1 && at.checked_add(len).is_some_and(|end| end <= total.max(1)));
-            prop_assert!(spent < 300 * MILLI, "the trials continue beyond their budget");
+            let budget = 300 * MILLI + if sizer.starts_slowly() { 48 * (begins + nanos) } else { 0 };
+            prop_assert!(spent < budget, "the trials continue beyond their budget");
             last = begins + len.saturating_mul(nanos).min(u64::MAX / 100);
             spent = spent.saturating_add(last);
             sizer.measured(len, last, 0);

@@ -3,11 +3,11 @@
 
 use std::borrow::Cow;
 
-use essaim_jobs::Role;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path, replace_placeholders};
+use essaim_jobs::{Role, bounds};
 
 use crate::error::{Failure, bounded};
-use crate::input::Input;
+use crate::input::{Input, Stretch};
 use crate::message::Chunk;
 use crate::sandbox::JobSpec;
 
@@ -22,12 +22,15 @@ pub(crate) fn with_values<'a>(
         return Ok(Cow::Borrowed(job));
     }
     let number = chunk.chunk;
+    let stored = match &chunk.input {
+        Input::File(file) if job.values > 0 && chunk.file.is_none() => read(file)?,
+        Input::File(_) | Input::Bytes(_) => Vec::new(),
+    };
     let replaced = || {
         let (values, input) = match (&chunk.file, &chunk.input) {
             (Some(name), _) => (1, name.as_bytes()),
             (None, Input::Bytes(input)) => (job.values, &input[..]),
-            (None, Input::File(_)) if job.values == 0 => (0, &b""[..]),
-            (None, Input::File(_)) => return Err(PlaceholderError::TooLong),
+            (None, Input::File(_)) => (job.values, &stored[..]),
         };
         // Without values, the arguments are as the user has written them.
         let argv = match job.values {
@@ -36,11 +39,23 @@ pub(crate) fn with_values<'a>(
         };
         let replace = |path: &String| replace_in_path(path, values, input, number);
         let out_files: Result<Vec<String>, _> = job.out_files.iter().map(replace).collect();
-        Ok((argv, out_files?))
+        Ok::<_, PlaceholderError>((argv, out_files?))
     };
     let (argv, out_files) =
         replaced().map_err(|error| Failure::Arguments { message: bounded(error) })?;
     Ok(Cow::Owned(JobSpec { argv, out_files, ..job.clone() }))
+}
+
+/// Reads the values of a chunk from a file. Of values that are too long, it reads just enough for
+/// them to be refused.
+fn read(file: &Stretch) -> Result<Vec<u8>, Failure> {
+    let mut values = vec![0; file.left(0).min(bounds::VALUES_BYTES as u64 + 1) as usize];
+    let mut at = 0;
+    while at < values.len() {
+        let read = file.read_at(&mut values[at..], at as u64);
+        at += read.map_err(|error| Failure::Internal { message: bounded(error) })?;
+    }
+    Ok(values)
 }
 
 #[cfg(test)]

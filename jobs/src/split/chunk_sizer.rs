@@ -7,12 +7,14 @@
 use std::num::NonZeroU64;
 
 use super::MAX_CHUNKS;
+use super::slow_start::SlowStart;
 use crate::bounds;
 
 /// Soft limit on the total CPU time of all trial runs, in nanoseconds. It applies after
 /// [`MIN_TRIALS`] pieces.
 const BUDGET_NANOS: u64 = 40_000_000;
-/// Hard limit on the CPU time of one trial run, and of all of them together, in nanoseconds.
+/// Hard limit on the CPU time of one trial run, and of all of them together, in nanoseconds. A slow
+/// start of the program does not count.
 const MAX_NANOS: u64 = 300_000_000;
 /// Ratio of a short job's CPU time to the CPU time allowed for its trial runs.
 const BUDGET_PART: f64 = 256.0;
@@ -46,6 +48,9 @@ const MIN_CHUNK_NANOS: f64 = 2e6;
 /// Maximum CPU time of a chunk, in nanoseconds. It limits the work that is lost when a peer leaves.
 /// A chunk takes longer only if the program starts slowly.
 const MAX_CHUNK_NANOS: f64 = 2e9;
+/// Maximum CPU time of a chunk whose program starts slowly, in nanoseconds. It leaves room below the
+/// default time limit.
+const MAX_SLOW_CHUNK_NANOS: f64 = 20e9;
 /// Target CPU time of a chunk if the length of the input is unknown, in nanoseconds.
 const STREAM_CHUNK_NANOS: f64 = 2.5e8;
 /// Overhead of a chunk with a short input, summed over all nodes, in nanoseconds. A short input is
@@ -126,6 +131,11 @@ impl InputSize {
         self.max_chunk
     }
 
+    /// True if the input is so short that a start of the program for each unit is bearable.
+    fn is_small(&self) -> bool {
+        self.here <= SHORT_RANGE
+    }
+
     /// Describes an input range of `total` integers.
     #[must_use]
     pub fn range(total: u64) -> InputSize {
@@ -176,9 +186,15 @@ pub struct ChunkSizer {
     empty_nanos: Option<u64>,
     /// Time that each thread loses whatever the size of the chunks, as a number of chunks.
     lost_chunks: f64,
+    /// Further measurements, if the program starts slowly.
+    slow: Option<SlowStart>,
 }
 
 impl ChunkSizer {
+    /// Limit on the CPU time of the run that [`ChunkSizer::may_start_slowly`] asks for, in
+    /// nanoseconds.
+    pub const MAX_START_NANOS: u64 = 5_000_000_000;
+
     /// Creates a chunk sizer without any measurements.
     #[must_use]
     pub fn new(input: InputSize) -> ChunkSizer {
@@ -190,6 +206,7 @@ impl ChunkSizer {
             is_expensive: false,
             empty_nanos: None,
             lost_chunks: 0.5,
+            slow: None,
         }
     }
 
@@ -212,9 +229,44 @@ impl ChunkSizer {
         self.empty_nanos = Some(nanos);
     }
 
+    /// True if the trial runs have ended because one item took long, and only a run on an empty
+    /// input can show whether the start of the program is the cause.
+    #[must_use]
+    pub fn may_start_slowly(&self) -> bool {
+        let is_long = self.is_expensive || (self.trials.len() == 1 && self.is_done());
+        is_long && self.slow.is_none() && !self.input.is_small()
+    }
+
+    /// Records the CPU time of that run. After a slow start, there are more trial runs.
+    pub fn measured_start(&mut self, nanos: u64) {
+        if nanos >= BUDGET_NANOS {
+            (self.is_over, self.is_expensive) = (false, false);
+            self.slow = Some(SlowStart::new(nanos));
+        }
+    }
+
+    /// True if the chunk length depends on a slow start of the program.
+    #[must_use]
+    pub fn starts_slowly(&self) -> bool {
+        self.slow.is_some()
+    }
+
+    /// Returns the program's slow start, if even the longest piece took little more than one item.
+    fn seen_start(&self) -> Option<SlowStart> {
+        let (first, one) = (self.trials.first()?, self.one_item_nanos());
+        let longest = self.trials.iter().max_by_key(|piece| piece.len)?;
+        let mut slow = SlowStart::new(one);
+        slow.measured(longest.len, longest.nanos);
+        let is_flat = longest.len > first.len && longest.nanos < one.saturating_add(one / 2);
+        (is_flat && one >= LONG_NANOS && !self.input.is_small()).then_some(slow)
+    }
+
     /// Returns the limit on the CPU time of the next trial run, in nanoseconds.
     #[must_use]
     pub fn limit_nanos(&self) -> u64 {
+        if let Some(slow) = self.slow {
+            return slow.nanos.saturating_mul(4).saturating_add(MAX_NANOS);
+        }
         let start = self.empty_nanos.filter(|_| self.trials.is_empty());
         start.map_or(MAX_NANOS, |start| {
             start.saturating_mul(ITEM_PER_START).clamp(LONG_NANOS, MAX_NANOS)
@@ -230,10 +282,13 @@ impl ChunkSizer {
     #[must_use]
     pub fn next_trial(&self) -> Option<(u64, u64)> {
         let (here, count) = (self.input.here, self.trials.len());
-        if self.is_over || self.is_done() {
-            return None;
-        }
-        let len = self.next_len().min(self.input.max_chunk).min(here);
+        let most = self.input.max_chunk.min(here);
+        let len = match self.slow {
+            _ if self.is_over => return None,
+            Some(slow) => slow.next_len(most.min(here / 2))?,
+            None if self.is_done() => return None,
+            None => self.next_len().min(most),
+        };
         // Positions that advance by the golden ratio are spread evenly, whatever their number.
         let turn = (count as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let at = (u128::from(turn) * u128::from(here - len)) >> 64;
@@ -312,13 +367,34 @@ impl ChunkSizer {
     /// Records the measurements of a trial run. The run over `len` units took `nanos` of CPU time
     /// and returned `output` bytes.
     pub fn measured(&mut self, len: u64, nanos: u64, output: u64) {
-        self.trials.push(Trial { len: len.max(1), nanos: nanos.max(1), output });
+        let (len, nanos) = (len.max(1), nanos.max(1));
+        self.trials.push(Trial { len, nanos, output });
+        if let Some(slow) = &mut self.slow {
+            slow.measured(len, nanos);
+        } else if self.is_done() {
+            self.slow = self.seen_start();
+        }
     }
 
     /// Records that the latest trial run exceeded its time limit.
     pub fn timed_out(&mut self) {
+        let (piece, limit) = (self.next_trial(), self.limit_nanos());
+        match (&mut self.slow, piece) {
+            (Some(slow), Some((_, len))) if len > 1 => slow.measured(len, limit),
+            (slow, _) => self.is_expensive = slow.is_some() || self.trials.len() < MIN_TRIALS,
+        }
         self.is_over = true;
-        self.is_expensive = self.trials.len() < MIN_TRIALS;
+    }
+
+    /// Records that a piece of `len` units exceeded another limit of the job, such as that on
+    /// memory. Returns true if a shorter piece did not: chunks then stay shorter.
+    pub fn exceeded(&mut self, len: u64) -> bool {
+        let has_shorter = self.trials.iter().any(|piece| piece.len < len);
+        if has_shorter {
+            self.input.max_chunk = self.input.max_chunk.min(len / 2);
+        }
+        self.is_over = true;
+        has_shorter
     }
 
     /// Records that the latest trial run gave no measurement. The program failed, or the input has
@@ -333,7 +409,8 @@ impl ChunkSizer {
         if self.is_expensive {
             return ChunkSize { block: NonZeroU64::MIN, nanos: None, is_measured: true };
         }
-        let Some((rate, begins)) = self.unit_and_start_nanos() else {
+        let slow = self.slow.and_then(|slow| Some((slow.rate()?, slow.nanos as f64)));
+        let Some((rate, begins)) = slow.or_else(|| self.unit_and_start_nanos()) else {
             return ChunkSize {
                 block: self.round(self.default_len()),
                 nanos: None,
@@ -418,14 +495,15 @@ impl ChunkSizer {
     /// does not exceed the expected waiting time at the end, which is half a chunk; this gives the
     /// square root.
     fn block(&self, rate: f64, overhead: f64, threads: u32) -> f64 {
+        let amortised = (50.0 * overhead).min(MAX_SLOW_CHUNK_NANOS);
         let Some(total) = self.input.total else {
-            return STREAM_CHUNK_NANOS.max(50.0 * overhead) / rate;
+            return STREAM_CHUNK_NANOS.max(amortised) / rate;
         };
         let a_thread = rate * total as f64 / f64::from(threads.max(MIN_THREADS));
         let even = a_thread / CHUNKS_PER_THREAD;
         let chunk = even
             .max((overhead * a_thread / self.lost_chunks).sqrt())
-            .min(MAX_CHUNK_NANOS.max(50.0 * overhead));
+            .min(MAX_CHUNK_NANOS.max(amortised));
         chunk.max(MIN_CHUNK_NANOS) / rate
     }
 

@@ -45,7 +45,7 @@ impl DelimiterSearch {
         let mut at = 0;
         while at < piece.len() {
             if self.matched == 0 {
-                at += piece[at..].iter().position(|byte| *byte == self.bytes[0])?;
+                at += memchr::memchr(self.bytes[0], &piece[at..])?;
             }
             while self.matched > 0 && piece[at] != self.bytes[self.matched] {
                 self.matched = self.fallback[self.matched - 1];

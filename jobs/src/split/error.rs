@@ -125,7 +125,8 @@ impl SplitError {
     pub fn hint(&self) -> String {
         match self {
             Self::RecordTooLong { .. } => "lines and records are never divided; is the input text? Give the \
-                 delimiter of its records with --delimiter, or their length with --records"
+                 delimiter of its records with --delimiter, or their length with --records; with \
+                 --format lines, each line end counts, also after a quotation mark"
                 .into(),
             Self::BlockTooLong { .. } => "use a smaller --lines".into(),
             Self::BadDelimiter { .. } => {

@@ -94,11 +94,45 @@ pub struct Parameters {
 }
 
 /// List of rows. A row consists of one or more values, joined by TABs.
-#[derive(Debug, Clone)]
-struct Rows {
-    rows: Vec<Vec<u8>>,
+#[derive(Debug, Clone, Default)]
+pub struct Rows {
+    /// All rows, one after another.
+    text: Vec<u8>,
+    /// End offset of each row in `text`.
+    ends: Vec<usize>,
     /// Number of values in the longest row.
     columns: usize,
+    /// True if a value contains a TAB.
+    has_tab: bool,
+}
+
+impl Rows {
+    /// Appends a row.
+    pub fn push(&mut self, values: &[impl AsRef<[u8]>]) {
+        for (nth, value) in values.iter().map(AsRef::as_ref).enumerate() {
+            self.has_tab |= value.contains(&b'\t');
+            self.text.extend((nth > 0).then_some(b'\t'));
+            self.text.extend_from_slice(value);
+        }
+        self.ends.push(self.text.len());
+        self.columns = self.columns.max(values.len());
+    }
+
+    /// Returns the number of rows.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.ends.len()
+    }
+
+    /// Returns the number of values in the longest row.
+    #[must_use]
+    pub fn columns(&self) -> usize {
+        self.columns
+    }
+
+    fn row(&self, nth: usize) -> &[u8] {
+        &self.text[nth.checked_sub(1).map_or(0, |before| self.ends[before])..self.ends[nth]]
+    }
 }
 
 impl Parameters {
@@ -123,27 +157,30 @@ impl Parameters {
         is_linked: bool,
         split: impl Fn(&[u8]) -> Vec<&[u8]>,
     ) -> Result<(), SplitError> {
+        let mut rows = Rows::default();
+        entries.iter().for_each(|entry| rows.push(&split(entry.as_ref())));
+        self.add_rows(rows, is_linked)
+    }
+
+    /// Adds a list whose entries are divided already. Otherwise works as [`Parameters::add`] does.
+    ///
+    /// # Errors
+    /// Returns [`SplitError::EmptyList`] if there are no rows.
+    pub fn add_rows(&mut self, list: Rows, is_linked: bool) -> Result<(), SplitError> {
         self.count += 1;
-        if entries.is_empty() {
+        if list.count() == 0 {
             return Err(SplitError::EmptyList { list: self.count });
         }
-        let mut list = Rows { rows: Vec::with_capacity(entries.len()), columns: 0 };
-        for entry in entries {
-            let values = split(entry.as_ref());
-            if values.iter().any(|value| value.contains(&b'\t')) {
-                self.list_with_tab.get_or_insert(self.count);
-            }
-            list.columns = list.columns.max(values.len());
-            list.rows.push(values.join(&b'\t'));
+        if list.has_tab {
+            self.list_with_tab.get_or_insert(self.count);
         }
         match self.lists.last_mut().filter(|_| is_linked) {
             Some(before) => {
-                before.columns += list.columns;
-                before.rows.truncate(list.rows.len());
-                for (row, rest) in before.rows.iter_mut().zip(list.rows) {
-                    row.push(b'\t');
-                    row.extend(rest);
+                let mut both = Rows { columns: before.columns + list.columns, ..Rows::default() };
+                for nth in 0..before.count().min(list.count()) {
+                    both.push(&[before.row(nth), list.row(nth)]);
                 }
+                *before = both;
             }
             None => self.lists.push(list),
         }
@@ -187,16 +224,16 @@ impl Parameters {
     /// Returns the number of combinations. It is `u64::MAX` if the number is larger than 64 bits.
     fn combinations(&self) -> u64 {
         let one = u64::from(!self.lists.is_empty());
-        self.lists.iter().fold(one, |all, list| all.saturating_mul(list.rows.len() as u64))
+        self.lists.iter().fold(one, |all, list| all.saturating_mul(list.count() as u64))
     }
 
     /// Returns combination number `number`. The number is read in a mixed radix whose digits select
     /// the rows.
     fn combination(&self, mut number: u64) -> Vec<u8> {
         let mut chosen: Vec<&[u8]> = Vec::with_capacity(self.lists.len());
-        for Rows { rows, .. } in self.lists.iter().rev() {
-            chosen.push(&rows[(number % rows.len() as u64) as usize]);
-            number /= rows.len() as u64;
+        for rows in self.lists.iter().rev() {
+            chosen.push(rows.row((number % rows.count() as u64) as usize));
+            number /= rows.count() as u64;
         }
         chosen.reverse();
         chosen.join(&b'\t')

@@ -2,33 +2,15 @@
 
 use std::num::NonZeroU64;
 
-use super::delimiter::DelimiterSearch;
+use super::records::{FastqSearch, Items, Records, Search};
 use super::{MAX_CHUNKS, SplitError};
-
-/// Kind of items in a text, such as lines. A chunk consists of whole items.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Items {
-    /// Records, each ending with a delimiter. The delimiter has at least one byte; the last record
-    /// may lack it.
-    Delimited(Vec<u8>),
-    /// Records of a fixed length, in bytes. The last record may be shorter.
-    Fixed(NonZeroU64),
-}
-
-impl Items {
-    /// Returns the setting that treats each line of a text as one item.
-    #[must_use]
-    pub fn lines() -> Items {
-        Items::Delimited(vec![b'\n'])
-    }
-}
 
 /// Target size of a chunk, in bytes or in items such as lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Block {
     /// Minimum number of bytes in a chunk. The chunk has the fewest items that reach it.
     Bytes(NonZeroU64),
-    /// Number of items, such as lines, in a chunk.
+    /// Number of records in a chunk. For FASTA and FASTQ, it is the minimum number of lines.
     Items(NonZeroU64),
 }
 
@@ -55,6 +37,8 @@ pub struct TextSplitter {
     ends: ItemEnds,
     block: Block,
     limit: u64,
+    /// True if the lines of records count as items.
+    counts_lines: bool,
     /// Start offset of the current chunk in the text.
     start: u64,
     /// Number of text bytes received so far.
@@ -67,7 +51,7 @@ pub struct TextSplitter {
 #[derive(Debug, Clone)]
 enum ItemEnds {
     Delimited {
-        delimiter: DelimiterSearch,
+        search: Search,
         /// End offset of the searched text.
         at: u64,
         /// Number of complete items in the current chunk.
@@ -86,14 +70,27 @@ impl TextSplitter {
     /// Panics if the delimiter of the items is empty.
     #[must_use]
     pub fn new(items: &Items, block: Block, limit: u64) -> TextSplitter {
-        let ends = match items {
-            Items::Delimited(bytes) => {
-                assert!(!bytes.is_empty(), "a delimiter has at least one byte");
-                ItemEnds::Delimited { delimiter: DelimiterSearch::new(bytes), at: 0, items: 0 }
-            }
-            Items::Fixed(bytes) => ItemEnds::Fixed(bytes.get()),
+        TextSplitter::of(&Records::Items(items.clone()), block, limit)
+    }
+
+    /// Creates a splitter for any kind of records. Otherwise works as [`TextSplitter::new`] does.
+    ///
+    /// # Panics
+    /// Panics if the delimiter of the records is empty.
+    #[must_use]
+    pub fn of(records: &Records, block: Block, limit: u64) -> TextSplitter {
+        let searched = |search| ItemEnds::Delimited { search, at: 0, items: 0 };
+        let ends = match records {
+            Records::Items(Items::Fixed(bytes)) => ItemEnds::Fixed(bytes.get()),
+            Records::Items(Items::Delimited(end)) => searched(Search::between(end, b"")),
+            Records::Between { end, start } => searched(Search::between(end, start)),
+            Records::Table { line_end } => searched(Search::table(*line_end)),
+            Records::Fasta => searched(Search::between(b"\n", b">")),
+            Records::Fastq => searched(Search::Fastq(FastqSearch::default())),
         };
-        let mut splitter = TextSplitter { ends, block, limit, start: 0, end: 0, chunks: 0 };
+        let counts_lines = matches!(records, Records::Fasta | Records::Fastq);
+        let mut splitter =
+            TextSplitter { ends, block, limit, counts_lines, start: 0, end: 0, chunks: 0 };
         splitter.set_block(block);
         splitter
     }
@@ -147,14 +144,14 @@ impl TextSplitter {
     pub fn close(&mut self, open: &[u8]) -> Option<u64> {
         let Block::Bytes(_) = self.block else { return None };
         let whole = match &mut self.ends {
-            ItemEnds::Delimited { delimiter, at, items } => {
+            ItemEnds::Delimited { search, at, items } => {
                 // Text that is shorter than a block may not have been searched yet.
-                let (mut search, mut whole) = (delimiter.restarted(), 0);
-                while let Some(found) = search.next(&open[whole..]) {
-                    whole += found;
+                (*search, *at, *items) = (search.restarted(), self.end, 0);
+                let mut searched = 0;
+                while let Some(found) = search.next(&open[searched..]) {
+                    searched += found;
                 }
-                (*delimiter, *at, *items) = (search, self.end, 0);
-                whole as u64
+                searched.saturating_sub(search.ahead()) as u64
             }
             ItemEnds::Fixed(len) => open.len() as u64 / *len * *len,
         };
@@ -175,9 +172,9 @@ impl TextSplitter {
     /// Returns the end offset of the current chunk if the chunk ends in `piece`. `piece` is the
     /// last one that was pushed, and begins at the offset `base`.
     fn next_end(&mut self, piece: &[u8], base: u64) -> Option<u64> {
-        let TextSplitter { ends, block, start, end, limit, .. } = self;
-        let (delimiter, at, items) = match ends {
-            ItemEnds::Delimited { delimiter, at, items } => (delimiter, at, items),
+        let TextSplitter { ends, block, start, end, limit, counts_lines, .. } = self;
+        let (search, at, items) = match ends {
+            ItemEnds::Delimited { search, at, items } => (search, at, items),
             ItemEnds::Fixed(len) => {
                 let count = match block {
                     Block::Bytes(bytes) => bytes.get().div_ceil(*len).min((*limit / *len).max(1)),
@@ -189,7 +186,7 @@ impl TextSplitter {
             }
         };
         loop {
-            if let (Block::Bytes(bytes), true) = (&block, delimiter.is_one_byte()) {
+            if let (Block::Bytes(bytes), true) = (&block, search.may_skip()) {
                 // The first delimiter that could end a full block is the block's own last byte.
                 *at = (*at).max(*start + bytes.get() - 1);
             }
@@ -197,19 +194,26 @@ impl TextSplitter {
                 .ok()
                 .and_then(|skip| piece.get(skip..))
                 .unwrap_or_default();
-            let Some(found) = delimiter.next(rest) else {
+            let found = search.next(rest);
+            if *counts_lines && matches!(block, Block::Items(_)) {
+                let searched = &rest[..found.unwrap_or(rest.len())];
+                *items += memchr::memchr_iter(b'\n', searched).count() as u64;
+            }
+            let Some(found) = found else {
                 *at = *end;
                 return None;
             };
             *at += found as u64;
-            *items += 1;
+            // The start of the first record is no end.
+            let cut = at.saturating_sub(search.ahead() as u64).max(*start);
+            *items += u64::from(!*counts_lines && cut > *start);
             let is_full = match block {
-                Block::Bytes(bytes) => *at - *start >= bytes.get(),
+                Block::Bytes(bytes) => cut - *start >= bytes.get(),
                 Block::Items(count) => *items >= count.get(),
             };
             if is_full {
                 *items = 0;
-                return Some(*at);
+                return Some(cut);
             }
         }
     }

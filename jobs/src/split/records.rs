@@ -1,0 +1,210 @@
+//! Kinds of records in a text, and the search for their ends in a text that arrives in pieces.
+
+use std::num::NonZeroU64;
+
+use memchr::{memchr, memchr2};
+use serde::{Deserialize, Serialize};
+
+use super::delimiter::DelimiterSearch;
+
+/// Byte order mark in UTF-8.
+const MARK: [u8; 3] = *b"\xef\xbb\xbf";
+
+/// Kind of items in a text, such as lines. A chunk consists of whole items.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Items {
+    /// Records, each ending with a delimiter. The delimiter has at least one byte; the last record
+    /// may lack it.
+    Delimited(Vec<u8>),
+    /// Records of a fixed length, in bytes. The last record may be shorter.
+    Fixed(NonZeroU64),
+}
+
+impl Items {
+    /// Returns the setting that treats each line of a text as one item.
+    #[must_use]
+    pub fn lines() -> Items {
+        Items::Delimited(vec![b'\n'])
+    }
+}
+
+/// Kind of records in a text. A chunk consists of whole records.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Records {
+    /// Records with a delimiter at their end, or with a fixed length.
+    Items(Items),
+    /// Records that meet where `start` follows `end`. One of the two has at least one byte.
+    Between {
+        /// Last bytes of a record.
+        end: Vec<u8>,
+        /// First bytes of a record.
+        start: Vec<u8>,
+    },
+    /// Rows of a table whose cells are separated by `,`, `;`, `|` or TAB. A cell that begins with a
+    /// quotation mark can contain line ends.
+    Table {
+        /// Last byte of a row.
+        line_end: u8,
+    },
+    /// Sequences that begin with `>` at the beginning of a line.
+    Fasta,
+    /// Sequences with as many quality values as letters. Both can have several lines.
+    Fastq,
+}
+
+impl Records {
+    /// Returns the kind that treats each line of a text as one record.
+    #[must_use]
+    pub fn lines() -> Records {
+        Records::Items(Items::lines())
+    }
+
+    /// True if the search for the end of a record can begin anywhere in a text.
+    #[must_use]
+    pub fn are_found_anywhere(&self) -> bool {
+        !matches!(self, Records::Table { .. } | Records::Fastq)
+    }
+}
+
+/// State of the search for the end of a record that has no fixed length.
+#[derive(Debug, Clone)]
+pub(super) enum Search {
+    /// Search for a delimiter, of which the given number of last bytes begin the next record.
+    Delimiter(DelimiterSearch, usize),
+    Table(TableSearch),
+    Fastq(FastqSearch),
+}
+
+impl Search {
+    /// Creates a search for the place between `end` and `start`.
+    pub(super) fn between(end: &[u8], start: &[u8]) -> Search {
+        let delimiter = [end, start].concat();
+        assert!(!delimiter.is_empty(), "a delimiter has at least one byte");
+        Search::Delimiter(DelimiterSearch::new(&delimiter), start.len())
+    }
+
+    /// Creates a search for the end of a table's row.
+    pub(super) fn table(line_end: u8) -> Search {
+        Search::Table(TableSearch { line_end, ..TableSearch::default() })
+    }
+
+    /// Returns a copy of the search, reset to the start of a record.
+    pub(super) fn restarted(&self) -> Search {
+        match self {
+            Search::Delimiter(search, ahead) => Search::Delimiter(search.restarted(), *ahead),
+            Search::Table(search) => Search::table(search.line_end),
+            Search::Fastq(_) => Search::Fastq(FastqSearch::default()),
+        }
+    }
+
+    /// True if one byte shows the end of a record, so that the search may skip bytes.
+    pub(super) fn may_skip(&self) -> bool {
+        matches!(self, Search::Delimiter(search, 0) if search.is_one_byte())
+    }
+
+    /// Returns the number of bytes by which [`Search::next`] goes beyond the end of a record.
+    pub(super) fn ahead(&self) -> usize {
+        if let Search::Delimiter(_, ahead) = self { *ahead } else { 0 }
+    }
+
+    /// Returns the number of bytes of `piece` after which the end of a record is known. `piece`
+    /// must follow the bytes that were searched before.
+    pub(super) fn next(&mut self, piece: &[u8]) -> Option<usize> {
+        match self {
+            Search::Delimiter(search, _) => search.next(piece),
+            Search::Table(search) => search.next(piece),
+            Search::Fastq(search) => search.next(piece),
+        }
+    }
+}
+
+/// Search for a line end outside of quoted cells.
+#[derive(Debug, Clone, Default)]
+pub(super) struct TableSearch {
+    line_end: u8,
+    is_quoted: bool,
+    /// Number of bytes searched, and the last of them.
+    searched: (u64, u8),
+    /// Offset at which a quotation mark counts without a separator before it: the start of the
+    /// text, or the second half of a doubled mark.
+    opening: u64,
+}
+
+impl TableSearch {
+    fn next(&mut self, piece: &[u8]) -> Option<usize> {
+        let (base, last) = self.searched;
+        for (at, byte) in (base..MARK.len() as u64).zip(piece) {
+            self.opening += u64::from(self.opening == at && *byte == MARK[at as usize]);
+        }
+        let mut at = 0;
+        let end = loop {
+            let found = match self.is_quoted {
+                true => memchr(b'"', &piece[at..]),
+                false => memchr2(b'"', self.line_end, &piece[at..]),
+            };
+            let Some(found) = found.map(|found| at + found) else { break None };
+            at = found + 1;
+            if piece[found] != b'"' {
+                break Some(at);
+            }
+            if self.is_quoted {
+                (self.is_quoted, self.opening) = (false, base + at as u64);
+            } else {
+                let before = piece[..found].last().unwrap_or(&last);
+                self.is_quoted = matches!(before, b',' | b';' | b'|' | b'\t' | b'\r' | b'\n')
+                    || base + found as u64 == self.opening;
+            }
+        };
+        let searched = &piece[..end.unwrap_or(piece.len())];
+        self.searched = (base + searched.len() as u64, *searched.last().unwrap_or(&last));
+        end
+    }
+}
+
+/// Search for the end of a FASTQ record. A line of quality values can begin with `@` or `+`, so
+/// only their number shows the end.
+#[derive(Debug, Clone, Default)]
+pub(super) struct FastqSearch {
+    part: FastqPart,
+    /// Length of the current line so far, with its first and its last byte.
+    line: Option<(u64, u8, u8)>,
+    /// Number of letters that have no quality value yet.
+    letters: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+enum FastqPart {
+    #[default]
+    Name,
+    Sequence,
+    Quality,
+}
+
+impl FastqSearch {
+    fn next(&mut self, piece: &[u8]) -> Option<usize> {
+        let mut at = 0;
+        loop {
+            let found = memchr(b'\n', &piece[at..]);
+            let more = &piece[at..found.map_or(piece.len(), |found| at + found)];
+            if let (Some(first), Some(last)) = (more.first(), more.last()) {
+                let (len, first, _) = self.line.unwrap_or((0, *first, 0));
+                self.line = Some((len + more.len() as u64, first, *last));
+            }
+            at += found? + 1;
+            let (len, first, last) = self.line.take().unwrap_or_default();
+            let len = len - u64::from(last == b'\r');
+            match self.part {
+                FastqPart::Name if len == 0 => {}
+                FastqPart::Name => self.part = FastqPart::Sequence,
+                FastqPart::Sequence if first == b'+' => self.part = FastqPart::Quality,
+                FastqPart::Sequence => self.letters += len,
+                FastqPart::Quality if len < self.letters => self.letters -= len,
+                FastqPart::Quality => {
+                    *self = FastqSearch::default();
+                    return Some(at);
+                }
+            }
+        }
+    }
+}
