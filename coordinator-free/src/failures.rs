@@ -50,11 +50,13 @@ pub(crate) struct Failures {
     given_up: u32,
     /// True if an output has become final since the previous search for hopeless chunks.
     has_advanced: bool,
+    /// True if a chunk that exceeds a limit does not count among those given up.
+    pub(crate) bears_limits: bool,
 }
 
 impl Failures {
     pub(crate) fn new(given_up: u32) -> Failures {
-        Failures { failures: BTreeMap::new(), given_up, has_advanced: false }
+        Failures { failures: BTreeMap::new(), given_up, has_advanced: false, bears_limits: false }
     }
 
     /// Returns the chunks that have failed and have no final output yet.
@@ -187,9 +189,14 @@ impl Failures {
         self.given_up < ctx.config.bears
     }
 
+    /// True if the job tolerates any number of such failures.
+    pub(crate) fn is_free(&self, note: &FailureNote) -> bool {
+        self.bears_limits && note.kind == FailureKind::Limit
+    }
+
     /// Gives up a failed chunk, and records its failure at `worker` in place of an output.
     pub(crate) fn give_up(&mut self, chunk: ChunkIndex, worker: NodeId, note: &FailureNote) {
-        self.given_up += 1;
+        self.given_up += u32::from(!self.is_free(note));
         self.failures.entry(chunk).or_default().given_up = Some((worker, note.clone()));
     }
 

@@ -205,6 +205,14 @@ impl Member {
         }
     }
 
+    /// Tells the author's member to give up any chunk that exceeds a limit of the job, without
+    /// counting it as a failure. Its caller runs such a chunk in parts.
+    pub fn bear_limits(&mut self) {
+        if let Some(author) = &mut self.author {
+            author.failures.bears_limits = true;
+        }
+    }
+
     /// Returns the number of further chunks whose inputs this node's upload can deliver in time.
     #[must_use]
     pub fn upload_room(&self) -> u64 {

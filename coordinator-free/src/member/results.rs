@@ -401,7 +401,7 @@ impl Member {
             // Enough others agree on the output.
             return;
         }
-        if author.failures.bears_one_more(&self.ctx) {
+        if author.failures.bears_one_more(&self.ctx) || author.failures.is_free(&note) {
             return self.give_up(chunk, worker, note);
         }
         self.ctx.notify(Notice::Failed { chunk, worker, note, retried: false });
