@@ -45,6 +45,8 @@ pub mod report;
 pub mod run;
 pub mod sandbox;
 #[doc(hidden)]
+pub mod saved;
+#[doc(hidden)]
 pub mod service;
 #[doc(hidden)]
 pub mod store;

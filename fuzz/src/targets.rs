@@ -4,7 +4,8 @@
 
 use std::cell::OnceCell;
 use std::fmt::Debug;
-use std::io;
+use std::io::{self, Read};
+use std::num::NonZeroU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -15,8 +16,12 @@ use essaim::blob::{Blob, PieceError, Pieces};
 use essaim::control::{Request, Response};
 use essaim::net::{Advert, decoders};
 use essaim::node::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Bundle, Collected, Direct};
+use essaim::saved::format::Format;
+use essaim::saved::packing::Packing;
+use essaim::saved::{table, text};
 use essaim::store::{SealedOutput, Written};
 use essaim_guest::codec;
+use essaim_jobs::split::{Block, TextSplitter};
 use essaim_jobs::{
     BlobRef, IntervalSet, Manifest, NodeId, Page, Receipt, Results, Signed, TerminalFilter,
     archive, bounds, decode, encode,
@@ -67,6 +72,10 @@ pub const TARGETS: &[Target] = &[
     target("printable", printable, 8_000),
     target("terminal_output", terminal_output, 8_000),
     target("router_answer", router_answer, 4_000),
+    target("saved_text", saved_text, 8_000),
+    target("saved_table", saved_table, 2_000),
+    target("saved_records", saved_records, 2_000),
+    target("saved_packing", saved_packing, 1_000),
 ];
 
 /// Runs the fuzz target called `name` on `bytes`.
@@ -335,4 +344,57 @@ fn terminal_output(bytes: &[u8]) {
     let (start, end) = bytes.split_at(bytes.len() / 2);
     let mut filter = TerminalFilter::default();
     assert_eq!(filter.filter(start) + &filter.filter(end), shown, "the pieces do not matter");
+}
+
+/// Fuzzes the decoding of saved texts. No other line end and no mark may remain.
+fn saved_text(bytes: &[u8]) {
+    if let Ok(text) = bounded(bytes.len(), || text::decode(bytes.to_vec(), None)) {
+        assert!(!text.contains(&b'\r') && !text.starts_with(text::MARK));
+    }
+}
+
+/// Fuzzes the reader of tables. The cells are the same after they are quoted and read again.
+fn saved_table(bytes: &[u8]) {
+    let text = text::with_line_feeds(bytes.to_vec());
+    let fits = bounded(text.len(), || table::separators(&text));
+    let separator = fits.first().map_or(b',', |fit| fit.separator);
+    let read = |text: &[u8]| -> Vec<Vec<Vec<u8>>> {
+        table::Rows::new(text, separator).flatten().map(|row| row.cells).collect()
+    };
+    let rows = bounded(text.len(), || read(&text));
+    let quoted = |cell: &Vec<u8>| {
+        let inner = cell.split(|byte| *byte == b'"').collect::<Vec<_>>().join(&b"\"\""[..]);
+        [b"\"", &inner[..], b"\""].concat()
+    };
+    let line = |row: &Vec<Vec<u8>>| row.iter().map(quoted).collect::<Vec<_>>().join(&separator);
+    let again: Vec<u8> = rows.iter().flat_map(|row| line(row).into_iter().chain(*b"\n")).collect();
+    assert_eq!(read(&again), rows);
+}
+
+/// Fuzzes the recognition of formats, and the search for records. Where the pieces of a text end
+/// must not matter.
+fn saved_records(bytes: &[u8]) {
+    let recognised = bounded(bytes.len(), || Format::of("-".as_ref(), bytes));
+    for format in [recognised, Format::Csv, Format::Fasta, Format::Fastq] {
+        let ends = |piece: usize| -> Vec<u64> {
+            let block = Block::Bytes(NonZeroU64::MIN);
+            let mut splitter = TextSplitter::of(&format.records(bytes), block, u64::MAX);
+            bytes
+                .chunks(piece)
+                .flat_map(|piece| splitter.push(piece).expect("a short text"))
+                .collect()
+        };
+        let whole = ends(usize::MAX);
+        assert!(whole.is_sorted_by(|one, next| one < next));
+        assert_eq!(ends(1), whole);
+    }
+}
+
+/// Fuzzes the unpacking of compressed files, up to its first mebibyte. Each method has a memory limit
+/// of its own, which does not depend on the input.
+fn saved_packing(bytes: &[u8]) {
+    if let Some(packing) = Packing::of(bytes) {
+        let unpacked = packing.unpack(bytes).expect("memory");
+        let _ = io::copy(&mut unpacked.take(1 << 20), &mut io::sink());
+    }
 }

@@ -55,8 +55,40 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "program" => programs(),
         "router_answer" => router_answers(),
         "printable" | "terminal_output" => texts(),
+        "saved_text" | "saved_table" | "saved_records" => saved_files(),
+        "saved_packing" => packed_files(),
         _ => panic!("target {name} has no seeds"),
     }
+}
+
+fn saved_files() -> Vec<Vec<u8>> {
+    let files: [&[u8]; 6] = [
+        b"\xef\xbb\xbfid;note\r\n1; \"two\r\n\"\"lines\"\"\" \r\n;\r\n2;Zo\xc3\xab",
+        b"a\tb\r\"c\nd\"\t\r",
+        b"\xff\xfea\0,\0b\0\r\0\n\0",
+        b"{\"a\": [1, 2]}\n{}\n",
+        b";old\n>a\nAC\nGT\n>b\nA\n",
+        b"@a\nAC\nGT\n+\n@I\n+I\n@b\nA\n+\nI\n",
+    ];
+    files.map(Vec::from).into()
+}
+
+/// Returns nine lines, as gzip, zstd, bzip2 and xz compress them.
+fn packed_files() -> Vec<Vec<u8>> {
+    let files: [&[u8]; 4] = [
+        b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03\x4b\xe4\x4a\x44\x83\x00\x92\x07\x41\x5f\
+            \x12\x00\x00\x00",
+        b"\x28\xb5\x2f\xfd\x04\x58\x45\x00\x00\x10\x61\x0a\x01\x00\x21\x0e\x0b\x91\xc6\x18\
+            \xbe",
+        b"\x42\x5a\x68\x31\x31\x41\x59\x26\x53\x59\x9a\x82\xf9\x2f\x00\x00\x08\xc1\x00\x00\
+            \x10\x20\x00\x20\x00\x20\xa9\xa0\x82\xc5\x8e\x2e\xe4\x8a\x70\xa1\x21\x35\x05\xf2\
+            \x5e",
+        b"\xfd\x37\x7a\x58\x5a\x00\x00\x04\xe6\xd6\xb4\x46\x02\x00\x21\x01\x0c\x00\x00\x00\
+            \x8f\x98\x41\x9c\xe0\x00\x11\x00\x07\x5d\x00\x30\x82\xa7\x02\x00\x00\x00\x00\x00\
+            \xec\x57\x21\x45\x98\x9f\x8d\xbc\x00\x01\x23\x12\x02\xb3\x96\x6d\x1f\xb6\xf3\x7d\
+            \x01\x00\x00\x00\x00\x04\x59\x5a",
+    ];
+    files.map(Vec::from).into()
 }
 
 fn router_answers() -> Vec<Vec<u8>> {
