@@ -1,7 +1,7 @@
 //! Lists the failed chunks of jobs that continued despite failures. Each error is listed once, with
 //! all chunks that have it.
 
-use essaim_jobs::{Diagnostic, IntervalSet, NodeId};
+use essaim_jobs::{Diagnostic, FailureNote, IntervalSet, NodeId};
 
 use crate::node::{ChunkLabels, Segment};
 use crate::report::Error;
@@ -12,13 +12,56 @@ use crate::report::labels::place;
 const MAX_ERRORS: usize = 10;
 /// Maximum number of further chunks named for each error.
 const MAX_NAMED: usize = 10;
-/// Maximum number of failures that are read from the disk.
-const MAX_READ: u64 = 10_000;
+
+/// Hint for a failed chunk that ends its job.
+pub const OTHERS_RUN: &str = "with --halt never, the other chunks are run nevertheless";
+
+/// Chunk that has failed for good.
+#[derive(Debug)]
+pub struct FailedChunk {
+    /// Number of the chunk in the whole run.
+    pub number: u32,
+    /// Description of the input.
+    pub input: Option<String>,
+    /// Hint on how to print the input. It may be empty.
+    pub print: String,
+    /// Short description of the input, which needs no counting of lines.
+    label: Option<String>,
+    place: String,
+    text: Diagnostic,
+}
+
+impl FailedChunk {
+    /// Describes a chunk that has failed at `worker`. `me` is this machine's node.
+    pub fn new(
+        labels: &mut ChunkLabels,
+        index: u32,
+        note: &FailureNote,
+        worker: NodeId,
+        me: NodeId,
+    ) -> FailedChunk {
+        FailedChunk {
+            number: labels.number(index),
+            input: labels.text(index),
+            print: labels.hint(index),
+            label: labels.of(index).text(),
+            place: place(worker, me),
+            text: note.diagnostic(),
+        }
+    }
+
+    /// Returns the error of a job that ends at this chunk.
+    pub fn ending_the_job(self) -> Error {
+        let FailedChunk { number, input, print, place, text, .. } = self;
+        let message =
+            format!("{} failed {place}: {}", chunk(number, input.as_deref()), text.message);
+        Error::new(message, format::hint([text.hint.as_str(), print.as_str(), OTHERS_RUN]))
+    }
+}
 
 /// Failed chunks of one run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Failures {
-    me: NodeId,
     /// Number of chunks in the run so far.
     chunks: u64,
     /// Numbers of the failed chunks in the whole run.
@@ -42,40 +85,59 @@ struct ChunkError {
 }
 
 impl Failures {
-    /// Creates an empty list of failed chunks. `me` is this machine's node.
-    pub fn new(me: NodeId) -> Failures {
-        let (failed, errors) = (IntervalSet::new(), Vec::new());
-        Failures { me, chunks: 0, failed, errors, folds: false }
-    }
-
-    /// Adds the failed chunks of a finished job.
-    pub fn add(&mut self, segment: &Segment) {
+    /// Adds the failed chunks of a finished job, except those whose failure `is_handled` elsewhere.
+    /// `me` is this machine's node.
+    pub fn add(
+        &mut self,
+        segment: &Segment,
+        me: NodeId,
+        is_handled: impl Fn(&FailureNote) -> bool,
+    ) {
         self.chunks += u64::from(segment.manifest.chunks);
         self.folds |= segment.manifest.options.reduces;
         let mut labels = ChunkLabels::new(segment.clone());
         for index in segment.outputs.given_up().iter() {
-            self.failed.add(segment.number(index));
-            if self.failed.len() <= MAX_READ {
-                self.add_chunk(&mut labels, segment, index);
+            let Some(sealed) = segment.outputs.get(index) else { continue };
+            let Some(note) = sealed.failure().filter(|note| !is_handled(note)) else { continue };
+            let text = note.diagnostic();
+            let is_named = match self.errors.iter().find(|error| error.text == text) {
+                Some(error) => error.named.len() < MAX_NAMED,
+                None => self.errors.len() < MAX_ERRORS,
+            };
+            if is_named {
+                self.add_failed(FailedChunk::new(&mut labels, index, &note, sealed.worker, me));
+                continue;
             }
+            self.failed.add(segment.number(index));
+            self.errors.iter_mut().filter(|it| it.text == text).for_each(|it| it.more += 1);
         }
     }
 
-    fn add_chunk(&mut self, labels: &mut ChunkLabels, segment: &Segment, index: u32) {
-        let Some(sealed) = segment.outputs.get(index) else { return };
-        let Some(text) = sealed.failure().map(|failure| failure.diagnostic()) else { return };
-        let number = segment.number(index);
+    /// Adds a failed chunk. Of its several failures, the first one counts.
+    pub fn add_failed(&mut self, failed: FailedChunk) {
+        let FailedChunk { number, input, print, label, place, text } = failed;
+        if self.failed.contains(number) {
+            return;
+        }
+        self.failed.add(number);
         if let Some(error) = self.errors.iter_mut().find(|error| error.text == text) {
             error.more += 1;
             if error.named.len() < MAX_NAMED {
-                error.named.push(chunk(number, labels.of(index).text().as_deref()));
+                error.named.push(chunk(number, label.as_deref()));
             }
         } else if self.errors.len() < MAX_ERRORS {
-            let name = chunk(number, labels.text(index).as_deref());
-            let first = format!("{name} {}", place(sealed.worker, self.me));
-            let (print, named) = (labels.hint(index), Vec::new());
-            self.errors.push(ChunkError { first, text, print, named, more: 0 });
+            let first = format!("{} {place}", chunk(number, input.as_deref()));
+            self.errors.push(ChunkError { first, text, print, named: Vec::new(), more: 0 });
         }
+    }
+
+    /// Adds other failed chunks of the same jobs.
+    pub fn extend(&mut self, other: Failures) {
+        for number in other.failed.iter() {
+            self.failed.add(number);
+        }
+        self.errors.extend(other.errors);
+        self.errors.truncate(MAX_ERRORS);
     }
 
     /// Returns the numbers of the failed chunks in the whole run.

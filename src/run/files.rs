@@ -3,11 +3,13 @@
 use std::borrow::Cow;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, IsTerminal, Seek, Write};
+use std::io::{self, ErrorKind, IsTerminal, Read, Seek, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
+use bytes::{Buf, Bytes};
 use essaim_os::error::is_out_of_files;
 use essaim_os::file::{AtOffset, is_device, read_within};
 use essaim_os::stdio::stdin_file;
@@ -15,6 +17,7 @@ use serde_json::json;
 
 use crate::report::format::size;
 use crate::report::{Error, Reporter};
+use crate::saved::packing::{FREE_BYTES, MAX_RATIO, Packing};
 use crate::service::Storage;
 use crate::store::{Draft, FileNumber};
 
@@ -24,6 +27,8 @@ pub const PIECE_BYTES: usize = 1 << 20;
 /// follow whenever the length has grown by the factor [`REPORT_FACTOR`].
 const FIRST_REPORT_BYTES: u64 = 64 << 20;
 const REPORT_FACTOR: u64 = 4;
+/// Number of bytes that are unpacked at a time, and number of such pieces that wait for the reader.
+const UNPACKED: (usize, usize) = (256 << 10, 4);
 
 /// Checks that a file exists, and that it is no folder. `hint` helps if there is no such file.
 ///
@@ -55,6 +60,12 @@ pub struct OpenInput {
     /// Name of the input on the command line; `-` stands for standard input.
     name: OsString,
     file: File,
+    /// Bytes that have been read or unpacked, and not passed on yet.
+    ahead: Bytes,
+    /// True if the input has ended while its first bytes were examined.
+    has_ended: bool,
+    /// Compression of the input, and the pieces from the thread that unpacks it. The last is empty.
+    unpacked: Option<(Packing, Receiver<io::Result<Bytes>>)>,
 }
 
 /// Input that can be read several times.
@@ -78,7 +89,42 @@ impl OpenInput {
     pub fn open(name: &OsStr) -> Result<OpenInput, Error> {
         let opened = if name == "-" { stdin_file() } else { File::open(name) };
         let file = opened.map_err(|error| unreadable(name, &error))?;
-        Ok(OpenInput { name: name.to_owned(), file })
+        let (name, ahead) = (name.to_owned(), Bytes::new());
+        Ok(OpenInput { name, file, ahead, has_ended: false, unpacked: None })
+    }
+
+    /// Returns the input in unpacked form, if it is compressed. Waits for its first bytes.
+    ///
+    /// # Errors
+    /// Returns an error if the input cannot be read.
+    pub fn unpacked(mut self) -> Result<OpenInput, Error> {
+        let (mut start, mut piece) = (Vec::new(), [0; 16]);
+        while Packing::is_open(&start) && !self.has_ended {
+            let Some(read) = self.read_within(&mut piece, None)? else { continue };
+            start.extend_from_slice(&piece[..read]);
+            self.has_ended = read == 0;
+        }
+        let Some(packing) = Packing::of(&start) else {
+            return Ok(OpenInput { ahead: start.into(), ..self });
+        };
+        let rest = self.file.try_clone().map_err(|error| unreadable(&self.name, &error))?;
+        let (sender, pieces) = sync_channel(UNPACKED.1);
+        let unpack = move || {
+            if let Err(error) = unpack(packing, Read::chain(&start[..], Waiting(rest)), &sender) {
+                // The reader may have gone.
+                let _ = sender.send(Err(error));
+            }
+        };
+        std::thread::Builder::new()
+            .name("unpack".into())
+            .spawn(unpack)
+            .map_err(Error::no_thread)?;
+        Ok(OpenInput { unpacked: Some((packing, pieces)), ..self })
+    }
+
+    /// Returns the compression of an input that is being unpacked.
+    pub fn packing(&self) -> Option<Packing> {
+        self.unpacked.as_ref().map(|(packing, _)| *packing)
     }
 
     /// Returns the name of the input on the command line.
@@ -106,6 +152,23 @@ impl OpenInput {
         into: &mut [u8],
         timeout: Option<Duration>,
     ) -> Result<Option<usize>, Error> {
+        if let Some((packing, pieces)) = &self.unpacked
+            && self.ahead.is_empty()
+            && !self.has_ended
+        {
+            let piece = match pieces.recv_timeout(timeout.unwrap_or(Duration::MAX)) {
+                Ok(piece) => piece,
+                Err(RecvTimeoutError::Timeout) => return Ok(None),
+                Err(RecvTimeoutError::Disconnected) => Err(ErrorKind::InvalidData.into()),
+            };
+            self.ahead = piece.map_err(|error| not_unpacked(&self.name, *packing, &error))?;
+            self.has_ended = self.ahead.is_empty();
+        }
+        if self.has_ended || !self.ahead.is_empty() {
+            let len = self.ahead.len().min(into.len());
+            self.ahead.copy_to_slice(&mut into[..len]);
+            return Ok(Some(len));
+        }
         match read_within(&self.file, into, timeout) {
             Ok(n) => Ok(Some(n)),
             Err(error)
@@ -198,7 +261,7 @@ impl OpenInput {
     /// `/proc` and `/sys`.
     fn file_len(&self) -> io::Result<Option<u64>> {
         let about = self.file.metadata()?;
-        if !about.is_file() || self.name == "-" {
+        if !about.is_file() || self.name == "-" || self.unpacked.is_some() {
             return Ok(None);
         }
         let len = about.len();
@@ -223,6 +286,47 @@ impl OpenInput {
         );
         reporter.report(message, "reading", json!({ "from": shown, "bytes": len }));
     }
+}
+
+/// Reader of a file that waits for bytes, even if the file is a pipe that does not block.
+struct Waiting(File);
+
+impl Read for Waiting {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        loop {
+            match read_within(&self.0, into, None) {
+                Err(it) if matches!(it.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
+                done => return done,
+            }
+        }
+    }
+}
+
+/// Sends the unpacked bytes of an input in pieces, and then an empty piece.
+fn unpack(
+    packing: Packing,
+    packed: impl Read,
+    to: &SyncSender<io::Result<Bytes>>,
+) -> io::Result<()> {
+    let (mut unpacked, mut piece) = (packing.unpack(packed)?, vec![0; UNPACKED.0]);
+    loop {
+        let read = unpacked.read(&mut piece)?;
+        if to.send(Ok(Bytes::copy_from_slice(&piece[..read]))).is_err() || read == 0 {
+            return Ok(());
+        }
+    }
+}
+
+fn not_unpacked(name: &OsStr, packing: Packing, error: &io::Error) -> Error {
+    let (shown, command) = (shown(name), packing.name());
+    if error.kind() == ErrorKind::FileTooLarge {
+        let free = size(FREE_BYTES);
+        let message = format!("{shown} unpacks to more than {free} and {MAX_RATIO} times its size");
+        let hint = format!("if that is right, write `{command} -dc FILE | essaim run …`");
+        return Error::new(message, hint);
+    }
+    let hint = format!("`{command} -t` tests whether the file is damaged or incomplete");
+    Error::new(format!("cannot unpack {shown} ({command}): {error}"), hint)
 }
 
 /// Checks that a file has not become shorter while it was read. `read` is the number of bytes read,

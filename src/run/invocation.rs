@@ -28,9 +28,6 @@ const CRATE: [&str; 4] = ["Cargo.toml", "Cargo.lock", "build.rs", "src"];
 /// Hint for an input file that does not exist.
 const NO_INPUT: &str = "INPUT is a file, `-` for standard input, or a range such as 0..1000; the \
                         program's own arguments go after `--`";
-/// Hint for an input file that is in the list of `--files-from`, but does not exist.
-const NO_LISTED_INPUT: &str =
-    "the names in the list of --files-from are relative to the current folder";
 /// Hint for a data file that does not exist.
 const NO_DATA: &str = "--data takes a file or folder on this machine, as FILE or NAME=FILE";
 
@@ -68,19 +65,20 @@ impl Invocation {
     /// Returns an error if options contradict one another, if values cannot be read or do not fit
     /// the arguments, if a file does not exist, if a script has no interpreter, or if an output
     /// would replace a file that the run uses, or cannot be written.
-    pub fn new(options: RunOptions, reporter: Reporter) -> Result<Invocation, Error> {
+    pub fn new(mut options: RunOptions, reporter: Reporter) -> Result<Invocation, Error> {
         let began = Instant::now();
         check_program(&options.program)?;
         check_words(&options)?;
         check_destination(&options.output)?;
-        let method = Method::of(&options.input, &options.args)?;
-        let (files, hint) = match &options.input.files_from {
-            Some(list) => (file_names(list, options.input.null)?, NO_LISTED_INPUT),
-            None => (options.input.files.clone(), NO_INPUT),
-        };
+        let method = Method::of(&mut options, &reporter)?;
         if method.reads_files() {
-            files.iter().filter(|name| *name != "-").try_for_each(|name| check(name, hint))?;
+            let mut named = options.input.files.iter().filter(|name| *name != "-");
+            named.try_for_each(|name| check(name, NO_INPUT))?;
         }
+        let files = match &options.input.files_from {
+            Some(list) => file_names(list, &options.input, &reporter)?,
+            None => options.input.files.clone(),
+        };
         for data in &options.data {
             metadata(data.file.as_os_str(), NO_DATA)?;
         }

@@ -24,8 +24,10 @@
 
 mod archive;
 mod combine;
+mod cutting;
 mod data;
 mod delays;
+mod divide;
 mod failures;
 mod files;
 mod follow;
@@ -63,7 +65,7 @@ pub use self::{
     delays::{Delays, summary},
     follow::{Ended, Orders, Reader},
     invocation::Invocation,
-    options::{DataOption, InputOptions, OutputOptions, ReducePlace, RunOptions},
+    options::{DataOption, Header, InputOptions, OutputOptions, ReducePlace, RunOptions},
     output::{OutputError, fold_failure, not_folded},
     plan::Plan,
     program::{find as find_program, read as read_program},

@@ -6,9 +6,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use encoding_rs::Encoding;
 use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust};
 use essaim_os::file::{bytes_of_name, name_of_bytes};
 use regex::bytes::Regex;
+
+use crate::saved::format::Format;
 
 /// Default maximum time that other machines keep a job while its author is offline.
 const DEFAULT_KEEP: Duration = Duration::from_secs(7 * 86_400);
@@ -146,6 +149,39 @@ pub struct InputOptions {
     pub record_bytes: Option<NonZeroU64>,
     /// Delimiter that marks the end of each record in the input.
     pub delimiter: Option<Vec<u8>>,
+    /// Bytes with which each record in the input begins.
+    pub record_start: Option<Vec<u8>>,
+    /// Bytes with which each record in the input ends. Before `record_start`, there may be none.
+    pub record_end: Option<Vec<u8>>,
+    /// Format of the input; `None` if it is to be recognised.
+    pub format: Option<Format>,
+    /// True if lists of values are tables with quoted cells.
+    pub csv: bool,
+    /// Place of the heading in each list or text.
+    pub header: Option<Header>,
+    /// Encoding of the lists that have no byte order mark.
+    pub encoding: Option<&'static Encoding>,
+    /// Whether white space is removed from the left and the right of each value; `None` if the user
+    /// has not said so.
+    pub trim: Option<(bool, bool)>,
+    /// True if empty values are left out.
+    pub skips_empty: bool,
+}
+
+/// Place of the heading of a table or a text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Header {
+    /// The first line of a text, or the first row of a table behind its title.
+    Found,
+    /// The given number of first lines. In a table, the last of them has the names.
+    Lines(u64),
+}
+
+impl Header {
+    /// Returns the number of lines of a text's heading.
+    pub fn lines(self) -> Option<NonZeroU64> {
+        NonZeroU64::new(if let Header::Lines(lines) = self { lines } else { 1 })
+    }
 }
 
 /// Destination of a job's outputs.
@@ -157,6 +193,12 @@ pub struct OutputOptions {
     pub keep_order: bool,
     /// True if each line of the output begins with the value or the name of the chunk's input.
     pub tag: bool,
+    /// True if the output is one table, with the values of each chunk beside its results.
+    pub csv: bool,
+    /// Number of lines with which each output begins, and which are written only once.
+    pub heading: Option<NonZeroU64>,
+    /// Names of the values of a chunk. Empty if the input has no values.
+    pub value_names: Vec<String>,
     /// File for the outputs of all chunks; `None` and `-` mean standard output.
     pub file: Option<PathBuf>,
     /// Folder for writing each chunk's output to a separate file.
@@ -184,7 +226,13 @@ impl OutputOptions {
     /// True if the outputs of the chunks can be combined into one result. Otherwise each output is
     /// wanted by itself.
     pub fn can_fold(&self) -> bool {
-        self.folder.is_none() && !self.tag
+        self.folder.is_none() && !self.tag && !self.csv && self.heading.is_none()
+    }
+
+    /// True if the outputs of several parts can stand for that of a chunk. A file or a line of the
+    /// log belongs to a whole chunk.
+    pub fn can_divide(&self) -> bool {
+        !self.is_kept && self.folder.is_none() && self.job_log.is_none()
     }
 }
 

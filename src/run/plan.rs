@@ -128,6 +128,10 @@ impl Plan {
             reuse: options.cache && cut.rest.is_none(),
             is_streamed: cut.rest.is_some(),
             notes: (!options.output.is_kept).then(|| notes.encode()),
+            cutting: cut
+                .cutting
+                .clone()
+                .filter(|_| !has_chunk_files && options.output.can_divide()),
             options: invocation.options,
             args,
             data,

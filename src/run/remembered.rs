@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 use std::ffi::OsString;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf, absolute};
 
 use essaim_jobs::{Diagnostic, JobId};
@@ -26,6 +27,9 @@ pub struct Remembered {
     appends_log: bool,
     tag: bool,
     unordered: bool,
+    csv: bool,
+    heading: Option<NonZeroU64>,
+    value_names: Vec<String>,
     /// Files that the command has read, beside those that the job itself lists.
     sources: Vec<(Purpose, OsString)>,
     /// Inodes of the data files that the command has found.
@@ -83,6 +87,9 @@ impl Remembered {
             appends_log: output.appends_log,
             tag: output.tag,
             unordered: output.unordered,
+            csv: output.csv,
+            heading: output.heading,
+            value_names: output.value_names.clone(),
             ..self
         }
     }
@@ -95,15 +102,21 @@ impl Remembered {
             Some(log) => (Some(log), given.appends_log),
             None => (path(&self.job_log), self.appends_log),
         };
-        let is_one_text = given.file.is_some() || given.tag || given.unordered;
+        let is_shaped = given.tag || given.csv || given.heading.is_some();
+        let is_one_text = given.file.is_some() || given.unordered || is_shaped;
+        let value_names = self.value_names.clone();
         let folder = given.folder.or_else(|| path(&self.results).filter(|_| !is_one_text));
         if folder.is_some() {
-            return OutputOptions { folder, job_log, appends_log, ..OutputOptions::default() };
+            let plain = OutputOptions::default();
+            return OutputOptions { folder, job_log, appends_log, value_names, ..plain };
         }
         OutputOptions {
             unordered: given.unordered || (self.unordered && !given.keep_order),
             keep_order: given.keep_order,
-            tag: given.tag || self.tag,
+            tag: given.tag || (self.tag && !given.csv),
+            csv: given.csv || (self.csv && !given.tag),
+            heading: given.heading.or(self.heading),
+            value_names,
             file: given.file.or_else(|| path(&self.file)),
             folder,
             job_log,

@@ -10,11 +10,35 @@ use essaim_jobs::{Trust, printable_line, split};
 use etcetera::BaseStrategy;
 use toml::{Table, Value};
 
-use super::options::{DataOption, RunOptions};
+use super::options::{DataOption, InputOptions, RunOptions};
 use super::spec::{JobSpec, OPTIONS, OptionKind, Options, current};
 use super::values;
 use crate::net::SwarmName;
 use crate::report::Error;
+use crate::saved::text::decode_string;
+
+/// Settings whose values are paths, or end with one behind `=`.
+const PATHS: [&str; 11] = [
+    "home",
+    "swarm",
+    "python",
+    "data",
+    "files-from",
+    "out",
+    "results",
+    "joblog",
+    "out-file",
+    "collect",
+    "shared-files",
+];
+/// Options that cut a text, in groups whose members exclude each other.
+const FOR_TEXT: [&[&str]; 3] = [
+    &["block", "lines"],
+    &["records", "delimiter", "format", "recstart"],
+    &["records", "delimiter", "format", "recend"],
+];
+/// Options for lists of values.
+const FOR_VALUES: [&str; 4] = ["colsep", "csv", "max-args", "no-run-if-empty"];
 
 /// Contents of the settings file.
 #[derive(Clone, Debug, Default)]
@@ -37,15 +61,16 @@ impl Settings {
             return Ok(Settings::default());
         };
         let wrong = |message| Error::new(message, "").wrong_use();
-        let table = match std::fs::read_to_string(&path) {
-            Ok(text) => {
-                text.parse().map_err(|e| wrong(format!("{} is not TOML: {e}", path.display())))?
-            }
+        let mut table = match std::fs::read(&path) {
+            Ok(saved) => parse(saved).map_err(|it| it.in_context(path.display()).wrong_use())?,
             Err(error) if error.kind() == io::ErrorKind::NotFound && named.is_none() => {
                 Table::new()
             }
             Err(error) => return Err(wrong(format!("cannot read {}: {error}", path.display()))),
         };
+        if let Ok(home) = etcetera::home_dir() {
+            expand_home(&mut table, &home.to_string_lossy());
+        }
         Ok(Settings { path: Some(path), table })
     }
 
@@ -62,23 +87,53 @@ impl Settings {
     /// Returns an error if an option does not exist or has a wrong value, or if the job has
     /// several kinds of input.
     pub fn complete(&self, spec: JobSpec, swarm: &SwarmName) -> Result<RunOptions, Error> {
-        let JobSpec { program, args, inputs, range, values, data, out, results, options } = spec;
+        let (inputs, range) = (spec.inputs.iter().map(Into::into).collect(), spec.range.clone());
+        let values = (!spec.values.is_empty()).then(|| value_words(&spec.values)).transpose()?;
+        let input = InputOptions { files: inputs, values, range, ..InputOptions::default() };
+        let mut run = self.complete_for(input, spec, swarm)?;
+        // As an input, the range is split by the program's own function, unless a file is meant.
+        let InputOptions { files, range, per_file, .. } = &mut run.input;
+        if let Some(word) = range.as_ref().map(|range| format!("{}..{}", range.start, range.end))
+            && files.is_empty()
+            && !*per_file
+        {
+            values::range(&word).map_err(Error::wrong_use)?;
+            if !Path::new(&word).exists() {
+                (*files, *range) = (vec![word.into()], None);
+            }
+        }
+        Ok(run)
+    }
+
+    /// Returns all options of a job whose input is `input`, and not that of its spec.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Settings::complete`].
+    pub fn complete_for(
+        &self,
+        input: InputOptions,
+        spec: JobSpec,
+        swarm: &SwarmName,
+    ) -> Result<RunOptions, Error> {
+        let JobSpec { program, args, data, out, results, options, .. } = spec;
         if let Some(key) = options.0.keys().find(|key| !Options::has(key)) {
             let hint = format!("the options are {}", OPTIONS.map(|(name, _)| name).join(", "));
             let message = format!("a job has no option `{}`", printable_line(key));
             return Err(Error::new(message, hint).wrong_use());
         }
-        let mut run = RunOptions { args, ..RunOptions::new(program) };
+        let defaults = self.fitting(&input, &options)?;
+        let mut run = RunOptions { args, input, ..RunOptions::new(program) };
         if swarm.is_private() {
             run.trust = Trust::Own;
         }
         for (name, kind) in OPTIONS {
             let given = options.0.iter().find(|(key, _)| current(key) == name);
-            let (value, file) = match (given, self.of_run(name)) {
-                (Some((_, value)), _) => (value, None),
-                (None, Some(value)) => (value, self.path.as_deref()),
-                (None, None) => continue,
-            };
+            let (value, file) =
+                match (given, self.of_run(name).filter(|_| defaults.contains(&name))) {
+                    (Some((_, value)), _) => (value, None),
+                    (None, Some(value)) => (value, self.path.as_deref()),
+                    (None, None) => continue,
+                };
             let wrong = |word: &str, error| invalid(name, word, file, &error);
             let no_value = || Error::new("write a text, a number, true or false", "");
             let words = words(value.clone()).ok_or_else(|| wrong("…", no_value()))?;
@@ -92,20 +147,90 @@ impl Settings {
         let named = |(name, file)| DataOption { name: Some(name), file };
         run.data = data.into_iter().map(named).collect();
         (run.output.file, run.output.folder) = (out, results);
-        run.input.files = inputs.into_iter().map(Into::into).collect();
-        run.input.values = (!values.is_empty()).then(|| value_words(values)).transpose()?;
-        // As an input, the range is split by the program's own function, unless a file is meant.
-        match range.as_ref().map(|range| format!("{}..{}", range.start, range.end)) {
-            Some(word) if run.input.files.is_empty() && !run.input.per_file => {
-                values::range(&word).map_err(Error::wrong_use)?;
-                match Path::new(&word).exists() {
-                    true => run.input.range = range,
-                    false => run.input.files.push(word.into()),
-                }
-            }
-            _ => run.input.range = range,
-        }
         Ok(run)
+    }
+
+    /// Returns the options whose settings fit the input of a job, and the options that it has.
+    fn fitting(&self, input: &InputOptions, given: &Options) -> Result<Vec<&'static str>, Error> {
+        let is_on = |value: &Value| words(value.clone()).is_none_or(|all| all != ["false"]);
+        let is_given = |name: &str| given.0.get(name).is_some_and(is_on);
+        let is_range = input.range.is_some()
+            || matches!(&input.files[..], [name] if !Path::new(name).exists()
+                && name.to_str().is_some_and(split::looks_like_range));
+        let has_values = input.values.is_some();
+        let has_files = !has_values && !is_range;
+        let is_text = has_files && !is_given("per-file");
+        let cuts_text = |name: &str| FOR_TEXT.iter().any(|group| group.contains(&name));
+        let exclude = |one: &str, other: &str| match (one, other) {
+            ("per-file", name) | (name, "per-file") => cuts_text(name) || name == "header",
+            _ => one != other && FOR_TEXT.iter().any(|it| it.contains(&one) && it.contains(&other)),
+        };
+        let fits = |name: &&str| match *name {
+            name if OPTIONS.iter().any(|(other, _)| is_given(other) && exclude(name, other)) => {
+                false
+            }
+            "block" => is_text || is_range,
+            "header" => is_text || has_values,
+            "per-file" => has_files,
+            "encoding" | "trim" => has_values || input.files_from.is_some(),
+            name if cuts_text(name) => is_text,
+            name => has_values || !FOR_VALUES.contains(&name),
+        };
+        let fitting: Vec<_> = OPTIONS.iter().map(|(name, _)| *name).filter(fits).collect();
+        let is_set = |name: &&&str| self.of_run(name).is_some_and(is_on) && !is_given(name);
+        let set = || fitting.iter().filter(is_set);
+        match set().find_map(|one| Some((one, set().find(|other| exclude(one, other))?))) {
+            Some((one, other)) => {
+                let path = self.path.as_deref().unwrap_or(Path::new("")).display();
+                let message = format!("{path} sets both {one} and {other}");
+                Err(Error::new(message, "delete one of the lines, or type the option").wrong_use())
+            }
+            None => Ok(fitting),
+        }
+    }
+}
+
+/// Parses a settings file as any editor may have saved it.
+fn parse(saved: Vec<u8>) -> Result<Table, Error> {
+    let text = decode_string(saved)?;
+    text.parse().map_err(|error: toml::de::Error| {
+        let line = |at: std::ops::Range<usize>| text[..at.start].matches('\n').count();
+        let line = error.span().and_then(|at| text.lines().nth(line(at))).unwrap_or_default();
+        let hint = match line {
+            _ if line.contains(['“', '”', '„', '‘', '’']) => {
+                "write straight quotation marks: \""
+            }
+            _ if line.contains('\\') => "write a text with backslashes between single quotes: '",
+            _ => "write one `name = value` per line, with texts between quotation marks",
+        };
+        Error::new(format!("it is not TOML: {}", error.to_string().trim_end()), hint)
+    })
+}
+
+/// Replaces `~` and `$HOME` at the beginning of all paths in the settings, as a shell would.
+fn expand_home(table: &mut Table, home: &str) {
+    fn expand(value: &mut Value, home: &str) {
+        let expanded = |path: &str| {
+            let rest = ["~", "$HOME", "${HOME}"].iter().find_map(|word| path.strip_prefix(word));
+            let rest = rest.filter(|rest| rest.is_empty() || rest.starts_with(['/', '=']));
+            rest.map(|rest| format!("{home}{rest}"))
+        };
+        match value {
+            Value::Array(all) => all.iter_mut().for_each(|value| expand(value, home)),
+            Value::String(text) => {
+                let at = text.find(['=', '+']).filter(|_| expanded(text).is_none());
+                let (name, path) = text.split_at(at.map_or(0, |at| at + 1));
+                *text = expanded(path).map_or_else(|| text.clone(), |it| format!("{name}{it}"));
+            }
+            _ => {}
+        }
+    }
+    for (name, value) in table {
+        match value {
+            Value::Table(table) => expand_home(table, home),
+            _ if PATHS.contains(&name.as_str()) => expand(value, home),
+            _ => {}
+        }
     }
 }
 
@@ -136,6 +261,14 @@ fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
         "lines" => run.input.lines = Some(values::positive(word)?),
         "records" => run.input.record_bytes = Some(values::record(word)?),
         "delimiter" => run.input.delimiter = Some(values::delimiter(word)?.0),
+        "recstart" => run.input.record_start = Some(values::delimiter(word)?.0),
+        "recend" => run.input.record_end = Some(values::record_end(word)?.0),
+        "format" => run.input.format = values::format(word)?,
+        "csv" => run.input.csv = switch()?,
+        "header" => run.input.header = Some(values::header(word)?),
+        "encoding" => run.input.encoding = Some(values::encoding(word)?),
+        "trim" => run.input.trim = Some(values::trim(word)?),
+        "no-run-if-empty" => run.input.skips_empty = switch()?,
         "arg0" => run.arg0 = Some(values::program_name(word)?),
         "env" => run.env.push(values::variable(word)?),
         "invoke" => run.invoke = Some(word.to_owned()),
@@ -177,13 +310,14 @@ pub fn words(value: Value) -> Option<Vec<String>> {
 }
 
 /// Writes lists of values as on the command line.
-fn value_words(lists: Vec<Vec<String>>) -> Result<Vec<OsString>, Error> {
+fn value_words(lists: &[Vec<String>]) -> Result<Vec<OsString>, Error> {
     // Behind `::::`, the next value would be the path of a file.
     if let Some(value) = lists.iter().flatten().find(|value| split::begins_list(value.as_bytes())) {
         let hint = "each list in `values` stands for one `:::`";
         return Err(Error::new(format!("`{value}` cannot be a value"), hint).wrong_use());
     }
-    let words = lists.into_iter().flat_map(|list| [":::".to_owned()].into_iter().chain(list));
+    let words =
+        lists.iter().flat_map(|it| [":::"].into_iter().chain(it.iter().map(String::as_str)));
     Ok(words.map(Into::into).collect())
 }
 

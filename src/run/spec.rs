@@ -99,8 +99,9 @@ impl JobSpec {
 /// | `timeout`, `wall`, `keep` | time, such as `90s` |
 /// | `memory`, `max-output`, `block`, `records` | bytes, such as `65536` or `64KiB` |
 /// | `lines`, `max-args`, `fuel`, `retries`, `copies` | whole number |
-/// | `per-file`, `strict`, `no-reduce`, `no-cache` | `true` or `false` |
+/// | `per-file`, `csv`, `no-run-if-empty`, `strict`, `no-reduce`, `no-cache` | `true` or `false` |
 /// | `trust`, `halt`, `ok`, `invoke`, `arg0`, `delimiter`, `colsep` | text |
+/// | `format`, `header`, `recstart`, `recend`, `encoding`, `trim` | text |
 /// | `env`, `out-file`, `collect` | any number of texts |
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -144,16 +145,24 @@ pub enum OptionKind {
 }
 
 /// Names of all [`Options`].
-pub const OPTIONS: [(&str, OptionKind); 26] = {
+pub const OPTIONS: [(&str, OptionKind); 34] = {
     use OptionKind::{Number, Size, Switch, Text, Texts};
     [
         ("per-file", Switch),
         ("colsep", Text),
+        ("csv", Switch),
+        ("header", Text),
+        ("encoding", Text),
+        ("trim", Text),
+        ("no-run-if-empty", Switch),
         ("max-args", Number),
         ("block", Size),
         ("lines", Number),
         ("records", Size),
         ("delimiter", Text),
+        ("recstart", Text),
+        ("recend", Text),
+        ("format", Text),
         ("arg0", Text),
         ("env", Texts),
         ("invoke", Text),

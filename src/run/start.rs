@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::combine::CombineJobs;
+use super::divide::Divider;
 use super::follow::{Followed, Reader, TimeLimit};
 use super::handle::{Channels, Run};
 use super::input;
@@ -56,7 +57,10 @@ impl Plan {
     /// Returns an error if the output has no place, or if the job cannot be stored or opened.
     pub async fn submit(self, service: &Service, reader: Option<Reader>) -> Result<Run, Error> {
         let text = self.text();
-        let Plan { template, program, draft, cut, combine, used, notes, reporter, began } = self;
+        let Plan { mut template, program, draft, cut, combine, used, notes, reporter, began } =
+            self;
+        // Another reader takes each output for that of one chunk.
+        template.cutting.take_if(|_| reader.is_some());
         let (template, home) = (Arc::new(template), service.home());
         let JobTemplate { options, folds, .. } = &*template;
         let is_written = reader.is_none() && !options.output.is_kept;
@@ -94,8 +98,12 @@ impl Plan {
                 CombineJobs::new(Arc::clone(&template), policy, chunks, home.dir())
             })
             .unzip();
+        let divider = match to.is_some() && template.cutting.is_some() {
+            true => Divider::new(service, &reporter),
+            false => Divider::default(),
+        };
         let writer = to.map(|to| {
-            let to = to.beside(used, PathBuf::new());
+            let to = to.beside(used, PathBuf::new()).dividing(divider.clone());
             let to = if job.again { to.continuing(0) } else { to };
             let compile = folds.then_some(move || program.compiled().cloned());
             to.writer(compile, job.spec(), combiner)
@@ -112,6 +120,7 @@ impl Plan {
             keeps: options.output.is_kept || options.detach,
             detaches: options.detach,
             combine,
+            divider,
             stream: source.map(|source| StreamInput {
                 source,
                 template: Arc::clone(&template),

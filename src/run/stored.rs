@@ -8,6 +8,7 @@ use essaim_jobs::Diagnostic;
 use essaim_worker::{Engine, EngineConfig, Mode, Program, StopFlag};
 use serde_json::json;
 
+use super::divide::Divider;
 use super::failures::Failures;
 use super::follow::Followed;
 use super::handle::Run;
@@ -86,8 +87,17 @@ impl Attaching {
             counts(summary.chunks.into(), summary.sealed.into(), summary.failed.into(), "here");
         reporter.report(format!("essaim: {}: {here}", summary.name), "attached", json!(summary));
         let folds = reducer.is_some();
-        let writer = to.writer(reducer.map(|program| || Ok(program)), job.spec(), None);
-        Ok(Followed { began, folds, ..Followed::new(job, Some(writer), reporter) }.spawn(service))
+        let divider = match output.can_divide() && job.manifest.out_files.is_empty() {
+            true => Divider::new(service, &reporter),
+            false => Divider::default(),
+        };
+        let writer = to.dividing(divider.clone()).writer(
+            reducer.map(|program| || Ok(program)),
+            job.spec(),
+            None,
+        );
+        let followed = Followed::new(job, Some(writer), reporter);
+        Ok(Followed { began, folds, divider, ..followed }.spawn(service))
     }
 }
 
@@ -147,8 +157,8 @@ pub fn write(
             if folds {
                 home.record_fold(job.id(), None);
             }
-            let mut failures = Failures::new(me);
-            failures.add(&segment);
+            let mut failures = Failures::default();
+            failures.add(&segment, me, |_| false);
             failures.error(true).map_or(Ok(()), Err)
         }
         Err(OutputError::JobEnded) => {

@@ -6,6 +6,7 @@ use std::io;
 use bytes::Bytes;
 use essaim_jobs::{Halt, JobOptions, Role};
 
+use super::cutting::Cutting;
 use super::data::Data;
 use crate::node::Submission;
 use crate::run::options::RunOptions;
@@ -35,12 +36,21 @@ pub struct JobTemplate {
     pub is_streamed: bool,
     /// Encoded notes for each job, if the jobs belong to a command.
     pub notes: Option<Vec<u8>>,
+    /// Rule for dividing a chunk that exceeds a limit; `None` if such a chunk fails.
+    pub cutting: Option<Cutting>,
 }
 
 impl JobTemplate {
     /// Creates a job that is ready to be submitted. `draft` contains the chunks. `first_chunk` is
     /// the number of the first chunk for the program.
     pub fn submission(&self, mut draft: Draft, first_chunk: u32) -> Submission {
+        if let Some(cutting) = &self.cutting {
+            draft.set_cutting(serde_json::to_vec(cutting).unwrap_or_default());
+        }
+        self.describe(draft, first_chunk)
+    }
+
+    fn describe(&self, mut draft: Draft, first_chunk: u32) -> Submission {
         if let Some(notes) = &self.notes {
             draft.set_notes(notes.clone());
         }
@@ -69,7 +79,7 @@ impl JobTemplate {
     /// Creates a job that combines the outputs of the run. `draft` contains the chunks, which are
     /// numbered from `first_chunk` on. The job is of use to this run only.
     pub fn combine_submission(&self, draft: Draft, first_chunk: u32) -> Submission {
-        let work = self.submission(draft, first_chunk);
+        let work = self.describe(draft, first_chunk);
         let halt = Halt::default();
         Submission {
             role: Role::Combine,

@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_jobs::split::{Block, ChunkSize, ChunkSizer, InputSize};
-use essaim_jobs::{ChunkInput, Diagnostic, printable_line};
+use essaim_jobs::{ChunkInput, Diagnostic, FailureKind, printable_line};
 use essaim_worker::{ChunkSpec, Failure, JobSpec, Outcome, StopFlag, on_large_stack};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
+use super::failures::OTHERS_RUN;
 use super::program::CheckedProgram;
 use super::remembered::Remembered;
 use crate::node::{ChunkLabel, TextPosition};
@@ -28,9 +29,6 @@ const FIRST_CHUNK_MILLIS: u64 = 300;
 const TRIAL_PROGRAM_BYTES: usize = 4 << 20;
 /// Interval between searches for peers that lend cores.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Hint for a failed chunk that ends its job.
-pub const OTHERS_RUN: &str = "with --halt never, the other chunks are run nevertheless";
 
 /// Chosen chunk size, and how it was determined.
 #[derive(Clone, Debug)]
@@ -48,6 +46,10 @@ pub struct SizeChoice {
     trouble: Option<String>,
     /// Chunk size with the key of the work, if neither the user nor the input has determined it.
     pub chosen: Option<(ChunkSizeKey, StoredChunkSize)>,
+    /// True if the size depends on a slow start of the program.
+    pub starts_slowly: bool,
+    /// Names of the compressions and formats that were recognised in the input.
+    pub recognised: Vec<&'static str>,
 }
 
 /// Source of a chunk size, such as a trial run.
@@ -66,8 +68,22 @@ enum Origin {
 impl SizeChoice {
     /// Returns the `SizeChoice` for an input that needs no chunk size, such as a list of values.
     pub fn determined(method: &'static str) -> SizeChoice {
-        let (unit, origin) = ("", Origin::Requested);
-        SizeChoice { method, unit, block: None, nanos: None, origin, trouble: None, chosen: None }
+        SizeChoice {
+            method,
+            unit: "",
+            block: None,
+            nanos: None,
+            origin: Origin::Requested,
+            trouble: None,
+            chosen: None,
+            starts_slowly: false,
+            recognised: Vec::new(),
+        }
+    }
+
+    /// True if essaim has chosen the size, and a chunk can have several records or integers.
+    pub fn is_divisible(&self) -> bool {
+        self.origin != Origin::Requested && self.block.is_some_and(|block| block.get() > 1)
     }
 
     /// Returns the `SizeChoice` for a chunk size that was requested on the command line.
@@ -112,12 +128,13 @@ impl SizeChoice {
             (Some(trouble), Origin::Estimated) => format!(", as {trouble}"),
             (Some(trouble), _) => format!("; on one sample, {trouble}"),
         };
-        format!("{}, {size}{cost}{origin}{trouble}", self.method)
+        let recognised: String = self.recognised.iter().map(|name| format!("{name}, ")).collect();
+        format!("{recognised}{}, {size}{cost}{origin}{trouble}", self.method)
     }
 
     /// Returns the JSON fields that describe the chosen chunk size. These are `way`, `block` with
     /// its `unit`, `chunk_seconds`, as `size` the origin `asked`, `tried`, `remembered` or `blind`,
-    /// and as `trouble` the error of a failed trial run.
+    /// as `trouble` the error of a failed trial run, and the list `recognised`.
     pub fn fields(&self) -> Value {
         let origin = match self.origin {
             Origin::Requested => "asked",
@@ -133,6 +150,7 @@ impl SizeChoice {
             "chunk_seconds": seconds,
             "size": origin,
             "trouble": self.trouble,
+            "recognised": self.recognised,
         })
     }
 }
@@ -244,8 +262,8 @@ impl Trial<'_> {
         if let Some(size) = known.filter(|size| size.block <= input.max_chunk()) {
             let (block, nanos, chosen) =
                 (NonZeroU64::new(size.block), size.nanos, Some((key, size)));
-            let (origin, trouble) = (Origin::Remembered, None);
-            return Ok(SizeChoice { method, unit, block, nanos, origin, trouble, chosen });
+            let (origin, plain) = (Origin::Remembered, SizeChoice::determined(method));
+            return Ok(SizeChoice { unit, block, nanos, origin, chosen, ..plain });
         }
         let mut sizer = ChunkSizer::new(input);
         let tried = on_large_stack(|| self.run_pieces(&mut sizer, &mut sample));
@@ -273,7 +291,8 @@ impl Trial<'_> {
             home.put_chunk_size(key, size)?;
         }
         let (block, chosen) = (Some(block), Some((key, size)));
-        Ok(SizeChoice { method, unit, block, nanos, origin, trouble, chosen })
+        let (starts_slowly, plain) = (sizer.starts_slowly(), SizeChoice::determined(method));
+        Ok(SizeChoice { unit, block, nanos, origin, trouble, chosen, starts_slowly, ..plain })
     }
 
     /// Returns the chunk size of earlier jobs with the same work. An unfinished job comes first,
@@ -301,7 +320,7 @@ impl Trial<'_> {
         let Ok(Some((input, _))) = sample(0, len) else { return Ok(()) };
         let (label, position) = (ChunkLabel::of(&ChunkInput::of(&input)), position(&input));
         match self.run(input, FIRST_CHUNK_MILLIS)? {
-            Err(failure) if failure.is_deterministic() => {
+            Err((failure, _)) if failure.is_deterministic() => {
                 let Diagnostic { message, hint } = failure.note().diagnostic();
                 let print = position.as_ref().map(|position| position.hint(0)).unwrap_or_default();
                 let input = label.text().or_else(|| Some(position?.text()));
@@ -314,16 +333,16 @@ impl Trial<'_> {
         }
     }
 
-    /// Runs the program on a piece of the input, for at most `millis` of CPU time.
+    /// Runs the program on a piece of the input, for at most `millis` of CPU time. A failure comes
+    /// with its CPU time in microseconds.
     ///
     /// # Errors
     /// Returns an error if the program does not compile.
-    fn run(&self, input: Bytes, millis: u64) -> Result<Result<Outcome, Failure>, Error> {
+    fn run(&self, input: Bytes, millis: u64) -> Result<Result<Outcome, (Failure, u64)>, Error> {
         let mut spec = self.spec.clone();
         spec.limits.millis = spec.limits.millis.min(millis);
         let program = self.program.compiled_first()?;
-        let done = program.run(&spec, ChunkSpec::map(0), input, &StopFlag::default());
-        Ok(done.map_err(|(failure, _)| failure))
+        Ok(program.run(&spec, ChunkSpec::map(0), input, &StopFlag::default()))
     }
 
     /// Runs pieces of the input one after another until the chunk size is known. A failed piece
@@ -345,20 +364,35 @@ impl Trial<'_> {
         {
             sizer.measured_empty(done.cpu_micros * 1_000);
         }
-        while let Some((at, len)) = sizer.next_trial() {
-            match run(at, len, sizer.limit_nanos()) {
-                Some((Ok(done), len)) => {
-                    sizer.measured(len, done.cpu_micros * 1_000, done.output.len() as u64);
+        loop {
+            while let Some((at, len)) = sizer.next_trial() {
+                match run(at, len, sizer.limit_nanos()) {
+                    Some((Ok(done), len)) => {
+                        sizer.measured(len, done.cpu_micros * 1_000, done.output.len() as u64);
+                    }
+                    Some((Err((Failure::TimedOut { .. }, _)), _)) => sizer.timed_out(),
+                    Some((Err((failure, _)), len)) => {
+                        sizer.trial_failed();
+                        let is_limit = failure.note().kind == FailureKind::Limit;
+                        return (!is_limit || !sizer.exceeded(len)).then_some(failure);
+                    }
+                    None => sizer.trial_failed(),
                 }
-                Some((Err(Failure::TimedOut { .. }), _)) => sizer.timed_out(),
-                Some((Err(failure), _)) => {
-                    sizer.trial_failed();
-                    return Some(failure);
+            }
+            if !sizer.may_start_slowly() {
+                return None;
+            }
+            // A program that refuses an empty input has started nevertheless.
+            match run(0, 0, ChunkSizer::MAX_START_NANOS)?.0 {
+                Err((Failure::TimedOut { .. }, _)) => return None,
+                Ok(Outcome { cpu_micros, .. }) | Err((_, cpu_micros)) => {
+                    sizer.measured_start(cpu_micros * 1_000);
                 }
-                None => sizer.trial_failed(),
+            }
+            if !sizer.starts_slowly() {
+                return None;
             }
         }
-        None
     }
 }
 

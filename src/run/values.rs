@@ -5,12 +5,15 @@ use std::num::NonZeroU64;
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
+use encoding_rs::Encoding;
 use essaim_jobs::manifest::{Arg, Name};
 use essaim_jobs::{ExitStatuses, Halt, HaltError, OutFile, Trust, bounds, split};
 use regex::bytes::Regex;
 
+use super::options::Header;
 use crate::report::Error;
 use crate::report::format::{exact_duration, size};
+use crate::saved::format::Format;
 
 /// Shortest limit on a time, such as the CPU time of a chunk.
 pub const MILLISECOND: Duration = Duration::from_millis(1);
@@ -84,6 +87,39 @@ pub struct Delimiter(pub Vec<u8>);
 /// Parses the delimiter of input records.
 pub fn delimiter(text: &str) -> Result<Delimiter, Error> {
     split::unescape(text).map(Delimiter).map_err(|error| Error::new(&error, error.hint()))
+}
+
+/// Parses the end of input records, which may be empty.
+pub fn record_end(text: &str) -> Result<Delimiter, Error> {
+    if text.is_empty() { Ok(Delimiter(Vec::new())) } else { delimiter(text) }
+}
+
+/// Parses the format of the input. `auto` is none.
+pub fn format(text: &str) -> Result<Option<Format>, Error> {
+    let unknown = |()| wrong("write auto, raw, lines, csv, tsv, jsonl, fasta or fastq");
+    (text != "auto").then(|| text.parse().map_err(unknown)).transpose()
+}
+
+/// Parses the place of a heading.
+pub fn header(text: &str) -> Result<Header, Error> {
+    match text {
+        ":" => Ok(Header::Found),
+        _ => text.parse().map(Header::Lines).map_err(|_| wrong("write : or a number of lines")),
+    }
+}
+
+/// Parses the name of an encoding.
+pub fn encoding(text: &str) -> Result<&'static Encoding, Error> {
+    let found = Encoding::for_label_no_replacement(text.as_bytes());
+    found.ok_or_else(|| wrong("write a name such as windows-1252, macintosh or shift_jis"))
+}
+
+/// Parses the sides from which white space is removed: the left and the right.
+pub fn trim(text: &str) -> Result<(bool, bool), Error> {
+    match text {
+        "n" | "l" | "r" | "lr" | "rl" => Ok((text.contains('l'), text.contains('r'))),
+        _ => Err(wrong("write lr for both sides, l, r, or n for none")),
+    }
 }
 
 /// Parses the regular expression that separates two columns.

@@ -69,7 +69,7 @@ pub fn check_run(
         Method::Values(parameters) => {
             let inputs = parameters.inputs().map_err(|error| Error::of(&error, error.hint()))?;
             let chunk = |(number, input): (u32, Vec<u8>)| {
-                let name = ChunkLabel::of(&ChunkInput::Inline(input.clone().into())).name;
+                let name = ChunkLabel::of(&ChunkInput::of(&input.clone().into())).name;
                 Chunk { number, input, name }
             };
             writes.check(sources, (0..).zip(inputs).map(chunk))
@@ -119,11 +119,8 @@ pub fn check_stored(
     let (inputs, outputs) = (inputs.into(), outputs.into());
     let mut labels = ChunkLabels::new(Segment { manifest: Arc::clone(&manifest), inputs, outputs });
     let chunks = (0..manifest.chunks).map(|chunk| {
-        let input = match labels.input(chunk).filter(|_| manifest.values > 0) {
-            Some(ChunkInput::Inline(bytes)) => bytes.to_vec(),
-            Some(ChunkInput::File { name, .. }) => name.as_str().into(),
-            Some(ChunkInput::Blob(_)) | None => Vec::new(),
-        };
+        let input = (manifest.values > 0).then(|| labels.values(chunk)).flatten();
+        let input = input.unwrap_or_default().to_vec();
         Chunk { number: labels.number(chunk), input, name: labels.of(chunk).name }
     });
     let writes = Writes { out_files: &manifest.out_files, values: manifest.values, ..writes };

@@ -90,6 +90,9 @@ pub struct Draft {
     /// Command line that submits the job, if there is one.
     command: Option<String>,
     notes: Option<Vec<u8>>,
+    cutting: Option<Vec<u8>>,
+    /// True if the input of a chunk is too long for the chunk table, and no whole file.
+    has_blobs: bool,
     chunks: u64,
     bytes: u64,
 }
@@ -124,6 +127,8 @@ impl Draft {
             names: Vec::new(),
             command: None,
             notes: None,
+            cutting: None,
+            has_blobs: false,
             chunks: 0,
             bytes: 0,
         })
@@ -191,6 +196,17 @@ impl Draft {
     /// store, and no other machine receives them.
     pub fn set_notes(&mut self, notes: Vec<u8>) {
         self.notes = Some(notes);
+    }
+
+    /// Stores how the input was cut. A chunk that exceeds a limit then does not end the job, since
+    /// the reader of the outputs divides it.
+    pub(crate) fn set_cutting(&mut self, cutting: Vec<u8>) {
+        self.cutting = Some(cutting);
+    }
+
+    /// True if the input of a chunk is too long for the chunk table, and no whole file.
+    pub(crate) fn has_blobs(&self) -> bool {
+        self.has_blobs
     }
 
     /// Returns the files of the draft, in the form of [`JobRow::files`].
@@ -277,6 +293,17 @@ impl Draft {
         self.push(content, text, offset)
     }
 
+    /// Adds a chunk that consists of a heading and a part of a text, which begins at `offset`.
+    pub(crate) fn push_headed(
+        &mut self,
+        content: &[u8],
+        text: FileNumber,
+        offset: u64,
+    ) -> io::Result<()> {
+        self.positions.extend(inputs::encode_position(text, offset));
+        self.push_copy(content)
+    }
+
     /// Adds a chunk with a long input whose hash is already known. Otherwise works as
     /// [`Draft::push`] does.
     ///
@@ -284,6 +311,7 @@ impl Draft {
     /// Returns the system's error if the disk is full.
     pub fn push_blob(&mut self, blob: BlobRef, file: FileNumber, offset: u64) -> io::Result<()> {
         self.locations.push(BlobLocation { blob, file, offset });
+        self.has_blobs = true;
         self.add(ChunkInput::Blob(blob))
     }
 
@@ -364,8 +392,10 @@ impl Draft {
         if !self.names.is_empty() {
             private_files::write(&self.dir.path().join(inputs::NAMES), &self.names)?;
         }
-        if let Some(notes) = &self.notes {
-            private_files::write(&self.dir.path().join(inputs::NOTES), notes)?;
+        for (name, content) in [(inputs::NOTES, &self.notes), (inputs::CUTTING, &self.cutting)] {
+            if let Some(content) = content {
+                private_files::write(&self.dir.path().join(name), content)?;
+            }
         }
         self.pages.flush()?;
         for entry in fs::read_dir(self.dir.path())? {

@@ -26,6 +26,9 @@ pub(super) const NAMES: &str = "names";
 pub(super) const COMMAND: &str = "command";
 /// Name of the file with the notes of the program that submitted the job, if it has made any.
 pub(super) const NOTES: &str = "notes";
+/// Name of the file that says how the job's input was cut. It exists only if a chunk that exceeds
+/// a limit is to be divided.
+pub(super) const CUTTING: &str = "cutting";
 
 /// Maximum length of the command line that is stored with a job, in bytes.
 const COMMAND_BYTES: usize = 1_000;
@@ -305,6 +308,11 @@ impl Inputs {
     #[must_use]
     pub fn command(&self) -> Option<String> {
         fs::read_to_string(self.dir.join(COMMAND)).ok().filter(|command| !command.is_empty())
+    }
+
+    /// Returns what [`Draft::set_cutting`](super::Draft::set_cutting) has stored.
+    pub(crate) fn cutting(&self) -> Option<Vec<u8>> {
+        fs::read(self.dir.join(CUTTING)).ok()
     }
 
     /// Finds the location of the blob with the hash `id`. Uses binary search in the file of

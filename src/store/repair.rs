@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use essaim_jobs::{JobId, Role};
+use essaim_jobs::JobId;
 use essaim_os::file::sync;
 
 use super::backup::{Backup, path, unless_missing};
@@ -19,7 +19,7 @@ use crate::private_files;
 /// which only serve the run that submitted them, are deleted too.
 pub(super) fn sweep_jobs(home: &Path, store: &Store) -> Result<(), StoreError> {
     let (jobs, orphans): (Vec<_>, Vec<_>) =
-        store.jobs()?.into_iter().partition(|(_, row)| row.manifest.body.role != Role::Combine);
+        store.jobs()?.into_iter().partition(|(_, row)| !row.manifest.body.is_auxiliary());
     orphans.iter().try_for_each(|(job, _)| store.remove_job(*job))?;
     jobs.iter().try_for_each(|(job, row)| migration::move_key(home, store, *job, row))?;
     // The folders of jobs that another version saved are kept for that version.

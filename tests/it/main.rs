@@ -59,6 +59,7 @@ mod readme;
 mod replay;
 mod restarts;
 mod results;
+mod saved;
 mod skips;
 mod sources;
 mod speed;

@@ -112,12 +112,12 @@ fn values_from_files_fill_placeholders_in_the_arguments() {
 fn lists_columns_and_groups_of_values_fill_placeholders() {
     let author = Author(World::new("groups"));
     let (args, table) =
-        (path(&guest("args")), path(&author.0.file("table", "a/b.c , 1\nqueen bee,2\nd\n")));
+        (path(&guest("args")), path(&author.0.file("table", "a/b.c , 1\nqueen bee,2\n\nd,\n")));
     let linked = author.chunks(&[&args, "--", "{#}{1}{2}", ":::", "a", "b", ":::+", "1", "2"], "");
     assert_eq!(linked, "args\n1a1\na\t1args\n2b2\nb\t2");
     let columns =
         author.chunks(&["--colsep", ",", &args, "--", "{2}", "{1/.}", "::::", &table], "");
-    assert_eq!(columns, "args\n1\nb\na/b.c\t1args\n2\nqueen bee\nqueen bee\t2args\nd\nd");
+    assert_eq!(columns, "args\n1\nb\na/b.c\t1args\n2\nqueen bee\nqueen bee\t2args\n\nd\nd\t");
     let groups = author.chunks(&["-N2", &args, "--", "{}", r"\{}", ":::", "a", "b", "c"], "");
     assert_eq!(groups, "args\na\nb\n{}\na\tbargs\nc\n{}\nc");
 }
@@ -161,7 +161,7 @@ fn options_that_exclude_one_another_are_refused() {
         (&[&echo, "{}", ":::", "1"], &["`{}` is no INPUT", "after `--`"]),
         (&[&echo, &text, "--", "-f{}"], &["`-f{}`", "`:::: FILE`", "--per-file", r"`\{}`"]),
         (&["-N", "2", &echo, &text], &["--max-args", "`:::: -`"]),
-        (&["--colsep", ",", &echo, ":::", &"x".repeat(300)], &["300 bytes", "--per-file"]),
+        (&["--colsep", ",", &echo, ":::", &"x".repeat(70_000)], &["70000 bytes", "--per-file"]),
         (&["--delimiter", r"\q", &echo, &text], &[r"`\q` is not a valid delimiter"]),
         (&[&echo, ":::", "1", "--", "{2}"], &["`{2}`", "1 values"]),
         (&[&echo, "::::", &path(&world.file("none", ""))], &["no values in"]),

@@ -350,14 +350,18 @@ impl Failure {
                 "it wrote nothing to stderr: run it alone on this chunk's input to see why"
             }
             Failure::Trap { .. } | Failure::Exit { .. } => "",
-            Failure::TimedOut { .. } => "allow more time (--timeout), or make the chunks smaller",
-            Failure::OutOfFuel { .. } => "allow more fuel (--fuel), or make the chunks smaller",
+            Failure::TimedOut { .. } => {
+                "allow more time (--timeout), or make the chunks smaller (--block)"
+            }
+            Failure::OutOfFuel { .. } => {
+                "allow more fuel (--fuel), or make the chunks smaller (--block)"
+            }
             Failure::OutOfMemory { .. } => {
-                "allow more memory (--memory), or make the chunks smaller"
+                "allow more memory (--memory), or make the chunks smaller (--block)"
             }
             Failure::HostMemory { .. } => "let a machine with more memory run it",
             Failure::OutputTooLarge { .. } => {
-                "allow more output (--max-output), or make the chunks smaller"
+                "allow more output (--max-output), or make the chunks smaller (--block)"
             }
             Failure::OutFile { .. } => {
                 "compare the path with that of --out-file; --collect keeps all files in a folder, \

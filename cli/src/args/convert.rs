@@ -74,19 +74,20 @@ impl Run {
         let Run { input, program_options: setup, job, .. } = self;
         let mut spec = JobSpec::new(self.program).args(self.args);
         spec.options = self.given;
-        let run = Settings::read()?.complete(spec, swarm)?;
+        let input = InputOptions {
+            files: self.inputs,
+            files_from: input.files_from,
+            null: input.null,
+            values: self.parameters,
+            range: input.range,
+            ..InputOptions::default()
+        };
+        let run = Settings::read()?.complete_for(input, spec, swarm)?;
         Ok(RunOptions {
             python: setup.python,
             simd: !setup.no_simd,
             data: setup.data,
-            input: InputOptions {
-                files: self.inputs,
-                files_from: input.files_from,
-                null: input.null,
-                values: self.parameters,
-                range: input.range,
-                ..run.input
-            },
+            no_reduce: run.no_reduce && self.combine.reduce.is_none(),
             reduce: self.combine.reduce.map(Into::into),
             resume: job.resume,
             detach: job.detach,
@@ -95,6 +96,32 @@ impl Run {
             command: command_line(),
             ..run
         })
+    }
+}
+
+impl Run {
+    /// Forgets the settings that do not fit what was typed. The library does so for the options
+    /// that it reads itself.
+    pub fn prefer_typed(&mut self, matches: &ArgMatches) {
+        let typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let yields = |id: &str, rivals: &[&str]| !typed(id) && rivals.iter().any(|it| typed(it));
+        let Run { input, out, combine, parameters, .. } = self;
+        let has_values = parameters.is_some();
+        let cutting = ["inputs", "files_from", "per_file", "lines", "records", "delimiter"];
+        input.range.take_if(|_| yields("range", &cutting) || (has_values && !typed("range")));
+        let is_other = |id| yields(id, &["inputs", "range"]) || (has_values && !typed(id));
+        input.files_from.take_if(|_| is_other("files_from"));
+        let has_file = parameters.iter().flatten().any(|word| word == "::::" || word == "::::+");
+        input.null &= typed("null") || ((has_file || input.files_from.is_some()) && !typed("csv"));
+        let one_text = ["out", "unordered", "tag", "out_csv", "out_header", "reduce"];
+        out.results.take_if(|_| yields("results", &one_text));
+        out.out.take_if(|_| yields("out", &["results"]));
+        out.out_header.take_if(|_| yields("out_header", &["results", "reduce"]));
+        out.unordered &= !yields("unordered", &["results", "reduce"]);
+        out.tag &= !yields("tag", &["results", "reduce", "out_csv"]);
+        out.out_csv &= !yields("out_csv", &["results", "reduce", "tag"]);
+        let apart = ["no_reduce", "unordered", "tag", "results", "out_csv", "out_header"];
+        combine.reduce.take_if(|_| yields("reduce", &apart));
     }
 }
 
@@ -158,6 +185,9 @@ impl Out {
             unordered: self.unordered && !self.keep_order,
             keep_order: self.keep_order,
             tag: self.tag,
+            csv: self.out_csv,
+            heading: self.out_header,
+            value_names: Vec::new(),
             file: self.out.clone(),
             folder: self.results.clone(),
             job_log: appended.map(|log| name_of_bytes(log).into()).or_else(|| self.joblog.clone()),

@@ -19,10 +19,8 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
         "leave it out: without `:::`, essaim always splits its standard input, or the input files",
     ),
     (&["-m", "-X", "--xargs", "-L", "-l", "--max-lines"], "-N 10 passes ten values at once"),
-    (
-        &["-d", "--recend", "--recstart", "--regexp"],
-        "--delimiter TEXT splits the input after TEXT; a list after `::::` has one value per line",
-    ),
+    (&["-d"], "a list after `::::` has one value per line, or with --null per zero byte"),
+    (&["--regexp"], "leave it out: --recstart and --recend take plain text"),
     (
         &["--cat", "--fifo"],
         "leave it out: the program can open its standard input as the file /dev/stdin",
@@ -43,7 +41,7 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
         &["-I", "-i", "--replace", "-U", "--rpl", "--plus"],
         "the placeholders for values are always {} {.} {/} {//} {/.} {#} {1} and so on",
     ),
-    (&["--csv", "--header"], "--colsep , splits a table into columns; first remove its heading"),
+    (&["--skip-first-line"], "--header 1 takes the first line for the heading"),
     (&["--tagstring", "--ctag"], "--tag begins each line of the output with the value"),
     (
         &["-u", "--ungroup", "--group", "--line-buffer", "--linebuffer", "--lb"],
@@ -74,6 +72,17 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
     ),
 ];
 
+/// Hints that replace those of [`OF_PARALLEL`] if the input is a text, and not values.
+const FOR_TEXT: &[(&[&str], &str)] = &[
+    (
+        &["-L", "-l", "--max-lines"],
+        "--lines 400 gives each chunk 400 lines; records of FASTA and FASTQ stay whole anyway",
+    ),
+    (&["-m", "-X", "--xargs"], "with `:::: -`, the lines are values, and -N 10 passes ten at once"),
+    (&["-d"], "--delimiter TEXT splits the input only after TEXT"),
+    (&["--skip-first-line"], "--header 1 gives each chunk the first line as its heading"),
+];
+
 /// Commands that concern this machine's cores, each with a hint for a user who names a job.
 const WITHOUT_JOB: [(&str, &str); 4] = [
     ("stop", "`essaim cancel JOB` ends a job"),
@@ -83,9 +92,14 @@ const WITHOUT_JOB: [(&str, &str); 4] = [
 ];
 
 /// Replaces clap's error by one with a hint if essaim knows what the user means. `words` are the
-/// words of the command line.
-pub fn explain(command: &mut clap::Command, words: &[OsString], error: clap::Error) -> clap::Error {
-    better(words, &error)
+/// words of the command line, without the values, if it `has_values`.
+pub fn explain(
+    command: &mut clap::Command,
+    words: &[OsString],
+    has_values: bool,
+    error: clap::Error,
+) -> clap::Error {
+    better(words, has_values, &error)
         .map(|better| of_verb(command, words, error.kind(), better))
         .unwrap_or(error)
 }
@@ -102,7 +116,7 @@ pub fn of_verb(
     verb.unwrap_or(command).clone().error(kind, text)
 }
 
-fn better(words: &[OsString], error: &clap::Error) -> Option<Diagnostic> {
+fn better(words: &[OsString], has_values: bool, error: &clap::Error) -> Option<Diagnostic> {
     let has = |word: &str| words.iter().any(|other| other == word);
     let context = |kind| error.get(kind).map(ContextValue::to_string).unwrap_or_default();
     let (option, other) = (context(ContextKind::InvalidArg), context(ContextKind::PriorArg));
@@ -135,13 +149,20 @@ fn better(words: &[OsString], error: &clap::Error) -> Option<Diagnostic> {
         ErrorKind::UnknownArgument if !option.starts_with('-') => {
             with(WITHOUT_JOB.iter().find(|(verb, _)| has(verb))?.1)
         }
-        ErrorKind::UnknownArgument => unknown_option(words, &option, has("run") || has("submit")),
+        ErrorKind::UnknownArgument => {
+            unknown_option(words, &option, has("run") || has("submit"), has_values)
+        }
         _ => None,
     }
 }
 
 /// Explains a negative number, or an option of GNU parallel.
-fn unknown_option(words: &[OsString], option: &str, is_run: bool) -> Option<Diagnostic> {
+fn unknown_option(
+    words: &[OsString],
+    option: &str,
+    is_run: bool,
+    has_values: bool,
+) -> Option<Diagnostic> {
     if option.strip_prefix('-').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_digit())) {
         let is_it = |word: &&OsString| word.as_encoded_bytes().starts_with(option.as_bytes());
         let message = format!(
@@ -151,7 +172,8 @@ fn unknown_option(words: &[OsString], option: &str, is_run: bool) -> Option<Diag
         let hint = if is_run { "the program's own arguments go after `--`" } else { "" };
         return Some(Diagnostic::new(message, hint));
     }
-    let (_, hint) = OF_PARALLEL.iter().find(|(names, _)| is_run && names.contains(&option))?;
+    let mut hints = FOR_TEXT.iter().filter(|_| !has_values).chain(OF_PARALLEL);
+    let (_, hint) = hints.find(|(names, _)| is_run && names.contains(&option))?;
     let message = format!("GNU parallel has the option `{option}`, but essaim does not");
     Some(Diagnostic::new(message, hint))
 }

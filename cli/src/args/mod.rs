@@ -296,6 +296,18 @@ pub struct Out {
     /// if the program can do so.
     #[arg(long, conflicts_with = "results")]
     pub tag: bool,
+    /// Print one table (CSV), in which each row has the values of a run and then its output
+    ///
+    /// The program prints one or more rows, whose cells are separated by commas or TABs. The table
+    /// begins with the names from --header, and those from --out-header or `result`. A cell that a
+    /// spreadsheet would take for a formula gets an apostrophe in front.
+    #[arg(long, conflicts_with_all = ["results", "tag"])]
+    pub out_csv: bool,
+    /// Print the first N lines of the outputs only once, because each output repeats this heading
+    ///
+    /// An output that begins with other lines is an error, unless it is empty.
+    #[arg(long, value_name = "N", value_parser = values::positive, conflicts_with = "results")]
+    pub out_header: Option<std::num::NonZeroU64>,
     /// Write the output to FILE instead of standard output
     ///
     /// FILE appears only when the output is complete. Until then, an existing file remains

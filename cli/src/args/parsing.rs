@@ -79,7 +79,8 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
             return Err(help::requested(defaults, &words).unwrap_or(error));
         }
         Err(error) => {
-            let error = mistakes::explain(&mut command, &words, without_key(error));
+            let error =
+                mistakes::explain(&mut command, &words, parameters.is_some(), without_key(error));
             return Err(config.explain(&mut command, error));
         }
     };
@@ -92,7 +93,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let configured = if is_shown { config.show(&defaults, &matches) } else { String::new() };
     let with_run = matches.subcommand_matches("bench").unwrap_or(&matches);
     let typed = command.find_subcommand("run").zip(with_run.subcommand_matches("run"));
-    let given = typed.map(|(run, matches)| convert::given(run, matches));
+    let given = typed.map(|(run, matches)| (convert::given(run, matches), matches.clone()));
     let peers_from = matches.value_source("peers");
     let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
@@ -111,12 +112,14 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     };
     match run {
         Some(run) => {
-            run.given = given.unwrap_or_default();
+            let (given, matches) = given.unwrap_or_default();
+            run.given = given;
             let arguments = arguments.unwrap_or_default().into_iter().map(OsString::into_string);
             run.args = arguments.collect::<Result<_, _>>().map_err(|word| {
                 command.error(ErrorKind::InvalidUtf8, format!("the argument {word:?} is not UTF-8"))
             })?;
             run.parameters = parameters;
+            run.prefer_typed(&matches);
         }
         None if parameters.is_some() || arguments.is_some() => {
             return Err(command.error(

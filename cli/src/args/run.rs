@@ -18,7 +18,7 @@ use super::values::{
     wall_time,
 };
 use super::{Out, ThisMachine};
-use essaim::run::DataOption;
+use essaim::run::{DataOption, values};
 
 /// Examples of the command, for the short help and the long one.
 const EXAMPLES: &str = "\
@@ -36,6 +36,8 @@ const MORE_EXAMPLES: &str = "
   essaim run fold.wasm ::: 1 2 3 4             run once per value: 4 times
   essaim run model.wasm ::: a b ::: 1 2        run once per pair: 4 times
   essaim run fetch.wasm :::: names.txt         run once per line of a file
+  essaim run --csv --header : sim.wasm -- {dose} :::: runs.csv
+                                               run once per row of a table
   essaim run --per-file ocr.wasm *.jpg -- {.}  pass the name of each file
   find . -name '*.jpg' | essaim run --per-file ocr.wasm --files-from -";
 
@@ -73,7 +75,9 @@ files. In this example, the program reads {} and writes /out:
 Chunk size: By default, essaim first runs the program on a few small samples of
 the input, and then chooses a suitable chunk size. --dry-run prints the size and
 the reason for it. To set the size yourself, use --block or --lines. A program
-can also split the input itself, with a `split` function.
+can also split the input itself, with a `split` function. If essaim has chosen
+the size, a chunk that exceeds --timeout, --memory, --max-output or --fuel runs
+again in smaller parts, except with --results, --joblog or output files.
 
 Random numbers: They depend only on the program and on the number of the chunk,
 so that the same command always prints the same. For new random numbers, let
@@ -148,8 +152,8 @@ pub struct Run {
     pub program: PathBuf,
     /// Input files, a range of integers such as 0..1000, or `-` for standard input [default: -]
     ///
-    /// Files and standard input are split into chunks at line ends, unless an option such as
-    /// --records requests something else.
+    /// Files and standard input are unpacked if they are compressed, and split into chunks between
+    /// lines, or between the records of CSV, FASTA and FASTQ. See --format.
     #[arg(value_name = "INPUT")]
     pub inputs: Vec<OsString>,
     #[command(flatten)]
@@ -212,9 +216,37 @@ pub struct InputArgs {
     ///
     /// In the program's arguments, {1} is the first column, {2} the second one, and so on. On
     /// standard input, TABs separate the columns. Spaces around a column are removed. REGEX is a
-    /// regular expression. To read a table from standard input, write `:::: -`.
+    /// regular expression. Quotation marks mean nothing, except with --csv. Empty rows are left
+    /// out. To read a table from standard input, write `:::: -`.
     #[arg(long, short = 'C', value_name = "REGEX", value_parser = column_separator)]
     pub colsep: Option<Regex>,
+    /// Read each list after `::::` as a table that a spreadsheet has saved (CSV or TSV)
+    ///
+    /// Each row is one run, and {1} is its first cell. A cell between quotation marks can contain
+    /// separators and line ends. essaim recognises the separator, unless --colsep names it. Empty
+    /// rows are left out. A row with too few or too many cells is an error.
+    #[arg(long)]
+    pub csv: bool,
+    /// Take the first row of each list for names (`:`), or give each chunk the first N lines
+    ///
+    /// With lists, {city} in the program's arguments is the value in the column `city`. `:` finds
+    /// the heading below a title, and N is the number of its line. A list after `:::` begins with
+    /// its name, too. With a text as INPUT, each chunk begins with the first N lines or rows of its
+    /// file, and `:` is 1. With 0, there is no heading.
+    #[arg(long, value_name = ":|N", value_parser = checked(values::header))]
+    pub header: Option<()>,
+    /// Read lists in the encoding NAME, such as windows-1252 [default: UTF-8, or UTF-16]
+    ///
+    /// This applies to `::::` and --files-from. The program gets the bytes of INPUT unchanged.
+    #[arg(long, value_name = "NAME", value_parser = checked(values::encoding))]
+    pub encoding: Option<()>,
+    /// Remove spaces from the left (`l`), the right (`r`), both sides (`lr`) or no side (`n`) of
+    /// each value
+    #[arg(long, value_name = "SIDES", value_parser = checked(values::trim))]
+    pub trim: Option<()>,
+    /// Leave out the empty lines of a list
+    #[arg(long, short = 'r')]
+    pub no_run_if_empty: bool,
     /// Run the program once for every N values after `:::`, instead of once per value
     ///
     /// In the program's arguments, {1} is the first of the N values, {2} the second one, and so on.
@@ -238,7 +270,8 @@ pub struct ChunkArgs {
     pub block: Option<NonZeroU64>,
     /// Split the input into chunks of N lines each
     ///
-    /// With --records or --delimiter, N is the number of records per chunk.
+    /// With --records, --delimiter or --recstart, N is the number of records per chunk, and with
+    /// CSV the number of rows. A chunk of FASTA or FASTQ goes on to the end of its last record.
     #[arg(long, value_name = "N", value_parser = positive)]
     pub lines: Option<NonZeroU64>,
     /// Split the input between records of BYTES bytes each, instead of between lines
@@ -252,6 +285,31 @@ pub struct ChunkArgs {
     /// \t, \0 and \\, and any byte as a hexadecimal number, such as \x1e.
     #[arg(long, value_name = "TEXT", value_parser = delimiter)]
     pub delimiter: Option<Delimiter>,
+    /// Split the input only before a line that begins with TEXT, such as '>'
+    ///
+    /// TEXT is written as for --delimiter.
+    #[arg(long, value_name = "TEXT", value_parser = delimiter)]
+    pub recstart: Option<Delimiter>,
+    /// Expect TEXT before the text of --recstart, instead of a line end
+    ///
+    /// With '', a record can begin anywhere. Without --recstart, this is the same as --delimiter.
+    #[arg(long, value_name = "TEXT", value_parser = values::record_end)]
+    pub recend: Option<Delimiter>,
+    /// Split the input as csv, tsv, jsonl, fasta, fastq or lines, or recognise nothing (`raw`)
+    /// [default: auto]
+    ///
+    /// By default, essaim recognises these formats by name and content, unpacks gzip, zstd, bzip2
+    /// and xz, and refuses files that are no text, such as Parquet, xlsx or pictures. With `raw`,
+    /// the bytes of any file are split at line feeds.
+    #[arg(long, value_name = "FORMAT", value_parser = checked(values::format))]
+    pub format: Option<()>,
+}
+
+/// Returns a parser that only checks a value, which the library reads itself.
+fn checked<T>(
+    parse: fn(&str) -> Result<T, essaim::run::Error>,
+) -> impl Fn(&str) -> Result<(), essaim::run::Error> + Clone {
+    move |text| parse(text).map(drop)
 }
 
 /// Options for the program and its surroundings.
@@ -413,7 +471,7 @@ pub struct CombineArgs {
     /// outputs alone.
     #[arg(long, value_name = "WHERE", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "auto")]
-    #[arg(conflicts_with_all = ["no_reduce", "unordered", "tag", "results"])]
+    #[arg(conflicts_with_all = ["no_reduce", "unordered", "tag", "results", "out_csv", "out_header"])]
     pub reduce: Option<Reduce>,
     /// Print all outputs one after another, even if the program can combine them into one result
     #[arg(long)]

@@ -78,6 +78,7 @@ impl Record {
         let machines = working(self.snapshot.as_ref()?).count() as u32;
         let progress = Progress { sealed, given_up, ..Progress::default() };
         Some(JobInfo {
+            warnings: Vec::new(),
             summary: JobSummary::new(job, &self.manifest, &progress, true),
             state: JobState::Running,
             ended_ms: None,

@@ -98,6 +98,11 @@ pub struct JobInfo {
     pub machines: u32,
     /// True if the job stays on the disk until it is removed.
     pub stored: bool,
+    /// Reasons why the input may not be read as the client expects, each with a hint. Only the
+    /// response to the submission has them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub warnings: Vec<String>,
 }
 
 impl JobInfo {
@@ -111,6 +116,7 @@ impl JobInfo {
             eta_seconds: None,
             machines: 0,
             stored,
+            warnings: Vec::new(),
         }
     }
 }

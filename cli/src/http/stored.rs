@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use essaim::control::JobSummary;
 use essaim::node::{Cause, JobOutcome, outcomes, saved_progress};
 use essaim::store::{Home, SavedJob, StoreError};
-use essaim_jobs::{JobId, Role};
+use essaim_jobs::JobId;
 
 use super::state::{JobInfo, JobState};
 
@@ -50,7 +50,7 @@ impl Stored {
                 .or_insert_with(|| cached().unwrap_or(outcome.ended_ms));
             jobs.insert(*job, ended(*job, outcome, created_ms));
         }
-        for saved in saved.iter().filter(|saved| saved.row().manifest.body.role != Role::Combine) {
+        for saved in saved.iter().filter(|saved| !saved.row().manifest.body.is_auxiliary()) {
             let (job, created_ms) = (saved.id(), saved.row().manifest.body.created_ms);
             self.created_ms.insert(job, created_ms);
             if let Some(ended) = jobs.get_mut(&job) {

@@ -5,7 +5,6 @@ use std::time::Instant;
 use essaim::run::stored::Attaching;
 use essaim::service::{Service, Storage};
 use essaim::store::{JobFiles, SavedJob};
-use essaim_jobs::Role;
 use serde_json::json;
 
 use super::find::{self, Unavailable, author_key};
@@ -75,11 +74,10 @@ async fn adopt(
     let message = format!("essaim: asking the swarm for job {job}");
     console.report(message, "asking", json!({ "job": job }));
     let saved = node.adopt(&job.to_ascii_lowercase(), key).await?;
-    if saved.row().manifest.body.role == Role::Combine {
+    if saved.row().manifest.body.is_auxiliary() {
         Storage::of(node).forget(saved.id())?;
-        let message =
-            format!("job {} only combines the outputs of another job", saved.id().short());
-        let hint = "attach that other job: its outputs are then combined and reduced here";
+        let message = format!("job {} only serves another job", saved.id().short());
+        let hint = "attach that other job: its work then goes on here";
         return Err(Fail::new(message, hint));
     }
     Ok(saved.files())

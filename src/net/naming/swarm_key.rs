@@ -234,11 +234,14 @@ impl SwarmName {
             let path = path.display().to_string();
             AddrError::SwarmFile { path, reason }
         };
-        let mut text = String::new();
+        let mut saved = Vec::new();
         File::open(path)
-            .and_then(|file| file.take(FILE_BYTES).read_to_string(&mut text))
+            .and_then(|file| file.take(FILE_BYTES).read_to_end(&mut saved))
             .map_err(|error| failed(error.to_string()))?;
-        parse(&text).ok_or_else(|| failed("it does not contain the key of a swarm".to_owned()))
+        let text = crate::saved::text::decode_string(saved).map_err(|it| failed(it.message))?;
+        // The shell of Windows keeps the quotation marks of `echo "KEY" > FILE`.
+        parse(text.trim().trim_matches(['"', '\'']))
+            .ok_or_else(|| failed("it does not contain the key of a swarm".to_owned()))
     }
 
     /// Writes the key of a private swarm to a file that only its owner can read. An existing file

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::{Close, Message, Reason};
-use essaim_jobs::{Halt, JobId, Role, Signed, bounds, encode};
+use essaim_jobs::{Halt, JobId, Signed, bounds, encode};
 use essaim_worker::Request;
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, info};
@@ -80,7 +80,7 @@ impl EventLoop {
             // Reputation and work are recorded at once, because the next job may begin at once.
             self.accounts.record_end(&self.ctx, &mut author, &member).await;
             // The outcome of a combine job is a part of the outcome of its run.
-            if let Some(segment) = segment.filter(|_| manifest.role != Role::Combine) {
+            if let Some(segment) = segment.filter(|_| !manifest.is_auxiliary()) {
                 fellows::remember_helpers(&self.ctx, &author).await;
                 author.evidence.bottleneck = author.bottleneck(&member, self.cores.own(&self.ctx));
                 self.diagnoses.on_end(job, author.evidence.bottleneck);

@@ -262,6 +262,9 @@ fn new_member(
     };
     let mut member = Member::new(config, ctx.node.now());
     member.set_input_bytes(author.map_or(0, |author| author.inputs.mean_bytes()));
+    if author.is_some_and(|author| author.inputs.cutting().is_some()) {
+        member.bear_limits();
+    }
     member
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use coordinator_free::{Cell, MemberView};
-use essaim_jobs::{NodeId, Role, bounds};
+use essaim_jobs::{NodeId, bounds};
 
 use super::context::Context;
 use super::standby::Standby;
@@ -44,11 +44,7 @@ pub(super) fn open_jobs(ctx: &Context, standby: &Standby, cells: u32) -> Vec<Ope
         let (segment, progress) = (state.segment()?, state.author.as_ref()?.progress.subscribe());
         Some(OpenJob { segment, progress, snapshot: job(ctx, standby, state, MEMBERS, cells) })
     };
-    ctx.jobs
-        .states()
-        .filter(|state| state.manifest.role != Role::Combine)
-        .filter_map(open)
-        .collect()
+    ctx.jobs.states().filter(|state| !state.manifest.is_auxiliary()).filter_map(open).collect()
 }
 
 fn job(

@@ -1,10 +1,12 @@
 //! Labels that describe chunks to people, such as the value or the file name of the input.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
-use essaim_jobs::{ChunkInput, NodeId, Page, bounds, decode, printable_line};
+use essaim_jobs::{BlobRef, ChunkInput, NodeId, Page, bounds, decode, printable_line};
 
 use super::diagnosis::{Cause, Finding};
 use super::text_position::{LineCounter, TextPosition};
@@ -112,12 +114,29 @@ impl ChunkLabels {
 
     /// Returns the position of a chunk's input in a text, if the input is part of a text.
     fn position(&mut self, chunk: u32) -> Option<TextPosition> {
-        let part = self.segment.inputs.text_part(chunk)?;
+        let len = self.input(chunk)?.bytes();
+        self.position_within(chunk, 0..len)
+    }
+
+    /// Returns the position of some bytes of a chunk's input, which count from behind its heading.
+    pub(crate) fn position_within(
+        &mut self,
+        chunk: u32,
+        bytes: Range<u64>,
+    ) -> Option<TextPosition> {
+        let inputs = &self.segment.inputs;
+        let mut part = inputs.text_part(chunk)?;
         // Only the first job of a run has the beginning of standard input.
         if part.path.is_none() && self.segment.manifest.first_chunk > 0 {
             return None;
         }
-        let len = self.input(chunk)?.bytes();
+        // With a heading, an input is longer than its part of the text.
+        let end = match inputs.text_part(chunk + 1).filter(|next| next.number == part.number) {
+            Some(next) => next.offset,
+            None => part.file.metadata().ok()?.len(),
+        };
+        part.offset += bytes.start;
+        let len = (bytes.end - bytes.start).min(end.saturating_sub(part.offset));
         Some(TextPosition::find(part, len, &mut self.lines))
     }
 
@@ -125,13 +144,23 @@ impl ChunkLabels {
     /// values, separated by spaces; for any other input, it is the number of the chunk. Reads the
     /// disk.
     pub fn tag(&mut self, chunk: u32) -> Vec<u8> {
-        let mut tag = match (self.file_name(chunk), self.input(chunk)) {
-            (Some(name), _) => name.into_bytes(),
-            (None, Some(ChunkInput::Inline(bytes))) if !bytes.contains(&b'\n') => bytes.to_vec(),
-            _ => self.number(chunk).to_string().into_bytes(),
+        let mut tag = match self.file_name(chunk) {
+            Some(name) => name.into_bytes(),
+            None => match self.line(chunk) {
+                Some(values) => values.to_vec(),
+                None => self.number(chunk).to_string().into_bytes(),
+            },
         };
         tag.iter_mut().filter(|byte| **byte == b'\t').for_each(|tab| *tab = b' ');
         tag
+    }
+
+    /// Returns the values of a chunk, or its short input, if they are one line.
+    fn line(&mut self, chunk: u32) -> Option<Bytes> {
+        if matches!(self.input(chunk)?, ChunkInput::Blob(_)) && self.segment.manifest.values == 0 {
+            return None;
+        }
+        self.values(chunk).filter(|line| !line.contains(&b'\n'))
     }
 
     /// Returns the path of an output file of a chunk, with the values of the chunk in place of all
@@ -141,19 +170,34 @@ impl ChunkLabels {
     /// Returns an error if the path does not fit the chunk, or if the chunk table cannot be read.
     pub fn replace_in_path(&mut self, chunk: u32, path: &str) -> Result<String, PlaceholderError> {
         let (values, number) = (self.segment.manifest.values, self.number(chunk));
-        let input = if values > 0 { self.input(chunk) } else { None };
-        let input = match &input {
-            Some(ChunkInput::Inline(bytes)) => &bytes[..],
-            Some(ChunkInput::File { name, .. }) => name.as_str().as_bytes(),
-            Some(ChunkInput::Blob(_)) => return Err(PlaceholderError::TooLong),
+        match (values > 0).then(|| self.values(chunk)).flatten() {
+            Some(input) => replace_in_path(path, values, &input, number),
             // Many paths need only the number of the chunk.
             None => {
-                let replaced = replace_in_path(path, 0, &[], number);
                 let unknown = |error| if values > 0 { PlaceholderError::Unknown } else { error };
-                return replaced.map_err(unknown);
+                replace_in_path(path, 0, &[], number).map_err(unknown)
             }
-        };
-        replace_in_path(path, values, input, number)
+        }
+    }
+
+    /// Returns the values of a chunk, its short input, or the name of its file. Reads the disk.
+    pub(crate) fn values(&mut self, chunk: u32) -> Option<Bytes> {
+        match self.input(chunk)? {
+            ChunkInput::File { name, .. } => Some(name.as_str().to_owned().into()),
+            ChunkInput::Blob(blob) if blob.len > bounds::VALUES_BYTES as u64 => None,
+            ChunkInput::Inline(_) | ChunkInput::Blob(_) => self.content(chunk),
+        }
+    }
+
+    /// Returns the input of a chunk, unless its file has changed. Reads the disk.
+    pub(crate) fn content(&mut self, chunk: u32) -> Option<Bytes> {
+        match self.input(chunk)? {
+            ChunkInput::Inline(bytes) => Some(Bytes::copy_from_slice(&bytes)),
+            ChunkInput::Blob(blob) | ChunkInput::File { blob, .. } => {
+                let bytes = self.segment.inputs.find(&blob.id)?.read(0, blob.len as usize).ok()?;
+                (BlobRef::of(&bytes) == blob).then_some(bytes)
+            }
+        }
     }
 
     /// Returns the name of a chunk's input file, if each file is one chunk.

@@ -94,7 +94,9 @@ impl Node {
             created_ms: since_1970().as_millis() as u64,
             nonce: rand::random(),
         };
-        let manifest = manifest.needing(needs(&program))?;
+        let long_values = (manifest.values > 0 && manifest.role == Role::Map && draft.has_blobs())
+            .then_some(ability::LONG_VALUES);
+        let manifest = manifest.needing(&[needs(&program), long_values.as_slice()].concat())?;
         manifest.check()?;
         let bytes = encode(&manifest).len();
         if bytes > bounds::MANIFEST_BYTES {
@@ -119,14 +121,14 @@ impl Node {
     }
 
     /// Returns the unfinished jobs that are saved in this node's home, with their progress. Jobs
-    /// that only combine the outputs of other jobs are left out.
+    /// that only serve other jobs are left out.
     ///
     /// # Errors
     /// Returns an error if the home's database cannot be read.
     pub async fn saved_jobs(&self) -> Result<Vec<(Manifest, Progress)>, StoreError> {
         let saved = SavedJob::all(&self.home)?;
         let describe = move || -> Result<Vec<_>, StoreError> {
-            let saved = saved.iter().filter(|job| job.row().manifest.body.role != Role::Combine);
+            let saved = saved.iter().filter(|job| !job.row().manifest.body.is_auxiliary());
             saved.map(|job| Ok((job.row().manifest.body.clone(), saved_progress(job)?))).collect()
         };
         let described = tokio::task::spawn_blocking(describe).await;

@@ -26,8 +26,9 @@ use tokio::sync::mpsc;
 
 use self::level::{GROUP, Item, Level, QUEUED_ITEMS};
 use crate::blob::Blob;
-use crate::node::{Lost, Ordered, Segment};
+use crate::node::{Lost, Segment};
 use crate::report::Error;
+use crate::run::divide::Divider;
 use crate::store::{Draft, Outputs};
 
 pub use self::jobs::{CombineEvent, CombineJobs, failed_at};
@@ -103,6 +104,7 @@ impl Combiner {
     pub fn combine(
         self,
         segments: impl Iterator<Item = Segment> + Send + 'static,
+        divider: Divider,
     ) -> io::Result<Combined> {
         let known = Arc::new(AtomicU64::new(0));
         let estimate = match self.policy {
@@ -113,7 +115,7 @@ impl Combiner {
             u64::from(segment.manifest.first_chunk) + u64::from(segment.manifest.chunks)
         };
         let segments = segments.inspect(move |segment| known.store(chunks(segment), Relaxed));
-        self.combine_outputs(Ordered::new(segments), estimate)
+        self.combine_outputs(divider.printed(segments), estimate)
     }
 
     fn combine_outputs(

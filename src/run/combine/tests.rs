@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use super::level::MAX_CHUNKS;
 use super::*;
+use crate::node::Ordered;
 use crate::store::{Home, Inputs, JobRow, Output};
 
 /// Maximum length of a group of outputs, in bytes, chosen so that no test reaches it.

@@ -20,6 +20,7 @@ use tokio::task::JoinHandle;
 use self::notices::NoticeLog;
 use self::summary::Summary;
 use super::combine::{CombineEvent, CombineJobs};
+use super::divide::Divider;
 use super::output::{OutputError, note_of};
 use super::segments::{Event, Segments, StreamInput};
 use super::view::JobView;
@@ -55,6 +56,8 @@ pub struct Followed {
     pub stream: Option<StreamInput>,
     /// Jobs that combine outputs in the swarm; `None` if outputs are not combined.
     pub combine: Option<CombineJobs>,
+    /// Divider that the reader uses for chunks that exceed a limit.
+    pub divider: Divider,
     /// True if the job stays on the disk after its end.
     pub keeps: bool,
     /// True if the job is handed over to its peers as soon as one works on it.
@@ -73,6 +76,7 @@ impl Followed {
             time_limit: None,
             stream: None,
             combine: None,
+            divider: Divider::default(),
             keeps: false,
             detaches: false,
         }
@@ -179,13 +183,13 @@ async fn follow(
     orders: &mut mpsc::Receiver<Order>,
     view: watch::Sender<JobView>,
 ) -> Ended {
-    let Followed { job, reader, reporter, stream, combine, detaches, .. } = followed;
+    let Followed { job, reader, reporter, stream, combine, divider, detaches, .. } = followed;
     let (id, opened, me) = (job.id, Instant::now(), service.me());
     let trusts_all = !job.manifest.options.are_results_checked();
     if let Some(node) = service.node().filter(|_| detaches) {
         node.will_detach(id).await;
     }
-    let (segments, queue) = Segments::new(job, stream, combine, me);
+    let (segments, queue) = Segments::new(job, stream, combine, divider, me);
     let (stop, (done, reading)) = (StopFlag::default(), oneshot::channel());
     let stopped = stop.clone();
     let thread = reader.map(|reader| {
@@ -219,6 +223,7 @@ async fn follow(
     let State { mut segments, notices, stop, is_out_of_time, .. } = state;
     let (job_took, home) = (opened.elapsed(), service.home());
     stop.stop();
+    segments.end_dividing();
     if let Err(Stop::NotFolded(_, note)) = &result {
         segments.latest_jobs().into_iter().for_each(|job| home.record_fold(job, Some(note)));
     }
@@ -389,12 +394,10 @@ impl State<'_> {
 
     async fn handle(&mut self, event: Event) -> Result<(), Stop> {
         match event {
-            Event::Notice(at, notice) => {
-                self.notices.record(Some(self.segments.labels(at)), notice);
-            }
+            Event::Notice(at, notice) => self.record(at, notice),
             Event::Ended(at, end) => {
                 while let Some(notice) = self.segments.remaining_notice(at) {
-                    self.notices.record(Some(self.segments.labels(at)), notice);
+                    self.record(at, notice);
                 }
                 let end = end.ok_or_else(|| Stop::Left(outcome::node_ended(&self.segments)))?;
                 self.segments.record_end(self.service, at, end).await;
@@ -417,6 +420,13 @@ impl State<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Records a notice about a job. `at` is the index of the job.
+    fn record(&mut self, at: usize, notice: Notice) {
+        if !matches!(&notice, Notice::GivenUp { note, .. } if self.segments.divides(at, note)) {
+            self.notices.record(Some(self.segments.labels(at)), notice);
+        }
     }
 
     /// Handles an event from the jobs that combine outputs. Returns an error if combining failed.

@@ -11,7 +11,7 @@ use crate::report::format::{self, chunk, count};
 use crate::report::labels::{peer_label, place};
 use crate::report::{Error, Reporter};
 use crate::run::combine::failed_at;
-use crate::run::trial::OTHERS_RUN;
+use crate::run::failures::OTHERS_RUN;
 
 /// Maximum number of different errors that are shown while failed chunks are tried again.
 const MAX_SHOWN: usize = 5;

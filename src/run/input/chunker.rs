@@ -3,10 +3,11 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use essaim_jobs::split::{Block, Items, TextSplitter};
+use essaim_jobs::split::{Block, SplitError, TextSplitter};
 
 use super::{MAX_CHUNK_BYTES, split_failed};
 use crate::report::Error;
+use crate::run::cutting::Layout;
 use crate::run::files::{not_stored, shown};
 use crate::store::{Draft, FileNumber};
 
@@ -15,28 +16,50 @@ use crate::store::{Draft, FileNumber};
 pub struct Chunker {
     /// Name of the text in error messages.
     name: String,
+    /// Splitter for the text behind the heading.
     splitter: TextSplitter,
+    /// Splitter that finds the end of the heading, until it is found.
+    heading_splitter: Option<TextSplitter>,
+    /// Beginning of the text, and of each chunk.
+    heading: Vec<u8>,
     file: FileNumber,
     /// Bytes that have been read, but are not part of a chunk yet.
     rest: Vec<u8>,
-    /// File position of the first byte that is not part of a chunk yet.
+    /// Number of bytes behind the heading that are part of a chunk.
     begin: u64,
 }
 
 impl Chunker {
     /// Creates a chunker for the text `name`, which is in the given file.
-    pub fn new(name: &OsStr, file: FileNumber, items: &Items, block: Block) -> Chunker {
-        let splitter = TextSplitter::new(items, block, MAX_CHUNK_BYTES);
-        Chunker { name: shown(name), splitter, file, rest: Vec::new(), begin: 0 }
+    pub fn new(name: &OsStr, file: FileNumber, layout: &Layout, block: Block) -> Chunker {
+        Chunker {
+            name: shown(name),
+            splitter: TextSplitter::of(&layout.records, block, MAX_CHUNK_BYTES),
+            heading_splitter: layout.heading_splitter(),
+            heading: Vec::new(),
+            file,
+            rest: Vec::new(),
+            begin: 0,
+        }
     }
 
     /// Adds the next piece of the text, and creates the chunks that are now complete. In the file,
     /// the piece must follow the earlier pieces.
     pub fn push(&mut self, piece: &[u8], home: &Path, draft: &mut Draft) -> Result<(), Error> {
-        self.rest.extend_from_slice(piece);
-        let cuts = self.splitter.push(piece);
-        let cuts = cuts.map_err(|e| split_failed(&e).in_context(&self.name))?;
+        let cuts = self.split(piece).map_err(|e| split_failed(&e).in_context(&self.name))?;
         self.cut(&cuts, home, draft)
+    }
+
+    fn split(&mut self, mut piece: &[u8]) -> Result<Vec<u64>, SplitError> {
+        if let Some(splitter) = &mut self.heading_splitter {
+            let end = splitter.push(piece)?.first().map(|end| *end as usize - self.heading.len());
+            let heading;
+            (heading, piece) = piece.split_at(end.unwrap_or(piece.len()));
+            self.heading.extend_from_slice(heading);
+            self.heading_splitter.take_if(|_| end.is_some());
+        }
+        self.rest.extend_from_slice(piece);
+        self.splitter.push(piece)
     }
 
     /// Creates a chunk from the complete lines or records read so far, even if they are few. Chunks
@@ -51,10 +74,10 @@ impl Chunker {
         self.rest.len()
     }
 
-    /// Returns the bytes that are not part of a chunk yet. The file in which the text continues
-    /// begins with them.
+    /// Returns the heading, and the bytes that are not part of a chunk yet. The file in which the
+    /// text continues begins with them.
     pub fn into_rest(self) -> Vec<u8> {
-        self.rest
+        [self.heading, self.rest].concat()
     }
 
     /// Creates the last chunk of the text.
@@ -67,10 +90,13 @@ impl Chunker {
         let mut taken = 0;
         for end in ends {
             let upto = (end - self.begin) as usize;
-            let offset = self.begin + taken as u64;
-            draft
-                .push_text(&self.rest[taken..upto], self.file, offset)
-                .map_err(|error| not_stored(home, &error))?;
+            let offset = self.heading.len() as u64 + self.begin + taken as u64;
+            let (heading, records) = (&self.heading[..], &self.rest[taken..upto]);
+            let pushed = match heading {
+                [] => draft.push_text(records, self.file, offset),
+                _ => draft.push_headed(&[heading, records].concat(), self.file, offset),
+            };
+            pushed.map_err(|error| not_stored(home, &error))?;
             taken = upto;
         }
         self.rest.drain(..taken);

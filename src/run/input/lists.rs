@@ -1,109 +1,191 @@
-//! Lists of values (`::::`) and of file names (`--files-from`), read from files or from standard
-//! input.
+//! Lists of values (`:::`, `::::`) and of file names (`--files-from`), as they were typed or saved.
 
 use std::ffi::{OsStr, OsString};
+use std::fmt::Display;
+use std::path::Path;
 
+use essaim_jobs::Diagnostic;
+use essaim_jobs::split::MAX_CHUNKS;
 use essaim_os::file::name_of_bytes;
 
-use crate::report::Error;
+use super::names::Names;
+use crate::report::format::size;
+use crate::report::{Error, Reporter};
 use crate::run::files::{OpenInput, check, shown};
+use crate::run::options::InputOptions;
+use crate::saved::format::{self, Format};
+use crate::saved::text::{self, MARK};
 
 /// Maximum length of a list, in bytes.
 const MAX_LIST_BYTES: u64 = 256 << 20;
 /// Maximum length of a path, in bytes (`PATH_MAX` of Linux).
 const MAX_PATH_BYTES: usize = 4_096;
 
-/// Returns the values in a list. The name `-` stands for standard input. Each value ends with a
-/// zero byte if `by_null`, and otherwise with a line end.
-///
-/// # Errors
-/// Returns an error if the list cannot be read, is too long, or contains no value.
-pub fn values(list: &OsStr, by_null: bool) -> Result<Vec<Vec<u8>>, Error> {
-    let hint = "`::::` is followed by files with one value per line; write the values themselves \
-                after `:::`";
-    let values = entries(list, by_null, hint)?;
-    if values.is_empty() {
-        return Err(empty("values", list, "write one value per line"));
-    }
-    Ok(values)
+/// List whose encoding and line ends no longer matter.
+pub struct List<'a> {
+    /// Name of the list in messages.
+    pub name: String,
+    /// Format that the name of its file promises.
+    pub format: Option<Format>,
+    /// True if the values were typed one by one, and not saved in a file.
+    pub is_typed: bool,
+    /// Entries of the list. Each but the last ends with `end`.
+    pub text: Vec<u8>,
+    end: u8,
+    pub options: &'a InputOptions,
+    pub reporter: &'a Reporter,
 }
 
-/// Returns the file names in a list, without empty ones. Otherwise works as [`values`] does.
+/// What a run needs of one of its lists.
+pub struct Needs<'a> {
+    /// Placeholders of the run, and the columns of the lists before this one.
+    pub names: &'a Names,
+    /// Number of rows beyond which a list is too long.
+    pub max_rows: u64,
+    /// True if no other list follows.
+    pub is_last: bool,
+}
+
+impl<'a> List<'a> {
+    /// Creates a list from values that were typed. `number` counts the lists from 1.
+    pub fn typed(
+        number: usize,
+        values: &[&[u8]],
+        options: &'a InputOptions,
+        reporter: &'a Reporter,
+    ) -> List<'a> {
+        // No byte of UTF-8 is 0xff, and no word of a command line has a zero byte.
+        let end = if values.iter().any(|value| value.contains(&0)) { 0xff } else { 0 };
+        let end = if options.csv { b'\n' } else { end };
+        let text = values.iter().flat_map(|value| value.iter().copied().chain([end])).collect();
+        let text = if options.csv { text::with_line_feeds(text) } else { text };
+        let name = format!("list {number}");
+        List { name, format: None, is_typed: true, text, end, options, reporter }
+    }
+
+    /// Reads a list of values. The name `-` stands for standard input.
+    ///
+    /// # Errors
+    /// Returns an error if the list cannot be read, is too long, or is no text.
+    pub fn of_values(
+        file: &OsStr,
+        options: &'a InputOptions,
+        reporter: &'a Reporter,
+    ) -> Result<List<'a>, Error> {
+        let hint = "`::::` is followed by files with one value per line; write the values \
+                    themselves after `:::`";
+        List::read(file, hint, options, reporter)
+    }
+
+    /// Reads a list. `hint` helps if there is no such file.
+    fn read(
+        file: &OsStr,
+        hint: &str,
+        options: &'a InputOptions,
+        reporter: &'a Reporter,
+    ) -> Result<List<'a>, Error> {
+        if file != "-" {
+            check(file, hint)?;
+        }
+        let name = shown(file);
+        let saved = OpenInput::open(file)?.unpacked()?.read_all(MAX_LIST_BYTES)?;
+        if saved.len() as u64 > MAX_LIST_BYTES {
+            let message = format!(
+                "the list {name} is too long: it may have at most {}",
+                size(MAX_LIST_BYTES)
+            );
+            return Err(Error::new(message, "give it as INPUT, which essaim splits into chunks"));
+        }
+        let start = &saved[..saved.len().min(format::SAMPLE_BYTES)];
+        if let Some(what) = format::binary(start).filter(|_| !options.null) {
+            let hint = "save it as CSV, or as text with one entry per line";
+            return Err(Error::new(format!("{name} is {what}, and no list"), hint).wrong_use());
+        }
+        let (text, end) = if options.null {
+            (saved.strip_prefix(MARK).map(<[u8]>::to_vec).unwrap_or(saved), 0)
+        } else {
+            let text = text::decode(saved, options.encoding);
+            (text.map_err(|error| Error::from(error).in_context(&name).wrong_use())?, b'\n')
+        };
+        let format = Format::of_name(file);
+        Ok(List { name, format, is_typed: false, text, end, options, reporter })
+    }
+
+    /// Returns the entries with their numbers, which count from 1.
+    pub fn entries(&self) -> impl Iterator<Item = (usize, &[u8])> {
+        let entries = self.text.split_inclusive(|byte| *byte == self.end);
+        (1..).zip(entries.map(|entry| entry.strip_suffix(&[self.end]).unwrap_or(entry)))
+    }
+
+    /// Names an entry in a message, such as `cities.csv, line 3`.
+    pub fn place(&self, line: usize) -> String {
+        let unit = if self.end == b'\n' { "line" } else { "value" };
+        format!("{}, {unit} {line}", self.name)
+    }
+
+    /// Returns the error for an entry.
+    pub fn wrong(&self, line: usize, reason: impl Display, hint: impl Display) -> Error {
+        Error::new(reason, hint).in_context(self.place(line)).wrong_use()
+    }
+
+    /// Reports that the list may not be read as the user expects.
+    pub fn warn(&self, message: impl Display, hint: impl Display) {
+        self.reporter.warn(&Diagnostic::new(message, hint), "list");
+    }
+
+    /// Returns the error for a list without any of `what`.
+    pub fn empty(&self, what: &str, hint: &str) -> Error {
+        Error::new(format!("there are no {what} in {}", self.name), hint).wrong_use()
+    }
+}
+
+/// Returns the names of the files in a list, without empty ones. Spaces and quotation marks around
+/// a name are removed, unless a file has them in its name.
 ///
 /// # Errors
-/// Returns an error if the list cannot be read, is too long, or contains no name, or if its names
-/// end in another way.
-pub fn file_names(list: &OsStr, by_null: bool) -> Result<Vec<OsString>, Error> {
+/// Returns an error if the list cannot be read, is too long, or contains no name, if its names end
+/// in another way, or if a file does not exist.
+pub fn file_names(
+    file: &OsStr,
+    options: &InputOptions,
+    reporter: &Reporter,
+) -> Result<Vec<OsString>, Error> {
     let hint = "--files-from takes a file with one name per line, or `-` for standard input";
-    let mut names = entries(list, by_null, hint)?;
-    names.retain(|name| !name.is_empty());
-    if names.is_empty() {
-        return Err(empty("names", list, "write one file name per line"));
-    }
-    let shown = shown(list);
-    if by_null && names.iter().any(|name| name.len() > MAX_PATH_BYTES) {
+    let list = List::read(file, hint, options, reporter)?;
+    let (shown, mut names) = (&list.name, Vec::new());
+    if options.null && list.entries().any(|(_, name)| name.len() > MAX_PATH_BYTES) {
         let message = format!("{shown} has a name of more than {MAX_PATH_BYTES} bytes");
         return Err(Error::new(message, "without --null, each line is a name").wrong_use());
     }
-    if names.iter().any(|name| name.contains(&0)) {
+    if !options.null && list.text.contains(&0) {
         let message = format!("the names in {shown} end with zero bytes");
         return Err(Error::new(message, "add --null").wrong_use());
     }
-    Ok(names.iter().map(|name| name_of_bytes(name)).collect())
-}
-
-fn empty(what: &str, list: &OsStr, hint: &str) -> Error {
-    Error::new(format!("there are no {what} in {}", shown(list)), hint).wrong_use()
-}
-
-/// Returns the entries of a list without their ends. `hint` helps if there is no such file.
-fn entries(list: &OsStr, by_null: bool, hint: &str) -> Result<Vec<Vec<u8>>, Error> {
-    if list != "-" {
-        check(list, hint)?;
+    if list.entries().filter(|(_, name)| !name.is_empty()).nth(MAX_CHUNKS as usize).is_some() {
+        let message = format!("{shown} has too many names: a job has at most {MAX_CHUNKS}");
+        return Err(Error::new(message, "divide the list, for example with `split`").wrong_use());
     }
-    let text = OpenInput::open(list)?.read_all(MAX_LIST_BYTES)?;
-    if text.len() as u64 > MAX_LIST_BYTES {
-        let message = format!("the list {} has more than {MAX_LIST_BYTES} bytes", shown(list));
-        return Err(Error::new(message, "give it as INPUT, with --lines 1 for one chunk per line"));
-    }
-    if text.is_empty() {
-        return Ok(Vec::new());
-    }
-    let end = if by_null { 0 } else { b'\n' };
-    let text = text.strip_suffix(&[end]).unwrap_or(&text);
-    let entry = |entry: &[u8]| match entry {
-        [line @ .., b'\r'] if !by_null => line.to_vec(),
-        entry => entry.to_vec(),
-    };
-    Ok(text.split(|byte| *byte == end).map(entry).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_entries_of_a_list_are_bytes() {
-        let dir = tempfile::tempdir().unwrap();
-        let list = dir.path().join("list");
-        let read = |text: &[u8], by_null| {
-            std::fs::write(&list, text).unwrap();
-            (
-                values(list.as_os_str(), by_null).map_err(|fail| fail.to_string()),
-                file_names(list.as_os_str(), by_null).map_err(|fail| fail.to_string()),
-            )
-        };
-        let (values, names) = read(b"a\xe9 b\r\n\nc", false);
-        assert_eq!(values.unwrap(), [&b"a\xe9 b"[..], b"", b"c"]);
-        let expected = [&b"a\xe9 b"[..], b"c"].map(name_of_bytes);
-        assert_eq!(names.unwrap(), expected);
-        let (values, names) = read(b"a\nb\r\0c\0", true);
-        assert_eq!(values.unwrap(), [&b"a\nb\r"[..], b"c"]);
-        assert_eq!(names.unwrap(), ["a\nb\r", "c"]);
-        assert!(read(b"a\0b\0", false).1.unwrap_err().contains("add --null"));
-        assert!(read(&b"name\n".repeat(1_000), true).1.unwrap_err().contains("without --null"));
-        for (text, by_null) in [(&b""[..], false), (b"\n\n", false), (b"\0", true)] {
-            assert!(read(text, by_null).1.unwrap_err().contains("there are no names in"));
+    for (line, entry) in list.entries() {
+        let plain = text::trim(entry);
+        let unquoted = plain.strip_prefix(b"\"").and_then(|name| name.strip_suffix(b"\""));
+        let mut forms = [entry, plain].into_iter().chain(unquoted).map(name_of_bytes);
+        let name = forms.find(|name| name == "-" || Path::new(name).exists());
+        if name.is_none() && plain.is_empty() {
+            continue;
         }
+        let name = name.unwrap_or_else(|| name_of_bytes(plain));
+        let hint = match str::from_utf8(entry) {
+            Ok(_) => "the names in the list of --files-from are relative to the current folder",
+            Err(_) => "the name is not UTF-8; for a list from Windows, add --encoding windows-1252",
+        };
+        if name != "-" {
+            check(&name, hint).map_err(|error| error.in_context(list.place(line)))?;
+        }
+        names.push(name);
+    }
+    if names.is_empty() {
+        Err(list.empty("names", "write one file name per line"))
+    } else {
+        Ok(names)
     }
 }

@@ -6,15 +6,17 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::Path;
 
+use essaim_jobs::OutFile;
 use essaim_jobs::manifest::Arg;
-use essaim_jobs::placeholder::{PlaceholderError, has_placeholder, replace_placeholders};
-use essaim_jobs::split::{self, Block, Items, List, Parameters, Source};
-use essaim_jobs::{OutFile, bounds};
-use essaim_os::file::name_of_bytes;
+use essaim_jobs::placeholder::has_placeholder;
+use essaim_jobs::split::{self, Block, Items, Parameters, Records};
 
-use super::{lists, split_failed};
-use crate::report::Error;
-use crate::run::options::InputOptions;
+use super::parameters::{self, check_arguments};
+use super::split_failed;
+use super::text::TextOptions;
+use crate::report::{Error, Reporter};
+use crate::run::options::{Header, InputOptions, RunOptions};
+use crate::saved::format::Format;
 
 /// Method for splitting the input into chunks.
 #[derive(Debug)]
@@ -27,34 +29,35 @@ pub enum Method {
     /// A range of integers is split into chunks, with the requested number of integers per chunk.
     Range(Range<u64>, Option<NonZeroU64>),
     /// A text is split into chunks of whole lines or records, with the requested chunk size.
-    Text(Items, Option<Block>),
+    Text(TextOptions, Option<Block>),
     /// The user did not specify how to split the input. The program's own `split` function does it,
     /// if there is one. Otherwise the input is a range, or lines.
     Default {
         /// Range of integers given instead of an input file.
         range: Option<Range<u64>>,
-        /// Kind of records in a text input, such as lines.
-        items: Items,
+        /// Options for a text input.
+        text: TextOptions,
     },
 }
 
 impl Method {
     /// Determines from the options how to split the input into chunks. Reads the files that list
-    /// values, and no other input.
+    /// values, and no other input. Names of values in the options' placeholders become numbers.
     ///
     /// # Errors
     /// Returns an error if options contradict one another, or if values cannot be read or do not
-    /// fit the arguments `args`.
-    pub fn of(input: &InputOptions, args: &[String]) -> Result<Method, Error> {
-        let items = items(input)?;
+    /// fit the arguments.
+    pub fn of(options: &mut RunOptions, reporter: &Reporter) -> Result<Method, Error> {
+        let RunOptions { input, args, .. } = &*options;
+        let text = text_options(input)?;
         if input.block.is_some() && input.lines.is_some() {
             return Err(both("--block", "--lines", "request the size of a chunk in one way"));
         }
         check_lists(input)?;
         let requested = requested(input);
-        if let Some(words) = &input.values {
+        if input.values.is_some() {
             refuse_beside_values(input, &requested)?;
-            return values(words, input, args).map(Method::Values);
+            return parameters::read(options, reporter).map(Method::Values);
         }
         if input.per_file {
             return per_file(input, args, &requested);
@@ -70,13 +73,13 @@ impl Method {
                 return Err(both(other, "a range of integers", hint));
             }
             return Ok(match (&input.range, input.block) {
-                (None, None) => Method::Default { range: plain, items },
+                (None, None) => Method::Default { range: plain, text },
                 _ => Method::Range(range, input.block),
             });
         }
         Ok(match input.block.map(Block::Bytes).or(input.lines.map(Block::Items)) {
-            None if requested.is_empty() => Method::Default { range: None, items },
-            block => Method::Text(items, block),
+            None if requested.is_empty() => Method::Default { range: None, text },
+            block => Method::Text(text, block),
         })
     }
 
@@ -131,12 +134,18 @@ fn check_lists(input: &InputOptions) -> Result<(), Error> {
     let for_values = [
         ("--colsep", input.column_separator.is_some()),
         ("--max-args", input.values_per_chunk.is_some()),
+        ("--no-run-if-empty", input.skips_empty),
+        ("--trim", input.trim.is_some() && !is_listed),
     ];
     if let Some((option, _)) = for_values.iter().find(|(_, is_given)| *is_given)
         && input.values.is_none()
     {
         let hint = "write values after `:::`, or the name of a list after `::::`; `:::: -` reads \
                     the values from standard input";
+        let hint = match *option {
+            "--max-args" => format!("--lines N gives each chunk N lines of a text; or {hint}"),
+            _ => hint.to_owned(),
+        };
         return Err(Error::new(format!("there is {option}, but no value"), hint).wrong_use());
     }
     let mut words = input.values.iter().flatten();
@@ -146,18 +155,31 @@ fn check_lists(input: &InputOptions) -> Result<(), Error> {
                     --delimiter";
         return Err(Error::new("there is --null, but no list", hint).wrong_use());
     }
+    if input.null && input.csv {
+        return Err(both("--null", "--csv", "the rows of a CSV file end with line ends"));
+    }
+    if input.encoding.is_some() && !is_listed && input.values.is_none() {
+        let hint = "--encoding applies to --files-from and `::::`; the program gets the bytes of \
+                    INPUT unchanged, and `iconv` converts them";
+        return Err(Error::new("there is --encoding, but no list", hint).wrong_use());
+    }
     Ok(())
 }
 
 /// Returns the names of the given options that set a chunk size or a kind of record.
 fn requested(input: &InputOptions) -> Vec<&'static str> {
-    let options = [
+    let is_text = input.values.is_none();
+    given([
         ("--block", input.block.is_some()),
         ("--lines", input.lines.is_some()),
         ("--records", input.record_bytes.is_some()),
         ("--delimiter", input.delimiter.is_some()),
-    ];
-    options.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect()
+        ("--recstart", input.record_start.is_some()),
+        ("--recend", input.record_end.is_some()),
+        ("--format", input.format.is_some_and(|format| format != Format::Raw)),
+        ("--header", is_text && input.header.and_then(Header::lines).is_some()),
+        ("--csv", is_text && input.csv),
+    ])
 }
 
 /// Checks that value lists are not combined with options for other kinds of input.
@@ -179,6 +201,9 @@ fn refuse_beside_values(input: &InputOptions, requested: &[&str]) -> Result<(), 
         (!requested.is_empty(), requested.first().copied().unwrap_or_default()),
     ];
     match others.into_iter().find(|(is_given, _)| *is_given) {
+        Some((_, "--format")) => {
+            Err(both("--format", "`:::` parameters", "--csv reads a table after `::::`"))
+        }
         Some((_, other)) => {
             let hint = "each value is one chunk: give one or the other";
             Err(both(other, "`:::` parameters", hint))
@@ -187,17 +212,37 @@ fn refuse_beside_values(input: &InputOptions, requested: &[&str]) -> Result<(), 
     }
 }
 
-/// Returns the kind of records in a text input. By default, each line is a record.
-fn items(input: &InputOptions) -> Result<Items, Error> {
-    match (input.record_bytes, &input.delimiter) {
-        (Some(_), Some(_)) => {
-            let hint = "records either have one length, or end with certain bytes";
-            Err(both("--records", "--delimiter", hint))
-        }
-        (Some(bytes), None) => Ok(Items::Fixed(bytes)),
-        (None, Some(delimiter)) => Ok(Items::Delimited(delimiter.clone())),
-        (None, None) => Ok(Items::lines()),
+/// Returns the options for a text input.
+fn text_options(input: &InputOptions) -> Result<TextOptions, Error> {
+    let InputOptions { record_bytes, delimiter, record_start, record_end, format, .. } = input;
+    let ways = [
+        ("--records", record_bytes.is_some()),
+        ("--delimiter", delimiter.is_some()),
+        ("--recstart", record_start.is_some()),
+        ("--recend", record_end.is_some() && record_start.is_none()),
+        ("--format", format.is_some_and(|format| format != Format::Raw)),
+        ("--csv", input.csv && input.values.is_none()),
+    ];
+    if let [one, other, ..] = given(ways)[..] {
+        return Err(both(one, other, "say in one way where a record ends"));
     }
+    let records = match (record_start.clone(), record_end.clone().or_else(|| delimiter.clone())) {
+        (Some(start), end) => Some(Records::Between { end: end.unwrap_or(vec![b'\n']), start }),
+        (None, Some(end)) if end.is_empty() => {
+            let hint = "add --recstart, or write the bytes that end a record";
+            return Err(Error::new("--recend is empty", hint).wrong_use());
+        }
+        (None, end) => {
+            end.map(Items::Delimited).or(record_bytes.map(Items::Fixed)).map(Records::Items)
+        }
+    };
+    let format = if input.csv { Some(Format::Csv) } else { *format };
+    Ok(TextOptions { records, format, heading: input.header.and_then(Header::lines) })
+}
+
+/// Returns the names of the options that are given.
+fn given<const N: usize>(options: [(&'static str, bool); N]) -> Vec<&'static str> {
+    options.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect()
 }
 
 fn both(one: &str, other: &str, hint: &str) -> Error {
@@ -228,54 +273,4 @@ fn range_of(inputs: &[OsString]) -> Result<Option<Range<u64>>, Error> {
         _ => None,
     };
     text.map(split::parse_range).transpose().map_err(|error| split_failed(&error).wrong_use())
-}
-
-/// Returns the input values of all lists (`::: 1 2 3`) on the command line. Checks that the values
-/// of each chunk fit the placeholders in `args`.
-fn values(words: &[OsString], input: &InputOptions, args: &[String]) -> Result<Parameters, Error> {
-    let wrong = |error| split_failed(&error).wrong_use();
-    let mut parameters = Parameters::new(input.values_per_chunk.map_or(1, NonZeroU64::get));
-    let lists = split::parameter_lists(words.iter().map(|word| word.as_encoded_bytes()));
-    for List { source, is_linked } in lists.map_err(wrong)? {
-        let values = match source {
-            Source::Values(values) => values.into_iter().map(<[u8]>::to_vec).collect(),
-            Source::File(name) => lists::values(&name_of_bytes(name), input.null)?,
-        };
-        let added = match &input.column_separator {
-            None => parameters.add(&values, is_linked, |value| vec![value]),
-            Some(separator) => parameters.add(&values, is_linked, |value| {
-                separator.split(value).map(<[u8]>::trim_ascii).collect()
-            }),
-        };
-        added.map_err(wrong)?;
-    }
-    let count = parameters.values_per_chunk();
-    let Ok(most) = u8::try_from(count) else {
-        let message = format!("a chunk has {count} values, and at most 255 are allowed");
-        return Err(Error::new(message, "use fewer lists, or a smaller -N").wrong_use());
-    };
-    for (chunk, input) in (0..).zip(parameters.inputs().map_err(wrong)?) {
-        if input.len() > bounds::INLINE_INPUT {
-            let message = format!(
-                "the values of a chunk have {} bytes, and at most {} are allowed",
-                input.len(),
-                bounds::INLINE_INPUT
-            );
-            let hint = "put long values into files, and use --per-file";
-            return Err(Error::new(message, hint).wrong_use());
-        }
-        check_arguments(args, most, &input, chunk)?;
-    }
-    Ok(parameters)
-}
-
-/// Checks that the values of a chunk fit the placeholders in the program's arguments. `values` is
-/// the maximum number of values per chunk.
-pub fn check_arguments(args: &[String], values: u8, input: &[u8], chunk: u32) -> Result<(), Error> {
-    if !args.iter().any(|arg| has_placeholder(arg)) {
-        return Ok(());
-    }
-    let replaced = replace_placeholders(args, values, input, chunk);
-    let refused = |error: PlaceholderError| Error::new(&error, error.hint()).wrong_use();
-    replaced.map(drop).map_err(refused)
 }

@@ -4,8 +4,12 @@
 mod chunker;
 mod lists;
 mod method;
+mod names;
+mod parameters;
 mod program_split;
+mod samples;
 mod stdin;
+mod tables;
 mod text;
 mod values;
 
@@ -16,6 +20,7 @@ use essaim_jobs::bounds;
 use essaim_jobs::split::SplitError;
 use serde_json::json;
 
+use super::cutting::Cutting;
 use super::files::{OpenInput, StoredInput, not_stored, shown};
 use super::trial::{SizeChoice, Trial};
 use crate::report::{Error, Reporter};
@@ -36,11 +41,13 @@ pub struct Cut {
     pub size: SizeChoice,
     /// Reader for the rest of standard input, if any is left.
     pub rest: Option<Reader>,
+    /// Rule by which a chunk can be divided, if essaim has chosen its size.
+    pub cutting: Option<Cutting>,
 }
 
 impl From<SizeChoice> for Cut {
     fn from(size: SizeChoice) -> Cut {
-        Cut { size, rest: None }
+        Cut { size, rest: None, cutting: None }
     }
 }
 
@@ -69,10 +76,10 @@ pub fn cut(
         Method::Default { range, .. } if trial.program.outline.roles.split => {
             cutter.program_split(files, range.clone())?.into()
         }
-        Method::Range(range, block) => cutter.range(range.clone(), *block)?.into(),
-        Method::Default { range: Some(range), .. } => cutter.range(range.clone(), None)?.into(),
-        Method::Default { items, .. } => cutter.text(files, items, None)?,
-        Method::Text(items, block) => cutter.text(files, items, *block)?,
+        Method::Range(range, block) => cutter.range(range.clone(), *block)?,
+        Method::Default { range: Some(range), .. } => cutter.range(range.clone(), None)?,
+        Method::Default { text, .. } => cutter.text(files, text, None)?,
+        Method::Text(text, block) => cutter.text(files, text, *block)?,
     };
     if cutter.draft.chunks() == 0 {
         let is_empty = |name: &OsString| fs::metadata(name).is_ok_and(|about| about.len() == 0);

@@ -14,13 +14,14 @@ use std::sync::mpsc as threads;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use essaim_jobs::split::{Block, Items};
+use essaim_jobs::split::Block;
 use essaim_os::file::AtOffset;
 use tokio::sync::mpsc;
 
 use super::chunker::Chunker;
 use crate::blob::Blob;
 use crate::report::Error;
+use crate::run::cutting::Layout;
 use crate::run::files::{OpenInput, not_stored};
 use crate::store::{self, Draft, FileNumber};
 
@@ -112,21 +113,21 @@ impl FirstPart {
     }
 
     /// Splits the first part of standard input into chunks of the size `block`. Returns the reader
-    /// for the rest, or `None` if the input ends. Later chunks have the size `requested`, if the
-    /// user requested one. Blocks until there is a chunk.
+    /// for the rest, or `None` if the input ends. Later chunks have the size `requested`, if there
+    /// is one. Blocks until there is a chunk.
     ///
     /// # Errors
     /// Returns an error if standard input cannot be read or split, or if the disk is full.
     pub fn cut(
         self,
-        items: &Items,
+        layout: &Layout,
         block: Block,
         requested: Option<Block>,
         home: &Path,
         draft: &mut Draft,
     ) -> Result<Option<Reader>, Error> {
         let FirstPart { input, number, file, len, began, trouble } = self;
-        let mut chunker = Chunker::new(input.name(), number, items, block);
+        let mut chunker = Chunker::new(input.name(), number, layout, block);
         let (mut piece, mut at) = (vec![0; PIECE_BYTES], 0);
         while at < len {
             let n = file.read_at(&mut piece, at).map_err(|error| not_stored(home, &error))?;
@@ -134,9 +135,9 @@ impl FirstPart {
             at += n as u64;
         }
         let shared = Arc::new(Shared { read: AtomicU64::new(len), ..Shared::default() });
-        let (items, home) = (items.clone(), home.to_owned());
+        let (layout, home) = (layout.clone(), home.to_owned());
         let mut reader =
-            Reader { input, items, requested, rest: Vec::new(), home, shared, trouble: None };
+            Reader { input, layout, requested, rest: Vec::new(), home, shared, trouble: None };
         let mut segment = Segment { draft, file, chunker, len, began };
         match trouble {
             None if reader.fill(&mut segment, |_| true)? => {
@@ -181,8 +182,8 @@ pub struct FilledDraft {
 /// Reader for the rest of standard input, after its first part.
 pub struct Reader {
     input: OpenInput,
-    items: Items,
-    /// Chunk size requested on the command line.
+    layout: Layout,
+    /// Chunk size that does not follow the throughput of the swarm.
     requested: Option<Block>,
     /// Bytes of an unfinished chunk, to be added to the next segment of the input.
     rest: Vec<u8>,
@@ -247,7 +248,7 @@ impl Reader {
         }
         let (number, file) = draft.scratch().map_err(|error| not_stored(&self.home, &error))?;
         let block = self.requested.unwrap_or(Block::Bytes(size.chunk));
-        let chunker = Chunker::new(self.input.name(), number, &self.items, block);
+        let chunker = Chunker::new(self.input.name(), number, &self.layout, block);
         let mut segment = Segment { draft, file, chunker, len: 0, began: None };
         let rest = std::mem::take(&mut self.rest);
         self.push(&mut segment, &rest)?;

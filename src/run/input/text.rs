@@ -1,4 +1,4 @@
-//! Splits texts into chunks of whole lines or records.
+//! Splits texts into chunks of whole lines or records. Compressed texts are unpacked first.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -6,22 +6,89 @@ use std::num::NonZeroU64;
 use std::path::Path;
 
 use bytes::Bytes;
-use essaim_jobs::split::{self, Block, InputSize, Items, TextSplitter};
+use essaim_jobs::Diagnostic;
+use essaim_jobs::split::{self, Block, InputSize, Items, Records};
 use essaim_os::file::AtOffset;
 
 use super::chunker::Chunker;
-use super::stdin::{self, Beginning};
-use super::{Cut, InputCutter, MAX_CHUNK_BYTES, split_failed};
+use super::samples::sample;
+use super::stdin::{self, Beginning, FirstPart};
+use super::{Cut, InputCutter, split_failed};
 use crate::blob::Blob;
 use crate::report::Error;
-use crate::run::files::{OpenInput, PIECE_BYTES, StoredInput, check_length, unreadable};
+use crate::run::cutting::{Cutting, Layout};
+use crate::run::files::{OpenInput, PIECE_BYTES, StoredInput, check_length, shown, unreadable};
 use crate::run::trial::{SizeChoice, SizeQuery, Trial};
+use crate::saved::format::{self, Format, SAMPLE_BYTES};
+use crate::saved::packing::Packing;
+use crate::saved::text::is_wide;
 use crate::store::{Draft, FileNumber};
 
-/// Maximum number of extra bytes for completing the last line or record of a trial run's input.
-const MAX_TRIAL_EXCESS: u64 = 4 << 20;
-/// Number of bytes to read at a time for a trial run.
-const TRIAL_PIECE_BYTES: usize = 64 << 10;
+/// What the user has said about the texts of a run.
+#[derive(Debug, Default)]
+pub struct TextOptions {
+    /// Kind of records; `None` if the format determines it.
+    pub records: Option<Records>,
+    /// Format of the texts; `None` if it is to be recognised.
+    pub format: Option<Format>,
+    /// Number of lines or records with which each chunk begins.
+    pub heading: Option<NonZeroU64>,
+}
+
+impl TextOptions {
+    fn unpacks(&self) -> bool {
+        let is_binary = matches!(self.records, Some(Records::Items(Items::Fixed(_))));
+        !is_binary && self.format != Some(Format::Raw)
+    }
+
+    /// Determines how a text is cut, by its name and its first bytes.
+    fn form(&self, name: &OsStr, packing: Option<Packing>, text: &Blob) -> Result<Form, Error> {
+        let start = text.read(0, SAMPLE_BYTES).map_err(|error| unreadable(name, &error))?;
+        let format = match self.format {
+            _ if self.records.is_some() => Format::Lines,
+            Some(format) => format,
+            None => {
+                refuse_binary(name, &start)?;
+                Format::of(name, &start)
+            }
+        };
+        let records = self.records.clone().unwrap_or_else(|| format.records(&start));
+        Ok(Form { layout: Layout { records, heading: self.heading }, packing, format })
+    }
+
+    /// Returns the description of the cut that belongs to the key of a remembered chunk size.
+    fn key(&self) -> String {
+        match &self.records {
+            None => format!("{:?}", Items::lines()),
+            Some(Records::Items(items)) => format!("{items:?}"),
+            Some(records) => format!("{records:?}"),
+        }
+    }
+}
+
+/// Returns an error if a file that begins with `start` cannot be cut at line ends.
+fn refuse_binary(name: &OsStr, start: &[u8]) -> Result<(), Error> {
+    let (what, first) = match format::binary(start) {
+        Some(what) => (what, "convert it to text, such as CSV"),
+        None if is_wide(start) => {
+            ("a text in UTF-16 or UTF-32", "`iconv -f utf-16 -t utf-8` converts it")
+        }
+        None => return Ok(()),
+    };
+    let message = format!("{} is {what}, and cannot be cut at line ends", shown(name));
+    let hint = format!(
+        "{first}; --per-file gives the program each file as a whole, and --format raw cuts it at \
+         line ends nevertheless"
+    );
+    Err(Error::new(message, hint).wrong_use())
+}
+
+/// Form in which a text was saved.
+struct Form {
+    layout: Layout,
+    packing: Option<Packing>,
+    format: Format,
+}
 
 /// Text that can be read several times. Its file is open only while it is read, so that there may
 /// be any number of texts.
@@ -30,96 +97,123 @@ struct Text<'a> {
     number: FileNumber,
     /// Length of the text when it was opened, in bytes.
     len: u64,
+    form: Form,
 }
 
 impl InputCutter<'_> {
     /// Splits texts into chunks of whole lines or records. `block` is the requested size of the
-    /// chunks. Without a requested size, a trial run determines it.
+    /// chunks. Without a requested size, a trial run determines it. Of a single pipe or device that
+    /// does not end soon, only the beginning is split.
     pub(super) fn text(
         &mut self,
         files: &[OsString],
-        items: &Items,
+        options: &TextOptions,
         block: Option<Block>,
     ) -> Result<Cut, Error> {
         let stdin = [OsString::from("-")];
         let names = if files.is_empty() { &stdin[..] } else { files };
-        if self.may_stream
-            && let [name] = names
-        {
+        let mut texts = Vec::new();
+        for name in names {
             let input = OpenInput::open(name)?;
-            if !input.is_file() {
-                return self.stream(input, items, block);
-            }
+            self.report_terminal(&input);
+            let input = if options.unpacks() { input.unpacked()? } else { input };
+            let packing = input.packing();
+            let (number, len) = if self.may_stream && names.len() == 1 && !input.is_file() {
+                match stdin::read_beginning(input, self.home.dir(), self.draft)? {
+                    Beginning::Complete(number, len) => (number, len),
+                    Beginning::Partial(part) => {
+                        let form = options.form(name, packing, &part.content())?;
+                        return self.stream(part, form, options, block);
+                    }
+                }
+            } else {
+                let StoredInput { number, len, .. } =
+                    input.store(u64::MAX, self.reporter, self.home, self.draft)?;
+                (number, len)
+            };
+            let file = self.draft.open(number).map_err(|error| unreadable(name, &error))?;
+            let form = options.form(name, packing, &Blob::File { file, offset: 0, len })?;
+            texts.push(Text { name, number, len, form });
         }
-        let texts = names.iter().map(|name| {
-            let StoredInput { number, len, .. } = self.store(name, u64::MAX)?;
-            Ok(Text { name, number, len })
-        });
-        let texts = texts.collect::<Result<Vec<_>, Error>>()?;
-        Ok(self.texts(&texts, items, block)?.into())
+        texts.retain(|text| text.len > 0);
+        self.texts(&texts, options, block)
     }
 
-    /// Splits a pipe or a device into chunks; if it does not end soon, splits only its beginning.
+    /// Splits the beginning of a pipe or a device into chunks.
     fn stream(
         &mut self,
-        input: OpenInput,
-        items: &Items,
+        part: FirstPart,
+        form: Form,
+        options: &TextOptions,
         block: Option<Block>,
     ) -> Result<Cut, Error> {
-        self.report_terminal(&input);
-        let (dir, name) = (self.home.dir(), input.name().to_owned());
-        match stdin::read_beginning(input, dir, self.draft)? {
-            Beginning::Complete(number, len) => {
-                let text = Text { name: &name, number, len };
-                Ok(self.texts(&[text], items, block)?.into())
-            }
-            Beginning::Partial(part) => {
-                // The cut depends on the time, too: the chosen size is not remembered.
-                let trial = Trial {
-                    remembers: false,
-                    home: None,
-                    spec: self.trial.spec.clone(),
-                    work: Vec::new(),
-                    // More of the first chunk may come.
-                    ends_at_failure: false,
-                    ..*self.trial
-                };
-                let here = part.content();
-                let input = InputSize::stream(here.len(), trial.spec.limits.memory_bytes);
-                let size = chunk_size(items, block, here.len(), |query| {
-                    trial.size(query, input, |at, len| sample(&here, items, at, len))
-                })?;
-                let rest = part.cut(items, size.block_or(block), block, dir, self.draft)?;
-                Ok(Cut { size, rest })
-            }
-        }
+        // The cut depends on the time, too: the chosen size is not remembered.
+        let trial = Trial {
+            remembers: false,
+            home: None,
+            spec: self.trial.spec.clone(),
+            work: Vec::new(),
+            // More of the first chunk may come.
+            ends_at_failure: false,
+            ..*self.trial
+        };
+        let here = part.content();
+        let input = InputSize::stream(here.len(), trial.spec.limits.memory_bytes);
+        let size = chunk_size(&[&form], options, block, here.len(), |query| {
+            trial.size(query, input, |at, len| sample(&here, &form.layout, at, len))
+        })?;
+        let first = size.block_or(block);
+        let later = block.or(size.starts_slowly.then_some(first));
+        let rest = part.cut(&form.layout, first, later, self.home.dir(), self.draft)?;
+        Ok(Cut { size, rest, cutting: block.is_none().then_some(Cutting::Text(form.layout)) })
     }
 
     /// Splits several texts into chunks, one after another.
     fn texts(
         &mut self,
         texts: &[Text<'_>],
-        items: &Items,
+        options: &TextOptions,
         block: Option<Block>,
-    ) -> Result<SizeChoice, Error> {
+    ) -> Result<Cut, Error> {
         let total = texts.iter().map(|text| text.len).sum();
         let (trial, draft) = (self.trial, &mut *self.draft);
         let input = InputSize::text(total, trial.spec.limits.memory_bytes);
-        let first = texts.iter().find(|text| text.len > 0);
-        // A pipe cannot be read again.
-        let first = first.filter(|text| text.name != "-" && Path::new(text.name).is_file());
+        // A pipe cannot be read again, and the lines of a compressed file are not in it.
+        let is_plain = |text: &&Text<'_>| text.name != "-" && text.form.packing.is_none();
+        let first = texts.first().filter(is_plain).filter(|it| Path::new(it.name).is_file());
         let file = first.map(|text| text.name.into());
-        let size = chunk_size(items, block, total, |query| {
+        let forms: Vec<&Form> = texts.iter().map(|text| &text.form).collect();
+        let size = chunk_size(&forms, options, block, total, |query| {
             let query = SizeQuery { file, ..query };
-            trial.size(query, input, |at, len| sample_of(texts, draft, items, at, len))
+            trial.size(query, input, |at, len| sample_of(texts, draft, at, len))
         })?;
         let mut piece = vec![0; PIECE_BYTES];
         for text in texts {
-            let chunker = Chunker::new(text.name, text.number, items, size.block_or(block));
+            let block = size.block_or(block);
+            let chunker = Chunker::new(text.name, text.number, &text.form.layout, block);
             self.cut_text(text, chunker, &mut piece)?;
             split::check_count(self.draft.chunks()).map_err(|e| split_failed(&e))?;
         }
-        Ok(size)
+        self.warn_of_form(texts, options, size.block_or(block));
+        let layout = forms.first().map(|form| &form.layout).filter(|_| size.is_divisible());
+        let layout = layout.filter(|first| forms.iter().all(|form| form.layout == **first));
+        Ok(Cut { cutting: layout.cloned().map(Cutting::Text), size, rest: None })
+    }
+
+    /// Warns if the options have not cut the texts as the user probably expects.
+    fn warn_of_form(&self, texts: &[Text<'_>], options: &TextOptions, block: Block) {
+        let is_cut = self.draft.chunks() > texts.len() as u64;
+        let is_long = |text: &Text<'_>| match block {
+            Block::Bytes(bytes) => text.len > bytes.get().saturating_mul(4).max(1 << 20),
+            Block::Items(_) => text.len > 1 << 20,
+        };
+        let has_start = matches!(options.records, Some(Records::Between { .. }));
+        if let Some(text) = texts.iter().find(|text| has_start && !is_cut && is_long(text)) {
+            let message = format!("{} is one chunk: no second record begins", shown(text.name));
+            let hint =
+                "--recstart counts at the beginning of a line, and with --recend '' anywhere";
+            self.reporter.warn(&Diagnostic::new(message, hint), "one-record");
+        }
     }
 
     /// Splits a text into chunks in a single pass. `piece` is the memory for reading.
@@ -145,25 +239,28 @@ impl InputCutter<'_> {
 }
 
 /// Returns the requested chunk size, or else the size determined by `choose`. `total` is the length
-/// of the text in bytes.
+/// of the texts in bytes.
 fn chunk_size(
-    items: &Items,
+    forms: &[&Form],
+    options: &TextOptions,
     block: Option<Block>,
     total: u64,
     choose: impl FnOnce(SizeQuery) -> Result<SizeChoice, Error>,
 ) -> Result<SizeChoice, Error> {
-    let method = match items {
-        Items::Delimited(bytes) if *bytes == b"\n" => "by whole lines",
-        Items::Delimited(_) | Items::Fixed(_) => "by whole records",
+    let has_lines = |form: &&Form| form.layout.records == Records::lines();
+    let method = if forms.iter().all(has_lines) { "by whole lines" } else { "by whole records" };
+    let mut size = match block {
+        Some(Block::Bytes(bytes)) => SizeChoice::requested(method, "bytes", bytes),
+        Some(Block::Items(count)) => SizeChoice::requested(method, "items", count),
+        None => choose(SizeQuery { method, key: options.key(), unit: "bytes", total, file: None })?,
     };
-    match block {
-        Some(Block::Bytes(bytes)) => Ok(SizeChoice::requested(method, "bytes", bytes)),
-        Some(Block::Items(count)) => Ok(SizeChoice::requested(method, "items", count)),
-        None => {
-            let (key, unit) = (format!("{items:?}"), "bytes");
-            choose(SizeQuery { method, key, unit, total, file: None })
+    let packings = forms.iter().filter_map(|form| form.packing.map(Packing::name));
+    for name in packings.chain(forms.iter().filter_map(|form| form.format.name())) {
+        if !size.recognised.contains(&name) {
+            size.recognised.push(name);
         }
     }
+    Ok(size)
 }
 
 /// Returns a piece of several texts for a trial run, as [`sample`] does. The position `at` counts
@@ -171,57 +268,15 @@ fn chunk_size(
 fn sample_of(
     texts: &[Text<'_>],
     draft: &mut Draft,
-    items: &Items,
     mut at: u64,
     len: u64,
 ) -> io::Result<Option<(Bytes, u64)>> {
     for text in texts {
         if at < text.len {
-            let file = draft.open(text.number)?;
-            return sample(&Blob::File { file, offset: 0, len: text.len }, items, at, len);
+            let blob = Blob::File { file: draft.open(text.number)?, offset: 0, len: text.len };
+            return sample(&blob, &text.form.layout, at, len);
         }
         at -= text.len;
     }
     Ok(None)
-}
-
-/// Returns a piece of a text for a trial run, and its exact length. The piece consists of whole
-/// lines or records, has about `len` bytes, and begins near the position `at`. Returns `None` if
-/// the text ends before, or if a line or record there is too long for a trial.
-fn sample(text: &Blob, items: &Items, at: u64, len: u64) -> io::Result<Option<(Bytes, u64)>> {
-    if at >= text.len() {
-        return Ok(None);
-    }
-    let begin = match items {
-        _ if at == 0 => Some(0),
-        Items::Fixed(record) => Some(at / record.get() * record.get()),
-        // The position may be inside an item, whose rest is skipped.
-        Items::Delimited(_) => first_items(text, items, at, 1)?.map(|rest| at + rest.len() as u64),
-    };
-    // Behind the last item of a text there is none.
-    let begin = begin.filter(|begin| *begin < text.len()).unwrap_or(0);
-    let found = first_items(text, items, begin, len)?;
-    Ok(found.map(|found| (found.clone(), found.len() as u64)))
-}
-
-/// Returns whole lines or records starting at `begin`, with at least `len` bytes in total. The
-/// piece is as short as possible.
-fn first_items(text: &Blob, items: &Items, begin: u64, len: u64) -> io::Result<Option<Bytes>> {
-    let max = len.saturating_add(MAX_TRIAL_EXCESS).min(MAX_CHUNK_BYTES);
-    let block = Block::Bytes(NonZeroU64::new(len).unwrap_or(NonZeroU64::MIN));
-    let mut splitter = TextSplitter::new(items, block, max.saturating_mul(2));
-    let mut found = Vec::new();
-    while begin + (found.len() as u64) < text.len() {
-        let piece = text.read(begin + found.len() as u64, TRIAL_PIECE_BYTES)?;
-        found.extend_from_slice(&piece);
-        match splitter.push(&piece).as_deref() {
-            Ok([end, ..]) => {
-                found.truncate(*end as usize);
-                break;
-            }
-            Ok([]) if found.len() as u64 <= max => {}
-            _ => return Ok(None),
-        }
-    }
-    Ok(Some(found.into()))
 }

@@ -12,9 +12,10 @@ use essaim_jobs::{BlobRef, FileName};
 use essaim_os::file::{bytes_of_name, name_of_bytes};
 use serde_json::json;
 
-use super::method::check_arguments;
-use super::{InputCutter, MAX_CHUNK_BYTES, split_failed};
+use super::parameters::check_arguments;
+use super::{Cut, InputCutter, MAX_CHUNK_BYTES, split_failed};
 use crate::report::Error;
+use crate::run::cutting::Cutting;
 use crate::run::files::{
     StoredInput, check_length, name_for_program, not_stored, shown, unreadable,
 };
@@ -27,7 +28,7 @@ impl InputCutter<'_> {
             if chunk == 0 {
                 self.report_file(&input);
             }
-            self.push_inline(&input)?;
+            self.draft.push_copy(&input).map_err(|error| not_stored(self.home.dir(), &error))?;
         }
         Ok(match NonZeroU64::new(parameters.per_chunk()) {
             Some(several) if several.get() > 1 => {
@@ -110,7 +111,7 @@ impl InputCutter<'_> {
         &mut self,
         range: Range<u64>,
         block: Option<NonZeroU64>,
-    ) -> Result<SizeChoice, Error> {
+    ) -> Result<Cut, Error> {
         let size = match block {
             Some(block) => SizeChoice::requested("by range", "integers", block),
             None => {
@@ -127,6 +128,6 @@ impl InputCutter<'_> {
         let block = size.block.unwrap_or(NonZeroU64::MIN);
         let mut pieces = split::split_range(range, block).map_err(|e| split_failed(&e))?;
         pieces.try_for_each(|piece| self.push_inline(&split::range_input(&piece)))?;
-        Ok(size)
+        Ok(Cut { cutting: size.is_divisible().then_some(Cutting::Range), size, rest: None })
     }
 }

@@ -2,14 +2,16 @@
 //! order, as they arrive, or folded by the program itself.
 
 mod arrivals;
+mod copier;
 mod files;
 mod fold;
 mod folder;
 mod job_log;
 mod labels;
 mod sink;
+mod table;
 
-use std::io::{self, BufWriter, ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -19,18 +21,18 @@ use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::{FailureNote, OutFile, printable_line};
 use essaim_os::error::is_device_lost;
 use essaim_worker::{JobSpec, Program, StopFlag};
-use serde_json::json;
 
 use self::arrivals::{Arrivals, in_step, no_thread};
+use self::copier::Copier;
 use self::files::ChunkFiles;
 use self::folder::Folder;
 use self::job_log::JobLog;
-use self::labels::{Labels, Tagger};
 use self::sink::Sink;
 use super::combine::Combiner;
+use super::divide::Divider;
 use super::segments::SegmentQueue;
 use crate::blob::{Blob, PIECE};
-use crate::node::{Fold, Lost, Ordered, Segment};
+use crate::node::{Fold, Lost, Segment};
 use crate::report::{self, Error, Reporter};
 use crate::run::options::{OutputOptions, is_dash};
 use crate::run::used_files::{UsedFiles, full_path};
@@ -84,6 +86,7 @@ pub struct Destination {
     files: ChunkFiles,
     /// Number of the job's first chunk, if an earlier command may have logged a part of the job.
     continued: Option<u32>,
+    divider: Divider,
 }
 
 /// Order and destination for writing the outputs.
@@ -103,8 +106,13 @@ impl Destination {
             Sink::stdout(reporter)?;
         }
         let (options, files) = (options.clone(), ChunkFiles::default());
-        let reporter = reporter.clone();
-        Ok(Destination { reporter, options, has_out_files: false, files, continued: None })
+        let (reporter, divider) = (reporter.clone(), Divider::default());
+        Ok(Destination { reporter, options, has_out_files: false, files, continued: None, divider })
+    }
+
+    /// Lets a divider replace the chunks that have exceeded a limit.
+    pub fn dividing(self, divider: Divider) -> Destination {
+        Destination { divider, ..self }
     }
 
     /// Names the files that no file of a chunk may replace, and the folder at which the paths of
@@ -164,7 +172,7 @@ impl Destination {
 
     /// Creates the files and folders. Blocks until a pipe has a reader.
     fn open(self) -> Result<(Order, Arrivals), OutputError> {
-        let Destination { reporter, options, has_out_files, files, continued } = self;
+        let Destination { reporter, options, has_out_files, files, continued, .. } = self;
         let file = options.file.as_deref().filter(|_| !options.is_printed());
         let sink = || file.map_or_else(|| Sink::stdout(&reporter), |it| Sink::file(it, &reporter));
         let order = match &options.folder {
@@ -234,7 +242,8 @@ pub fn write_outputs(
     fold: Option<Folding>,
     stop: &StopFlag,
 ) -> Result<(), OutputError> {
-    let (is_tagged, reporter) = (to.options.tag, to.reporter.clone());
+    let (options, reporter, divider) =
+        (to.options.clone(), to.reporter.clone(), to.divider.clone());
     let (order, arrivals) = to.open()?;
     let (thread, sender) = arrivals.start()?.unzip();
     let segments = in_step(sender, segments);
@@ -245,20 +254,21 @@ pub fn write_outputs(
             let segments =
                 segments.map_while(move |segment| segment.map_err(|Lost| stopping.stop()).ok());
             match combiner {
-                None => fold::fold(Ordered::new(segments), fold, sink, stop),
+                None => fold::fold(divider.clone().printed(segments), fold, sink, stop),
                 Some(combiner) => {
-                    let combined = combiner.combine(segments).map_err(|error| no_thread(&error))?;
+                    let combined = combiner.combine(segments, divider.clone());
+                    let combined = combined.map_err(|error| no_thread(&error))?;
                     fold::fold(combined.outputs(), fold, sink, stop)
                 }
             }
         }
         (Order::ByNumber(sink), None) => {
-            let mut copier = Copier::new(sink, is_tagged, reporter);
+            let mut copier = Copier::new(sink, &options, reporter, divider.clone());
             in_order(segments, |segment, chunk, sealed| copier.copy(segment, chunk, sealed))
                 .and_then(|()| copier.finish())
         }
         (Order::ByArrival(sink), _) => {
-            let mut copier = Copier::new(sink, is_tagged, reporter);
+            let mut copier = Copier::new(sink, &options, reporter, divider.clone());
             unordered(segments, |segment, chunk, sealed| copier.copy(segment, chunk, sealed))
                 .and_then(|()| copier.finish())
         }
@@ -266,6 +276,7 @@ pub fn write_outputs(
             unordered(segments, |segment, chunk, sealed| folder.write(segment, chunk, sealed))
         }
     };
+    let written = divider.take_trouble().map_or(written, |it| Err(OutputError::Failed(it)));
     if !matches!(written, Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed)) {
         // The job still runs: the other thread would wait for its outputs.
         return written;
@@ -311,72 +322,6 @@ fn unordered(
         }
     }
     Ok(())
-}
-
-/// Copies the outputs of chunks to their destination, one after another.
-struct Copier {
-    to: Sink,
-    /// Labels for the tags of the lines; `None` if the lines are not tagged.
-    labels: Option<Labels>,
-    /// True if any chunk has an output. It may be empty.
-    has_any: bool,
-    reporter: Reporter,
-    /// True if the program has printed anything, or has output files.
-    has_text: bool,
-    /// Number of the first chunk with a text on standard error, and the end of this text. `None` if
-    /// `has_text`.
-    complaint: Option<(u32, String)>,
-}
-
-impl Copier {
-    fn new(to: Sink, is_tagged: bool, reporter: Reporter) -> Copier {
-        let labels = is_tagged.then(Labels::default);
-        Copier { to, labels, has_any: false, reporter, has_text: false, complaint: None }
-    }
-
-    /// Writes the output of a chunk to the destination, unless the chunk failed.
-    fn copy(
-        &mut self,
-        segment: &Segment,
-        chunk: u32,
-        sealed: &SealedOutput,
-    ) -> Result<(), OutputError> {
-        if sealed.failed {
-            return Ok(());
-        }
-        self.has_any = true;
-        let printed = sealed.printed().map_err(|e| unreadable(&e))?;
-        if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
-            (self.has_text, self.complaint) = (true, None);
-        } else if !self.has_text && self.complaint.is_none() {
-            let stderr = sealed.stderr();
-            self.complaint = (!stderr.is_empty()).then(|| (segment.number(chunk), stderr));
-        }
-        match &mut self.labels {
-            None => copy(&printed, &mut self.to),
-            Some(labels) => {
-                let tag = labels.of(segment).tag(chunk);
-                // A terminal with a progress bar is slow if it gets each line by itself.
-                let mut to = BufWriter::new(&mut self.to);
-                copy(&printed, &mut Tagger::new(&mut to, tag))?;
-                to.flush().map_err(not_written)
-            }
-        }
-    }
-
-    /// Completes the output. If all chunks have failed, an existing file is not replaced.
-    fn finish(self) -> Result<(), OutputError> {
-        if let Some((chunk, stderr)) = self.complaint {
-            let lines: String = stderr.lines().map(|line| format!("\n  | {line}")).collect();
-            let message = format!(
-                "essaim: the program has printed nothing; its standard error on chunk {chunk} ends \
-                 with{lines}"
-            );
-            let fields = json!({ "chunk": chunk, "stderr": stderr });
-            self.reporter.report(message, "nothing-printed", fields);
-        }
-        if self.has_any { self.to.finish() } else { Err(OutputError::AllFailed) }
-    }
 }
 
 /// Copies an output to a writer, piece by piece.

@@ -12,12 +12,13 @@ use std::time::{Duration, Instant};
 
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
-use essaim_jobs::{JobId, NodeId};
+use essaim_jobs::{FailureNote, JobId, NodeId};
 use serde_json::{Value, json};
 
 use self::queue::SegmentSender;
 use self::sizing::{Sample, Sizing};
 use super::combine::CombineJobs;
+use super::divide::Divider;
 use super::failures::Failures;
 use super::files::not_stored;
 use super::input::{FilledDraft, Source};
@@ -72,6 +73,10 @@ pub struct Segments {
     open: VecDeque<OpenSegment>,
     stream: Option<StreamInput>,
     combine: Option<CombineJobs>,
+    divider: Divider,
+    /// For each chunk that was completed in parts, the worker of its last part.
+    divided: Vec<NodeId>,
+    me: NodeId,
     sizing: Sizing,
     began: Instant,
     /// Index of the next chunk, counted across all jobs of the run.
@@ -103,6 +108,7 @@ impl Segments {
         job: Opened,
         stream: Option<StreamInput>,
         combine: Option<CombineJobs>,
+        divider: Divider,
         me: NodeId,
     ) -> (Segments, SegmentQueue) {
         let (sender, queue) = queue::channel(MAX_OPEN);
@@ -110,6 +116,9 @@ impl Segments {
             open: VecDeque::new(),
             is_streamed: stream.is_some(),
             combine,
+            divider,
+            divided: Vec::new(),
+            me,
             sizing: Sizing::default(),
             began: Instant::now(),
             next_chunk: 0,
@@ -120,7 +129,7 @@ impl Segments {
             queue: sender,
             trouble: None,
             remains: None,
-            failures: Failures::new(me),
+            failures: Failures::default(),
             is_cut_short: false,
             is_left: false,
             stream: None,
@@ -292,7 +301,8 @@ impl Segments {
     /// too.
     pub async fn record_end(&mut self, service: &Service, at: usize, end: End) {
         let reason = end.reason;
-        self.failures.add(&Segment::of(&self.open[at].job));
+        let segment = Segment::of(&self.open[at].job);
+        self.failures.add(&segment, self.me, |note| self.divider.divides(&segment, note));
         self.open[at].end = Some(end);
         match reason {
             Some(Reason::Done) => {}
@@ -301,8 +311,23 @@ impl Segments {
         }
     }
 
-    /// Stops the jobs that combine outputs. Returns true if the run combines outputs.
+    /// True if a chunk that has failed with `note` is divided. `at` is the index of its job.
+    pub fn divides(&self, at: usize, note: &FailureNote) -> bool {
+        self.divider.divides(&Segment::of(&self.open[at].job), note)
+    }
+
+    /// Adds the outcome of the divided chunks to the failures and the totals.
+    pub fn end_dividing(&mut self) {
+        self.divider.stop();
+        let divided = self.divider.take_divided();
+        self.failures.extend(divided.failures);
+        self.divided = divided.workers;
+    }
+
+    /// Stops the jobs that combine outputs, or run parts of a chunk. Returns true if the run
+    /// combines outputs.
     pub async fn stop_combining(&mut self, service: &Service) -> bool {
+        self.divider.stop();
         if let Some(combine) = &mut self.combine {
             combine.stop(service).await;
         }
@@ -454,6 +479,10 @@ impl Segments {
     pub fn total(&self) -> End {
         let mut total = End { reason: self.reason(), ..self.open_total() };
         add(&mut total, &self.forgotten);
+        for worker in &self.divided {
+            total.progress.given_up = total.progress.given_up.saturating_sub(1);
+            *total.progress.by.entry(*worker).or_default() += 1;
+        }
         if let Some(combine) = &self.combine {
             total.traffic.add(combine.traffic());
         }
@@ -504,6 +533,7 @@ impl Segments {
             combine.open().for_each(|job| add_workers(&job.progress.borrow()));
             state.combined = Some(combine.progress()).filter(|(_, chunks)| *chunks > 0);
         }
+        state.failed = state.failed.saturating_sub(self.divided.len() as u32);
         state.workers = workers.len();
         state
     }

@@ -27,6 +27,8 @@ pub(crate) struct DraftParcel {
     files: Vec<(OsString, Option<(u64, u64)>)>,
     table: (Vec<BlobRef>, Vec<BlobLocation>, u64, u64),
     labels: (Vec<u8>, Vec<u8>, Option<String>, Option<Vec<u8>>),
+    cutting: Option<Vec<u8>>,
+    has_blobs: bool,
 }
 
 /// Returns numbers by which two processes notice that one path leads them to different files.
@@ -52,12 +54,14 @@ impl Draft {
             files: self.files.paths().into_iter().map(describe).collect(),
             table: (pages, take(&mut self.locations), self.chunks, self.bytes),
             labels: (positions, names, self.command.take(), self.notes.take()),
+            cutting: self.cutting.take(),
+            has_blobs: self.has_blobs,
         })
     }
 
     /// Takes over a client's draft. Fails if this process does not see the client's input files.
     pub(crate) fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
-        let DraftParcel { dir, files, table, labels } = parcel;
+        let DraftParcel { dir, files, table, labels, cutting, has_blobs } = parcel;
         if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
             let path = Path::new(path).display();
             return Err(io::Error::other(format!("your running node does not find {path}")));
@@ -72,7 +76,7 @@ impl Draft {
         let (page_refs, locations, chunks, bytes) = table;
         let (positions, names, command, notes) = labels;
         let draft = Draft { files, page_refs, locations, chunks, bytes, ..draft };
-        Ok(Draft { positions, names, command, notes, ..draft })
+        Ok(Draft { positions, names, command, notes, cutting, has_blobs, ..draft })
     }
 
     /// Deletes the drafts of clients that have died.

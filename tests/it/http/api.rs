@@ -363,3 +363,22 @@ fn the_server_works_again_after_its_disk_has_refused_a_write() {
         "b\n"
     );
 }
+
+#[test]
+fn saved_files_and_pasted_tables_are_read_as_by_the_command() {
+    let world = World::new("http");
+    let server = Server::new(&world);
+    let gzip = essaim_test_support::run(std::process::Command::new("gzip").arg("-c"), b"a\nb\n");
+    let job = server.submit("through", json!({ "inputs": [server.upload("a.gz", &gzip.stdout)] }));
+    server.ended(&job);
+    assert_eq!(server.text(&format!("{job}/output")), "a\nb\n");
+    let values = json!([["\u{feff}city;n\r\n\"Lyon; France\";3\r\n;\r\n"]]);
+    let settings = json!({ "csv": true, "header": ":" });
+    let job = server.submit("echo", json!({ "values": values, "settings": settings }));
+    server.ended(&job);
+    assert_eq!(server.text(&format!("{job}/output")), "Lyon; France\t3\n");
+    let job =
+        server.try_submit("echo", json!({ "values": values, "options": ["--csv"] })).json(201);
+    let warning = job["warnings"][0].as_str().unwrap();
+    assert!(warning.starts_with("list 1, line 1: this looks like a heading"), "{warning}");
+}

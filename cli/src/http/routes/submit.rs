@@ -3,16 +3,16 @@
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Json;
 use axum::extract::{FromRequest, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use essaim::report::Reporter;
+use essaim::report::{Event, Observer, Reporter};
 use essaim::run::{Invocation, JobSpec, OPTIONS, OptionKind, Options, Plan, Settings};
 use essaim::store::{ProgramName, Programs, UploadNames};
-use essaim_jobs::{BlobId, printable_line, split};
+use essaim_jobs::{BlobId, printable, printable_line, split};
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::block_in_place;
@@ -32,7 +32,7 @@ use crate::http::state::JobInfo;
 #[serde(deny_unknown_fields)]
 pub struct NewJob {
     program: Program,
-    /// Input files. They are split at line ends, unless an option such as `--per-file` is given.
+    /// Input files. They are unpacked and split between records, unless an option such as `--per-file` is given.
     #[serde(default)]
     inputs: Vec<File>,
     /// Range of integers that is the input.
@@ -109,16 +109,32 @@ async fn submit(
     let mut names = Names { folder, given: Vec::new() };
     let spec = block_in_place(|| spec(&api, job, &mut names))?;
     let (service, swarm) = (&api.monitor.service, &api.monitor.swarm);
+    let warnings = Arc::new(Warnings(Mutex::new(Some(Vec::new()))));
+    let reporter = Reporter(warnings.clone());
     let plan = async {
         let mut options = Settings::read()?.complete(spec, swarm)?;
         (options.output.is_kept, options.command) = (true, "POST /api/v1/jobs".to_owned());
-        Plan::on(service, block_in_place(|| Invocation::new(options, Reporter::default()))?).await
+        Plan::on(service, block_in_place(|| Invocation::new(options, reporter))?).await
     };
     let plan = plan.await.map_err(|fail| names.problem(&fail))?;
     drop(permit);
     let _opening = api.opening.lock().await;
     api.check_open()?;
-    api.keep(plan.submit(service, None).await).await
+    let warnings = warnings.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let warnings = warnings.iter().flatten().map(|text| printable(&names.shorten(text))).collect();
+    Ok(JobInfo { warnings, ..api.keep(plan.submit(service, None).await).await? })
+}
+
+/// Warnings about a job; `None` once it is planned.
+struct Warnings(Mutex<Option<Vec<String>>>);
+
+impl Observer for Warnings {
+    fn event(&self, Event { text, fields, .. }: Event) {
+        if let Some(all) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            let text = text.as_deref().filter(|_| fields.get("hint").is_some());
+            all.extend(text.map(|text| text.trim_start_matches("essaim: ").to_owned()));
+        }
+    }
 }
 
 /// Converts a request into the description of a job.
@@ -213,14 +229,16 @@ impl Names {
         Ok(path)
     }
 
-    /// Converts an error of the plan. The client knows the files by their names.
+    /// Replaces the paths in a message. The client knows the files by their names.
+    fn shorten(&self, text: &str) -> String {
+        self.given.iter().fold(text.to_owned(), |text, (path, name)| {
+            text.replace(&*path.to_string_lossy(), name)
+        })
+    }
+
+    /// Converts an error of the plan.
     fn problem(&self, fail: &Fail) -> Problem {
-        let shorten = |text: &str| {
-            self.given.iter().fold(text.to_owned(), |text, (path, name)| {
-                text.replace(&*path.to_string_lossy(), name)
-            })
-        };
         let (message, hint) = fail.parts();
-        Problem::invalid(shorten(message), shorten(hint))
+        Problem::invalid(self.shorten(message), self.shorten(hint))
     }
 }

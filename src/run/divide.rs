@@ -1,0 +1,337 @@
+//! Divides a chunk that has exceeded a limit of its job, if essaim has chosen its size. The parts run
+//! as a job of their own, and their outputs stand for that of the chunk. A part that exceeds the
+//! limit is divided again, down to one record.
+//!
+//! The reader of the outputs does this when it comes to the chunk, so the order is kept.
+
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+
+use essaim_jobs::manifest::FIRST_PART;
+use essaim_jobs::{BlobId, FailureKind, FailureNote, Halt, JobOptions, NodeId, Role};
+use serde_json::json;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use super::cutting::{Cutting, Piece};
+use super::failures::{FailedChunk, Failures};
+use super::files::not_stored;
+use crate::blob::Blob;
+use crate::node::{ChunkLabels, Lost, Segment, Submission, TextPosition, spec};
+use crate::report::{Error, Reporter};
+use crate::service::{Continuing, Service};
+use crate::store::SealedOutput;
+
+/// Divider of the chunks of one run. The default divides none. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct Divider(Option<Arc<Shared>>);
+
+#[derive(Debug)]
+struct Shared {
+    service: Service,
+    runtime: Handle,
+    reporter: Reporter,
+    /// True once no more parts are to run.
+    stopped: watch::Sender<bool>,
+    divided: Mutex<Divided>,
+}
+
+/// Outcome of the chunks that have exceeded a limit.
+#[derive(Debug, Default)]
+pub struct Divided {
+    /// Chunks of which a part has failed for good.
+    pub failures: Failures,
+    /// For each other chunk, the worker of its last part.
+    pub workers: Vec<NodeId>,
+    /// Number of the run's chunks and parts so far that have failed for good.
+    failed: u32,
+    is_reported: bool,
+    /// Reason why the outputs are lost.
+    trouble: Option<Error>,
+}
+
+/// Returns the rule for dividing a chunk of `segment` that has failed with `note`, if there is one.
+pub fn cutting_of(segment: &Segment, note: &FailureNote) -> Option<Cutting> {
+    let stored = (note.kind == FailureKind::Limit).then(|| segment.inputs.cutting())??;
+    serde_json::from_slice(&stored).ok()
+}
+
+impl Divider {
+    /// Creates a divider that submits its jobs to `service`, on the current runtime.
+    pub fn new(service: &Service, reporter: &Reporter) -> Divider {
+        Divider(Some(Arc::new(Shared {
+            service: service.clone(),
+            runtime: Handle::current(),
+            reporter: reporter.clone(),
+            stopped: watch::Sender::new(false),
+            divided: Mutex::default(),
+        })))
+    }
+
+    /// True if the divider takes care of a chunk of `segment` that has failed with `note`.
+    pub fn divides(&self, segment: &Segment, note: &FailureNote) -> bool {
+        self.0.is_some() && cutting_of(segment, note).is_some()
+    }
+
+    /// Returns the outputs that stand for a chunk, in order. Those of failed chunks and parts are
+    /// left out. `output` is `None` if the chunk has none. The iterator blocks.
+    pub fn outputs(&self, segment: &Segment, chunk: u32, output: Option<SealedOutput>) -> Outputs {
+        let (number, piece) = (segment.number(chunk), None);
+        let parts = output.map(|output| vec![Part { output, number, piece }]).ok_or(Lost);
+        Outputs { divider: self.clone(), segment: segment.clone(), chunk, parts, is_whole: true }
+    }
+
+    /// Returns what the chunks of a run have printed, in order. The iterator blocks.
+    pub fn printed(
+        self,
+        segments: impl Iterator<Item = Segment> + Send + 'static,
+    ) -> impl Iterator<Item = Result<Blob, Lost>> + Send + 'static {
+        let outputs = segments.flat_map(move |segment| {
+            let (divider, chunks) = (self.clone(), 0..segment.manifest.chunks);
+            chunks.flat_map(move |it| divider.outputs(&segment, it, segment.outputs.wait(it)))
+        });
+        outputs.map(|output| output?.printed().map_err(|_| Lost))
+    }
+
+    /// Cancels the parts that are running. The outputs of their chunk are lost.
+    pub fn stop(&self) {
+        if let Some(shared) = &self.0 {
+            shared.stopped.send_replace(true);
+        }
+    }
+
+    /// Removes and returns the reason why outputs are lost, if the divider knows it.
+    pub fn take_trouble(&self) -> Option<Error> {
+        self.0.as_ref()?.divided().trouble.take()
+    }
+
+    /// Removes and returns the outcome of the chunks so far.
+    pub fn take_divided(&self) -> Divided {
+        self.0.as_ref().map(|shared| std::mem::take(&mut *shared.divided())).unwrap_or_default()
+    }
+}
+
+/// Output of a chunk, or of a part of it.
+struct Part {
+    output: SealedOutput,
+    /// Number of the chunk or part, as its program has seen it.
+    number: u32,
+    /// Input of a part; `None` for the whole chunk.
+    piece: Option<Piece>,
+}
+
+/// Iterator over the outputs that stand for one chunk.
+pub struct Outputs {
+    divider: Divider,
+    segment: Segment,
+    chunk: u32,
+    /// Outputs that have not been returned or divided yet, the last one first.
+    parts: Result<Vec<Part>, Lost>,
+    /// True if no part has failed for good.
+    is_whole: bool,
+}
+
+impl Iterator for Outputs {
+    type Item = Result<SealedOutput, Lost>;
+
+    fn next(&mut self) -> Option<Result<SealedOutput, Lost>> {
+        loop {
+            let Ok(parts) = &mut self.parts else { return Some(Err(Lost)) };
+            let part = parts.pop()?;
+            let is_last = parts.is_empty();
+            let Some(shared) = self.divider.0.as_ref().map(Arc::clone) else {
+                return (!part.output.failed).then_some(Ok(part.output));
+            };
+            let Some(note) = part.output.failure() else {
+                if is_last && self.is_whole && part.piece.is_some() {
+                    shared.divided().workers.push(part.output.worker);
+                }
+                return Some(Ok(part.output));
+            };
+            if let Err(trouble) = self.replace(&shared, part, &note) {
+                shared.divided().trouble = trouble;
+                self.parts = Err(Lost);
+            }
+        }
+    }
+}
+
+impl Outputs {
+    /// Replaces a failed chunk or part by its parts, or records its failure. An error is `None` if
+    /// the run was stopped.
+    fn replace(
+        &mut self,
+        shared: &Shared,
+        part: Part,
+        note: &FailureNote,
+    ) -> Result<(), Option<Error>> {
+        let cutting = cutting_of(&self.segment, note);
+        if cutting.is_none() && part.piece.is_none() {
+            // The job itself has counted and lists this failure.
+            shared.divided().failed += 1;
+            return Ok(());
+        }
+        let mut labels = ChunkLabels::new(self.segment.clone());
+        let (input, start) = match &part.piece {
+            Some(piece) => (piece.input.clone(), piece.bytes.start),
+            None => (labels.content(self.chunk).ok_or_else(changed)?.to_vec(), 0),
+        };
+        let Some(mut pieces) = cutting.and_then(|cutting| cutting.divide(&input)) else {
+            return self.give_up(shared, &mut labels, &part, note).map_err(Some);
+        };
+        if part.piece.is_none() {
+            shared.report(&mut labels, self.chunk, note);
+        }
+        for Piece { bytes, .. } in &mut pieces {
+            *bytes = start + bytes.start..start + bytes.end;
+        }
+        // A program may treat the beginning of the input differently, so that keeps its number.
+        let rest = pieces.split_off(usize::from(part.number == 0));
+        let [a, b, c, d, ..] = BlobId::of(&part.number.to_le_bytes()).0;
+        let first = FIRST_PART + (u32::from_le_bytes([a, b, c, d]) >> 2);
+        let jobs = [(0, pieces), (first, rest)].into_iter().filter(|(_, all)| !all.is_empty());
+        let started: Vec<_> = jobs.map(|(first, all)| shared.start(self, first, all)).collect();
+        for parts in started.into_iter().rev() {
+            let parts = parts?.recv().map_err(|_| None)??;
+            self.parts.iter_mut().zip([parts]).for_each(|(to, it)| to.extend(it.into_iter().rev()));
+        }
+        Ok(())
+    }
+
+    /// Records a failure for good. Returns an error if the job does not tolerate it.
+    fn give_up(
+        &mut self,
+        shared: &Shared,
+        labels: &mut ChunkLabels,
+        part: &Part,
+        note: &FailureNote,
+    ) -> Result<(), Error> {
+        self.is_whole = false;
+        let (worker, me) = (part.output.worker, shared.service.me());
+        let mut failed = FailedChunk::new(labels, self.chunk, note, worker, me);
+        if let Some(Piece { input, bytes }) = &part.piece {
+            let within = |bytes: &Range<u64>| labels.position_within(self.chunk, bytes.clone());
+            let position = Some(bytes).filter(|bytes| !bytes.is_empty()).and_then(within);
+            let range = bytes.is_empty().then(|| String::from_utf8_lossy(input).into_owned());
+            failed.input = position.as_ref().map(TextPosition::text).or(range);
+            failed.print = position.map(|it| it.hint(failed.number)).unwrap_or_default();
+        }
+        let (chunk, input, message, hint) =
+            (failed.number, &failed.input, &note.message, &note.hint);
+        let fields = json!({
+            "chunk": chunk, "input": input, "peer": worker.to_string(), "message": message, "hint": hint,
+        });
+        shared.reporter.record("given-up", fields);
+        let mut divided = shared.divided();
+        divided.failed += 1;
+        if divided.failed > self.segment.manifest.options.halt.tolerated_failures() {
+            return Err(failed.ending_the_job());
+        }
+        divided.failures.add_failed(failed);
+        Ok(())
+    }
+}
+
+fn changed() -> Error {
+    let message = "the input has changed since the job was submitted";
+    Error::new(message, "run the command again when no program changes the file")
+}
+
+/// Receiver of the parts of a job. An error is `None` if the job was stopped.
+type Started = mpsc::Receiver<Result<Vec<Part>, Option<Error>>>;
+
+impl Shared {
+    fn divided(&self) -> MutexGuard<'_, Divided> {
+        self.divided.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reports that a chunk is divided. A person reads this only once.
+    fn report(&self, labels: &mut ChunkLabels, chunk: u32, note: &FailureNote) {
+        let (number, input) = (labels.number(chunk), labels.text(chunk));
+        let name = crate::report::format::chunk(number, input.as_deref());
+        let reason = note.diagnostic().message.lines().next().unwrap_or_default().to_owned();
+        let fields = json!({ "chunk": number, "input": input, "message": reason });
+        if std::mem::replace(&mut self.divided().is_reported, true) {
+            return self.reporter.record("divided", fields);
+        }
+        let message = format!("essaim: {name}: {reason}; such chunks run again in smaller parts");
+        self.reporter.report(message, "divided", fields);
+    }
+
+    /// Starts a job with some parts of a chunk, which are numbered from `first` on.
+    fn start(&self, of: &Outputs, first: u32, pieces: Vec<Piece>) -> Result<Started, Error> {
+        let work = self.submission(&of.segment, first, &pieces);
+        let work = work.map_err(|error| not_stored(self.service.home().dir(), &error))?;
+        let (service, stopped) = (self.service.clone(), self.stopped.subscribe());
+        let (sender, started) = mpsc::sync_channel(1);
+        self.runtime.spawn(async move {
+            let parts = run(&service, work, stopped).await.map(|outputs| {
+                let part = |((number, output), piece)| Part { output, number, piece: Some(piece) };
+                (first..).zip(outputs).zip(pieces).map(part).collect()
+            });
+            // The reader may have gone.
+            let _ = sender.send(parts);
+        });
+        Ok(started)
+    }
+
+    /// Describes a job like that of `segment`, whose chunks are `pieces`.
+    fn submission(&self, of: &Segment, first: u32, pieces: &[Piece]) -> io::Result<Submission> {
+        let Segment { manifest, inputs, .. } = of;
+        let mut draft = self.service.home().draft()?;
+        for data in &manifest.data {
+            let (path, _) = inputs.place(&data.blob.id).ok_or(io::ErrorKind::NotFound)?;
+            let number = draft.file(&path, Arc::new(std::fs::File::open(&path)?))?;
+            draft.data(data.blob, number);
+        }
+        pieces.iter().try_for_each(|piece| draft.push_copy(&piece.input))?;
+        let program = inputs.find(&manifest.program.id).ok_or(io::ErrorKind::NotFound)?;
+        let (spec, halt) = (spec(manifest, Arc::default()), Halt::Never);
+        Ok(Submission {
+            name: spec.name,
+            program: program.read(0, program.len() as usize)?.into(),
+            role: Role::Map,
+            first_chunk: first,
+            argv: spec.argv,
+            values: 0,
+            invoke: spec.invoke,
+            env: spec.env,
+            draft,
+            data: manifest.data.clone(),
+            out_files: Vec::new(),
+            options: JobOptions { halt, reduces: false, keep_seconds: 0, ..manifest.options },
+            resume: false,
+            reuse: false,
+        })
+    }
+}
+
+/// Runs a job, deletes it, and returns its outputs, which can still be read.
+async fn run(
+    service: &Service,
+    work: Submission,
+    mut stopped: watch::Receiver<bool>,
+) -> Result<Vec<SealedOutput>, Option<Error>> {
+    let mut opened = service.submit(work, Continuing::Transient).await?;
+    let (id, job, mut is_stopped) = (opened.id, &mut *opened, false);
+    let end = loop {
+        tokio::select! {
+            end = &mut job.ended => break end.ok(),
+            Some(_) = job.notices.recv() => {}
+            () = async { drop(stopped.wait_for(|it| *it).await) }, if !is_stopped => {
+                is_stopped = true;
+                service.cancel(id).await;
+            }
+        }
+    };
+    let outputs: Option<_> = (0..job.manifest.chunks).map(|it| job.outputs.get(it)).collect();
+    job.outputs.close();
+    drop(opened);
+    service.home().forget(id)?;
+    outputs.ok_or_else(|| {
+        let reason = end?.trouble.unwrap_or_else(|| "their job has ended".to_owned());
+        let message = format!("cannot run the parts of a chunk: {reason}");
+        (!is_stopped).then(|| Error::new(message, "--block chooses smaller chunks"))
+    })
+}

@@ -1,0 +1,165 @@
+//! Placeholders with the name of a column, such as `{city}`. Workers know only numbers, so the names
+//! are replaced before a job is submitted.
+
+use std::sync::LazyLock;
+
+use essaim_jobs::manifest::Arg;
+use essaim_jobs::placeholder::has_placeholder;
+use essaim_jobs::{OutFile, printable_line};
+use regex::Regex;
+
+use crate::report::Error;
+use crate::run::options::{Header, RunOptions};
+
+/// Text in braces, with the backslash before it and the ending that selects a part of a path.
+static BRACES: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"(\\?)\{(([^{}]+?)(/\.|//|/|\.)?)\}")
+        .unwrap_or_else(|_| unreachable!("it is valid"))
+});
+
+/// Names of the columns of a run's lists, and the placeholders that the run has.
+#[derive(Debug, Default)]
+pub struct Names {
+    /// Name of each column so far. It is empty if the column has none.
+    columns: Vec<String>,
+    /// Texts in braces that could be names.
+    pub used: Vec<String>,
+    /// Highest number in a placeholder.
+    highest: usize,
+    /// True if values become arguments or paths, which must be UTF-8.
+    pub are_texts: bool,
+}
+
+impl Names {
+    /// Finds the placeholders in the arguments and the paths of a run.
+    pub fn used_in(options: &RunOptions) -> Names {
+        let paths = options.out_files.iter().flat_map(OutFile::paths).map(Arg::as_str);
+        let mut names = Names { are_texts: options.output.csv, ..Names::default() };
+        for text in options.args.iter().map(String::as_str).chain(paths) {
+            names.are_texts |= has_placeholder(text);
+            for found in BRACES.captures_iter(text).filter(|found| found[1].is_empty()) {
+                match found[3].parse() {
+                    Ok(number) => names.highest = names.highest.max(number),
+                    Err(_) if has_placeholder(&found[0]) => {}
+                    Err(_) => names.used.push(found[3].to_owned()),
+                }
+            }
+        }
+        names.are_texts |= options.input.header.is_some() && !names.used.is_empty();
+        names
+    }
+
+    /// Returns the number of columns of the next list on which placeholders with numbers depend.
+    pub fn needed(&self) -> usize {
+        self.highest.saturating_sub(self.columns.len())
+    }
+
+    /// Adds the columns of a list. `names` is empty if it has no heading.
+    pub fn add(&mut self, mut names: Vec<String>, columns: usize) {
+        names.resize(columns, String::new());
+        self.columns.extend(names);
+    }
+
+    /// Returns a name for each column.
+    pub fn into_columns(self) -> Vec<String> {
+        let is_single = self.columns.len() == 1;
+        let name = |(number, name): (usize, String)| match name.is_empty() {
+            true if is_single => "value".to_owned(),
+            true => format!("value{number}"),
+            false => name,
+        };
+        (1..).zip(self.columns).map(name).collect()
+    }
+
+    /// Replaces names by numbers in the placeholders of a run whose lists have headings.
+    ///
+    /// # Errors
+    /// Returns an error if a name belongs to no column, or to several.
+    pub fn replace_in(&self, options: &mut RunOptions) -> Result<(), Error> {
+        if options.input.header.and_then(Header::lines).is_none() {
+            return Ok(());
+        }
+        let has_several = options.input.values_per_chunk.is_some_and(|rows| rows.get() > 1);
+        for arg in &mut options.args {
+            *arg = self.replace(arg, has_several)?;
+        }
+        for OutFile { path, destination } in &mut options.out_files {
+            for path in destination.iter_mut().chain([path]) {
+                let replaced = self.replace(path.as_str(), has_several)?.try_into();
+                *path = replaced.map_err(|error| Error::new(error, "shorten the path"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn replace(&self, text: &str, has_several_rows: bool) -> Result<String, Error> {
+        let (mut replaced, mut end) = (String::new(), 0);
+        for found in BRACES.captures_iter(text) {
+            let (whole, braces) = (found.get_match(), &found[0][found[1].len()..]);
+            let is_number = found[3].parse().is_ok_and(|it: usize| it <= self.columns.len());
+            let part = found.get(4).map_or("", |part| part.as_str());
+            let meanings = [(&found[2], ""), (&found[3], part)];
+            let known = meanings.into_iter().find(|(name, _)| self.numbers(name).next().is_some());
+            let is_word = found[3].starts_with(char::is_alphabetic)
+                && found[3].chars().all(|it| it.is_alphanumeric() || " _-.()%/".contains(it));
+            let new = match known {
+                _ if is_number || (known.is_none() && !is_word) => continue,
+                _ if !found[1].is_empty() && has_placeholder(braces) => continue,
+                _ if !found[1].is_empty() => braces.to_owned(),
+                None => return Err(self.unknown(braces)),
+                Some((name, part)) => {
+                    format!("{{{}{part}}}", self.number(name, braces, has_several_rows)?)
+                }
+            };
+            replaced.extend([&text[end..whole.start()], &new]);
+            end = whole.end();
+        }
+        Ok(replaced + &text[end..])
+    }
+
+    /// Returns the numbers of the columns with a name.
+    fn numbers(&self, name: &str) -> impl Iterator<Item = usize> {
+        (1..).zip(&self.columns).filter(move |(_, it)| *it == name).map(|(number, _)| number)
+    }
+
+    fn number(&self, name: &str, braces: &str, has_several_rows: bool) -> Result<usize, Error> {
+        let (message, hint) = match self.numbers(name).collect::<Vec<_>>()[..] {
+            _ if has_several_rows => (
+                format!("`{braces}` names one value, but with --max-args a chunk has several rows"),
+                "write {} for all values, or leave out --max-args".to_owned(),
+            ),
+            [first, second, ..] => (
+                format!("`{braces}` names several columns"),
+                format!("write {{{first}}} or {{{second}}}"),
+            ),
+            [number] => return Ok(number),
+            [] => return Err(self.unknown(braces)),
+        };
+        Err(Error::new(message, hint).wrong_use())
+    }
+
+    fn unknown(&self, braces: &str) -> Error {
+        let names = self.columns.iter().filter(|name| !name.is_empty());
+        let names: Vec<String> = names.map(|name| format!("{{{name}}}")).collect();
+        let names = printable_line(&names.join(" "));
+        let hint = format!("the names are {names}; for the text itself, write `\\{braces}`");
+        Error::new(format!("no column has the name in `{braces}`"), hint).wrong_use()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_are_replaced() {
+        let columns = ["file", "dose (mg)", "No.", "2020", "a", "a"].map(String::from).into();
+        let names = Names { columns, ..Names::default() };
+        let replaced = |text| names.replace(text, false).map_err(|error| error.to_string());
+        let text = r#"{file/.}-{dose (mg)} {No.} {2020} {2} {} {/} {#} \{file} \{1} {"a": 1}"#;
+        let expected = r#"{1/.}-{2} {3} {4} {2} {} {/} {#} {file} \{1} {"a": 1}"#;
+        assert_eq!(replaced(text).unwrap(), expected);
+        assert!(replaced("{File}").unwrap_err().contains("the names are {file} {dose (mg)}"));
+        assert!(replaced("{a}").unwrap_err().contains("write {5} or {6}"));
+    }
+}

@@ -1,0 +1,101 @@
+//! Reads all lists of values of a run, and checks that each chunk's values fit the arguments.
+
+use std::num::NonZeroU64;
+
+use essaim_jobs::bounds;
+use essaim_jobs::placeholder::{PlaceholderError, has_placeholder, replace_placeholders};
+use essaim_jobs::split::{self, MAX_CHUNKS, Parameters, Source};
+use essaim_os::file::name_of_bytes;
+
+use super::lists::{List, Needs};
+use super::names::Names;
+use super::{split_failed, tables};
+use crate::report::format::count;
+use crate::report::{Error, Reporter};
+use crate::run::options::RunOptions;
+
+/// Returns the values of all lists (`::: 1 2 3`) of a run. Replaces the names of values in the
+/// run's placeholders by numbers, and gives the names to its output.
+///
+/// # Errors
+/// Returns an error if a list cannot be read, or if values do not fit the arguments.
+pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters, Error> {
+    let wrong = |error| split_failed(&error).wrong_use();
+    let (input, mut names) = (&options.input, Names::used_in(options));
+    let per_chunk = input.values_per_chunk.map_or(1, NonZeroU64::get);
+    let mut parameters = Parameters::new(per_chunk);
+    let words = input.values.iter().flatten().map(|word| word.as_encoded_bytes());
+    let lists = split::parameter_lists(words).map_err(wrong)?;
+    // Number of rows in the list before, and the first line that it has left out.
+    let (mut before, mut skipped) = (0, None);
+    for (nth, split::List { source, is_linked }) in lists.iter().enumerate() {
+        let list = match source {
+            Source::Values(values) => List::typed(nth + 1, values, input, reporter),
+            Source::File(name) => List::of_values(&name_of_bytes(name), input, reporter)?,
+        };
+        // A longer list is refused, unless a shorter one is linked to it.
+        let max_rows = u64::from(MAX_CHUNKS).saturating_mul(per_chunk.min(u8::MAX.into()));
+        let needs = Needs { names: &names, max_rows, is_last: nth + 1 == lists.len() };
+        let table = tables::read(&list, &needs)?;
+        let rows = table.rows.count();
+        if *is_linked && nth > 0 {
+            if let Some(place) = skipped.as_ref().or(table.skipped.as_ref()) {
+                let hint = "the rows behind it would be linked to the wrong ones: delete the line";
+                return Err(Error::new(format!("{place} is empty"), hint).wrong_use());
+            }
+            if rows != before {
+                let (name, rows) = (&list.name, count(rows as u64, "value"));
+                let message = format!("{name} has {rows}, and is linked to a list with {before}");
+                list.warn(message, "the rest of the longer list is left out");
+            }
+        }
+        (before, skipped) = (if *is_linked { before.min(rows) } else { rows }, table.skipped);
+        names.add(table.names, table.rows.columns());
+        parameters.add_rows(table.rows, *is_linked).map_err(wrong)?;
+    }
+    if per_chunk > 1 && options.output.csv {
+        let message = "there are both --max-args and --out-csv";
+        return Err(Error::new(message, "a row of the table has one row of values").wrong_use());
+    }
+    names.replace_in(options)?;
+    options.output.value_names = names.into_columns();
+    check(&parameters, &options.args)?;
+    Ok(parameters)
+}
+
+/// Checks that the values of each chunk fit the placeholders in `args`.
+fn check(parameters: &Parameters, args: &[String]) -> Result<(), Error> {
+    let count = parameters.values_per_chunk();
+    let Ok(most) = u8::try_from(count) else {
+        let message = format!("a chunk has {count} values, and at most 255 are allowed");
+        return Err(Error::new(message, "use fewer lists or columns, or a smaller -N").wrong_use());
+    };
+    let inputs = parameters.inputs().map_err(|error| split_failed(&error).wrong_use())?;
+    for (chunk, input) in (0..).zip(inputs) {
+        if input.len() > bounds::VALUES_BYTES {
+            let (len, most) = (input.len(), bounds::VALUES_BYTES);
+            let message =
+                format!("the values of a chunk have {len} bytes, and at most {most} are allowed");
+            let hint = "put long values into files, and use --per-file";
+            return Err(Error::new(message, hint).wrong_use());
+        }
+        check_arguments(args, most, &input, chunk)?;
+    }
+    Ok(())
+}
+
+/// Checks that the values of a chunk fit the placeholders in the program's arguments. `values` is
+/// the maximum number of values per chunk.
+pub fn check_arguments(args: &[String], values: u8, input: &[u8], chunk: u32) -> Result<(), Error> {
+    if !args.iter().any(|arg| has_placeholder(arg)) {
+        return Ok(());
+    }
+    let refused = |error: PlaceholderError| {
+        let table = match error {
+            PlaceholderError::NoValue { values: 1, .. } => "; --csv reads a table with columns",
+            _ => "",
+        };
+        Error::new(&error, error.hint() + table).wrong_use()
+    };
+    replace_placeholders(args, values, input, chunk).map(drop).map_err(refused)
+}

@@ -1,0 +1,413 @@
+//! Divides a list of values into rows and columns, and finds its heading. Whatever could be misread
+//! is refused or reported with its line.
+
+use std::collections::BTreeSet;
+
+use essaim_jobs::printable_line;
+use essaim_jobs::split::{MAX_CHUNKS, Rows};
+use serde_json::json;
+
+use super::lists::{List, Needs};
+use crate::report::Error;
+use crate::report::format::count;
+use crate::run::options::Header;
+use crate::saved::format::Format;
+use crate::saved::table::{self, Fault, Row, most_frequent};
+use crate::saved::text::trim;
+
+/// Number of first rows that show the width and the heading of a table.
+const SAMPLE_ROWS: usize = 50;
+/// Maximum number of columns that are read. A chunk may have even fewer values.
+const MAX_COLUMNS: usize = 1 << 14;
+/// First cells of a row that sums up the others, in lower case.
+const TOTALS: [&str; 7] = ["total", "totals", "grand total", "sum", "subtotal", "summe", "gesamt"];
+
+/// Values of one list.
+pub struct Table {
+    pub rows: Rows,
+    /// Names of the columns. Empty without a heading.
+    pub names: Vec<String>,
+    /// Place of the first empty row that was left out before another row.
+    pub skipped: Option<String>,
+}
+
+/// Reader of one list.
+struct Reader<'a> {
+    list: &'a List<'a>,
+    needs: &'a Needs<'a>,
+    /// Separator of a CSV file.
+    separator: Option<u8>,
+    /// True if the list has columns.
+    is_table: bool,
+    /// Hints of the warnings so far. Each is given once.
+    warned: BTreeSet<&'static str>,
+}
+
+/// Reads the rows of a list.
+///
+/// # Errors
+/// Returns an error if the list is empty or too long, or if a row does not fit the others.
+pub fn read(list: &List<'_>, needs: &Needs<'_>) -> Result<Table, Error> {
+    let options = list.options;
+    let separator = options.csv.then(|| separator(list)).transpose()?;
+    let is_table = options.csv || options.column_separator.is_some();
+    Reader { list, needs, separator, is_table, warned: BTreeSet::new() }.read()
+}
+
+/// Returns the separator of a CSV file: the one that the user names, or else the one that fits.
+fn separator(list: &List<'_>) -> Result<u8, Error> {
+    if let Some(regex) = &list.options.column_separator {
+        let found: Vec<u8> = (1..0x80).filter(|byte| regex.is_match(&[*byte])).collect();
+        let [separator] = found[..] else {
+            let message = "with --csv, --colsep is one character";
+            return Err(Error::new(message, "write ',', ';', '\\t' or '\\|'").wrong_use());
+        };
+        return Ok(separator);
+    }
+    // Excel reads this line as the name of the separator.
+    if let [b's', b'e', b'p', b'=', separator, b'\n', ..] = list.text[..] {
+        return Ok(separator);
+    }
+    match table::separators(&list.text)[..] {
+        [] => Ok(if list.format == Some(Format::Tsv) { b'\t' } else { b',' }),
+        [one, other, ..] if one.separator != b'\t' => {
+            let (one, other) = (one.separator as char, other.separator as char);
+            let message =
+                format!("{}: both `{one}` and `{other}` could separate the cells", list.name);
+            let escape = if other == '|' { "\\" } else { "" };
+            let hint = format!("add --colsep '{escape}{other}' or --colsep '{one}'");
+            Err(Error::new(message, hint).wrong_use())
+        }
+        [one, ..] => Ok(one.separator),
+    }
+}
+
+/// Returns the rows of a list, also the empty ones.
+fn rows<'a>(
+    list: &'a List<'_>,
+    separator: Option<u8>,
+) -> Box<dyn Iterator<Item = Result<Row, Error>> + 'a> {
+    if let Some(separator) = separator {
+        let has_name = list.text.starts_with(&[b's', b'e', b'p', b'=', separator, b'\n']);
+        let hint = "a cell with a quotation mark is written \"5\"\" disk\"; --colsep without --csv \
+                    reads a table that has no quoting";
+        let wrong = move |Fault { line, kind }| list.wrong(line, kind, hint);
+        let rows = table::Rows::new(&list.text, separator).skip(usize::from(has_name));
+        return Box::new(rows.map(move |row| row.map_err(wrong)));
+    }
+    let (left, right) = list.options.trim.unwrap_or_default();
+    Box::new(list.entries().map(move |(line, entry)| {
+        let cells = match &list.options.column_separator {
+            Some(regex) => {
+                let cells = regex.splitn(entry, MAX_COLUMNS);
+                cells.map(|cell| cell.trim_ascii().to_vec()).collect()
+            }
+            None if left && right => vec![trim(entry).to_vec()],
+            None if left => vec![entry.trim_ascii_start().to_vec()],
+            None if right => vec![entry.trim_ascii_end().to_vec()],
+            None => vec![entry.to_vec()],
+        };
+        Ok(Row { line, cells })
+    }))
+}
+
+fn text(cell: &[u8]) -> String {
+    String::from_utf8_lossy(trim(cell)).into_owned()
+}
+
+/// True if a cell is a number, also one with a decimal comma.
+fn is_number(cell: &[u8]) -> bool {
+    let cell = text(cell).replace(',', ".");
+    cell.contains(|char: char| char.is_ascii_digit()) && cell.parse::<f64>().is_ok()
+}
+
+/// True if the first of some rows has no number, although a column has only numbers below it.
+fn begins_with_names(rows: &[Row]) -> bool {
+    let [first, rest @ ..] = rows else { return false };
+    let has_numbers = |column: usize| {
+        let rest = &rest[rest.len().min(2).saturating_sub(1)..];
+        !rest.is_empty()
+            && rest.iter().all(|row| row.cells.get(column).is_some_and(|it| is_number(it)))
+    };
+    !first.cells.iter().any(|cell| is_number(cell))
+        && (0..rest.last().map_or(0, |row| row.cells.len())).any(has_numbers)
+}
+
+impl Reader<'_> {
+    fn read(mut self) -> Result<Table, Error> {
+        let list = self.list;
+        let filled =
+            rows(list, self.separator).filter(|it| !it.as_ref().is_ok_and(|it| it.filled() == 0));
+        let first = filled.take(SAMPLE_ROWS).collect::<Result<Vec<Row>, Error>>()?;
+        let heading = self.heading(&first)?;
+        let body =
+            &first[first.partition_point(|row| heading.is_some_and(|it| row.line <= it.line))..];
+        self.warn_of_heading(body, heading);
+        let width = self.width(body, heading)?;
+        let (mut table, mut gap, mut last) = (Rows::default(), None, None);
+        let mut skipped = None;
+        for row in rows(list, self.separator) {
+            let mut row = row?;
+            if heading.is_some_and(|heading| row.line <= heading.line) {
+                continue;
+            }
+            if row.filled() == 0 && (self.is_table || list.options.skips_empty) {
+                gap.get_or_insert(row.line);
+                continue;
+            }
+            skipped = skipped.or(gap);
+            self.check(&row, heading)?;
+            self.fit(&mut row, width, heading.is_some())?;
+            table.push(&row.cells);
+            last = Some(row);
+            if table.count() as u64 > self.needs.max_rows {
+                let (name, most) = (&list.name, self.needs.max_rows);
+                let message = format!(
+                    "{name} has more than {most} values, but a job has at most {MAX_CHUNKS} chunks"
+                );
+                let hint = "-N 100 gives each chunk 100 values; as INPUT, without `::::`, a file of \
+                            any length is split into chunks";
+                return Err(Error::new(message, hint).wrong_use());
+            }
+        }
+        let last = last.ok_or_else(|| list.empty("values", "write one value per line"))?;
+        if self.is_table
+            && TOTALS.contains(&text(&last.cells[0]).to_lowercase().trim_end_matches(':'))
+        {
+            self.warn(
+                last.line,
+                "it looks like a sum",
+                "it is run like any row: delete it if it is none",
+            );
+        }
+        let names: Vec<String> =
+            heading.iter().flat_map(|it| &it.cells[..width]).map(|it| text(it)).collect();
+        self.report(&table, &names);
+        Ok(Table { rows: table, names, skipped: skipped.map(|line| list.place(line)) })
+    }
+
+    /// Finds the row with the names among the first rows, if the user has said that there is one.
+    fn heading<'a>(&mut self, first: &'a [Row]) -> Result<Option<&'a Row>, Error> {
+        let list = self.list;
+        let found = match list.options.header {
+            None | Some(Header::Lines(0)) => return Ok(None),
+            Some(Header::Lines(line)) => {
+                let hint = "with a list, --header N says that line N has the names";
+                let missing = || list.wrong(line as usize, "there is no heading", hint);
+                first.iter().find(|row| row.line as u64 == line).ok_or_else(missing)?
+            }
+            Some(Header::Found) => {
+                let used = &self.needs.names.used;
+                let known =
+                    |row: &&Row| row.cells.iter().filter(|it| used.contains(&text(it))).count();
+                let width = most_frequent(first.iter().map(Row::filled)).map_or(0, |(it, _)| it);
+                let is_title = |row: &&Row| width > 1 && row.filled() == 1;
+                let named = first.iter().rev().max_by_key(known).filter(|row| known(row) > 0);
+                let found =
+                    named.filter(|_| self.is_table).or(first.iter().find(|it| !is_title(it)));
+                let Some(found) = found else { return Ok(None) };
+                if found.line > first[0].line {
+                    let hint = "--header N says which line has the names";
+                    self.warn(
+                        found.line,
+                        "this is the heading, and the lines above it are left out",
+                        hint,
+                    );
+                }
+                if found.cells[..found.filled()].iter().all(|cell| is_number(cell)) {
+                    let hint = "with --header, each list begins with its name, as in `::: seed 1 2`; \
+                                if the names are numbers, write --header with the number of the line";
+                    return Err(list.wrong(
+                        found.line,
+                        "a heading is expected, and not numbers",
+                        hint,
+                    ));
+                }
+                found
+            }
+        };
+        self.check_encoding(found, true)?;
+        Ok(Some(found))
+    }
+
+    /// Warns if the first row of values looks like names.
+    fn warn_of_heading(&mut self, body: &[Row], heading: Option<&Row>) {
+        let (list, Some(first)) = (self.list, body.first()) else { return };
+        let cells =
+            body.iter().take(5).flat_map(|row| row.cells.iter().map(|it| (row.line, text(it))));
+        let mut named = cells.filter(|(_, cell)| self.needs.names.used.contains(cell));
+        if let Some((line, name)) = named.next().filter(|_| heading.is_none() && !list.is_typed) {
+            let reason = format!("`{{{name}}}` stays as it is, and this line is run as values");
+            self.warn(line, &reason, "--header : takes it for the names of the columns");
+        } else if heading.is_some()
+            && begins_with_names(body)
+            && list.options.header == Some(Header::Found)
+        {
+            self.warn(
+                first.line,
+                "this looks like the heading, too",
+                "--header N says which line has the names",
+            );
+        } else if list.options.header.is_none()
+            && (self.is_table || !list.is_typed)
+            && begins_with_names(body)
+        {
+            let hint =
+                "--header : takes it for the names of the columns, and --header 0 for values";
+            self.warn(
+                first.line,
+                "this looks like a heading or a title, and is run as values",
+                hint,
+            );
+        }
+    }
+
+    /// Returns the number of columns. Spreadsheets add empty ones, which a CSV file does not keep.
+    fn width(&self, body: &[Row], heading: Option<&Row>) -> Result<usize, Error> {
+        let usual = most_frequent(body.iter().map(|row| row.cells.len())).map_or(1, |(it, _)| it);
+        match heading {
+            Some(heading) => Ok(heading.filled()),
+            // The columns of a later list would get other numbers.
+            None if self.separator.is_none() || !self.needs.is_last => Ok(usual),
+            None => rows(self.list, self.separator)
+                .try_fold(self.needs.names.needed(), |most, row| Ok(most.max(row?.filled())))
+                .map(|filled| filled.min(usual)),
+        }
+    }
+
+    /// Checks that a row has the width of the table, and removes empty cells beyond it.
+    fn fit(&mut self, row: &mut Row, width: usize, has_heading: bool) -> Result<(), Error> {
+        let (is_strict, cells) = (has_heading || self.separator.is_some(), row.cells.len());
+        if cells == width || (is_strict && cells > width && row.filled() <= width) {
+            row.cells.truncate(width);
+            return Ok(());
+        }
+        let others = if has_heading { "the heading has" } else { "most rows have" };
+        let reason = format!("it has {}, but {others} {width}", count(cells as u64, "column"));
+        let needed = self.needs.names.needed();
+        let is_shifted = cells < width.min(needed) || (cells > width && needed > cells);
+        if !is_strict && !is_shifted {
+            self.warn(row.line, &reason, "the row is run with the columns that it has");
+            return Ok(());
+        }
+        let hint = match (cells < width, self.separator) {
+            (true, _) => {
+                "add the missing separators; if the line is a title, --header N says which line has the names"
+            }
+            (false, Some(_)) => {
+                "put a cell that contains the separator between quotation marks; --colsep names the separator, and --header N the line with the names"
+            }
+            (false, None) => {
+                "--csv reads cells between quotation marks; --header N says which line has the names"
+            }
+        };
+        Err(self.list.wrong(row.line, reason, hint))
+    }
+
+    /// Checks the cells of a row.
+    fn check(&mut self, row: &Row, heading: Option<&Row>) -> Result<(), Error> {
+        let (list, line) = (self.list, row.line);
+        self.check_encoding(row, self.needs.names.are_texts)?;
+        if row.cells.len() > 1 && row.cells.iter().any(|cell| cell.contains(&b'\t')) {
+            let hint = "TABs separate the values of a chunk: replace it by a space";
+            return Err(list.wrong(line, "a cell contains a TAB", hint));
+        }
+        if heading.is_some_and(|heading| heading.cells == row.cells) {
+            self.warn(
+                line,
+                "the heading is repeated",
+                "it is run like any row: delete it if it is none",
+            );
+        }
+        if self.separator.is_none() {
+            self.warn_of_plain(row);
+        }
+        Ok(())
+    }
+
+    /// Warns of what a row that is not read as CSV keeps, perhaps against the user's intention.
+    fn warn_of_plain(&mut self, row: &Row) {
+        let (list, line) = (self.list, row.line);
+        let has = |test: fn(&[u8]) -> bool| row.cells.iter().any(|cell| test(cell));
+        let is_csv_file = list.format == Some(Format::Csv);
+        if (self.is_table || is_csv_file) && has(|cell| cell.starts_with(b"\"")) {
+            let hint = "--csv reads cells between quotation marks";
+            self.warn(line, "quotation marks stay in the values, and protect no separator", hint);
+        }
+        if self.is_table || list.is_typed {
+            return;
+        }
+        if is_csv_file && has(|cell| cell.contains(&b',') || cell.contains(&b';')) {
+            self.warn(line, "the whole line is one value", "--csv divides it into columns");
+        } else if has(|cell| trim(cell).is_empty()) {
+            self.warn(
+                line,
+                "it is run with an empty value",
+                "--no-run-if-empty leaves such lines out",
+            );
+        } else if list.options.trim.is_none()
+            && !list.options.null
+            && has(|cell| trim(cell) != cell)
+        {
+            self.warn(
+                line,
+                "the value has spaces around it",
+                "--trim lr removes them, and --trim n keeps them",
+            );
+        }
+    }
+
+    /// Checks that a row of a file is UTF-8. Other bytes are fine unless it `is_needed` as text.
+    fn check_encoding(&mut self, row: &Row, is_needed: bool) -> Result<(), Error> {
+        let list = self.list;
+        if list.is_typed || list.options.null {
+            return Ok(());
+        }
+        if row.cells.iter().any(|cell| cell.contains(&0)) {
+            let hint =
+                "--null reads values that end with zero bytes, and --encoding utf-16 such a text";
+            if is_needed {
+                return Err(list.wrong(row.line, "it has a zero byte", hint));
+            }
+            self.warn(row.line, "it has a zero byte", hint);
+        }
+        if row.cells.iter().any(|cell| str::from_utf8(cell).is_err()) {
+            let hint = "for a file from Windows or Excel, add --encoding windows-1252";
+            if is_needed {
+                return Err(list.wrong(row.line, "it is not UTF-8", hint));
+            }
+            self.warn(
+                row.line,
+                "it is not UTF-8, and the program gets its bytes as they are",
+                hint,
+            );
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, line: usize, reason: &str, hint: &'static str) {
+        if self.warned.insert(hint) {
+            self.list.warn(format!("{}: {reason}", self.list.place(line)), hint);
+        }
+    }
+
+    /// Says how a CSV file was read.
+    fn report(&self, rows: &Rows, names: &[String]) {
+        let (name, Some(separator)) = (&self.list.name, self.separator) else { return };
+        let between = match separator {
+            _ if rows.columns() == 1 => String::new(),
+            b'\t' => ", separated by TABs".to_owned(),
+            _ => format!(", separated by `{}`", separator as char),
+        };
+        let named =
+            if names.is_empty() { String::new() } else { format!(": {}", names.join(", ")) };
+        let [height, width] =
+            [(rows.count(), "row"), (rows.columns(), "column")].map(|(n, it)| count(n as u64, it));
+        let message =
+            printable_line(&format!("essaim: {name}: {height} of {width}{between}{named}"));
+        let separator = separator as char;
+        let fields =
+            json!({ "list": name, "rows": rows.count(), "separator": separator, "names": names });
+        self.list.reporter.report(message, "table", fields);
+    }
+}

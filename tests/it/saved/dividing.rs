@@ -1,0 +1,111 @@
+//! Chunk sizes for programs that start slowly, and chunks that are divided at a limit.
+
+use essaim_test_support::{Streamed, example};
+
+use super::Person;
+
+/// Instructions for some of the lines `x`, but not for a hundred.
+const FUEL: &str = "--fuel 100000000";
+
+/// Returns many cheap lines, and then a hundred expensive ones between `before` and `after`.
+fn uneven(before: &str, after: &str) -> String {
+    let expensive: String = (0..100).map(|number| format!("x{number}\n")).collect();
+    format!("{before}{}{expensive}{after}", "1\n".repeat(300_000))
+}
+
+#[test]
+fn a_chunk_that_meets_a_limit_runs_in_parts_and_the_output_is_whole() {
+    let person = Person::new();
+    let text = uneven("", "end\n");
+    person.save("text", &text);
+    let ran = person.run(&format!("--json {FUEL} @uneven text"), "").well();
+    assert_eq!(ran.stdout, text.as_bytes());
+    assert!(ran.event("divided")["input"].as_str().unwrap().starts_with("text, lines "));
+    let done = ran.event("done");
+    assert_eq!((&done["failed"], &done["reused"]), (&0.into(), &0.into()));
+    assert!(!ran.stderr.contains("given-up"), "{}", ran.stderr);
+    assert!(person.0.jobs(&person.0.dir.path().join("home")).is_empty());
+    let mut unordered = person.prints(&format!("--unordered {FUEL} @uneven text")).into_bytes();
+    let mut sorted = text.into_bytes();
+    sorted.sort_unstable();
+    unordered.sort_unstable();
+    assert_eq!(unordered, sorted);
+}
+
+#[test]
+fn each_part_of_a_table_has_the_heading() {
+    let person = Person::new();
+    let text = uneven("id\n", "\"two\nlines\"\n");
+    person.save("t.csv", &text);
+    let (output, messages) =
+        person.told(&format!("{FUEL} --header : --out-header 1 @uneven t.csv"));
+    assert_eq!(output, text);
+    assert!(messages.contains("run again in smaller parts"), "{messages}");
+}
+
+#[test]
+fn the_limit_on_the_output_divides_a_text_that_is_folded() {
+    let person = Person::new();
+    let word = |number: u32| {
+        number.to_string().bytes().map(|digit| (digit + 49) as char).collect::<String>()
+    };
+    let rare: String = (0..2_000).map(|number| word(number) + "\n").collect();
+    person.save("text", "bee\n".repeat(500_000) + &rare);
+    let program = example("wordcount").display().to_string();
+    let whole = person.told(&format!("--block 16MiB {program} text")).0;
+    for place in ["here", "auto"] {
+        let line = format!("--reduce={place} --max-output 2KiB {program} text");
+        let (output, messages) = person.told(&line);
+        assert_eq!(output, whole);
+        assert!(messages.contains("smaller parts"), "{messages}");
+    }
+}
+
+#[test]
+fn one_record_beyond_the_limit_fails_with_its_line() {
+    let person = Person::new();
+    person.save("text", uneven("", "!\nend\n"));
+    let ran = person.run(&format!("{FUEL} @uneven text"), "");
+    assert_eq!((ran.status, ran.stdout), (1, uneven("", "").into()));
+    assert!(ran.stderr.contains("(text, line 300101) failed on this machine"), "{}", ran.stderr);
+    let ran = person.run(&format!("{FUEL} --halt never @uneven text"), "");
+    assert_eq!((ran.status, ran.stdout), (1, uneven("", "end\n").into()));
+    assert!(ran.stderr.contains("`sed -n 300101,300101p text`"), "{}", ran.stderr);
+}
+
+#[test]
+fn a_requested_size_and_a_file_per_chunk_are_not_divided() {
+    let person = Person::new();
+    person.save("text", uneven("", ""));
+    for option in ["--block=64KiB", "--results=dir", "--joblog=log"] {
+        let ran = person.run(&format!("{FUEL} {option} @uneven text"), "");
+        assert_eq!(ran.status, 1, "{option}");
+        assert!(
+            ran.stderr.contains("(--block)") && !ran.stderr.contains("smaller parts"),
+            "{}",
+            ran.stderr
+        );
+    }
+}
+
+#[test]
+fn a_later_segment_of_a_stream_is_divided_too() {
+    let person = Person::new();
+    let mut job = Streamed::start(&mut person.command(&format!("--json {FUEL} @uneven")));
+    job.write(b"1\n");
+    job.prints(|output| output == b"1\n");
+    job.write(&b"x\n".repeat(100));
+    job.prints(|output| output.len() == 202);
+    assert_eq!(job.is_done().0, 0);
+}
+
+#[test]
+fn a_program_that_starts_slowly_gets_few_chunks() {
+    let person = Person::new();
+    person.save("text", "a line of a book\n".repeat(500_000));
+    for input in ["text", "0..100000000"] {
+        let ran = person.run(&format!("--json --dry-run @uneven {input} -- slow"), "").well();
+        let plan = ran.event("dry-run");
+        assert!(plan["chunks"].as_u64().unwrap() <= 64, "{plan}");
+    }
+}

@@ -1,0 +1,161 @@
+//! Compressed inputs, the recognition of formats, and headings for each chunk.
+
+use std::fmt::Write;
+
+use essaim_test_support::Streamed;
+
+use super::{Person, packed, packers};
+use crate::uses::refused;
+
+fn lines(count: u32) -> String {
+    (0..count).fold(String::new(), |mut text, number| {
+        writeln!(text, "line {number}").unwrap();
+        text
+    })
+}
+
+#[test]
+fn compressed_files_and_pipes_are_unpacked_with_all_their_members() {
+    let (person, text) = (Person::new(), lines(30_000));
+    for packer in packers() {
+        let (one, two) = text.split_at(100_003);
+        let members = [packed(packer, one), packed(packer, two)].concat();
+        person.save("log", &members);
+        person.save("empty", packed(packer, ""));
+        let (output, messages) = person.told("--lines 1000 @through empty log log");
+        assert_eq!(output, text.repeat(2), "{packer}");
+        let name = packer.replace("bgzip", "gzip");
+        assert!(
+            messages.contains("60 chunks (")
+                && messages.contains(&format!("{name}, by whole lines")),
+            "{messages}"
+        );
+        assert_eq!(person.run("@through", &members).well().stdout, text.as_bytes(), "{packer}");
+        person.save("short", &members[..members.len() - 40]);
+        refused(&mut person.command("@through short"), 1, &["cannot unpack short", "damaged"]);
+    }
+}
+
+#[test]
+fn some_options_get_the_bytes_unchanged() {
+    let (person, gzip) = (Person::new(), packed("gzip", lines(1_000)));
+    person.save("log.gz", &gzip);
+    for option in ["--per-file", "--records=7", "--format=raw"] {
+        assert_eq!(person.run(&format!("{option} @through log.gz"), "").well().stdout, gzip);
+    }
+    let frame = [&(gzip.len() as u32).to_le_bytes()[..], &gzip].concat();
+    person.save("frame.gz", packed("gzip", frame));
+    refused(&mut person.command("@frames frame.gz"), 1, &["of the program's `split`"]);
+}
+
+#[test]
+fn a_small_file_that_unpacks_without_end_stops_at_the_limit() {
+    let person = Person::new();
+    let member = packed("gzip", vec![b'\n'; 16 << 20]);
+    person.save("bomb.gz", member.repeat(64));
+    let words = ["bomb.gz unpacks to more than 256.0 MiB and 500 times its size", "gzip -dc"];
+    refused(&mut person.command("@through bomb.gz"), 1, &words);
+}
+
+#[test]
+fn a_file_that_is_no_text_is_refused_unless_the_user_says_how_to_cut_it() {
+    let person = Person::new();
+    for (start, name) in [
+        (&b"PAR1\x15\x04\0\n"[..], "Parquet"),
+        (b"PK\x03\x04\x14\0\n", "xlsx"),
+        (b"\x89PNG\r\n\x1a\n\0\0", "PNG"),
+        (b"\xff\xd8\xff\xe0\0\x10", "JPEG"),
+        (b"\xff\xfea\0\n\0", "UTF-16"),
+        (b"a\0b\0\n\0c\0\n\0", "UTF-16"),
+    ] {
+        person.save("file", start);
+        person.is_refused("--lines 1 @through file", &[name, "--per-file", "--format raw"]);
+        person.save("file.gz", packed("gzip", start));
+        person.is_refused("@through file.gz", &[name]);
+        assert_eq!(person.run("--format raw @through file", "").well().stdout, start);
+        assert_eq!(person.run("--records 2 @through file", "").well().stdout, start);
+    }
+}
+
+#[test]
+fn the_first_message_names_the_format_and_records_stay_whole() {
+    let person = Person::new();
+    for (name, records) in [
+        ("CSV", ["id,note\r\n", "1,\"two\r\nlines\"\r\n", "2,\"\"\"\n\"\r\n"]),
+        ("CSV", ["id;note\r", "1;\"two\nlines\"\r", "2;5\" disk\r"]),
+        ("TSV", ["id\tnote\n", "1\t\"two\nlines\"\n", "2\t\n"]),
+        ("JSON Lines", ["{\"a\": \"b,\"}\n", "{\"a\": \",\\\"\"}\n", "{}\n"]),
+        ("FASTA", [">a\nAC\nGT\n", ">b > c\nAC\n\n", ">d\nA"]),
+        ("FASTQ", ["@a\nAC\n+\n@I\n", "@b\nAC\nGT\n+b\n+I\n@I\n", "@c\nA\n+\n@\n"]),
+    ] {
+        let text = records.concat();
+        assert_eq!(person.chunks("--block 1", &text), records.map(str::as_bytes), "{name}");
+        let messages = person.run("--dry-run @through", packed("gzip", &text)).well().stderr;
+        assert!(messages.contains(&format!(" gzip, {name}, by whole")), "{messages}");
+        let lines = text.split_inclusive('\n').count();
+        assert_eq!(person.chunks("--block 1 --format raw", &text).len(), lines, "{name}");
+    }
+}
+
+#[test]
+fn recstart_keeps_the_start_with_its_record() {
+    let person = Person::new();
+    let text = "# a # b\n1\n# c\n";
+    assert_eq!(person.chunks("--lines 1 --recstart #", text), [&b"# a # b\n1\n"[..], b"# c\n"]);
+    let anywhere = person.chunks("--lines 1 --recstart # --recend=", text);
+    assert_eq!(anywhere, [&b"# a "[..], b"# b\n1\n", b"# c\n"]);
+    person.save("long", lines(200_000));
+    person.is_warned("--dry-run --block 1KiB --recstart # @through long", &["long is one chunk"]);
+}
+
+#[test]
+fn each_chunk_begins_with_the_heading_of_its_file_and_the_output_has_it_once() {
+    let person = Person::new();
+    person.save("a.csv", "\u{feff}id,\"two\nlines\"\n1,a\n2,b\n3,c\n");
+    person.save("b.csv.gz", packed("gzip", "id,other\n4,d\n"));
+    let heading = "\u{feff}id,\"two\nlines\"\n";
+    let expected =
+        [format!("{heading}1,a\n2,b\n"), format!("{heading}3,c\n"), "id,other\n4,d\n".into()];
+    assert_eq!(
+        person.chunks("--header : --lines 2 a.csv b.csv.gz", ""),
+        expected.map(String::into_bytes)
+    );
+    let text = format!("Title\nid\n{}", lines(50_000));
+    person.save("long", &text);
+    assert_eq!(person.prints("--header 2 --out-header 2 @through long"), text);
+    assert_eq!(person.prints("--header 2 --out-header 2 --block 300 @through long"), text);
+    let ran = person.run("--out-header 1 --lines 1 @through", "a\nb\n");
+    assert_eq!((ran.status, &ran.stdout[..]), (1, &b"a\n"[..]));
+    assert!(ran.stderr.contains("chunk 1 begins with another heading"), "{}", ran.stderr);
+}
+
+#[test]
+fn a_failed_chunk_with_a_heading_names_its_own_lines() {
+    let person = Person::new();
+    person.save("rows", "a long heading\n1\n2\n3\n?\n5\n");
+    let ran = person.run("--header 1 --lines 2 @uneven rows", "");
+    assert!(ran.stderr.contains("chunk 1 (rows, lines 4–5) failed"), "{}", ran.stderr);
+}
+
+#[test]
+fn an_endless_table_keeps_its_heading_and_its_quoted_cells() {
+    let person = Person::new();
+    let mut job = Streamed::start(&mut person.command("--json --format csv --header : @echo"));
+    job.write(b"id,note\n1,a\n2,\"b\n");
+    job.prints(|output| output == b"id,note\n1,a\n\n");
+    job.write(b"c\"\n");
+    job.prints(|output| output == b"id,note\n1,a\n\nid,note\n2,\"b\nc\"\n\n");
+    assert_eq!(job.is_done().0, 0);
+}
+
+#[test]
+fn a_long_compressed_pipe_is_run_while_it_is_unpacked() {
+    let person = Person::new();
+    let mut job = Streamed::start(&mut person.command("--json @through"));
+    let member = packed("gzip", "a\nb\n");
+    job.write(&member);
+    job.prints(|output| output == b"a\nb\n");
+    job.write(&member);
+    job.prints(|output| output == b"a\nb\na\nb\n");
+    assert_eq!(job.is_done().0, 0);
+}

@@ -1,0 +1,117 @@
+//! Tables of values, and tables of results.
+
+use super::{Person, forms};
+
+const CLEAN: &str = "name,city,n\nZoë,\"Lyon, France\",3\nBo,\"two\nlines\",4\n";
+const ROWS: &str = "Zoë\tLyon, France\t3\nBo\ttwo\nlines\t4\n";
+
+#[test]
+fn every_form_of_a_table_gives_the_same_rows() {
+    let person = Person::new();
+    let mut all = forms(CLEAN);
+    all.extend([
+        "name;city;n\nZoë;Lyon, France;3\nBo;\"two\nlines\";4\n",
+        "name\tcity\tn\nZoë\tLyon, France\t3\nBo\t\"two\nlines\"\t4\n",
+        "sep=|\nname|city|n\nZoë|Lyon, France|3\nBo|\"two\nlines\"|4\n",
+        "\n name , city,n ,,\n\nZoë , \"Lyon, France\" ,3\u{a0},,\n,,,,\n\"Bo\",\"two\nlines\",\"4\",,\n \n",
+    ].map(Vec::from));
+    for form in all {
+        person.save("t.csv", &form);
+        assert_eq!(
+            person.prints("--csv --header : @echo :::: t.csv"),
+            ROWS,
+            "{}",
+            form.escape_ascii()
+        );
+    }
+    person.save("t.csv", "a;1;;\n\nb;2;;\n");
+    assert_eq!(person.prints("--csv @echo :::: t.csv"), "a\t1\nb\t2\n");
+}
+
+#[test]
+fn the_heading_names_the_columns_also_below_a_title() {
+    let person = Person::new();
+    for title in ["Runs\n", "Runs,,\n,,\n", "Runs, May, final\n"] {
+        person.save("t.csv", format!("{title}name,city,n\nZoë,a/b.txt,3\n"));
+        let line = "--csv --header : @args -- {n} {city/.} {1} :::: t.csv";
+        let output = person.is_warned(line, &["this is the heading, and the lines above"]);
+        assert_eq!(output, "args\n3\nb\nZoë\nZoë\ta/b.txt\t3");
+    }
+    assert_eq!(person.prints("--csv --header 2 @echo :::: t.csv"), "Zoë\ta/b.txt\t3\n");
+    person.save("t.csv", "Runs, May\nname,city,n\nZoë,a,3\n");
+    person.is_refused("--csv --header : @echo :::: t.csv", &["t.csv, line 2", "--header N"]);
+    person.is_refused("--csv --header 2 @echo -- {City} :::: t.csv", &["{name} {city} {n}"]);
+    let output = person.prints("--header : @args -- {b}{a} ::: a 1 ::: b x");
+    assert_eq!(output, "args\nx1\n1\tx");
+    person.is_refused("--header : @echo ::: 1 2", &["list 1, value 1", "::: seed 1 2"]);
+}
+
+#[test]
+fn a_heading_that_is_run_as_values_is_reported() {
+    let person = Person::new();
+    person.save("t.csv", CLEAN);
+    person.is_warned("--csv @echo :::: t.csv", &["t.csv, line 1", "--header :"]);
+    person.is_warned("--csv @echo -- {city} :::: t.csv", &["`{city}` stays as it is"]);
+    assert_eq!(
+        person.prints("--csv --header 0 @echo :::: t.csv"),
+        format!("name\tcity\tn\n{ROWS}")
+    );
+    person.save("t.csv", "name,n\na,1\nTotal,1\n");
+    person.is_warned("--csv --header : @echo :::: t.csv", &["line 3: it looks like a sum"]);
+}
+
+#[test]
+fn colsep_splits_as_gnu_parallel_does_and_warns_of_quotes() {
+    let person = Person::new();
+    person.save("t", "b,Oslo,4\na,\"Lyon, France\",3\n");
+    let output = person.is_warned("--colsep , @echo :::: t", &["t, line 2: quotation", "--csv"]);
+    assert_eq!(output, "b\tOslo\t4\na\t\"Lyon\tFrance\"\t3\n");
+    assert_eq!(person.prints("--colsep , --csv @echo :::: t"), "b\tOslo\t4\na\tLyon, France\t3\n");
+}
+
+#[test]
+fn blank_rows_are_skipped_and_a_short_row_is_an_error_before_the_job() {
+    let person = Person::new();
+    for option in ["--csv", "--colsep=,"] {
+        let line = format!("{option} @args -- --n {{3}} --m {{2}} :::: t");
+        person.save("t", "\na,1,x\n,,\nb,2,\n\n");
+        assert_eq!(
+            person.prints(&line),
+            "args\n--n\nx\n--m\n1\na\t1\txargs\n--n\n\n--m\n2\nb\t2\t"
+        );
+        person.save("t", format!("{}\nb,2\n", "a,1,x\n".repeat(99)));
+        person.is_refused(&line, &["t, line 101: it has 2 columns, but most rows have 3"]);
+    }
+}
+
+#[test]
+fn an_ambiguous_or_damaged_table_names_the_cause() {
+    let person = Person::new();
+    person.save("t", "1,5;2\n2,5;3\n");
+    person.is_refused("--csv @echo :::: t", &["both `,` and `;`", "--colsep ';'"]);
+    assert_eq!(person.prints("--csv --colsep ; @echo :::: t"), "1,5\t2\n2,5\t3\n");
+    person.save("t", "a,1\nb,\"2\nc,3\n");
+    person.is_refused("--csv @echo :::: t", &["t, line 2: a quotation mark is not closed"]);
+    person.save("t", "a,1\nb,2\nc,d,3\n");
+    person.is_refused("--csv @echo :::: t", &["t, line 3: it has 3 columns"]);
+    person.save("t.csv", "a,1\n");
+    person.is_warned("@echo :::: t.csv", &["the whole line is one value", "--csv"]);
+    person.is_refused("@echo -- {2} :::: t.csv", &["--csv reads a table"]);
+}
+
+#[test]
+fn a_sweep_gives_one_table_with_the_parameters_beside_the_results() {
+    let person = Person::new();
+    person.save("t.csv", "city;n\n\"Lyon, France\";-3\n=1+1;4\n");
+    let table = person.prints("--csv --header : --out-csv @echo :::: t.csv");
+    let rows = "\"Lyon, France\",-3,\"Lyon, France\",-3\n'=1+1,4,'=1+1,4\n";
+    assert_eq!(table, format!("city,n,result1,result2\n{rows}"));
+    // The program prints its name as a heading, and then two rows.
+    let table = person.prints("--out-csv --out-header 1 @args -- x{} ::: 1 2");
+    assert_eq!(table, "value,args\n1,x1\n1,1\n2,x2\n2,2\n");
+    assert_eq!(person.prints("--out-csv @echo :::  a"), "value,result\n,\na,a\n");
+    assert_eq!(person.prints("--out-csv --block 2 @nothing 0..3"), "input,result\n0..2,\n2..3,\n");
+    let ran = person.run("--out-csv @echo ::: a b,c", "");
+    assert_eq!(ran.status, 1);
+    assert!(ran.stderr.contains("chunk 1, line 1: it has 2 cells, and not 1"), "{}", ran.stderr);
+}
