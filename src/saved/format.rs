@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::str::FromStr;
 
 use essaim_jobs::split::{Items, Records};
+use serde::de::IgnoredAny;
 
 use super::packing::Packing;
 use super::table::{self, FaultKind};
@@ -28,7 +29,7 @@ pub enum Format {
 /// Each format with its word for `--format`, its name, and the extensions of its files.
 const FORMATS: [(Format, &str, &str, &[&str]); 7] = [
     (Format::Raw, "raw", "", &[]),
-    (Format::Lines, "lines", "", &[]),
+    (Format::Lines, "lines", "", &["log"]),
     (Format::Csv, "csv", "CSV", &["csv"]),
     (Format::Tsv, "tsv", "TSV", &["tsv", "tab"]),
     (Format::JsonLines, "jsonl", "JSON Lines", &["jsonl", "ndjson"]),
@@ -106,7 +107,7 @@ impl Format {
         };
         let is_name = |line: &&[u8]| line.starts_with(b">") || line.starts_with(b";");
         match (Format::of_name(name), lines.find(|line| !line.starts_with(b";"))) {
-            (Some(named @ (Format::Csv | Format::Tsv | Format::JsonLines)), _)
+            (Some(named @ (Format::Lines | Format::Csv | Format::Tsv | Format::JsonLines)), _)
             | (Some(named @ Format::Fasta), Some([b'>', ..]))
             | (Some(named @ Format::Fastq), Some([b'@', ..])) => return named,
             (_, Some([b'>', ..])) => {
@@ -115,15 +116,15 @@ impl Format {
                     return Format::Fasta;
                 }
             }
-            (_, Some([b'@', ..])) => {
-                if lines.find(|line| !is_sequence(line)).is_some_and(|line| line[0] == b'+') {
-                    return Format::Fastq;
-                }
+            (_, Some([b'@', ..]))
+                if lines.clone().find(|it| !is_sequence(it)).is_some_and(|it| it[0] == b'+') =>
+            {
+                return Format::Fastq;
             }
-            (_, Some(first @ [b'{' | b'[', ..])) => {
-                if serde_json::from_slice::<serde::de::IgnoredAny>(first).is_ok() {
-                    return Format::JsonLines;
-                }
+            (_, Some(first @ [b'{' | b'[', ..]))
+                if serde_json::from_slice::<IgnoredAny>(first).is_ok() =>
+            {
+                return Format::JsonLines;
             }
             _ => {}
         }
@@ -184,6 +185,7 @@ mod tests {
             ("-", ";old\n>a, b\r\nACGT\r\n>c, d\r\nAC", Format::Fasta),
             ("-", "@a\nAC\nGT\n+\n@I\n+I\n", Format::Fastq),
             ("mail.txt", "> Will you come?\nYes I will.\n", Format::Lines),
+            ("app.log.gz", "12:00:00,123 up\n12:00:01,456 down\n", Format::Lines),
             ("names.fq", "ann\nbob\n", Format::Lines),
             ("-", "@ann\n@bob\n", Format::Lines),
             ("-", "One, two.\nThree.\nFour, five, six.\n", Format::Lines),

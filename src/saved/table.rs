@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder, Terminator};
 
-use super::text::trim;
+use super::text::{trim, with_line_feeds};
 
 /// Separators of cells, in the order of preference.
 const SEPARATORS: [u8; 4] = *b"\t,;|";
 /// Number of rows that show the separator of a table.
 const SAMPLE_ROWS: usize = 200;
 /// Maximum number of cells in a row: that of a spreadsheet.
-const MAX_CELLS: usize = 1 << 14;
+pub const MAX_CELLS: usize = 1 << 14;
 
 /// Row of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,6 +141,35 @@ impl Iterator for Rows<'_> {
     }
 }
 
+/// True if a cell is a number, also one with a decimal comma.
+#[must_use]
+pub fn is_number(cell: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(trim(cell)).replace(',', ".");
+    cell.iter().any(u8::is_ascii_digit) && text.parse::<f64>().is_ok()
+}
+
+/// True if the first of some rows has no number, although a column has only numbers below it. The
+/// second row does not count if there are more: it can be the heading below a title.
+#[must_use]
+pub fn begins_with_names(rows: &[Row]) -> bool {
+    let [first, _, ..] = rows else { return false };
+    let below = &rows[2.min(rows.len() - 1)..];
+    let has_numbers = |column| {
+        below.iter().all(|row| row.cells.get(column).is_some_and(|it: &Vec<u8>| is_number(it)))
+    };
+    !first.cells.iter().any(|cell| is_number(cell))
+        && (0..below.last().map_or(0, |row| row.cells.len())).any(has_numbers)
+}
+
+/// True if a table that begins with `start` seems to have a heading.
+#[must_use]
+pub fn has_heading(start: &[u8]) -> bool {
+    let text = with_line_feeds(start.to_vec());
+    let rows = separators(&text).first().map(|fit| Rows::new(&text, fit.separator));
+    let rows = rows.into_iter().flatten().flatten().filter(|row| row.filled() > 0);
+    begins_with_names(&rows.take(10).collect::<Vec<_>>())
+}
+
 /// Returns the most frequent number, the highest of several, and how often it occurs.
 pub fn most_frequent(numbers: impl Iterator<Item = usize>) -> Option<(usize, usize)> {
     let mut counts = BTreeMap::new();
@@ -172,7 +201,8 @@ pub fn separators(text: &[u8]) -> Vec<Fit> {
         let alike = most_frequent(widths.iter().copied().filter(|cells| *cells > 1));
         Fit { separator, alike: alike.map_or(0, |(_, count)| count), rows: widths.len(), fault }
     };
-    let mut fits = SEPARATORS.map(fit).to_vec();
+    let mut fits: Vec<Fit> =
+        SEPARATORS.into_iter().filter(|it| text.contains(it)).map(fit).collect();
     fits.retain(|fit| fit.alike > 0 && 2 * fit.alike >= fit.rows);
     let best = fits.iter().map(|fit| fit.alike).max();
     fits.retain(|fit| Some(fit.alike) == best);

@@ -242,6 +242,8 @@ pub struct InputArgs {
     pub encoding: Option<()>,
     /// Remove spaces from the left (`l`), the right (`r`), both sides (`lr`) or no side (`n`) of
     /// each value
+    ///
+    /// With --colsep, the default is `lr`. With --csv, only quotation marks keep spaces.
     #[arg(long, value_name = "SIDES", value_parser = checked(values::trim))]
     pub trim: Option<()>,
     /// Leave out the empty lines of a list

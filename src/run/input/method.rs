@@ -237,7 +237,7 @@ fn text_options(input: &InputOptions) -> Result<TextOptions, Error> {
         }
     };
     let format = if input.csv { Some(Format::Csv) } else { *format };
-    Ok(TextOptions { records, format, heading: input.header.and_then(Header::lines) })
+    Ok(TextOptions { records, format, header: input.header })
 }
 
 /// Returns the names of the options that are given.

@@ -33,7 +33,6 @@ pub fn read(options: &mut RunOptions, reporter: &Reporter) -> Result<Parameters,
             Source::Values(values) => List::typed(nth + 1, values, input, reporter),
             Source::File(name) => List::of_values(&name_of_bytes(name), input, reporter)?,
         };
-        // A longer list is refused, unless a shorter one is linked to it.
         let max_rows = u64::from(MAX_CHUNKS).saturating_mul(per_chunk.min(u8::MAX.into()));
         let needs = Needs { names: &names, max_rows, is_last: nth + 1 == lists.len() };
         let table = tables::read(&list, &needs)?;

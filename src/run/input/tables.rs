@@ -12,13 +12,13 @@ use crate::report::Error;
 use crate::report::format::count;
 use crate::run::options::Header;
 use crate::saved::format::Format;
-use crate::saved::table::{self, Fault, Row, most_frequent};
+use crate::saved::table::{
+    self, Fault, MAX_CELLS, Row, begins_with_names, is_number, most_frequent,
+};
 use crate::saved::text::trim;
 
 /// Number of first rows that show the width and the heading of a table.
 const SAMPLE_ROWS: usize = 50;
-/// Maximum number of columns that are read. A chunk may have even fewer values.
-const MAX_COLUMNS: usize = 1 << 14;
 /// First cells of a row that sums up the others, in lower case.
 const TOTALS: [&str; 7] = ["total", "totals", "grand total", "sum", "subtotal", "summe", "gesamt"];
 
@@ -95,17 +95,18 @@ fn rows<'a>(
         let rows = table::Rows::new(&list.text, separator).skip(usize::from(has_name));
         return Box::new(rows.map(move |row| row.map_err(wrong)));
     }
-    let (left, right) = list.options.trim.unwrap_or_default();
+    let regex = list.options.column_separator.as_ref();
+    let (left, right) = list.options.trim.unwrap_or((regex.is_some(), regex.is_some()));
+    let cell = move |cell: &[u8]| match (left, right) {
+        (true, true) => trim(cell).to_vec(),
+        (true, false) => cell.trim_ascii_start().to_vec(),
+        (false, true) => cell.trim_ascii_end().to_vec(),
+        (false, false) => cell.to_vec(),
+    };
     Box::new(list.entries().map(move |(line, entry)| {
-        let cells = match &list.options.column_separator {
-            Some(regex) => {
-                let cells = regex.splitn(entry, MAX_COLUMNS);
-                cells.map(|cell| cell.trim_ascii().to_vec()).collect()
-            }
-            None if left && right => vec![trim(entry).to_vec()],
-            None if left => vec![entry.trim_ascii_start().to_vec()],
-            None if right => vec![entry.trim_ascii_end().to_vec()],
-            None => vec![entry.to_vec()],
+        let cells = match regex {
+            Some(regex) => regex.splitn(entry, MAX_CELLS).map(cell).collect(),
+            None => vec![cell(entry)],
         };
         Ok(Row { line, cells })
     }))
@@ -113,24 +114,6 @@ fn rows<'a>(
 
 fn text(cell: &[u8]) -> String {
     String::from_utf8_lossy(trim(cell)).into_owned()
-}
-
-/// True if a cell is a number, also one with a decimal comma.
-fn is_number(cell: &[u8]) -> bool {
-    let cell = text(cell).replace(',', ".");
-    cell.contains(|char: char| char.is_ascii_digit()) && cell.parse::<f64>().is_ok()
-}
-
-/// True if the first of some rows has no number, although a column has only numbers below it.
-fn begins_with_names(rows: &[Row]) -> bool {
-    let [first, rest @ ..] = rows else { return false };
-    let has_numbers = |column: usize| {
-        let rest = &rest[rest.len().min(2).saturating_sub(1)..];
-        !rest.is_empty()
-            && rest.iter().all(|row| row.cells.get(column).is_some_and(|it| is_number(it)))
-    };
-    !first.cells.iter().any(|cell| is_number(cell))
-        && (0..rest.last().map_or(0, |row| row.cells.len())).any(has_numbers)
 }
 
 impl Reader<'_> {
@@ -285,7 +268,7 @@ impl Reader<'_> {
         let others = if has_heading { "the heading has" } else { "most rows have" };
         let reason = format!("it has {}, but {others} {width}", count(cells as u64, "column"));
         let needed = self.needs.names.needed();
-        let is_shifted = cells < width.min(needed) || (cells > width && needed > cells);
+        let is_shifted = cells < width.min(needed) || (cells > width && needed > width);
         if !is_strict && !is_shifted {
             self.warn(row.line, &reason, "the row is run with the columns that it has");
             return Ok(());

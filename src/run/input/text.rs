@@ -2,7 +2,6 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::num::NonZeroU64;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -18,9 +17,11 @@ use crate::blob::Blob;
 use crate::report::Error;
 use crate::run::cutting::{Cutting, Layout};
 use crate::run::files::{OpenInput, PIECE_BYTES, StoredInput, check_length, shown, unreadable};
+use crate::run::options::Header;
 use crate::run::trial::{SizeChoice, SizeQuery, Trial};
 use crate::saved::format::{self, Format, SAMPLE_BYTES};
 use crate::saved::packing::Packing;
+use crate::saved::table;
 use crate::saved::text::is_wide;
 use crate::store::{Draft, FileNumber};
 
@@ -31,8 +32,8 @@ pub struct TextOptions {
     pub records: Option<Records>,
     /// Format of the texts; `None` if it is to be recognised.
     pub format: Option<Format>,
-    /// Number of lines or records with which each chunk begins.
-    pub heading: Option<NonZeroU64>,
+    /// Lines or records with which each chunk begins; `None` if the user has not said so.
+    pub header: Option<Header>,
 }
 
 impl TextOptions {
@@ -53,7 +54,11 @@ impl TextOptions {
             }
         };
         let records = self.records.clone().unwrap_or_else(|| format.records(&start));
-        Ok(Form { layout: Layout { records, heading: self.heading }, packing, format })
+        let has_lone_heading = self.header.is_none()
+            && matches!(records, Records::Table { .. })
+            && table::has_heading(&start);
+        let layout = Layout { records, heading: self.header.and_then(Header::lines) };
+        Ok(Form { layout, packing, format, has_lone_heading })
     }
 
     /// Returns the description of the cut that belongs to the key of a remembered chunk size.
@@ -88,6 +93,8 @@ struct Form {
     layout: Layout,
     packing: Option<Packing>,
     format: Format,
+    /// True if the text seems to have a heading that only its first chunk gets.
+    has_lone_heading: bool,
 }
 
 /// Text that can be read several times. Its file is open only while it is read, so that there may
@@ -162,6 +169,9 @@ impl InputCutter<'_> {
         let size = chunk_size(&[&form], options, block, here.len(), |query| {
             trial.size(query, input, |at, len| sample(&here, &form.layout, at, len))
         })?;
+        if form.has_lone_heading {
+            self.warn_of_heading("the input");
+        }
         let first = size.block_or(block);
         let later = block.or(size.starts_slowly.then_some(first));
         let rest = part.cut(&form.layout, first, later, self.home.dir(), self.draft)?;
@@ -214,6 +224,15 @@ impl InputCutter<'_> {
                 "--recstart counts at the beginning of a line, and with --recend '' anywhere";
             self.reporter.warn(&Diagnostic::new(message, hint), "one-record");
         }
+        if let Some(text) = texts.iter().find(|text| is_cut && text.form.has_lone_heading) {
+            self.warn_of_heading(&shown(text.name));
+        }
+    }
+
+    fn warn_of_heading(&self, name: &str) {
+        let message = format!("{name} seems to have a heading, which only its first chunk gets");
+        let hint = "--header : gives it to each chunk, and --header 0 ends this warning";
+        self.reporter.warn(&Diagnostic::new(message, hint), "heading");
     }
 
     /// Splits a text into chunks in a single pass. `piece` is the memory for reading.

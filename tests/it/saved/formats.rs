@@ -130,6 +130,14 @@ fn each_chunk_begins_with_the_heading_of_its_file_and_the_output_has_it_once() {
 }
 
 #[test]
+fn a_heading_that_only_the_first_chunk_gets_is_reported() {
+    let person = Person::new();
+    person.save("t.csv", "id,n\na,1\nb,2\n");
+    person.is_warned("--lines 2 @through t.csv", &["t.csv seems to have a heading", "--header :"]);
+    assert_eq!(person.prints("--lines 2 --header 0 @echo t.csv"), "id,n\na,1\n\nb,2\n\n");
+}
+
+#[test]
 fn a_failed_chunk_with_a_heading_names_its_own_lines() {
     let person = Person::new();
     person.save("rows", "a long heading\n1\n2\n3\n?\n5\n");

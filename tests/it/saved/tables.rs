@@ -85,6 +85,13 @@ fn blank_rows_are_skipped_and_a_short_row_is_an_error_before_the_job() {
 }
 
 #[test]
+fn a_long_row_cannot_shift_the_values_of_the_next_list() {
+    let person = Person::new();
+    person.save("t", "a,1\nb,2\nc,3,4\n");
+    person.is_refused("--colsep , @args -- {3} :::: t ::: x", &["t, line 3: it has 3 columns"]);
+}
+
+#[test]
 fn an_ambiguous_or_damaged_table_names_the_cause() {
     let person = Person::new();
     person.save("t", "1,5;2\n2,5;3\n");
