@@ -47,7 +47,12 @@ impl Config {
             let known = options(of).any(|option| option.get_long() == Some(&key));
             if !known {
                 let all: Vec<&str> = options(of).filter_map(Arg::get_long).collect();
-                let hint = format!("the options are {}", all.join(", "));
+                let has_it = |it: &Command| options(it).any(|it| it.get_long() == Some(&key));
+                let other = VERBS.iter().find(|it| command.find_subcommand(it).is_some_and(has_it));
+                let hint = match other.filter(|_| verb.is_none()) {
+                    Some(other) => format!("write it below a line such as [{other}]"),
+                    None => format!("the options are {}", all.join(", ")),
+                };
                 let message = format!("{}: {place}{key} is no option", path.display());
                 return Err(Diagnostic::new(message, hint).to_string());
             }

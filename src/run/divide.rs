@@ -78,7 +78,9 @@ impl Divider {
     /// left out. `output` is `None` if the chunk has none. The iterator blocks.
     pub fn outputs(&self, segment: &Segment, chunk: u32, output: Option<SealedOutput>) -> Outputs {
         let (number, piece) = (segment.number(chunk), None);
-        let parts = output.map(|output| vec![Part { output, number, piece }]).ok_or(Lost);
+        let parts = output
+            .map(|output| vec![Part { output, number, piece, is_retried: false }])
+            .ok_or(Lost);
         Outputs { divider: self.clone(), segment: segment.clone(), chunk, parts, is_whole: true }
     }
 
@@ -119,6 +121,8 @@ struct Part {
     number: u32,
     /// Input of a part; `None` for the whole chunk.
     piece: Option<Piece>,
+    /// True if the usual retries have applied to a failure at a limit.
+    is_retried: bool,
 }
 
 /// Iterator over the outputs that stand for one chunk.
@@ -177,21 +181,34 @@ impl Outputs {
             Some(piece) => (piece.input.clone(), piece.bytes.start),
             None => (labels.content(self.chunk).ok_or_else(changed)?.to_vec(), 0),
         };
-        let Some(mut pieces) = cutting.and_then(|cutting| cutting.divide(&input)) else {
-            return self.give_up(shared, &mut labels, &part, note).map_err(Some);
+        let is_sure =
+            part.is_retried || (note.deterministic && part.output.worker == shared.service.me());
+        let divided = cutting.as_ref().and_then(|cutting| cutting.divide(&input));
+        let is_last_try = divided.is_none();
+        let mut pieces = match (divided, cutting) {
+            (Some(mut pieces), _) => {
+                if part.piece.is_none() {
+                    shared.report(&mut labels, self.chunk, note);
+                }
+                for Piece { bytes, .. } in &mut pieces {
+                    *bytes = start + bytes.start..start + bytes.end;
+                }
+                pieces
+            }
+            // The machine may have been too slow for the record.
+            (None, Some(cutting)) if !is_sure => {
+                let len = if cutting == Cutting::Range { 0 } else { input.len() as u64 };
+                vec![part.piece.unwrap_or(Piece { input, bytes: 0..len })]
+            }
+            (None, _) => return self.give_up(shared, &mut labels, &part, note).map_err(Some),
         };
-        if part.piece.is_none() {
-            shared.report(&mut labels, self.chunk, note);
-        }
-        for Piece { bytes, .. } in &mut pieces {
-            *bytes = start + bytes.start..start + bytes.end;
-        }
         // A program may treat the beginning of the input differently, so that keeps its number.
         let rest = pieces.split_off(usize::from(part.number == 0));
         let [a, b, c, d, ..] = BlobId::of(&part.number.to_le_bytes()).0;
         let first = FIRST_PART + (u32::from_le_bytes([a, b, c, d]) >> 2);
         let jobs = [(0, pieces), (first, rest)].into_iter().filter(|(_, all)| !all.is_empty());
-        let started: Vec<_> = jobs.map(|(first, all)| shared.start(self, first, all)).collect();
+        let started: Vec<_> =
+            jobs.map(|(first, all)| shared.start(self, first, all, is_last_try)).collect();
         for parts in started.into_iter().rev() {
             let parts = parts?.recv().map_err(|_| None)??;
             self.parts.iter_mut().zip([parts]).for_each(|(to, it)| to.extend(it.into_iter().rev()));
@@ -209,6 +226,9 @@ impl Outputs {
     ) -> Result<(), Error> {
         self.is_whole = false;
         let (worker, me) = (part.output.worker, shared.service.me());
+        // No chunk is smaller than one record.
+        let hint = note.hint.split(", or make the chunks smaller").next().unwrap_or_default();
+        let note = &FailureNote { hint: hint.to_owned(), ..note.clone() };
         let mut failed = FailedChunk::new(labels, self.chunk, note, worker, me);
         if let Some(Piece { input, bytes }) = &part.piece {
             let within = |bytes: &Range<u64>| labels.position_within(self.chunk, bytes.clone());
@@ -259,15 +279,30 @@ impl Shared {
         self.reporter.report(message, "divided", fields);
     }
 
-    /// Starts a job with some parts of a chunk, which are numbered from `first` on.
-    fn start(&self, of: &Outputs, first: u32, pieces: Vec<Piece>) -> Result<Started, Error> {
+    /// Starts a job with some parts of a chunk, which are numbered from `first` on. A part that
+    /// exceeds a limit fails at once, unless it `is_retried`.
+    fn start(
+        &self,
+        of: &Outputs,
+        first: u32,
+        pieces: Vec<Piece>,
+        is_retried: bool,
+    ) -> Result<Started, Error> {
         let work = self.submission(&of.segment, first, &pieces);
-        let work = work.map_err(|error| not_stored(self.service.home().dir(), &error))?;
+        let mut work = work.map_err(|error| not_stored(self.service.home().dir(), &error))?;
+        if let Some(cutting) = of.segment.inputs.cutting().filter(|_| !is_retried) {
+            work.draft.set_cutting(cutting);
+        }
         let (service, stopped) = (self.service.clone(), self.stopped.subscribe());
         let (sender, started) = mpsc::sync_channel(1);
         self.runtime.spawn(async move {
             let parts = run(&service, work, stopped).await.map(|outputs| {
-                let part = |((number, output), piece)| Part { output, number, piece: Some(piece) };
+                let part = |((number, output), piece)| Part {
+                    output,
+                    number,
+                    piece: Some(piece),
+                    is_retried,
+                };
                 (first..).zip(outputs).zip(pieces).map(part).collect()
             });
             // The reader may have gone.

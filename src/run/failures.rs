@@ -68,6 +68,8 @@ pub struct Failures {
     failed: IntervalSet,
     errors: Vec<ChunkError>,
     folds: bool,
+    /// True if only parts of some chunks have failed.
+    has_parts: bool,
 }
 
 /// Error of one or more chunks.
@@ -131,11 +133,12 @@ impl Failures {
         }
     }
 
-    /// Adds other failed chunks of the same jobs.
+    /// Adds the chunks of the same jobs of which parts have failed.
     pub fn extend(&mut self, other: Failures) {
         for number in other.failed.iter() {
             self.failed.add(number);
         }
+        self.has_parts |= !other.errors.is_empty();
         self.errors.extend(other.errors);
         self.errors.truncate(MAX_ERRORS);
     }
@@ -168,6 +171,7 @@ impl Failures {
         }
         let rest = match (is_complete, self.folds) {
             (false, _) => "",
+            _ if self.has_parts => "the output is that of all other lines, records or integers",
             _ if failed == self.chunks => "there is no output; a file given with -o is unchanged",
             (_, true) => {
                 "the result is that of the other chunks; the same `essaim run` command runs only \

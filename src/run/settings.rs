@@ -170,7 +170,8 @@ impl Settings {
                 false
             }
             "block" => is_text || is_range,
-            "header" => is_text || has_values,
+            // A typed value must not become a name by a setting.
+            "header" => is_text || input.values.iter().flatten().any(|word| word == "::::"),
             "per-file" => has_files,
             "encoding" | "trim" => has_values || input.files_from.is_some(),
             name if cuts_text(name) => is_text,

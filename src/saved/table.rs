@@ -161,13 +161,19 @@ pub fn begins_with_names(rows: &[Row]) -> bool {
         && (0..below.last().map_or(0, |row| row.cells.len())).any(has_numbers)
 }
 
-/// True if a table that begins with `start` seems to have a heading.
+/// Returns the number of first rows with only one cell, if most rows have more.
 #[must_use]
-pub fn has_heading(start: &[u8]) -> bool {
+pub fn title_rows(rows: &[Row]) -> usize {
+    let is_wide = most_frequent(rows.iter().map(Row::filled)).is_some_and(|(cells, _)| cells > 1);
+    rows.iter().take_while(|row| is_wide && row.filled() == 1).count()
+}
+
+/// Returns the first rows of a table that begins with `start`, without empty ones.
+#[must_use]
+pub fn first_rows(start: &[u8]) -> Vec<Row> {
     let text = with_line_feeds(start.to_vec());
     let rows = separators(&text).first().map(|fit| Rows::new(&text, fit.separator));
-    let rows = rows.into_iter().flatten().flatten().filter(|row| row.filled() > 0);
-    begins_with_names(&rows.take(10).collect::<Vec<_>>())
+    rows.into_iter().flatten().flatten().filter(|row| row.filled() > 0).take(10).collect()
 }
 
 /// Returns the most frequent number, the highest of several, and how often it occurs.

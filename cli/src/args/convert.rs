@@ -119,7 +119,7 @@ impl Run {
         out.out_header.take_if(|_| yields("out_header", &["results", "reduce"]));
         out.unordered &= !yields("unordered", &["results", "reduce"]);
         out.tag &= !yields("tag", &["results", "reduce", "out_csv"]);
-        out.out_csv &= !yields("out_csv", &["results", "reduce", "tag"]);
+        out.out_csv &= !yields("out_csv", &["results", "reduce", "tag", "max_args"]);
         let apart = ["no_reduce", "unordered", "tag", "results", "out_csv", "out_header"];
         combine.reduce.take_if(|_| yields("reduce", &apart));
     }

@@ -185,7 +185,12 @@ impl Member {
         let is_try = |node: &NodeId| counts(node) && !author.endgame.is_copy(node, chunk);
         let tries = author.failures.count(chunk, is_try);
         let is_final = tries > most as usize || hopeless || (is_own && note.deterministic);
-        if is_final && !may_decide {
+        // Parts run sooner than a retry. A stranger's word counts only if nobody else could try.
+        let is_divided = author.failures.is_free(note)
+            && (!is_checked
+                || self.ctx.is_own(&worker)
+                || !author.failures.may_be_retried(&self.ctx, &self.chunks, chunk));
+        if (is_final || is_divided) && !may_decide {
             self.fail(chunk);
             return self.follow_votes();
         }

@@ -178,3 +178,17 @@ fn a_failure_of_one_machine_does_not_outweigh_the_only_result() {
     let job = run(config, &[honest, honest, worker("test", broken)]);
     assert_eq!(job.accepted, [(ChunkIndex(0), right(ChunkIndex(0)))]);
 }
+
+#[test]
+fn an_author_that_bears_limits_gives_up_at_once_and_only_those_failures() {
+    let mut author = Member::new(config(0, 0, CHUNKS), Duration::ZERO);
+    author.bear_limits();
+    say(&mut author, MS, 1, split(5));
+    say(&mut author, MS, 1, Message::Taken { ask: 5 });
+    let late = |_| Leaf::Failed(FailureNote::new(FailureKind::Limit, "late", ""));
+    let outputs = say(&mut author, MS * 2, 1, results(1, &set(&[(3, 5)]), late));
+    let is_written_off = |it: &&Output| matches!(it, Output::Collect { leaf: Leaf::Failed(_), .. });
+    assert_eq!(outputs.iter().filter(is_written_off).count(), 2, "{outputs:?}");
+    let outputs = say(&mut author, MS * 3, 1, results(1, &set(&[(5, 6)]), trap));
+    assert!(matches!(outputs.last(), Some(Output::Ended { reason: Reason::Failed, .. })));
+}

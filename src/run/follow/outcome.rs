@@ -115,10 +115,15 @@ fn left(segments: &Segments, service: &Service) -> Error {
     let of = count(u64::from(chunks), "chunk");
     let attach = attach_commands(segments);
     if segments.have_ended() && total.handed.is_none() && sealed == chunks {
-        let message =
-            format!("stopped: all {of} of {} are here, and not folded yet", names(segments));
-        return Error::new(message, format!("{attach} folds them, here"))
-            .of_kind(ErrorKind::Interrupted);
+        let names = names(segments);
+        let (message, rest) = match first.manifest.options.reduces {
+            true => (
+                format!("stopped: all {of} of {names} are here, and not folded yet"),
+                "folds them, here",
+            ),
+            false => (format!("stopped: the output of {names} is not complete yet"), "goes on"),
+        };
+        return Error::new(message, format!("{attach} {rest}")).of_kind(ErrorKind::Interrupted);
     }
     let cancel: Vec<String> =
         segments.jobs().map(|job| format!("`essaim cancel {}`", job.id.short())).collect();

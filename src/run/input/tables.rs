@@ -179,38 +179,45 @@ impl Reader<'_> {
                 let missing = || list.wrong(line as usize, "there is no heading", hint);
                 first.iter().find(|row| row.line as u64 == line).ok_or_else(missing)?
             }
-            Some(Header::Found) => {
-                let used = &self.needs.names.used;
-                let known =
-                    |row: &&Row| row.cells.iter().filter(|it| used.contains(&text(it))).count();
-                let width = most_frequent(first.iter().map(Row::filled)).map_or(0, |(it, _)| it);
-                let is_title = |row: &&Row| width > 1 && row.filled() == 1;
-                let named = first.iter().rev().max_by_key(known).filter(|row| known(row) > 0);
-                let found =
-                    named.filter(|_| self.is_table).or(first.iter().find(|it| !is_title(it)));
-                let Some(found) = found else { return Ok(None) };
-                if found.line > first[0].line {
-                    let hint = "--header N says which line has the names";
-                    self.warn(
-                        found.line,
-                        "this is the heading, and the lines above it are left out",
-                        hint,
-                    );
-                }
-                if found.cells[..found.filled()].iter().all(|cell| is_number(cell)) {
-                    let hint = "with --header, each list begins with its name, as in `::: seed 1 2`; \
-                                if the names are numbers, write --header with the number of the line";
-                    return Err(list.wrong(
-                        found.line,
-                        "a heading is expected, and not numbers",
-                        hint,
-                    ));
-                }
-                found
-            }
+            Some(Header::Found) if first.is_empty() => return Ok(None),
+            Some(Header::Found) => self.find_heading(first)?,
         };
         self.check_encoding(found, true)?;
         Ok(Some(found))
+    }
+
+    /// Finds the heading: the row with the names that the run uses, or else the first row that is
+    /// no title. A row is left out only if the rows below it show that it is a title.
+    fn find_heading<'a>(&mut self, first: &'a [Row]) -> Result<&'a Row, Error> {
+        let (list, used) = (self.list, &self.needs.names.used);
+        let known =
+            |at: &usize| first[*at].cells.iter().filter(|it| used.contains(&text(it))).count();
+        let named =
+            (0..first.len()).rev().max_by_key(known).filter(|at| self.is_table && known(at) > 0);
+        let at = named.unwrap_or_else(|| table::title_rows(first));
+        let found = &first[at];
+        if at > 0 && named.is_none() && !begins_with_names(&first[at..]) {
+            let (title, line) = (first[0].line, found.line);
+            let hint = format!(
+                "--header {title} takes it for the heading, and --header {line} line {line}; for a \
+                 table of one column, add --colsep ';'"
+            );
+            return Err(list.wrong(
+                title,
+                "it has one cell, and could be a title or the heading",
+                hint,
+            ));
+        }
+        if found.cells[..found.filled()].iter().all(|cell| is_number(cell)) {
+            let hint = "with --header, each list begins with its name, as in `::: seed 1 2`; if \
+                        the names are numbers, write --header with the number of the line";
+            return Err(list.wrong(found.line, "a heading is expected, and not numbers", hint));
+        }
+        if at > 0 {
+            let reason = "this is the heading, and the lines above it are left out";
+            self.warn(found.line, reason, "--header N says which line has the names");
+        }
+        Ok(found)
     }
 
     /// Warns if the first row of values looks like names.
@@ -249,7 +256,11 @@ impl Reader<'_> {
     fn width(&self, body: &[Row], heading: Option<&Row>) -> Result<usize, Error> {
         let usual = most_frequent(body.iter().map(|row| row.cells.len())).map_or(1, |(it, _)| it);
         match heading {
-            Some(heading) => Ok(heading.filled()),
+            // A column need not have a name.
+            Some(heading) => {
+                let filled = body.iter().map(Row::filled).max().unwrap_or(0);
+                Ok(filled.clamp(heading.filled(), heading.cells.len()))
+            }
             // The columns of a later list would get other numbers.
             None if self.separator.is_none() || !self.needs.is_last => Ok(usual),
             None => rows(self.list, self.separator)

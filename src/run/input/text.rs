@@ -54,9 +54,17 @@ impl TextOptions {
             }
         };
         let records = self.records.clone().unwrap_or_else(|| format.records(&start));
-        let has_lone_heading = self.header.is_none()
-            && matches!(records, Records::Table { .. })
-            && table::has_heading(&start);
+        let is_table = matches!(records, Records::Table { .. });
+        let rows = if is_table { table::first_rows(&start) } else { Vec::new() };
+        let has_lone_heading = self.header.is_none() && table::begins_with_names(&rows);
+        let below = rows.get(table::title_rows(&rows)).map_or(1, |row| row.line);
+        if self.header == Some(Header::Found) && below > 1 {
+            let message = format!("{}, line 1: this does not look like the heading", shown(name));
+            let hint = format!(
+                "--header {below} gives each chunk the first {below} lines, and --header 1 only this one"
+            );
+            return Err(Error::new(message, hint).wrong_use());
+        }
         let layout = Layout { records, heading: self.header.and_then(Header::lines) };
         Ok(Form { layout, packing, format, has_lone_heading })
     }
@@ -82,7 +90,7 @@ fn refuse_binary(name: &OsStr, start: &[u8]) -> Result<(), Error> {
     };
     let message = format!("{} is {what}, and cannot be cut at line ends", shown(name));
     let hint = format!(
-        "{first}; --per-file gives the program each file as a whole, and --format raw cuts it at \
+        "{first}; --per-file gives the program each file as a whole, and --format lines cuts it at \
          line ends nevertheless"
     );
     Err(Error::new(message, hint).wrong_use())

@@ -4,7 +4,8 @@
 use std::io::{BufWriter, Write};
 use std::num::NonZeroU64;
 
-use bytes::Bytes;
+use essaim_jobs::split::{Block, Records, TextSplitter};
+use essaim_jobs::{bounds, printable_line};
 use serde_json::json;
 
 use super::labels::{Labels, Tagger};
@@ -13,10 +14,10 @@ use super::table::Table;
 use super::{OutputError, copy, not_written, unreadable};
 use crate::blob::Blob;
 use crate::node::{Lost, Segment};
-use crate::report::format::count;
 use crate::report::{Error, Reporter};
 use crate::run::divide::Divider;
 use crate::run::options::OutputOptions;
+use crate::saved::text::with_line_feeds;
 use crate::store::SealedOutput;
 
 /// Maximum length of the heading of an output, in bytes.
@@ -30,7 +31,9 @@ pub struct Copier {
     is_tagged: bool,
     table: Option<Table>,
     /// Number of lines in the heading of each output, and the heading of the first one.
-    heading: Option<(NonZeroU64, Option<Bytes>)>,
+    heading: Option<(NonZeroU64, Option<Vec<u8>>)>,
+    /// True if the last row below a heading has no line end.
+    is_row_open: bool,
     /// True if any chunk has an output. It may be empty.
     has_any: bool,
     reporter: Reporter,
@@ -50,6 +53,7 @@ impl Copier {
             is_tagged: options.tag,
             table: options.csv.then(|| Table::new(options.value_names.clone())),
             heading: options.heading.map(|lines| (lines, None)),
+            is_row_open: false,
             has_any: false,
             reporter,
             has_text: false,
@@ -90,6 +94,12 @@ impl Copier {
             let (heading, rows) = text.split_at(heading_bytes);
             return table.add(&mut self.to, self.labels.of(segment), chunk, heading, rows);
         }
+        if self.heading.is_some() && !printed.is_empty() {
+            let last = printed.read(printed.len() - 1, 1).map_err(|e| unreadable(&e))?;
+            if std::mem::replace(&mut self.is_row_open, !matches!(last[..], [b'\n' | b'\r'])) {
+                self.to.write_all(b"\n").map_err(not_written)?;
+            }
+        }
         if !self.is_tagged {
             return copy(&printed, &mut self.to);
         }
@@ -107,21 +117,26 @@ impl Copier {
             return Ok((all, 0));
         };
         let start = all.read(0, HEADING_BYTES).map_err(|e| unreadable(&e))?;
-        let end = memchr::memchr_iter(b'\n', &start).nth(lines.get() as usize - 1);
-        let heading = start.slice(..end.map_or(start.len(), |end| end + 1));
-        match first {
-            None => Ok((all, first.insert(heading).len())),
-            Some(first) if *first == heading => Ok((all.part(heading.len() as u64, u64::MAX), 0)),
-            Some(_) => {
-                let lines = count(lines.get(), "line");
-                let message = format!("the output of chunk {chunk} begins with another heading");
-                let hint = format!(
-                    "--out-header needs the same first {lines} in each output; leave it out if the \
-                     program prints no heading"
-                );
-                Err(OutputError::Failed(Error::new(message, hint)))
-            }
+        let rows = Records::Table { line_end: b'\n' };
+        let ends = TextSplitter::of(&rows, Block::Items(*lines), u64::MAX).push(&start);
+        let end = ends.unwrap_or_default().first().map_or(start.len(), |end| *end as usize);
+        let heading = with_line_feeds(start[..end].to_vec()).trim_ascii_end().to_vec();
+        let Some(first) = first else {
+            *first = Some(heading);
+            return Ok((all, end));
+        };
+        if *first == heading {
+            return Ok((all.part(end as u64, u64::MAX), 0));
         }
+        let shown =
+            |text: &[u8]| printable_line(&bounds::cut(String::from_utf8_lossy(text).into(), 60));
+        let (first, other) = (shown(first), shown(&heading));
+        let message = format!(
+            "the output of chunk {chunk} begins with another heading: `{other}`, not `{first}`"
+        );
+        let hint = "with --out-header, all outputs begin alike; --header : gives each chunk the \
+                    heading of its input";
+        Err(OutputError::Failed(Error::new(message, hint)))
     }
 
     /// Completes the output. If all chunks have failed, an existing file is not replaced.

@@ -76,6 +76,8 @@ pub struct Segments {
     divider: Divider,
     /// For each chunk that was completed in parts, the worker of its last part.
     divided: Vec<NodeId>,
+    /// Number of chunks that the jobs count as failed, but that are run in parts.
+    dividing: u32,
     me: NodeId,
     sizing: Sizing,
     began: Instant,
@@ -118,6 +120,7 @@ impl Segments {
             combine,
             divider,
             divided: Vec::new(),
+            dividing: 0,
             me,
             sizing: Sizing::default(),
             began: Instant::now(),
@@ -311,9 +314,12 @@ impl Segments {
         }
     }
 
-    /// True if a chunk that has failed with `note` is divided. `at` is the index of its job.
-    pub fn divides(&self, at: usize, note: &FailureNote) -> bool {
-        self.divider.divides(&Segment::of(&self.open[at].job), note)
+    /// Counts a chunk that has failed with `note`, and returns true, if it is to be divided. `at` is
+    /// the index of its job.
+    pub fn divides(&mut self, at: usize, note: &FailureNote) -> bool {
+        let divides = self.divider.divides(&Segment::of(&self.open[at].job), note);
+        self.dividing += u32::from(divides);
+        divides
     }
 
     /// Adds the outcome of the divided chunks to the failures and the totals.
@@ -321,7 +327,7 @@ impl Segments {
         self.divider.stop();
         let divided = self.divider.take_divided();
         self.failures.extend(divided.failures);
-        self.divided = divided.workers;
+        (self.dividing, self.divided) = (divided.workers.len() as u32, divided.workers);
     }
 
     /// Stops the jobs that combine outputs, or run parts of a chunk. Returns true if the run
@@ -533,7 +539,7 @@ impl Segments {
             combine.open().for_each(|job| add_workers(&job.progress.borrow()));
             state.combined = Some(combine.progress()).filter(|(_, chunks)| *chunks > 0);
         }
-        state.failed = state.failed.saturating_sub(self.divided.len() as u32);
+        state.failed = state.failed.saturating_sub(self.dividing);
         state.workers = workers.len();
         state
     }

@@ -1,6 +1,6 @@
 //! Chunk sizes for programs that start slowly, and chunks that are divided at a limit.
 
-use essaim_test_support::{Streamed, example};
+use essaim_test_support::{Streamed, Worker, example, guest, run};
 
 use super::Person;
 
@@ -30,6 +30,22 @@ fn a_chunk_that_meets_a_limit_runs_in_parts_and_the_output_is_whole() {
     sorted.sort_unstable();
     unordered.sort_unstable();
     assert_eq!(unordered, sorted);
+}
+
+#[test]
+fn a_peer_runs_the_parts_with_the_job_s_data_and_no_retry_is_awaited() {
+    let person = Person::new();
+    let text = uneven("", "").replace('x', &"x".repeat(20));
+    person.save("text", &text);
+    person.save("data", "content");
+    let peer = Worker::start(person.0.alone("join"));
+    let mut command = person.0.at(&person.0.dir.path().join("home"), "run");
+    command.current_dir(person.0.dir.path()).args(["--peer", &peer.address]);
+    command.args("--json --cpus 0 --trust own --timeout 200ms --data data".split(' '));
+    let ran = run(command.arg(guest("uneven")).arg("text"), b"").well();
+    assert_eq!(ran.stdout, text.as_bytes());
+    assert!(ran.event("divided")["message"].as_str().unwrap().contains("CPU time"));
+    assert!(!ran.stderr.contains(r#""retry""#), "{}", ran.stderr);
 }
 
 #[test]
@@ -70,6 +86,9 @@ fn one_record_beyond_the_limit_fails_with_its_line() {
     assert!(ran.stderr.contains("(text, line 300101) failed on this machine"), "{}", ran.stderr);
     let ran = person.run(&format!("{FUEL} --halt never @uneven text"), "");
     assert_eq!((ran.status, ran.stdout), (1, uneven("", "end\n").into()));
+    assert!(!ran.stderr.contains("--block"), "{}", ran.stderr);
+    let late = person.run("--timeout 300ms @uneven text", "");
+    assert!(late.stderr.contains("(text, line 300101) failed on this"), "{}", late.stderr);
     assert!(ran.stderr.contains("`sed -n 300101,300101p text`"), "{}", ran.stderr);
 }
 

@@ -69,10 +69,11 @@ fn a_file_that_is_no_text_is_refused_unless_the_user_says_how_to_cut_it() {
         (b"a\0b\0\n\0c\0\n\0", "UTF-16"),
     ] {
         person.save("file", start);
-        person.is_refused("--lines 1 @through file", &[name, "--per-file", "--format raw"]);
+        person.is_refused("--lines 1 @through file", &[name, "--per-file", "--format lines"]);
         person.save("file.gz", packed("gzip", start));
         person.is_refused("@through file.gz", &[name]);
         assert_eq!(person.run("--format raw @through file", "").well().stdout, start);
+        assert_eq!(person.run("--format lines @through file.gz", "").well().stdout, start);
         assert_eq!(person.run("--records 2 @through file", "").well().stdout, start);
     }
 }
@@ -127,6 +128,19 @@ fn each_chunk_begins_with_the_heading_of_its_file_and_the_output_has_it_once() {
     let ran = person.run("--out-header 1 --lines 1 @through", "a\nb\n");
     assert_eq!((ran.status, &ran.stdout[..]), (1, &b"a\n"[..]));
     assert!(ran.stderr.contains("chunk 1 begins with another heading"), "{}", ran.stderr);
+}
+
+#[test]
+fn the_tables_of_several_files_become_one() {
+    let person = Person::new();
+    person.save("a.csv", "id,\"two\nlines\"\n1,2");
+    person.save("b.csv", "\u{feff}id,\"two\r\nlines\"\r\n3,4\r\n");
+    let output = person.prints("--header : --out-header 1 @through a.csv b.csv");
+    assert_eq!(output, "id,\"two\nlines\"\n1,2\n3,4\r\n");
+    for title in ["sep=;\r\n", "Runs;\r\n"] {
+        person.save("c.csv", format!("{title}a;b\r\n1;2\r\n"));
+        person.is_refused("--header : @through c.csv", &["c.csv, line 1", "--header 2 gives"]);
+    }
 }
 
 #[test]

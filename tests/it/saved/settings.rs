@@ -68,6 +68,8 @@ fn the_command_line_wins_over_settings_that_do_not_fit_it() {
         ("per-file = true", "@echo ::: x", "x\n"),
         ("colsep = ','\nmax-args = 2\ncsv = true", "--lines 2 @echo file", "1\n2\n\n"),
         ("null = true\nrange = '0..9'\nfiles-from = 'none'", "--lines 2 @echo file", "1\n2\n\n"),
+        ("header = ':'", "@echo ::: x y", "x\ny\n"),
+        ("out-csv = true", "-N 2 @echo ::: x y", "x\ty\n"),
         ("results = 'dir'", "--tag @echo ::: x", "x\tx\n"),
     ] {
         let command = with_settings(&person, format!("[run]\n{setting}"), line);

@@ -47,6 +47,22 @@ fn the_heading_names_the_columns_also_below_a_title() {
 }
 
 #[test]
+fn no_row_is_taken_for_the_heading_by_a_guess() {
+    let person = Person::new();
+    for (table, settled, rows) in [
+        ("Name,\nParis,capital\nRome,old\n", "--header 1", "Paris\tcapital\nRome\told\n"),
+        ("name,,\nx,2,3\ny,4,5\n", "--header 1", "x\t2\t3\ny\t4\t5\n"),
+        ("Towns\nname,kind\nRome,old\n", "--header 2", "Rome\told\n"),
+        ("dose\n1,5\n2,5\n", "--header : --colsep ;", "1,5\n2,5\n"),
+    ] {
+        person.save("t", table);
+        let words = ["t, line 1", "--header 1", "--header 2", "--colsep ';'"];
+        person.is_refused("--csv --header : @echo :::: t", &words);
+        assert_eq!(person.prints(&format!("--csv {settled} @echo :::: t")), rows);
+    }
+}
+
+#[test]
 fn a_heading_that_is_run_as_values_is_reported() {
     let person = Person::new();
     person.save("t.csv", CLEAN);
