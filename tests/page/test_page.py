@@ -258,3 +258,21 @@ def test_a_hidden_tab_closes_its_event_stream_and_catches_up(server, screen):
     server.ended(server.submit(FUSSY, "meanwhile.wat", values=[["a"]]))
     page.evaluate(hide, False)
     expect(page.get_by_role("row", name="meanwhile")).to_contain_text("done")
+
+
+def test_a_pasted_table_runs_once_per_row(server, screen):
+    page = screen.page
+    screen.open(server, "new")
+    page.get_by_label("Program file").set_input_files(GUESTS / "args.wat")
+    page.get_by_label("Arguments", exact=True).fill("{city}")
+    page.get_by_role("radio", name="Values").check()
+    rows = [f"Ann O'Hara\tLyon, France\t{number}" for number in range(70)]
+    page.get_by_label("Lists of values").fill("name\tcity\tn\n" + "\n".join(rows) + "\n\t\t\n")
+    expect(page.get_by_label("One run per row of a table")).to_be_checked()
+    expect(page.get_by_label("The first row has the names")).to_be_checked()
+    screen.audit()
+    with page.expect_response(lambda response: response.request.method == "POST" and response.url.endswith("/jobs")) as posted:
+        screen.button("Start the job").click()
+    expect(screen.tile("chunks done")).to_have_text("70")
+    output = page.request.get(f"{posted.value.url}/{posted.value.json()['job']}/output", headers=posted.value.request.headers)
+    assert output.text() == "".join(f"args\nLyon, France\n{row}" for row in rows)

@@ -7,13 +7,16 @@ import { Store } from "./store.js";
 
 /** Endings of the files that the node can run. */
 export const PROGRAM_ENDINGS = [".wasm", ".wat", ".py"];
+/** Number of lines beyond which the values are taken for a table, and not for lists to combine. */
+const MAX_LISTS = 8;
 
 /**
  * Fields of the form. They outlast a change of the view, so that a job can be run again with a small change.
- * `sending` is null, or `{ sent, total, stop }` during a submission, with sizes in bytes.
+ * `table` and `heading` are null until the person has decided them. `sending` is null, or `{ sent, total, stop }` during a submission, with sizes in bytes.
  */
 export const draft = new Store({
-  program: null, installed: "", source: "files", inputs: [], range: "", values: "", data: [], args: "",
+  program: null, installed: "", source: "files", inputs: [], range: "", values: "", table: null, heading: null,
+  data: [], args: "",
   perFile: false, keepGoing: false, noCache: false, trust: "", options: "", sending: null, failure: null,
 });
 
@@ -55,8 +58,22 @@ function words(line) {
   return found.map((word) => word.replace(quoted, "$1$2"));
 }
 
+/** Tells whether the values are the rows of a table, and whether the first row has names. */
+export function shape({ source, values, table, heading }) {
+  const lines = values.split("\n").filter((line) => line.trim());
+  const isRow = (line) => /[,;]/.test(line) || !/\S\s+\S/.test(line);
+  const looksPasted = values.includes("\t") || lines.length > MAX_LISTS || (lines.length > 1 && lines.every(isRow));
+  const hasNumber = (line) => line.split(/[\t,;]/).some((cell) => /^\s*[-+]?[\d.]+\s*$/.test(cell));
+  return {
+    table: source === "values" && (table ?? looksPasted),
+    heading: heading ?? (lines.length > 1 && !hasNumber(lines[0]) && hasNumber(lines.at(-1))),
+  };
+}
+
 /** Returns the part of the request that describes the input, except for uploaded files. */
-function typedInput({ source, inputs, range, values }) {
+function typedInput(fields) {
+  const { source, inputs, range, values } = fields;
+  if (shape(fields).table && values.trim()) return { values: [[values]] };
   const lists = source === "values" ? values.split("\n").map(words).filter((list) => list.length) : [];
   if (source === "files" && inputs.length) return {};
   if (source === "range" && range.trim()) return { range: range.trim() };
@@ -64,13 +81,18 @@ function typedInput({ source, inputs, range, values }) {
   throw new Failure("The job has no input.", "Add files, a range such as `0..1000`, or values.");
 }
 
-function options({ source, perFile, keepGoing, noCache, trust, options }) {
+function options(fields) {
+  const { source, perFile, keepGoing, noCache, trust, options } = fields;
+  const { table, heading } = shape(fields);
+  const typed = words(options);
+  const add = (name, ...value) => (typed.some((word) => word.split("=")[0] === name) ? [] : [name, ...value]);
   return [
+    ...(table ? [...add("--csv"), ...add("--header", heading ? ":" : "0")] : []),
     ...(source === "files" && perFile ? ["--per-file"] : []),
     ...(keepGoing ? ["--halt", "never"] : []),
     ...(noCache ? ["--no-cache"] : []),
     ...(trust ? ["--trust", trust] : []),
-    ...words(options),
+    ...typed,
   ];
 }
 

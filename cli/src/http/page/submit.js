@@ -1,6 +1,6 @@
 // The form that starts a job. Its fields, and the requests that they become, are in draft.js.
 
-import { PROGRAM_ENDINGS, addFiles, draft, sortFiles, submit } from "./draft.js";
+import { PROGRAM_ENDINGS, addFiles, draft, shape, sortFiles, submit } from "./draft.js";
 import { count, size } from "./format.js";
 import { Bar, Card, Choice, Empty, Problem, Prose, Title } from "./parts.js";
 import { html, useState } from "./vendor/htm-preact.js";
@@ -53,18 +53,24 @@ function Program({ fields: { program } }) {
   <//>`;
 }
 
-function Input({ fields: { source, inputs } }) {
+function Input({ fields }) {
+  const { source, inputs } = fields;
+  const { table, heading } = shape(fields);
   const choose = (source) => draft.update({ source });
   const tools = html`<${Choice} label="Kind of input" choices=${SOURCES} value=${source} onChange=${choose} />`;
   return html`<${Card} title="Input" tools=${tools}>
     ${source === "files" && html`
       <${DropZone} label="Input files" multiple onFiles=${(files) => addFiles("inputs", files)}>Drop input files here<//>
       <${Files} files=${inputs} onChange=${(inputs) => draft.update({ inputs })} />
-      <${Check} name="perFile" label="One chunk per file" help="Otherwise, essaim splits the files at line ends." />`}
+      <${Check} name="perFile" label="One chunk per file" help="Otherwise, essaim unpacks the files, and splits them between lines or records." />`}
     ${source === "range" && html`<${Field} name="range" label="Range of integers" placeholder="0..1000"
       help="\`0..1000\` means 0 to 999. The program reads a part of the range, such as \`0..50\`." />`}
     ${source === "values" && html`<${Field} name="values" label="Lists of values" tag="textarea" placeholder="a b c"
-      help="Separate values with spaces. With several lines, the program runs once per combination." />`}
+      help=${table ? "The program runs once per row. `{1}` stands for its first cell."
+        : "Separate values with spaces. With several lines, the program runs once per combination. You can also paste a table."} />
+      <${Check} name="table" checked=${table} label="One run per row of a table" help="Cells are separated by TABs, commas or semicolons." />`}
+    ${table && html`<${Check} name="heading" checked=${heading} label="The first row has the names of the columns"
+      help="An argument such as {city} then stands for the cell in that column." />`}
   <//>`;
 }
 
@@ -105,9 +111,9 @@ function Field({ name, label, help, placeholder, tag = "input" }) {
 }
 
 /** Checkbox for the field `name` of the draft. */
-function Check({ name, label, help }) {
+function Check({ name, label, help, checked = draft.value[name] }) {
   return html`<label class="check">
-    <input type="checkbox" checked=${draft.value[name]} onChange=${(event) => draft.update({ [name]: event.target.checked })} />
+    <input type="checkbox" checked=${checked} onChange=${(event) => draft.update({ [name]: event.target.checked })} />
     <span>${label}<small>${help}</small></span>
   </label>`;
 }
