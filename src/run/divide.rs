@@ -240,7 +240,8 @@ impl Outputs {
         let (chunk, input, message, hint) =
             (failed.number, &failed.input, &note.message, &note.hint);
         let fields = json!({
-            "chunk": chunk, "input": input, "peer": worker.to_string(), "message": message, "hint": hint,
+            "chunk": chunk, "input": input, "peer": worker.to_string(),
+            "message": message, "hint": hint,
         });
         shared.reporter.record("given-up", fields);
         let mut divided = shared.divided();

@@ -286,10 +286,12 @@ impl Reader<'_> {
         }
         let hint = match (cells < width, self.separator) {
             (true, _) => {
-                "add the missing separators; if the line is a title, --header N says which line has the names"
+                "add the missing separators; if the line is a title, --header N says which line \
+                 has the names"
             }
             (false, Some(_)) => {
-                "put a cell that contains the separator between quotation marks; --colsep names the separator, and --header N the line with the names"
+                "put a cell that contains the separator between quotation marks; --colsep names \
+                 the separator, and --header N the line with the names"
             }
             (false, None) => {
                 "--csv reads cells between quotation marks; --header N says which line has the names"

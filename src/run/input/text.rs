@@ -61,7 +61,8 @@ impl TextOptions {
         if self.header == Some(Header::Found) && below > 1 {
             let message = format!("{}, line 1: this does not look like the heading", shown(name));
             let hint = format!(
-                "--header {below} gives each chunk the first {below} lines, and --header 1 only this one"
+                "--header {below} gives each chunk the first {below} lines, and --header 1 only \
+                 this one"
             );
             return Err(Error::new(message, hint).wrong_use());
         }
