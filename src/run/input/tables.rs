@@ -317,6 +317,9 @@ impl Reader<'_> {
         }
         if self.separator.is_none() {
             self.warn_of_plain(row);
+        } else if let Some(cell) = row.cells.iter().find(|it| it.contains(&b',') && is_number(it)) {
+            let reason = format!("the program gets the number {} with its comma", text(cell));
+            self.warn(line, &reason, "most programs expect a decimal point, and no other mark");
         }
         Ok(())
     }

@@ -58,7 +58,7 @@ fn no_row_is_taken_for_the_heading_by_a_guess() {
         person.save("t", table);
         let words = ["t, line 1", "--header 1", "--header 2", "--colsep ';'"];
         person.is_refused("--csv --header : @echo :::: t", &words);
-        assert_eq!(person.prints(&format!("--csv {settled} @echo :::: t")), rows);
+        assert_eq!(person.told(&format!("--csv {settled} @echo :::: t")).0, rows);
     }
 }
 
@@ -112,7 +112,8 @@ fn an_ambiguous_or_damaged_table_names_the_cause() {
     let person = Person::new();
     person.save("t", "1,5;2\n2,5;3\n");
     person.is_refused("--csv @echo :::: t", &["both `,` and `;`", "--colsep ';'"]);
-    assert_eq!(person.prints("--csv --colsep ; @echo :::: t"), "1,5\t2\n2,5\t3\n");
+    let words = ["t, line 1: the program gets the number 1,5 with its comma"];
+    assert_eq!(person.is_warned("--csv --colsep ; @echo :::: t", &words), "1,5\t2\n2,5\t3\n");
     person.save("t", "a,1\nb,\"2\nc,3\n");
     person.is_refused("--csv @echo :::: t", &["t, line 2: a quotation mark is not closed"]);
     person.save("t", "a,1\nb,2\nc,d,3\n");
