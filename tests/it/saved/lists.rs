@@ -28,6 +28,32 @@ fn every_form_of_a_list_gives_the_same_values_and_file_names() {
 }
 
 #[test]
+fn the_entries_of_a_list_are_bytes() {
+    let person = Person::new();
+    let prints = |line| person.run(line, "").well().stdout;
+    for (name, content) in [(&b"a\xe9 b"[..], "1"), (b"a\nb\r", "2"), (b"c", "3")] {
+        let name = essaim_os::file::name_of_bytes(name);
+        std::fs::write(person.0.dir.path().join(name), content).unwrap();
+    }
+    person.save("list", b"a\xe9 b\r\n\nc");
+    assert_eq!(prints("@echo :::: list"), b"a\xe9 b\n\nc\n");
+    assert_eq!(prints("--per-file @echo --files-from list"), b"1\n3\n");
+    person.save("list", "a\nb\r\0c\0");
+    assert_eq!(prints("--null @echo :::: list"), b"a\nb\r\nc\n");
+    assert_eq!(prints("--null --per-file @echo --files-from list"), b"2\n3\n");
+    for (list, options, words) in [
+        ("a\0b\0", "@echo", "add --null"),
+        (&"name\n".repeat(1_000), "--null @echo", "without --null"),
+        ("", "@echo", "there are no names in"),
+        ("\n\n", "@echo", "there are no names in"),
+        ("\0", "--null @echo", "there are no names in"),
+    ] {
+        person.save("list", list);
+        person.is_refused(&format!("{options} --files-from list"), &[words]);
+    }
+}
+
+#[test]
 fn a_byte_order_mark_is_no_part_of_an_output_file_s_name() {
     let person = Person::new();
     person.save("list", "\u{feff}a\r\n");
