@@ -51,10 +51,9 @@ pub struct Divided {
     trouble: Option<Error>,
 }
 
-/// Returns the rule for dividing a chunk of `segment` that has failed with `note`, if there is one.
-pub fn cutting_of(segment: &Segment, note: &FailureNote) -> Option<Cutting> {
-    let stored = (note.kind == FailureKind::Limit).then(|| segment.inputs.cutting())??;
-    serde_json::from_slice(&stored).ok()
+/// Returns the rule for dividing the chunks of `segment`, if there is one. Reads the disk.
+fn cutting_of(segment: &Segment) -> Option<Cutting> {
+    serde_json::from_slice(&segment.inputs.cutting()?).ok()
 }
 
 impl Divider {
@@ -69,9 +68,9 @@ impl Divider {
         })))
     }
 
-    /// True if the divider takes care of a chunk of `segment` that has failed with `note`.
-    pub fn divides(&self, segment: &Segment, note: &FailureNote) -> bool {
-        self.0.is_some() && cutting_of(segment, note).is_some()
+    /// True if the divider takes care of the chunks of `segment` that exceed a limit.
+    pub fn divides(&self, segment: &Segment) -> bool {
+        self.0.is_some() && cutting_of(segment).is_some()
     }
 
     /// Returns the outputs that stand for a chunk, in order. Those of failed chunks and parts are
@@ -170,7 +169,8 @@ impl Outputs {
         part: Part,
         note: &FailureNote,
     ) -> Result<(), Option<Error>> {
-        let cutting = cutting_of(&self.segment, note);
+        let cutting =
+            (note.kind == FailureKind::Limit).then(|| cutting_of(&self.segment)).flatten();
         if cutting.is_none() && part.piece.is_none() {
             // The job itself has counted and lists this failure.
             shared.divided().failed += 1;
@@ -211,7 +211,9 @@ impl Outputs {
             jobs.map(|(first, all)| shared.start(self, first, all, is_last_try)).collect();
         for parts in started.into_iter().rev() {
             let parts = parts?.recv().map_err(|_| None)??;
-            self.parts.iter_mut().zip([parts]).for_each(|(to, it)| to.extend(it.into_iter().rev()));
+            if let Ok(waiting) = &mut self.parts {
+                waiting.extend(parts.into_iter().rev());
+            }
         }
         Ok(())
     }

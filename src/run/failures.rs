@@ -1,7 +1,7 @@
 //! Lists the failed chunks of jobs that continued despite failures. Each error is listed once, with
 //! all chunks that have it.
 
-use essaim_jobs::{Diagnostic, FailureNote, IntervalSet, NodeId};
+use essaim_jobs::{Diagnostic, FailureKind, FailureNote, IntervalSet, NodeId};
 
 use crate::node::{ChunkLabels, Segment};
 use crate::report::Error;
@@ -12,6 +12,8 @@ use crate::report::labels::place;
 const MAX_ERRORS: usize = 10;
 /// Maximum number of further chunks named for each error.
 const MAX_NAMED: usize = 10;
+/// Maximum number of failures that are read from the disk, unless each may be that of a divided chunk.
+const MAX_READ: u64 = 10_000;
 
 /// Hint for a failed chunk that ends its job.
 pub const OTHERS_RUN: &str = "with --halt never, the other chunks are run nevertheless";
@@ -87,20 +89,20 @@ struct ChunkError {
 }
 
 impl Failures {
-    /// Adds the failed chunks of a finished job, except those whose failure `is_handled` elsewhere.
-    /// `me` is this machine's node.
-    pub fn add(
-        &mut self,
-        segment: &Segment,
-        me: NodeId,
-        is_handled: impl Fn(&FailureNote) -> bool,
-    ) {
+    /// Adds the failed chunks of a finished job. If the run `divides` its chunks, those that have
+    /// exceeded a limit are left out. `me` is this machine's node.
+    pub fn add(&mut self, segment: &Segment, me: NodeId, divides: bool) {
         self.chunks += u64::from(segment.manifest.chunks);
         self.folds |= segment.manifest.options.reduces;
         let mut labels = ChunkLabels::new(segment.clone());
         for index in segment.outputs.given_up().iter() {
+            if !divides && self.failed.len() >= MAX_READ {
+                self.failed.add(segment.number(index));
+                continue;
+            }
             let Some(sealed) = segment.outputs.get(index) else { continue };
-            let Some(note) = sealed.failure().filter(|note| !is_handled(note)) else { continue };
+            let is_listed = |note: &FailureNote| !divides || note.kind != FailureKind::Limit;
+            let Some(note) = sealed.failure().filter(is_listed) else { continue };
             let text = note.diagnostic();
             let is_named = match self.errors.iter().find(|error| error.text == text) {
                 Some(error) => error.named.len() < MAX_NAMED,

@@ -158,7 +158,7 @@ pub fn write(
                 home.record_fold(job.id(), None);
             }
             let mut failures = Failures::default();
-            failures.add(&segment, me, |_| false);
+            failures.add(&segment, me, false);
             failures.error(true).map_or(Ok(()), Err)
         }
         Err(OutputError::JobEnded) => {

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
-use essaim_jobs::{FailureNote, JobId, NodeId};
+use essaim_jobs::{FailureKind, FailureNote, JobId, NodeId};
 use serde_json::{Value, json};
 
 use self::queue::SegmentSender;
@@ -305,7 +305,7 @@ impl Segments {
     pub async fn record_end(&mut self, service: &Service, at: usize, end: End) {
         let reason = end.reason;
         let segment = Segment::of(&self.open[at].job);
-        self.failures.add(&segment, self.me, |note| self.divider.divides(&segment, note));
+        self.failures.add(&segment, self.me, self.divider.divides(&segment));
         self.open[at].end = Some(end);
         match reason {
             Some(Reason::Done) => {}
@@ -317,7 +317,8 @@ impl Segments {
     /// Counts a chunk that has failed with `note`, and returns true, if it is to be divided. `at` is
     /// the index of its job.
     pub fn divides(&mut self, at: usize, note: &FailureNote) -> bool {
-        let divides = self.divider.divides(&Segment::of(&self.open[at].job), note);
+        let divides = note.kind == FailureKind::Limit
+            && self.divider.divides(&Segment::of(&self.open[at].job));
         self.dividing += u32::from(divides);
         divides
     }
