@@ -65,7 +65,7 @@ pub use self::{
     delays::{Delays, summary},
     follow::{Ended, Orders, Reader},
     invocation::Invocation,
-    options::{DataOption, Header, InputOptions, OutputOptions, ReducePlace, RunOptions},
+    options::{DataOption, InputOptions, OutputOptions, ReducePlace, RunOptions},
     output::{OutputError, fold_failure, not_folded},
     plan::Plan,
     program::{find as find_program, read as read_program},

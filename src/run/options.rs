@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use encoding_rs::Encoding;
-use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust};
+use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust, split};
 use essaim_os::file::{bytes_of_name, name_of_bytes};
 use regex::bytes::Regex;
 
@@ -161,11 +161,20 @@ pub struct InputOptions {
     pub header: Option<Header>,
     /// Encoding of the lists that have no byte order mark.
     pub encoding: Option<&'static Encoding>,
-    /// Whether white space is removed from the left and the right of each value; `None` if the user
+    /// Sides of each value, left and right, from which white space is removed; `None` if the user
     /// has not said so.
     pub trim: Option<(bool, bool)>,
     /// True if empty values are left out.
     pub skips_empty: bool,
+}
+
+impl InputOptions {
+    /// Returns the only input if it is written like a range of integers. If there is a file of the
+    /// same name, the file is meant.
+    pub(super) fn range_word(&self) -> Option<&str> {
+        let [input] = &self.files[..] else { return None };
+        input.to_str().filter(|text| split::looks_like_range(text) && !Path::new(text).exists())
+    }
 }
 
 /// Place of the heading of a table or a text.

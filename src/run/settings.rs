@@ -154,9 +154,7 @@ impl Settings {
     fn fitting(&self, input: &InputOptions, given: &Options) -> Result<Vec<&'static str>, Error> {
         let is_on = |value: &Value| words(value.clone()).is_none_or(|all| all != ["false"]);
         let is_given = |name: &str| given.0.get(name).is_some_and(is_on);
-        let is_range = input.range.is_some()
-            || matches!(&input.files[..], [name] if !Path::new(name).exists()
-                && name.to_str().is_some_and(split::looks_like_range));
+        let is_range = input.range.is_some() || input.range_word().is_some();
         let has_values = input.values.is_some();
         let has_files = !has_values && !is_range;
         let is_text = has_files && !is_given("per-file");

@@ -97,9 +97,7 @@ impl Run {
             ..run
         })
     }
-}
 
-impl Run {
     /// Forgets the settings that do not fit what was typed. The library does so for the options
     /// that it reads itself.
     pub fn prefer_typed(&mut self, matches: &ArgMatches) {

@@ -21,7 +21,7 @@ const MAX_LIST_BYTES: u64 = 256 << 20;
 /// Maximum length of a path, in bytes (`PATH_MAX` of Linux).
 const MAX_PATH_BYTES: usize = 4_096;
 
-/// List whose encoding and line ends no longer matter.
+/// List of values or file names, decoded, with one kind of end for all its entries.
 pub struct List<'a> {
     /// Name of the list in messages.
     pub name: String,
@@ -36,7 +36,7 @@ pub struct List<'a> {
     pub reporter: &'a Reporter,
 }
 
-/// What a run needs of one of its lists.
+/// Requirements of a run on one of its lists.
 pub struct Needs<'a> {
     /// Placeholders of the run, and the columns of the lists before this one.
     pub names: &'a Names,

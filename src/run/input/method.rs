@@ -1,10 +1,8 @@
 //! Method for splitting the input into chunks, as requested on the command line. Options that
 //! contradict one another are refused.
 
-use std::ffi::OsString;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::path::Path;
 
 use essaim_jobs::OutFile;
 use essaim_jobs::manifest::Arg;
@@ -62,7 +60,8 @@ impl Method {
         if input.per_file {
             return per_file(input, args, &requested);
         }
-        let plain = range_of(&input.files)?;
+        let plain = input.range_word().map(split::parse_range).transpose();
+        let plain = plain.map_err(|error| split_failed(&error).wrong_use())?;
         if let Some(range) = input.range.clone().or_else(|| plain.clone()) {
             if input.range.is_some() && !input.files.is_empty() {
                 let hint = "the range is the input: give one or the other";
@@ -261,16 +260,4 @@ fn per_file(input: &InputOptions, args: &[String], requested: &[&str]) -> Result
     // The names of the files may not be known yet.
     check_arguments(args, 1, b"", 0)?;
     Ok(Method::PerFile)
-}
-
-/// Returns the range of integers given instead of an input file. If there is a file of the same
-/// name, the file is meant.
-fn range_of(inputs: &[OsString]) -> Result<Option<Range<u64>>, Error> {
-    let text = match inputs {
-        [input] if !Path::new(input).exists() => {
-            input.to_str().filter(|text| split::looks_like_range(text))
-        }
-        _ => None,
-    };
-    text.map(split::parse_range).transpose().map_err(|error| split_failed(&error).wrong_use())
 }

@@ -25,8 +25,8 @@ use crate::saved::table;
 use crate::saved::text::is_wide;
 use crate::store::{Draft, FileNumber};
 
-/// What the user has said about the texts of a run.
-#[derive(Debug, Default)]
+/// Options for cutting the texts of a run.
+#[derive(Debug)]
 pub struct TextOptions {
     /// Kind of records; `None` if the format determines it.
     pub records: Option<Records>,
