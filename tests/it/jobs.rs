@@ -122,25 +122,31 @@ impl HalfDone {
     }
 }
 
-#[test]
-fn a_job_survives_a_worker_killed_half_way() {
-    let world = World::new("killed");
-    let mut job = HalfDone::start(&world, 120);
-    let killed = job.one.peer.clone();
+/// Kills a worker that has returned a result to the test's author, and holds another chunk. The
+/// author reports no loss of a worker without chunks.
+pub fn kill_with_a_chunk(world: &World, worker: &mut Worker) {
     // Shares are small, so the author may know of none just now. It does once the worker is stuck.
     let mut stuck_at = None;
     until("the worker holds a chunk that it cannot finish", || {
-        let top = tell(&world, "top", &world.dir.path().join("author"));
+        let top = tell(world, "top", &world.dir.path().join("author"));
         let mut members = top["jobs"][0]["members"].as_array().into_iter().flatten();
-        let member = members.find(|member| member["peer"] == killed);
+        let member = members.find(|member| member["peer"] == worker.peer);
         let Some(member) = member.filter(|it| it["sealed"] != 0) else { return false };
-        for (sandbox, _) in job.one.sandboxes() {
+        for (sandbox, _) in worker.sandboxes() {
             signal(sandbox, "STOP");
         }
         let state = Some([member["sealed"].clone(), member["held"].clone()]);
         member["held"] != 0 && std::mem::replace(&mut stuck_at, state.clone()) == state
     });
-    job.one.kill();
+    worker.kill();
+}
+
+#[test]
+fn a_job_survives_a_worker_killed_half_way() {
+    let world = World::new("killed");
+    let mut job = HalfDone::start(&world, 120);
+    let killed = job.one.peer.clone();
+    kill_with_a_chunk(&world, &mut job.one);
     let done = job.finish();
     assert_eq!(done["lost"][0]["peer"], killed);
     let again =

@@ -5,8 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Ran, Worker, World, guest, run, spawn, until, wait_for};
+use essaim_test_support::{Ran, Worker, World, guest, run, spawn, wait_for};
 
+use crate::jobs::kill_with_a_chunk;
 use crate::uses::refused;
 
 /// Photos in a folder, the peer that works on them, and the author's home.
@@ -227,17 +228,10 @@ fn no_file_is_lost_or_written_twice_if_a_worker_is_killed() {
     let options = [&["--json", "--peer", &other.address][..], &to].concat();
     let (mut child, events) = spawn(photos.copy(&options).arg("for a while").stdout(Stdio::null()));
     let killed = photos.worker.peer.clone();
-    let log = || fs::read_to_string(photos.folder.join("log")).unwrap_or_default();
-    until("the worker has copied a photo", || {
-        log().lines().filter_map(|line| line.split('\t').nth(1)).any(|host| {
-            // A name can follow the first digits of the identifier.
-            host.starts_with(&killed[..8])
-        })
-    });
-    photos.worker.kill();
+    kill_with_a_chunk(&photos.world, &mut photos.worker);
     let done = wait_for(&events, "done");
     assert!(child.wait().unwrap().success());
-    assert_eq!(done["lost"][0]["peer"], killed);
+    assert_eq!(done["lost"][0]["peer"], killed, "{done}");
 
     let mut whole: Vec<_> =
         photos.names.iter().map(|name| (format!("{name}.jpg"), photo(name))).collect();
