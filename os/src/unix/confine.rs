@@ -73,6 +73,13 @@ pub fn give_up_rights(purpose: Purpose) -> Result<Option<i32>, String> {
     // A session of its own: Ctrl-C goes to the node, which ends the processes first. A session
     // leader stays one.
     let _ = rustix::process::setsid();
+    // Slurm and a shutdown send SIGTERM to all processes at once. A chunk must not fail by that
+    // while its node hands the work back.
+    #[allow(unsafe_code, reason = "there is no safe way to ignore a signal")]
+    // SAFETY: ignoring a signal installs no handler.
+    unsafe {
+        libc::signal(libc::SIGTERM, libc::SIG_IGN);
+    }
     #[cfg(target_os = "linux")]
     let landlock = {
         // A change of the user cancels the signal at the parent's death, so it comes first.
@@ -132,6 +139,13 @@ mod linux {
     const SET_NAME: u64 = 15;
     /// Value of `PROT_EXEC`, the flag of `mmap` and `mprotect` for executable memory.
     const EXECUTABLE: u64 = 4;
+
+    /// Calls that open a file. musl, and glibc before 2.26, use the older one if it exists.
+    const OPENING: &[i64] = &[
+        libc::SYS_openat,
+        #[cfg(target_arch = "x86_64")]
+        libc::SYS_open,
+    ];
 
     /// User `nobody` on most systems, and the group of the same number.
     const NOBODY: u32 = 65_534;
@@ -209,6 +223,8 @@ mod linux {
             libc::SYS_munmap,
             libc::SYS_mremap,
             libc::SYS_madvise,
+            // On ARM, all cores must drop the instructions that they have fetched before new code runs.
+            libc::SYS_membarrier,
             // Threads that wait for one another or for time to pass.
             libc::SYS_futex,
             libc::SYS_sched_yield,
@@ -221,8 +237,6 @@ mod linux {
             libc::SYS_rt_sigprocmask,
             libc::SYS_rt_sigreturn,
             libc::SYS_sigaltstack,
-            // Refused by a filter of its own.
-            libc::SYS_openat,
             // Seeds of hash maps.
             libc::SYS_getrandom,
             libc::SYS_sched_getaffinity,
@@ -236,6 +250,9 @@ mod linux {
         ] {
             rules.insert(call, Vec::new());
         }
+        // Refused by a filter of its own.
+        let opening: BTreeMap<_, _> = OPENING.iter().map(|call| (*call, Vec::new())).collect();
+        rules.extend(opening.clone());
         let only = |argument, length, operator, value| -> Result<Vec<SeccompRule>, Error> {
             Ok(vec![SeccompRule::new(vec![SeccompCondition::new(
                 argument, length, operator, value,
@@ -260,16 +277,17 @@ mod linux {
         );
         rules
             .insert(libc::SYS_prctl, only(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, SET_NAME)?);
-        // Needed for `abort`.
+        // Needed for `abort`. musl names only the thread, and the first one has the process's ID.
         let me = getpid().as_raw_nonzero().get() as u64;
-        rules.insert(libc::SYS_tgkill, only(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, me)?);
+        for call in [libc::SYS_tgkill, libc::SYS_tkill] {
+            rules.insert(call, only(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Eq, me)?);
+        }
         let arch = TargetArch::try_from(std::env::consts::ARCH)?;
         let filter =
             SeccompFilter::new(rules, SeccompAction::KillProcess, SeccompAction::Allow, arch)?;
         // The C library reads the number of processors when several threads allocate, and copes
         // with a refusal.
         let refused = SeccompAction::Errno(libc::EACCES as u32);
-        let opening = [(libc::SYS_openat, Vec::new())].into_iter().collect();
         let opening = SeccompFilter::new(opening, SeccompAction::Allow, refused, arch)?;
         // The stricter of two filters decides. The second filter can only be installed before the
         // first.

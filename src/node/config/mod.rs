@@ -12,7 +12,7 @@ use libp2p::Multiaddr;
 
 use super::lending::governor::Terms;
 use crate::net::{Internet, MachineName, NetError, PeerAddr, SharedFiles, SwarmName};
-use crate::store::{Blobs, Home, HomeError, StoreError};
+use crate::store::{Blobs, Home, HomeError, StoreError, is_full};
 
 /// Configuration of a node.
 #[derive(Debug)]
@@ -149,8 +149,13 @@ impl StartError {
                  must call essaim::sandbox::init() first"
                     .into()
             }
+            StartError::Sandbox(error) if is_full(error) => {
+                "make room there, or name another folder with --home DIR".into()
+            }
             StartError::Sandbox(_) => {
-                "check `ulimit -a` and the permission to start processes (containers, SELinux)"
+                "check `ulimit -a`, the permission to start processes (containers, SELinux), and \
+                 that the disk of the home is not mounted with `noexec`; for programs that you \
+                 trust, `essaim run --sandbox none` needs no sandbox process"
                     .into()
             }
             StartError::SharedWithStrangers => {
