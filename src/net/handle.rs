@@ -8,16 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use essaim_jobs::{BlobId, BlobRef, NodeId};
+use essaim_jobs::{BlobId, BlobRef, Keypair, NodeId};
 use futures::future::join_all;
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::connecting::commands::{Advert, Client, Command, PeerInfo, PublishError};
+use super::connecting::commands::{Advert, Client, Command, Dialled, PeerInfo, PublishError};
+use super::connecting::membership::Membership;
 use super::connecting::nat::traversal::Reachability;
 use super::connecting::streams::Kind;
+use super::connecting::tether;
 use super::finding::blob_providers;
 use super::finding::cpu_adverts::{self, Found};
 use super::finding::rendezvous::{self, Unreached};
@@ -25,8 +27,10 @@ use super::limits::{self, BLOBS_PROVIDED, GOSSIP_BYTES, GREETING_BYTES, GREETING
 use super::naming::addr::{self, PeerAddr};
 use super::naming::peer_names::PeerNames;
 use super::naming::reach;
+use super::naming::swarm_key::SwarmName;
 use super::naming::topic::Topic;
 use super::naming::versions::OtherVersions;
+use super::removal::{self, Roll};
 use super::swarm_task::nat_state::NatStatus;
 use super::transferring::blob_fetch::{self, FetchError};
 use super::transferring::direct_messages::{self, SendError};
@@ -43,6 +47,7 @@ pub struct TooManyGreetings;
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(super) node: NodeId,
+    pub(super) membership: Membership,
     pub(super) names: PeerNames,
     pub(super) other_versions: watch::Receiver<OtherVersions>,
     pub(super) client: Client,
@@ -69,6 +74,58 @@ impl Handle {
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
+    }
+
+    /// Returns the node's swarm, with its latest pass.
+    #[must_use]
+    pub fn swarm(&self) -> SwarmName {
+        self.membership.swarm()
+    }
+
+    /// Returns a channel that contains true once a peer has shown a later pass of the private swarm.
+    /// This machine was removed then, or was offline when another one was.
+    #[must_use]
+    pub fn outdated(&self) -> watch::Receiver<bool> {
+        self.membership.outdated.subscribe()
+    }
+
+    /// Finds all members of a private swarm that are online, and connects to them. Takes seconds.
+    pub async fn call_roll(&self) -> Roll {
+        removal::call_roll(&self.client, self.node, &self.membership).await
+    }
+
+    /// Removes all nodes from a private swarm except this one and `staying`, which are from a recent
+    /// [`Handle::call_roll`]. Returns those among them that have not confirmed the new pass.
+    ///
+    /// # Errors
+    /// Returns an error if `manager` is another key, or if this machine cannot save the pass. No
+    /// other node has changed then.
+    pub async fn keep_only(
+        &self,
+        manager: &Keypair,
+        staying: &[NodeId],
+    ) -> io::Result<Vec<NodeId>> {
+        removal::renew(&self.client, self.node, &self.membership, manager, staying).await
+    }
+
+    /// Connects to the node behind a tunnel that begins at `address`.
+    pub(crate) async fn dial_tunnel(&self, address: Multiaddr) -> Result<NodeId, String> {
+        match self.client.ask(|reply| Command::Dial(None, vec![address], reply)).await {
+            Some(Dialled::Connected(peer)) => addr::node_id(&peer).ok_or_else(String::new),
+            Some(Dialled::Failed(reason)) => Err(reason),
+            _ => Err("this node is leaving".to_owned()),
+        }
+    }
+
+    /// Waits until this node has a peer, and returns it.
+    pub(crate) async fn first_peer(&self) -> Option<NodeId> {
+        self.members.clone().wait_for(|members| *members > 0).await.ok()?;
+        self.peers().await.first().map(|peer| peer.node)
+    }
+
+    /// Keeps the connection to a peer open. Returns some time after it is closed or dead.
+    pub(crate) async fn hold(&self, peer: NodeId) {
+        let _ = tether::hold(&self.client, addr::peer_id(peer)).await;
     }
 
     /// Returns the names of this node and of the peers that it has met.

@@ -11,6 +11,7 @@
 //! | `connecting` | connections and streams, also through home routers | `naming` |
 //! | `finding` | discovery of peers, of spare CPU and of blobs | `naming`, `connecting` |
 //! | `transferring` | messages and blobs | `naming`, `connecting` |
+//! | `removal.rs` | removal of a machine from a private swarm | `naming`, `connecting` |
 //! | `swarm_task` | the one task that owns the libp2p swarm | all of these |
 //!
 //! `limits` bounds the connections, queues and bytes that peers can cause. `tuning` has all timers.
@@ -25,6 +26,7 @@ mod handle;
 mod limits;
 mod naming;
 pub mod pairing;
+mod removal;
 mod start;
 mod swarm_task;
 #[cfg(test)]
@@ -48,12 +50,15 @@ pub use limits::{
     MEMBERS_LOW, SLOWEST, TOPICS,
 };
 pub use naming::addr::{AddrError, PeerAddr, parse_listen};
+pub use naming::key_folder::KeyFolder;
 pub use naming::peer_names::{MachineName, PeerNames};
-pub use naming::reach::{is_public, shared_address};
+pub use naming::reach::{is_on_loopback, is_public, shared_address};
 pub use naming::swarm_key::SwarmName;
 pub use naming::topic::Topic;
 pub(crate) use naming::versions;
 pub use naming::versions::{OtherVersions, agent};
+pub use removal::{Machine, Roll};
+pub(crate) use start::start_with;
 pub use start::{Config, start};
 pub use transferring::blob_fetch::FetchError;
 pub use transferring::direct_messages::SendError;

@@ -12,14 +12,16 @@ use tokio::sync::watch;
 use super::callbacks::{Serve, ServePieces, Validate};
 use super::connecting::commands;
 use super::connecting::listening::{NetError, listen};
+use super::connecting::membership::Membership;
 use super::connecting::nat::keep_forwarded;
 use super::connecting::ordered::Heard;
 use super::finding::internet::{self, Internet};
 use super::finding::{namesake, rendezvous};
 use super::handle::Handle;
 use super::naming::addr::{self, PeerAddr};
+use super::naming::key_folder::KeyFolder;
 use super::naming::peer_names::{MachineName, PeerNames};
-use super::naming::reach::Reach;
+use super::naming::reach::is_on_loopback;
 use super::naming::swarm_key::SwarmName;
 use super::swarm_task::behaviour;
 use super::swarm_task::state::{Parts, SwarmTask};
@@ -86,11 +88,20 @@ impl fmt::Debug for Config {
 /// # Errors
 /// Returns [`NetError`] if the node cannot listen on a requested address.
 pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
+    start_with(config, KeyFolder::default()).await
+}
+
+/// Starts a node's networking like [`start`]. The pass of a private swarm is kept in `keys`.
+pub(crate) async fn start_with(
+    config: Config,
+    keys: KeyFolder,
+) -> Result<(Handle, Events), NetError> {
     let (key, node) = identity(config.seed)?;
+    let membership = Membership::new(&config.swarm, keys);
     let me = addr::peer_id(node);
     let (heard, mdns) = (Heard::default(), uses_local_network(&config));
     let mut swarm =
-        behaviour::swarm(key, config.name.as_ref(), &config.swarm, mdns, heard.clone())?;
+        behaviour::swarm(key, config.name.as_ref(), membership.clone(), mdns, heard.clone())?;
     let port = config.internet.as_ref().map_or(0, |_| lasting_port(node));
     let early = listen(&mut swarm, &config.listen, port).await?;
 
@@ -117,6 +128,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
         names: names.clone(),
         other_versions,
         name: config.swarm.clone(),
+        membership: membership.clone(),
         serve: Serve::clone(&config.serve),
         shared_files: shared_files.clone(),
         exchanges: exchanges.clone(),
@@ -160,6 +172,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
     Ok((
         Handle {
             node,
+            membership,
             names,
             other_versions: other_versions_now,
             client,
@@ -185,8 +198,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
 /// True if a node searches the local network, and answers there. A node that listens on loopback
 /// alone has no address to answer with, and nodes without answers keep asking.
 fn uses_local_network(config: &Config) -> bool {
-    let is_here = |address: &Multiaddr| Reach::of(address) == Reach::Machine;
-    config.mdns && (config.listen.is_empty() || !config.listen.iter().all(is_here))
+    config.mdns && (config.listen.is_empty() || !config.listen.iter().all(is_on_loopback))
 }
 
 /// Returns the key pair and the identity of a node with the given secret key.
@@ -237,7 +249,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_peer_found_before_the_node_listens_is_not_forgotten() {
-        let name = "test".parse().expect("a name");
+        let name: SwarmName = "test".parse().expect("a name");
         let swarm =
             behaviour::swarm(Keypair::generate_ed25519(), None, &name, false, Heard::default());
         let mut swarm = swarm.expect("a swarm");

@@ -94,6 +94,16 @@ pub const CONNECTIONS: Connections = Connections {
     farewell: ms(200),
 };
 
+/// Timers of the roll call before a machine is removed from a private swarm.
+pub struct Removal {
+    /// Time without a further member after which all that are online count as found.
+    pub quiet: Duration,
+    /// Interval between two looks at the connected peers.
+    pub poll: Duration,
+}
+
+pub const REMOVAL: Removal = Removal { quiet: secs(3), poll: ms(100) };
+
 /// Timers of NAT traversal: dial-backs, relays and the home router.
 pub struct Nat {
     /// Time in which a peer that was asked to dial this node has to succeed. Then another one is

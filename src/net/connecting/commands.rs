@@ -133,6 +133,8 @@ pub enum Command {
     Locate(PeerId, oneshot::Sender<()>),
     /// Searches the DHT for a member of a job. Only a node that takes part in one does so.
     LocateMember(PeerId, oneshot::Sender<()>),
+    /// Closes the connections to all other peers than these.
+    KeepOnly(HashSet<PeerId>),
     Peers(oneshot::Sender<Vec<PeerInfo>>),
     Shutdown(oneshot::Sender<()>),
 }

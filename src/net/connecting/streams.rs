@@ -52,9 +52,13 @@ pub enum Kind {
     DialBack,
     /// A question about a blob's place in a shared folder, and the answer.
     Place,
+    /// A step in the removal of a machine from a private swarm.
+    Removal,
+    /// Signs of life that keep a connection open.
+    Tether,
 }
 
-const KINDS: [Kind; 7] = [
+const KINDS: [Kind; 9] = [
     Kind::Hello,
     Kind::Direct,
     Kind::Blob,
@@ -62,6 +66,8 @@ const KINDS: [Kind; 7] = [
     Kind::Pieces,
     Kind::DialBack,
     Kind::Place,
+    Kind::Removal,
+    Kind::Tether,
 ];
 
 #[derive(Debug)]
@@ -149,6 +155,8 @@ impl Behaviour {
                 name("pieces"),
                 name("dial-back"),
                 name("place"),
+                name("removal"),
+                name("tether"),
             ])),
             connections: HashMap::new(),
             waiting: HashMap::new(),

@@ -8,6 +8,9 @@
 //! worthless on any other. The dialling side proves its knowledge in its first message, so a
 //! stranger that dials a node gets no answer, even if it knows this protocol.
 //!
+//! After a machine was removed from the swarm, the second and third MAC depend on the pass, too.
+//! Both are then followed by the number of the pass, so that the side with an earlier one finds out.
+//!
 //! The proof is part of the transport, because libp2p's own layer for pre-shared keys (pnet) works
 //! with TCP, but not with QUIC.
 
@@ -28,10 +31,11 @@ use libp2p::identity::Keypair;
 use libp2p::{PeerId, Transport, noise, quic, relay, tcp, yamux};
 use tokio::time::timeout;
 
+use super::membership::Membership;
 use super::nat::OwnPort;
 use super::ordered::{Heard, Ordered};
 use crate::net::limits;
-use crate::net::naming::swarm_key::{Purpose, SwarmName};
+use crate::net::naming::swarm_key::Purpose;
 use crate::net::naming::{addr, reach};
 use crate::net::tuning::CONNECTIONS;
 
@@ -49,7 +53,7 @@ pub type Connected = (PeerId, StreamMuxerBox);
 /// a private swarm, every connection begins with the proof. Signs of life are added to `heard`.
 pub fn transport(
     key: &Keypair,
-    swarm: &SwarmName,
+    membership: impl Into<Membership>,
     circuits: Option<relay::client::Transport>,
     heard: Heard,
 ) -> Result<Boxed<Connected>, Box<dyn Error + Send + Sync>> {
@@ -73,12 +77,15 @@ pub fn transport(
     let both = OwnPort::new(both.boxed())
         .and_then(|connected, endpoint| ready(as_dialled(connected, &endpoint)))
         .boxed();
-    let Some(secret) = swarm.derive(Purpose::Proof) else { return Ok(in_time(both)) };
-    let (me, name) = (key.public().to_peer_id(), swarm.to_string());
+    let (me, membership) = (key.public().to_peer_id(), membership.into());
+    if !membership.swarm().is_private() {
+        return Ok(in_time(both));
+    }
     let proven = both
         .and_then(move |(peer, muxer), endpoint| {
             Box::pin(async move {
-                let proof = Proof::new(secret, me, peer, &endpoint);
+                let name = membership.swarm();
+                let proof = Proof::new(membership, me, peer, &endpoint);
                 let proven = timeout(CONNECTIONS.proof, proof.exchange(muxer)).await;
                 let muxer = proven.unwrap_or_else(|late| Err(late.into())).map_err(|error| {
                     tracing::debug!(%peer, %error, "a peer without the key of the swarm");
@@ -115,7 +122,11 @@ fn in_time(transport: Boxed<Connected>) -> Boxed<Connected> {
 
 /// Proof for one connection, as seen from one of its ends.
 struct Proof {
+    membership: Membership,
+    /// Secret for the MACs that depend only on the swarm's key.
     secret: [u8; 32],
+    /// Secret for the MACs that depend on the pass, too, and the number of this pass.
+    pass: ([u8; 32], u32),
     role: Endpoint,
     dialer: PeerId,
     listener: PeerId,
@@ -125,7 +136,7 @@ struct Proof {
 }
 
 impl Proof {
-    fn new(secret: [u8; 32], me: PeerId, peer: PeerId, endpoint: &ConnectedPoint) -> Proof {
+    fn new(membership: Membership, me: PeerId, peer: PeerId, endpoint: &ConnectedPoint) -> Proof {
         let is_quic = !endpoint.is_relayed() && !reach::is_tcp(endpoint.get_remote_address());
         // If two peers dial each other through their NATs, libp2p assigns the roles. With TCP, the
         // two then share a connection. With QUIC, each dialer has one of its own.
@@ -138,7 +149,11 @@ impl Proof {
             Endpoint::Listener => (peer, me),
         };
         let in_order = role == Endpoint::Dialer || !is_quic;
-        Proof { secret, role, dialer, listener, in_order }
+        let swarm = membership.swarm();
+        let [secret, pass] = [swarm.derive(Purpose::Proof), swarm.derive_with_pass(Purpose::Proof)]
+            .map(|secret| secret.unwrap_or_else(rand::random));
+        let pass = (pass, swarm.removals());
+        Proof { membership, secret, pass, role, dialer, listener, in_order }
     }
 
     /// Exchanges the proofs on the first substream, and returns the connection.
@@ -152,6 +167,9 @@ impl Proof {
         };
         let early = driven(&mut muxer, exchange, self.in_order).await?;
         drop(stream);
+        if self.membership.swarm().removals() != self.pass.1 {
+            return Err(io::Error::other("a machine was removed during the proof"));
+        }
         Ok(StreamMuxerBox::new(Proven { muxer, early }))
     }
 
@@ -160,8 +178,15 @@ impl Proof {
         let hello = [&[VERSION][..], &mine, self.mac(1, &[mine]).as_bytes()].concat();
         write(stream, &hello).await?;
         let theirs = read(stream).await?;
-        self.check(stream, 2, &[mine, theirs]).await?;
-        write(stream, self.mac(3, &[mine, theirs]).as_bytes()).await
+        let nonces = [mine, theirs];
+        let checked = self.check(stream, 2, &nonces).await;
+        if checked.is_ok() || self.pass.1 > 0 {
+            write(stream, &self.with_number(3, &nonces)).await?;
+        }
+        if checked.is_err() {
+            self.compare_numbers(stream, 2, &nonces).await?;
+        }
+        checked
     }
 
     async fn listen(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
@@ -172,9 +197,45 @@ impl Proof {
         let theirs = read(stream).await?;
         self.check(stream, 1, &[theirs]).await?;
         let mine: Nonce = rand::random();
-        let answer = [&mine[..], self.mac(2, &[theirs, mine]).as_bytes()].concat();
-        write(stream, &answer).await?;
-        self.check(stream, 3, &[theirs, mine]).await
+        let nonces = [theirs, mine];
+        write(stream, &[&mine[..], &self.with_number(2, &nonces)].concat()).await?;
+        let checked = self.check(stream, 3, &nonces).await;
+        if checked.is_err() {
+            self.compare_numbers(stream, 3, &nonces).await?;
+        }
+        checked
+    }
+
+    /// Returns the MAC of a message, followed by the number of this node's pass if it has one.
+    fn with_number(&self, message: u8, nonces: &[Nonce]) -> Vec<u8> {
+        let mut bytes = self.mac(message, nonces).as_bytes().to_vec();
+        if let (_, number @ 1..) = self.pass {
+            bytes.extend(number.to_be_bytes());
+            bytes.extend(self.number_mac(message, nonces, number).as_bytes());
+        }
+        bytes
+    }
+
+    /// Reads the number of the peer's pass behind a message with a wrong MAC, and records if it is a
+    /// later one. Otherwise waits for the peer to close the stream, so that it reads this node's.
+    async fn compare_numbers(
+        &self,
+        stream: &mut (impl AsyncRead + Unpin),
+        message: u8,
+        nonces: &[Nonce],
+    ) -> io::Result<()> {
+        let number = u32::from_be_bytes(read(stream).await?);
+        let mac = blake3::Hash::from_bytes(read(stream).await?);
+        if mac == self.number_mac(message, nonces, number) && number >= self.pass.1 {
+            self.membership.outdated.send_replace(true);
+            return Ok(());
+        }
+        read::<1>(stream).await.map(drop)
+    }
+
+    /// Returns the MAC of the number of a pass. It depends on the key alone.
+    fn number_mac(&self, message: u8, nonces: &[Nonce], number: u32) -> blake3::Hash {
+        blake3::keyed_hash(self.mac(message + 2, nonces).as_bytes(), &number.to_be_bytes())
     }
 
     /// Reads the MAC of a message from the other end, and compares it in constant time.
@@ -192,7 +253,8 @@ impl Proof {
     /// the number of the message. `nonces` are those sent so far, the dialling side's first.
     fn mac(&self, message: u8, nonces: &[Nonce]) -> blake3::Hash {
         // An identity contains its own length, and the number of nonces depends on the message.
-        let mut hasher = blake3::Hasher::new_keyed(&self.secret);
+        let secret = if matches!(message, 2 | 3) { &self.pass.0 } else { &self.secret };
+        let mut hasher = blake3::Hasher::new_keyed(secret);
         hasher.update(b"essaim swarm proof").update(&[VERSION, message]);
         hasher.update(&self.dialer.to_bytes()).update(&self.listener.to_bytes());
         hasher.update(nonces.as_flattened());
@@ -302,6 +364,13 @@ mod tests {
     use libp2p::core::transport::PortUse;
 
     use super::*;
+    use crate::net::SwarmName;
+
+    fn proof(secret: u8, dialer: PeerId, listener: PeerId) -> Proof {
+        let (membership, secret) = ((&SwarmName::default()).into(), [secret; 32]);
+        let role = Endpoint::Dialer;
+        Proof { membership, secret, pass: (secret, 0), role, dialer, listener, in_order: true }
+    }
 
     /// Connection of a stranger that opens substreams without end. Counts those in memory.
     struct Flood(Arc<AtomicUsize>);
@@ -365,8 +434,7 @@ mod tests {
     fn a_stranger_cannot_fill_the_memory_with_substreams() {
         let [dialer, listener] = [(); 2].map(|()| PeerId::random());
         for in_order in [true, false] {
-            let proof =
-                Proof { secret: [0; 32], role: Endpoint::Listener, dialer, listener, in_order };
+            let proof = Proof { role: Endpoint::Listener, in_order, ..proof(0, dialer, listener) };
             let opened = Arc::new(AtomicUsize::new(0));
             let mut exchange =
                 pin!(proof.exchange(StreamMuxerBox::new(Flood(Arc::clone(&opened)))));
@@ -389,20 +457,13 @@ mod tests {
             let address = address.parse().expect("a multiaddr");
             let (role_override, port_use) = (Endpoint::Listener, PortUse::Reuse);
             let endpoint = ConnectedPoint::Dialer { address, role_override, port_use };
-            assert_eq!(Proof::new([0; 32], me, peer, &endpoint).role, role);
+            assert_eq!(Proof::new((&SwarmName::default()).into(), me, peer, &endpoint).role, role);
         }
     }
 
     #[test]
     fn a_mac_is_valid_for_one_message_on_one_connection() {
         let [one, other, third] = [(); 3].map(|()| PeerId::random());
-        let proof = |secret, dialer, listener| Proof {
-            secret: [secret; 32],
-            role: Endpoint::Dialer,
-            dialer,
-            listener,
-            in_order: true,
-        };
         let nonces = [[1; 16], [2; 16]];
         let valid = proof(0, one, other).mac(3, &nonces);
         for invalid in [

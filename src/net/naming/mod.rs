@@ -3,6 +3,7 @@
 //! nothing of connections.
 
 pub mod addr;
+pub mod key_folder;
 pub mod peer_names;
 pub mod reach;
 pub mod swarm_key;

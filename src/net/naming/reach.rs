@@ -21,6 +21,12 @@ pub fn is_tcp(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| matches!(part, Protocol::Tcp(_)))
 }
 
+/// True if only this machine can reach the address.
+#[must_use]
+pub fn is_on_loopback(addr: &Multiaddr) -> bool {
+    Reach::of(addr) == Reach::Machine
+}
+
 /// True if the address leads through a relay. It begins with the address of the relay.
 pub fn is_relayed(addr: &Multiaddr) -> bool {
     addr.iter().any(|part| part == Protocol::P2pCircuit)

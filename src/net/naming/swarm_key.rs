@@ -3,20 +3,26 @@
 //! Everything that a private swarm has of its own is derived from its name and key: the proof of
 //! membership (`swarm_proof`), the names of protocols and gossip topics, the keys of the DHT, and
 //! the folder in which nodes of one machine meet. In a public swarm, only the name is used.
+//!
+//! The key of a new swarm is the public half of an ed25519 key pair. So every member can check a
+//! signature of the *manager*, which has the other half. When the manager removes a machine, the
+//! others get a new [`Pass`]. The key stays, and with it the swarm's names and jobs.
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, is_separator};
 use std::str::FromStr;
 
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
+use essaim_jobs::Keypair;
 use libp2p::kad;
+use serde::{Deserialize, Serialize};
 
 use super::addr::AddrError;
 use crate::private_files;
+use crate::saved::text::read_short;
 
 /// Beginning of the text that contains a key. The digit is the version of the form.
 const PREFIX: &str = "essaim1-";
@@ -24,6 +30,8 @@ const PREFIX: &str = "essaim1-";
 const CHECKSUM_BYTES: usize = 4;
 /// Number of base32 characters that encode a key and its checksum.
 const CODE_CHARS: usize = 58;
+/// Number of base32 characters that encode a key, a pass and their checksum.
+const LONG_CODE_CHARS: usize = 116;
 /// Ending of a file name that always means a key file, even if the file is missing.
 const EXTENSION: &str = ".swarm";
 /// Maximum number of bytes read from a key file.
@@ -36,13 +44,29 @@ pub struct SwarmName {
     name: String,
     /// Secret key of a private swarm. `None` if the swarm is public.
     key: Option<SwarmKey>,
+    /// Further secret of a private swarm from which a machine was removed.
+    pass: Option<Pass>,
+}
+
+/// Secret that the members of a private swarm prove in addition to its key.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Pass {
+    /// Number of removals from the swarm, including the one that has created the secret.
+    pub number: u32,
+    pub secret: [u8; 32],
+}
+
+impl fmt::Debug for Pass {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Pass({})", self.number)
+    }
 }
 
 impl SwarmName {
     /// Returns the name under which the two sides of a pairing meet. No user's swarm has it,
     /// since it contains a space.
     pub(in crate::net) fn of_pairing(number: impl fmt::Display) -> SwarmName {
-        SwarmName { name: format!("pair {number}"), key: None }
+        SwarmName { name: format!("pair {number}"), key: None, pass: None }
     }
 
     /// Returns the swarm's name as text, without its key.
@@ -62,7 +86,7 @@ impl SwarmName {
 /// The default swarm name is `public`.
 impl Default for SwarmName {
     fn default() -> SwarmName {
-        SwarmName { name: "public".to_owned(), key: None }
+        SwarmName { name: "public".to_owned(), key: None, pass: None }
     }
 }
 
@@ -85,7 +109,7 @@ impl FromStr for SwarmName {
             && text.bytes().all(fits)
             && text.bytes().any(|c| c != b'.')
         {
-            Ok(SwarmName { name: text.to_owned(), key: None })
+            Ok(SwarmName { name: text.to_owned(), key: None, pass: None })
         } else {
             Err(AddrError::SwarmName(text.to_owned()))
         }
@@ -138,7 +162,40 @@ impl SwarmName {
     }
 
     fn with_key(&self, key: [u8; 32]) -> SwarmName {
-        SwarmName { name: self.name.clone(), key: Some(SwarmKey(key)) }
+        SwarmName { name: self.name.clone(), key: Some(SwarmKey(key)), pass: None }
+    }
+
+    /// Returns the private swarm of this name whose manager has the key pair `manager`.
+    #[must_use]
+    pub fn managed_by(&self, manager: &Keypair) -> SwarmName {
+        self.with_key(manager.public())
+    }
+
+    /// True if `signer` is the public key of the swarm's manager.
+    #[must_use]
+    pub fn is_manager(&self, signer: &[u8; 32]) -> bool {
+        self.key.as_ref().is_some_and(|SwarmKey(key)| key == signer)
+    }
+
+    /// Returns the number of removals from the swarm that this value knows of.
+    #[must_use]
+    pub fn removals(&self) -> u32 {
+        self.pass.map_or(0, |pass| pass.number)
+    }
+
+    pub(in crate::net) fn with_pass(&self, pass: Pass) -> SwarmName {
+        SwarmName { pass: Some(pass), ..self.clone() }
+    }
+
+    /// Derives a secret like [`SwarmName::derive`], but from the pass, too, if there is one.
+    pub(in crate::net) fn derive_with_pass(&self, purpose: Purpose) -> Option<[u8; 32]> {
+        let of_key = self.derive(purpose)?;
+        Some(self.pass.map_or(of_key, |_| blake3::keyed_hash(&of_key, &self.pass_bytes()).into()))
+    }
+
+    fn pass_bytes(&self) -> Vec<u8> {
+        let bytes = |Pass { number, secret }| [&number.to_be_bytes()[..], &secret].concat();
+        self.pass.map(bytes).unwrap_or_default()
     }
 
     /// True if the swarm is private: only nodes with its key can connect to its nodes.
@@ -159,7 +216,7 @@ impl SwarmName {
     #[must_use]
     pub fn key_text(&self) -> Option<String> {
         let SwarmKey(key) = self.key.as_ref()?;
-        let bytes = [&key[..], &self.checksum()?].concat();
+        let bytes = [&key[..], &self.pass_bytes(), &self.checksum()?].concat();
         Some(format!("{PREFIX}{}-{}", self.name, BASE32.encode(&bytes).to_ascii_lowercase()))
     }
 
@@ -201,7 +258,7 @@ impl SwarmName {
     }
 
     fn checksum(&self) -> Option<[u8; CHECKSUM_BYTES]> {
-        self.derive(Purpose::Checksum)?.first_chunk().copied()
+        self.derive_with_pass(Purpose::Checksum)?.first_chunk().copied()
     }
 
     /// Parses the value of the option `--swarm`: the name of a public swarm, the text with the key
@@ -234,11 +291,7 @@ impl SwarmName {
             let path = path.display().to_string();
             AddrError::SwarmFile { path, reason }
         };
-        let mut saved = Vec::new();
-        File::open(path)
-            .and_then(|file| file.take(FILE_BYTES).read_to_end(&mut saved))
-            .map_err(|error| failed(error.to_string()))?;
-        let text = crate::saved::text::decode_string(saved).map_err(|it| failed(it.message))?;
+        let text = read_short(path, FILE_BYTES).map_err(|error| failed(error.to_string()))?;
         // The shell of Windows keeps the quotation marks of `echo "KEY" > FILE`.
         parse(text.trim().trim_matches(['"', '\'']))
             .ok_or_else(|| failed("it does not contain the key of a swarm".to_owned()))
@@ -262,7 +315,12 @@ impl SwarmName {
 fn may_be_key(text: &str) -> bool {
     let code = text.trim().rsplit('-').next().unwrap_or_default();
     let start = text.trim_start().get(..PREFIX.len() - 1).unwrap_or_default();
-    start.eq_ignore_ascii_case(PREFIX.trim_end_matches('-')) || code.len() == CODE_CHARS
+    start.eq_ignore_ascii_case(PREFIX.trim_end_matches('-')) || is_code(code)
+}
+
+/// True if a word has the length of an encoded key.
+fn is_code(word: &str) -> bool {
+    [CODE_CHARS, LONG_CODE_CHARS].contains(&word.len())
 }
 
 /// Parses the text that contains the name and the key of a private swarm. Ignores upper case, and
@@ -270,12 +328,17 @@ fn may_be_key(text: &str) -> bool {
 fn parse(text: &str) -> Option<SwarmName> {
     let text = text.trim().to_ascii_lowercase();
     let (name, code) = text.strip_prefix(PREFIX)?.rsplit_once('-')?;
-    if code.len() != CODE_CHARS || may_be_key(name) {
+    if !is_code(code) || may_be_key(name) {
         return None;
     }
     let bytes = BASE32.decode(code.as_bytes()).ok()?;
-    let (key, checksum) = bytes.split_first_chunk()?;
-    let swarm = name.parse::<SwarmName>().ok()?.with_key(*key);
+    let (key, rest) = bytes.split_first_chunk()?;
+    let (pass, checksum) = rest.split_last_chunk()?;
+    let mut swarm = name.parse::<SwarmName>().ok()?.with_key(*key);
+    if let Some((number, secret)) = pass.split_first_chunk() {
+        let (number, secret) = (u32::from_be_bytes(*number), secret.try_into().ok()?);
+        swarm = swarm.with_pass(Pass { number, secret });
+    }
     (swarm.checksum()? == *checksum).then_some(swarm)
 }
 
@@ -342,6 +405,21 @@ mod tests {
         for name in ["essaim", "essaim-1", "lab-1"] {
             assert!(name.parse::<SwarmName>().is_ok_and(|name| !name.is_private()), "{name}");
         }
+    }
+
+    #[test]
+    fn a_pass_changes_the_text_and_the_proof_but_not_the_swarm() {
+        let later = lab().with_pass(Pass { number: 3, secret: [9; 32] });
+        let text = later.key_text().expect("a private swarm");
+        assert_eq!(text.parse::<SwarmName>(), Ok(later.clone()));
+        for at in 0..text.len() {
+            let mut changed = text.clone();
+            changed.replace_range(at..=at, if &text[at..=at] == "q" { "r" } else { "q" });
+            assert_eq!(changed.parse::<SwarmName>(), Err(AddrError::SwarmKey), "{changed}");
+        }
+        assert_eq!((later.id(), later.removals()), (lab().id(), 3));
+        assert_ne!(later.derive_with_pass(Purpose::Proof), lab().derive(Purpose::Proof));
+        assert_eq!(lab().derive_with_pass(Purpose::Proof), lab().derive(Purpose::Proof));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use libp2p::{
 };
 
 use crate::net::connecting::listening::NetError;
+use crate::net::connecting::membership::Membership;
 use crate::net::connecting::nat::Protocols;
 use crate::net::connecting::ordered::Heard;
 use crate::net::connecting::{connection_limits, streams, swarm_proof};
@@ -45,10 +46,12 @@ pub struct Behaviour {
 pub fn swarm(
     key: Keypair,
     machine: Option<&MachineName>,
-    name: &SwarmName,
+    membership: impl Into<Membership>,
     mdns: bool,
     heard: Heard,
 ) -> Result<Swarm<Behaviour>, NetError> {
+    let membership = membership.into();
+    let name = &membership.swarm();
     let transport = |reason: String| NetError::Transport { reason };
     let me = key.public().to_peer_id();
     let (nat, circuits) = Protocols::new(me);
@@ -79,7 +82,7 @@ pub fn swarm(
     };
     let swarm = SwarmBuilder::with_existing_identity(key)
         .with_tokio()
-        .with_other_transport(|key| swarm_proof::transport(key, name, Some(circuits), heard))
+        .with_other_transport(|key| swarm_proof::transport(key, membership, Some(circuits), heard))
         .map_err(|error| transport(error.to_string()))?
         .with_behaviour(|_| behaviour)
         .map_err(|error| transport(error.to_string()))?
@@ -241,7 +244,7 @@ mod tests {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         let _inside = runtime.enter();
-        let name = "test".parse().expect("a name");
+        let name: SwarmName = "test".parse().expect("a name");
         assert!(swarm(Keypair::generate_ed25519(), None, &name, false, Heard::default()).is_ok());
     }
 }

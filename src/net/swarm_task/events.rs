@@ -29,14 +29,15 @@ use crate::net::connecting::commands::Dialled;
 use crate::net::connecting::nat::dial_back;
 use crate::net::connecting::probe::Probe;
 use crate::net::connecting::streams::{self, Kind, dial_error_text};
+use crate::net::connecting::tether;
 use crate::net::finding::cpu_adverts;
-use crate::net::limits;
 use crate::net::naming::peer_names::span;
 use crate::net::naming::reach::{self, Reach};
 use crate::net::naming::{addr, versions};
 use crate::net::transferring::event_queue::Event;
 use crate::net::transferring::{blob_fetch, direct_messages};
 use crate::net::tuning::TRANSFERS;
+use crate::net::{limits, removal};
 
 impl SwarmTask {
     pub fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
@@ -491,10 +492,14 @@ impl SwarmTask {
         let (client, shared) = (self.parts.client.clone(), self.parts.shared_files.clone());
         let packer = Some(self.parts.packer.clone()).filter(|it| it.is_reader(&peer.node));
         let places = self.serving.of(peer.node, peer.public_network());
+        let (membership, me) =
+            (self.parts.membership.clone(), (self.parts.node, self.parts.names.clone()));
         let answer = async move {
             let answered: io::Result<()> = match kind {
                 Kind::Blob => blob_fetch::answer(stream, serve, places, upload, packer).await,
                 Kind::DialBack => dial_back::answer(stream, id, client).await,
+                Kind::Removal => removal::answer(stream, client, membership, me).await,
+                Kind::Tether => tether::answer(stream).await,
                 Kind::Place => match shared {
                     Some(shared) => shared.answer(stream).await,
                     None => Ok(()),

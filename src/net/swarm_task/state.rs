@@ -19,6 +19,7 @@ use super::nat_state::Nat;
 use super::peer::PeerState;
 use crate::net::callbacks::{Serve, Validate};
 use crate::net::connecting::commands::{Client, Command, Dialled, PublishError, View};
+use crate::net::connecting::membership::Membership;
 use crate::net::connecting::ordered::Heard;
 use crate::net::connecting::streams::dial_error_text;
 use crate::net::finding::candidates::Candidates;
@@ -47,6 +48,7 @@ pub struct Parts {
     pub names: PeerNames,
     pub other_versions: watch::Sender<OtherVersions>,
     pub name: SwarmName,
+    pub membership: Membership,
     pub serve: Serve,
     pub shared_files: Option<SharedFiles>,
     pub exchanges: Exchanges,
@@ -278,6 +280,12 @@ impl SwarmTask {
                 }
             }
             Command::LocateMember(peer, reply) => self.locate_member(peer, reply),
+            Command::KeepOnly(staying) => {
+                let connected = self.parts.swarm.connected_peers().copied();
+                for peer in connected.filter(|it| !staying.contains(it)).collect::<Vec<_>>() {
+                    let _ = self.parts.swarm.disconnect_peer_id(peer);
+                }
+            }
             Command::Peers(reply) => {
                 let _ = reply.send(self.members().map(|(_, peer)| peer.info()).collect());
             }
