@@ -50,6 +50,7 @@ pub use observing::outcome::{JobOutcome, outcomes, record_fold};
 pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
 pub use observing::status::{JobStatus, LendingLimit, Status};
 pub use observing::text_position::TextPosition;
+pub use observing::work_report::{WorkReport, WorkShare, WorkerUse};
 pub use running::assets::spec;
 pub use segment::Segment;
 pub(crate) use submitting::opening::NOTICES;
@@ -60,15 +61,15 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use essaim_jobs::{JobId, Keypair, NodeId, Signed};
+use essaim_jobs::{AuthorId, JobId, Keypair, NodeId, Signed};
 use essaim_worker::EngineError;
 use essaim_worker::process::Protection;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::net::Internet;
 pub use crate::net::Reachability;
+use crate::net::{Internet, KeyFolder};
 use crate::store::{BlobCache, Blobs, Home, SavedJob, StoreError};
 use crate::{machine, net};
 use authoring::own_nodes::OwnNodes;
@@ -91,6 +92,8 @@ pub struct Node {
     net: net::Handle,
     /// Identifier of the swarm, which the manifests of this node's jobs contain.
     swarm: [u8; 32],
+    /// User of this node.
+    author: AuthorId,
     home: Arc<Home>,
     terms: Arc<Terms>,
     blobs: Arc<Blobs>,
@@ -130,21 +133,25 @@ impl Node {
         let filter = GossipFilter::new(swarm);
         let search = format!("{:?}", (config.mdns, config.internet.is_some(), &config.peers));
         let seeks_peers = config.mdns || config.internet.is_some() || !config.peers.is_empty();
-        let (net, events) = net::start(net::Config {
-            seed,
-            name: config.machine_name(),
-            swarm: config.swarm.clone(),
-            listen: config.listen,
-            peers: config.peers,
-            mdns: config.mdns,
-            internet: config.internet.map(|internet| Internet { peers_dir, ..internet }),
-            local_dir: config.local_dir.filter(|_| config.mdns),
-            shared_files,
-            serve: Arc::new(move |id| served.find(&id)),
-            serve_pieces: Arc::new(move |name| given.pieces(name)),
-            upload: config.upload,
-            validate: Arc::new(move |topic, bytes| filter.judge(since_1970(), topic, bytes)),
-        })
+        let keys = KeyFolder::new(Home::key_places(Some(config.home.dir())));
+        let (net, events) = net::start_with(
+            net::Config {
+                seed,
+                name: config.machine_name(),
+                swarm: config.swarm.clone(),
+                listen: config.listen,
+                peers: config.peers,
+                mdns: config.mdns,
+                internet: config.internet.map(|internet| Internet { peers_dir, ..internet }),
+                local_dir: config.local_dir.filter(|_| config.mdns),
+                shared_files,
+                serve: Arc::new(move |id| served.find(&id)),
+                serve_pieces: Arc::new(move |name| given.pieces(name)),
+                upload: config.upload,
+                validate: Arc::new(move |topic, bytes| filter.judge(since_1970(), topic, bytes)),
+            },
+            keys,
+        )
         .await?;
         if seeks_peers {
             let helpers =
@@ -187,6 +194,7 @@ impl Node {
         Ok(Node {
             net,
             swarm,
+            author: AuthorId(author.public()),
             home,
             terms,
             blobs,
@@ -304,6 +312,16 @@ impl Node {
         // A node that has ended does not answer.
         let _ = self.commands.send(Command::Snapshot(reply)).await;
         answer.await.unwrap_or_default()
+    }
+
+    /// Reports the work that the node has done while it lent its cores. If sandbox processes run,
+    /// they are measured for a fifth of a second.
+    pub async fn work(&self) -> WorkReport {
+        let (reply, answer) = oneshot::channel();
+        // A node that has ended does not answer.
+        let _ = self.commands.send(Command::Work(reply)).await;
+        let (history, processes) = answer.await.unwrap_or_default();
+        WorkReport::new(history, self.author, &processes).await
     }
 
     /// Returns the jobs of this node's user that the node works on, except those that only combine

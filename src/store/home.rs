@@ -260,6 +260,26 @@ impl Home {
         Ok(base.data_dir().join("essaim"))
     }
 
+    /// Returns the possible places of the folder with the secrets of private swarms: in the user's
+    /// data folder, and else in `home`.
+    #[must_use]
+    pub fn key_places(home: Option<&Path>) -> Vec<PathBuf> {
+        let parents = Home::root().into_iter().chain(home.map(Path::to_owned));
+        parents.map(|parent| parent.join(layout::SWARMS)).collect()
+    }
+
+    /// Returns the path of the key file of the swarm that was made for one occasion in a home.
+    #[must_use]
+    pub fn occasion_file(home: &Path) -> PathBuf {
+        home.join(layout::OCCASION)
+    }
+
+    /// Returns the folder for the files of the workers that are submitted to Slurm.
+    #[must_use]
+    pub fn slurm_dir(&self) -> PathBuf {
+        self.dir.join(layout::SLURM)
+    }
+
     /// Returns the path of the home folder.
     #[must_use]
     pub fn dir(&self) -> &Path {

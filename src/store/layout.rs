@@ -29,8 +29,17 @@ pub(super) const PROGRAMS: &str = "programs";
 pub(super) const FORMAT: &str = "format";
 /// Name of the folder in a home for the files that a repair cannot use.
 pub(super) const LOST: &str = "lost";
+/// Name of the folder with secrets of private swarms. It is in a home only if the user's data folder
+/// cannot be written.
+pub(super) const SWARMS: &str = "swarms";
+/// Name of the file with the key of the swarm that was made for machines reached by ssh or Slurm.
+pub(super) const OCCASION: &str = "occasion.swarm";
+/// Name of the folder with the key and the logs of the workers that were submitted to Slurm.
+pub(super) const SLURM: &str = "slurm";
+/// Name of the file with the work that the node has done.
+pub(super) const HISTORY: &str = "history";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 16] = [
+pub(super) const NAMES: [&str; 20] = [
     STORE,
     LOCK,
     JOBS,
@@ -45,6 +54,10 @@ pub(super) const NAMES: [&str; 16] = [
     COMPILED,
     FORMAT,
     LOST,
+    SWARMS,
+    OCCASION,
+    SLURM,
+    HISTORY,
     "node.key",
     "author.key",
 ];

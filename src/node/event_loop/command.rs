@@ -17,6 +17,7 @@ use crate::node::observing::diagnosis::Finding;
 use crate::node::observing::snapshot::Snapshot;
 use crate::node::segment::Segment;
 use crate::node::wire::VerifiedAnnouncement;
+use crate::store::History;
 
 /// Command to the event loop of a node.
 pub enum Command {
@@ -46,6 +47,8 @@ pub enum Command {
     Snapshot(oneshot::Sender<Snapshot>),
     /// Lists the jobs of this node's user, each with at most the given number of chunk ranges.
     OpenJobs(u32, oneshot::Sender<Vec<OpenJob>>),
+    /// Asks for the history of this node's work, and the IDs of its sandbox processes.
+    Work(oneshot::Sender<(History, Vec<u32>)>),
     /// Leaves all jobs, and ends the event loop.
     Leave,
 }
@@ -93,6 +96,10 @@ impl EventLoop {
             Command::OpenJobs(cells, reply) => {
                 // The receiver may be gone.
                 let _ = reply.send(snapshots::open_jobs(&self.ctx, &self.standby, cells));
+            }
+            Command::Work(reply) => {
+                // The receiver may be gone.
+                let _ = reply.send((self.work.history().clone(), self.ctx.node.pool.processes()));
             }
             Command::Leave => {
                 self.leaving = true;

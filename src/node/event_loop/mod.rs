@@ -15,6 +15,7 @@
 //! | [`DormantJobs`] | jobs of absent authors that are on the disk, but not open |
 //! | [`Programs`] | programs of earlier jobs |
 //! | [`Accounts`] | the work that other people's machines have done for the user |
+//! | [`WorkLog`] | the work that this node has done, by day, author and program |
 //! | [`Cores`] | the lent and the claimed cores, and the authors' weights |
 //! | [`Standby`] | the reasons that keep this node from working, and who knows them |
 //! | [`StatusBoard`], [`Diagnoses`] | counters, problems and bottlenecks |
@@ -29,6 +30,7 @@ mod cores;
 mod diagnoses;
 mod ends;
 mod fellows;
+mod history;
 mod incoming;
 mod joining;
 mod kept;
@@ -76,6 +78,7 @@ use context::{BackgroundTasks, Context, JobTable, LocalNode, MAX_JOBS, Peers};
 use cores::Cores;
 use diagnoses::Diagnoses;
 use ends::Ends;
+use history::WorkLog;
 use programs::Programs;
 use restoring::DormantJobs;
 use search::Search;
@@ -124,6 +127,7 @@ pub struct EventLoop {
     dormant: DormantJobs,
     programs: Programs,
     accounts: Accounts,
+    work: WorkLog,
     cores: Cores,
     standby: Standby,
     status: StatusBoard,
@@ -206,6 +210,7 @@ impl EventLoop {
         };
         let input_budgets = InputBudgets::new(blobs.cache().max_bytes());
         let accounts = Accounts::new(AuthorId(ownership.signer), account);
+        let work = WorkLog::open(&home);
         let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
             node: LocalNode {
@@ -240,6 +245,7 @@ impl EventLoop {
             dormant: DormantJobs::default(),
             programs: Programs::default(),
             accounts,
+            work,
             cores: Cores::new(lent.clone(), claims),
             standby: Standby::new(lent, is_crowded, disk.clone()),
             status: StatusBoard::new(status, disk, gauges),
@@ -309,6 +315,7 @@ impl EventLoop {
                 _ = timers.record.tick() => {
                     self.accounts.record_all(&mut self.ctx).await;
                     self.accounts.read(&self.ctx).await;
+                    self.work.save(&self.ctx).await;
                 }
                 () = sleep_until(wake) => {}
             }
@@ -387,6 +394,7 @@ impl EventLoop {
             }
         }
         self.ends.record(&self.ctx).await;
+        self.work.save(&self.ctx).await;
     }
 
     /// Carries out all actions requested by the state machines of this node's jobs.

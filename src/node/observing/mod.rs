@@ -9,3 +9,4 @@ pub mod snapshot;
 pub mod status;
 pub mod text_position;
 pub mod work_done;
+pub mod work_report;
