@@ -41,6 +41,8 @@ pub mod net;
 pub mod node;
 mod private_files;
 #[doc(hidden)]
+pub mod remote;
+#[doc(hidden)]
 pub mod report;
 pub mod run;
 pub mod sandbox;

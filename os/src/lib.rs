@@ -105,8 +105,9 @@ pub mod signal {
 /// This process and its children: their start, limits, CPU time and end.
 pub mod process {
     pub use crate::system::process::{
-        HAS_CPU_TIME, bare_command, cpu_time, death, describe_end, is_single_threaded, limit,
-        raise_file_limit, set_name, set_suspended, this_executable, thread_cpu_nanos,
+        HAS_CPU_TIME, apart_from_terminal, bare_command, cpu_time, death, describe_end,
+        is_single_threaded, limit, raise_file_limit, set_name, set_suspended, this_executable,
+        thread_cpu_nanos,
     };
 
     /// Resource whose use the system can limit for a process (`ulimit`).

@@ -69,6 +69,8 @@ class Swarm(Executor):
         Number of this machine's cores that run calls; by default all. With 0, only peers do.
     peers : iterable of str
         Addresses of machines in other networks, as HOST:PORT.
+    ssh : iterable of str
+        Hosts on which workers are started by ssh until the swarm is shut down, as with ``essaim run -S``.
     home : path-like, optional
         Folder for the node's keys and jobs.
     node_options : iterable of str
@@ -107,6 +109,7 @@ class Swarm(Executor):
         python: Literal["plain", "scientific"] = "plain",
         cpus: int | None = None,
         peers: Iterable[str] = (),
+        ssh: Iterable[str] = (),
         home: str | os.PathLike | None = None,
         node_options: Iterable[str] = (),
         initializer: Callable[..., object] | None = None,
@@ -135,6 +138,7 @@ class Swarm(Executor):
                 )
         preload = [name for name in preload if known.way(name) is not Way.BY_VALUE]
         arguments = [f"--peer={peer}" for peer in _names(peers)] + _names(node_options)
+        arguments += [f"--sshlogin={host}" for host in _names(ssh)]
         arguments += [f"--{name}={value}" for name, value in [("swarm", swarm), ("cpus", cpus)] if value is not None]
         session = Session(arguments, home and os.fspath(home), known)
         try:

@@ -231,13 +231,15 @@ fn is_script(program: &Path) -> bool {
     program.extension().is_some_and(|extension| extension == "py")
 }
 
-/// Returns the Python interpreter given with `--python`, or else the one in essaim's data folder.
+/// Returns the Python interpreter given with `--python`, or else the one in essaim's data folder,
+/// or that of the Python package.
 fn interpreter(script: &Path, python: Option<&Path>) -> Result<PathBuf, Error> {
     let own = Home::root().ok().map(|root| root.join(INTERPRETER));
     let place = own
         .as_ref()
         .map_or_else(String::new, |own| format!(", or put the file at {}", own.display()));
-    let found = python.map(Path::to_owned).or(own).filter(|python| python.is_file());
+    let found = python.map(Path::to_owned).or_else(|| own.filter(|own| own.is_file()));
+    let found = found.or_else(interpreter_of_wheel).filter(|python| python.is_file());
     found.ok_or_else(|| {
         let named = python.map_or_else(String::new, |python| format!(" at {}", python.display()));
         let message = format!(
@@ -245,10 +247,24 @@ fn interpreter(script: &Path, python: Option<&Path>) -> Result<PathBuf, Error> {
             script.display()
         );
         let hint = format!(
-            "get a CPython compiled to WebAssembly (wasm32-wasip1) with its library in it, and \
-             name it with --python \
-             FILE or ESSAIM_PYTHON{place}\nexamples/languages/README.md says where to get one"
+            "the command in essaim's wheel has one; or get a CPython compiled to WebAssembly \
+             (wasm32-wasip1) with its library in it, and name it with --python FILE or ESSAIM_PYTHON{place}\nexamples/languages/README.md says where to get one"
         );
         Error::new(message, hint)
     })
+}
+
+/// Returns the interpreter of the wheel with which this command was installed. The command is then
+/// in `bin`, and the package in a folder such as `lib/python3.12/site-packages` beside it.
+fn interpreter_of_wheel() -> Option<PathBuf> {
+    let command = std::env::current_exe().ok()?;
+    let prefix = command.parent()?.parent()?;
+    let versions =
+        ["lib", "lib64"].into_iter().flat_map(|lib| prefix.join(lib).read_dir()).flatten();
+    let packages = |version: PathBuf| ["site-packages", "dist-packages"].map(|it| version.join(it));
+    let folders = versions.flatten().flat_map(|version| packages(version.path()));
+    let files = folders
+        .chain([prefix.to_owned()])
+        .map(|it| it.join("essaim/interpreter").join(INTERPRETER));
+    files.into_iter().find(|file| file.is_file())
 }

@@ -18,7 +18,7 @@ use crate::report::Error;
 use crate::saved::text::decode_string;
 
 /// Settings whose values are paths, or end with one behind `=`.
-const PATHS: [&str; 11] = [
+const PATHS: [&str; 12] = [
     "home",
     "swarm",
     "python",
@@ -30,6 +30,7 @@ const PATHS: [&str; 11] = [
     "out-file",
     "collect",
     "shared-files",
+    "sshloginfile",
 ];
 /// Options that cut a text, in groups whose members exclude each other.
 const FOR_TEXT: [&[&str]; 3] = [

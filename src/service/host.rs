@@ -18,6 +18,7 @@ use super::{blocking, storage};
 use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Requests, Response};
 use crate::net::{Found, SwarmName};
 use crate::node::{CoreClaim, Job, Node, Submission, SubmitError, Whose, runs_here};
+use crate::remote::Hosts;
 use crate::report::format::is_command_line;
 use crate::report::{Error, labels};
 use crate::store::{SavedJob, StoreError};
@@ -65,6 +66,8 @@ pub struct Host {
     pub guests: mpsc::Sender<Guest>,
     arrivals: tokio::sync::Mutex<mpsc::Receiver<Guest>>,
     socket: Mutex<Option<JoinHandle<()>>>,
+    /// Workers that this node has started by ssh.
+    hosts: Mutex<Vec<Hosts>>,
 }
 
 impl Host {
@@ -102,6 +105,7 @@ impl Host {
             guests,
             arrivals: arrivals.into(),
             socket: Mutex::default(),
+            hosts: Mutex::default(),
         });
         let stage = host.stage.subscribe();
         let serving = serve(Arc::downgrade(&host), stage, requests, connections, session);
@@ -121,10 +125,15 @@ impl Host {
             }
             Call::Discard(job) => reply(self.discard(job).await),
             Call::Bottleneck(job) => reply(Ok(node.bottleneck(job).await)),
-            Call::PeerCores => reply(Ok(net.estimate_cores().await)),
+            Call::PeerCores => {
+                // A job is planned while its hosts are starting.
+                let expected: u32 = lock(&self.hosts).iter().map(Hosts::expected_cores).sum();
+                reply(Ok(if expected > 0 { expected } else { net.estimate_cores().await }))
+            }
             Call::HasDistantPeers => {
                 reply(Ok(net.peers().await.iter().any(|peer| !runs_here(&peer.node))))
             }
+            Call::Work => reply(Ok(node.work().await)),
             Call::Lenders => {
                 let lender = |Found { node, advert, rtt, is_relayed, .. }| Lender {
                     name: net.names().label(&node),
@@ -331,8 +340,19 @@ impl Host {
         let _ = self.stage.subscribe().wait_for(|stage| *stage > Stage::Running).await;
     }
 
+    pub fn add_hosts(&self, hosts: Hosts) {
+        lock(&self.hosts).push(hosts);
+    }
+
+    /// Ends the workers that this node has started. They cannot take a job over.
+    pub async fn dismiss_hosts(&self) {
+        let all = std::mem::take(&mut *lock(&self.hosts));
+        futures::future::join_all(all.into_iter().map(Hosts::dismiss)).await;
+    }
+
     pub async fn hand_over(&self) {
         self.finish();
+        self.dismiss_hosts().await;
         let _opening = self.opening.write().await;
         let jobs: Vec<JobId> = lock(&self.jobs).keys().copied().collect();
         for job in jobs {

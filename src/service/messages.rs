@@ -87,6 +87,7 @@ pub enum Call {
     PeerCores,
     HasDistantPeers,
     Lenders,
+    Work,
 }
 
 /// Request that needs only a home. The method of [`Storage`](super::Storage) describes it.

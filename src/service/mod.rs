@@ -22,8 +22,9 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use self::host::Host;
 use self::messages::{Call, Opening, reply_of};
 use crate::net::SwarmName;
-use crate::node::{Bottleneck, Job, Node, Submission};
-use crate::report::{Error, labels};
+use crate::node::{Bottleneck, Job, Node, Submission, WorkReport};
+use crate::remote::{Hosts, Ssh};
+use crate::report::{Error, Reporter, labels};
 
 pub use self::host::Guest;
 pub use self::messages::{About, Continuing, Lender};
@@ -95,6 +96,28 @@ impl Service {
         self.host.as_deref().map(|host| &host.node)
     }
 
+    /// Starts a worker on each host of `ssh`, in the background. The workers end when the node in
+    /// this process leaves a job or the swarm. If this machine runs no chunks, waits for the first.
+    ///
+    /// # Errors
+    /// Returns an error if the node is in another process or a public swarm, if there are too many
+    /// hosts, or if this machine runs no chunks and all hosts have failed.
+    pub async fn add_hosts(&self, ssh: Ssh, reporter: Reporter) -> Result<(), Error> {
+        if ssh.logins.is_empty() {
+            return Ok(());
+        }
+        let host =
+            self.host.as_ref().ok_or_else(|| Error::new("no node has started", "report it"))?;
+        let hosts = Hosts::start(host.node.net(), ssh, reporter)?;
+        let first = hosts.first();
+        host.add_hosts(hosts);
+        if self.cores() == 0 && !first.await {
+            let hint = "see the messages about the hosts, or let this machine's cores work, too";
+            return Err(Error::new("no host has a worker", hint));
+        }
+        Ok(())
+    }
+
     /// Returns the node's home.
     #[must_use]
     pub fn home(&self) -> Storage {
@@ -141,8 +164,11 @@ impl Service {
     /// Stops following a job. The node of another process goes on with the job, and that of this
     /// process hands it over to its peers. For the time `grace`, the job can still be cancelled.
     pub async fn leave(&self, job: &mut Opened, grace: Duration) {
-        match self.node() {
-            Some(node) => node.detach(job.id, grace).await,
+        match &self.host {
+            Some(host) => {
+                host.dismiss_hosts().await;
+                host.node.detach(job.id, grace).await;
+            }
             None => job.release(grace),
         }
     }
@@ -174,6 +200,11 @@ impl Service {
     /// Searches for the peers that lend cores.
     pub async fn lenders(&self) -> Vec<Lender> {
         self.ask(Call::Lenders).await.unwrap_or_default()
+    }
+
+    /// Reports the work that the node has done, as [`Node::work`] does.
+    pub async fn work(&self) -> Option<WorkReport> {
+        self.ask(Call::Work).await.ok()
     }
 
     /// Waits for a request of another process that the service does not answer itself.
@@ -214,6 +245,7 @@ impl Service {
     pub async fn shutdown(self) {
         if let Some(host) = self.host {
             host.close().await;
+            host.dismiss_hosts().await;
             host.node.clone().shutdown().await;
         }
     }

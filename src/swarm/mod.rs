@@ -81,6 +81,8 @@ use tokio::sync::watch;
 
 use crate::net::SwarmName;
 use crate::node::{Node, StartError};
+use crate::remote::Ssh;
+use crate::report::{self, Observer, Reporter};
 use crate::run::{self, JobSpec, Run, RunOptions, Settings};
 use crate::service::Service;
 
@@ -106,6 +108,15 @@ struct Shared {
     defaults: RunOptions,
     /// True if the node is leaving the swarm.
     leaving: watch::Sender<bool>,
+}
+
+/// Observer that logs messages as warnings.
+struct Log;
+
+impl Observer for Log {
+    fn event(&self, event: report::Event) {
+        event.text.iter().for_each(|text| tracing::warn!("{text}"));
+    }
 }
 
 /// Reference from a running job to the state of its node. [`Swarm::shutdown`] waits until every
@@ -150,6 +161,36 @@ impl Swarm {
             (Service::start(node.clone(), &swarm, None)?, watch::Sender::default());
         let shared = Arc::new(Shared { node, service, swarm, settings, defaults, leaving });
         Ok(Swarm { shared, engine, runtime: Handle::current() })
+    }
+
+    /// Joins a swarm like [`Swarm::join`], and starts a worker on each of `hosts` by ssh, as `essaim
+    /// run -S` does. If the swarm of `config` is public, a private one is made for the occasion.
+    ///
+    /// A host is `[CORES/][USER@]HOST[:PORT]`. If it lacks essaim, it gets a copy of the command
+    /// `essaim` in this machine's `PATH`. A host that fails is logged as a warning (`tracing`). The
+    /// workers end with the swarm, or with this process.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Swarm::join`], and [`Error::Run`] if a host is written wrongly, or if
+    /// [`Config::cpus`] is 0 and all hosts have failed.
+    pub async fn join_with_hosts(
+        mut config: Config,
+        hosts: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> Result<Swarm, Error> {
+        let logins = hosts
+            .into_iter()
+            .map(|host| host.as_ref().parse())
+            .collect::<Result<_, run::Error>>()?;
+        let folders = std::env::var_os("PATH").unwrap_or_default();
+        let command =
+            std::env::split_paths(&folders).map(|it| it.join("essaim")).find(|it| it.is_file());
+        if !config.swarm.is_private() {
+            config.swarm = config.swarm.with_new_key();
+        }
+        let (swarm, ssh) =
+            (Swarm::join(config).await?, Ssh { logins, command, options: Vec::new() });
+        swarm.shared.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;
+        Ok(swarm)
     }
 
     /// Loads a program from a file, from memory, or from the folder of a Rust program. A Rust

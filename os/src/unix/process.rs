@@ -30,6 +30,11 @@ pub fn bare_command(program: &Path, name: &str) -> Command {
     command
 }
 
+/// Keeps the signals of the terminal, such as Ctrl-C, from the process of `command`.
+pub fn apart_from_terminal(command: &mut Command) {
+    command.process_group(0);
+}
+
 /// Sets the name of this process in `ps` and `top`. Must be called by the first thread.
 pub fn set_name(name: &CStr) {
     // Linux takes the name from the path of the executable, not from the command line.
