@@ -1,22 +1,89 @@
-//! `essaim join`: lends this machine's cores to the swarm.
+//! `essaim join`: lends the cores of this machine to the swarm, and perhaps those of hosts.
 
+use essaim::machine::half_memory;
+use essaim::node::{Terms, Whose};
 use essaim::sandbox::Kind;
+use essaim::store::Home;
+use serde_json::json;
+use tokio::time::Instant;
 
 use crate::args::Join;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::http::Listener;
 use crate::node::{self, NodeOptions};
-use crate::resident::stay;
+use crate::resident::{Resident, Until};
+use crate::slurm::{Allocation, Submitted};
 
-/// Lends this machine's cores until `essaim stop`, Ctrl-C, SIGTERM, or the end of the terminal.
+/// Options that apply to the workers on other machines, if they are typed.
+const FOR_WORKERS: [&str; 14] = [
+    "cpus",
+    "when",
+    "nice",
+    "hours",
+    "on-battery",
+    "memory",
+    "max-chunk-time",
+    "max-keep",
+    "max-jobs-per-author",
+    "only-authors",
+    "never-authors",
+    "disk",
+    "upload",
+    "shared-files",
+];
+
+/// Lends cores until `essaim stop`, Ctrl-C, SIGTERM, the end of the terminal, or a time limit.
 ///
 /// # Errors
-/// Returns an error if the node cannot start.
+/// Returns an error if the node cannot start, or if Slurm refuses the workers.
 pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Result<(), Fail> {
-    let mut terms = join.terms();
-    terms.cpus = node::cores(console, terms.cpus);
-    terms.memory_bytes = node::memory(console, terms.memory_bytes);
-    let listener = Listener::bind_if_wanted(&join.http).await?;
-    stay(console, options, Kind::Process, terms, listener).await
+    let (hosts, slurm) = (join.cluster.ssh().hosts()?, join.cluster.slurm);
+    let (terms, until) = match slurm {
+        Some(_) => {
+            (Terms { whose: Whose::Own, ..Terms::always(0, half_memory()) }, Until::default())
+        }
+        None => terms(console, join).await,
+    };
+    let (listener, home) = (Listener::bind_if_wanted(&join.http).await?, options.open_home()?);
+    let has_workers = !hosts.is_empty() || slurm.is_some();
+    let file =
+        (has_workers && !options.swarm.is_private()).then(|| Home::occasion_file(home.dir()));
+    let options = &if has_workers { options.private(&home)? } else { options.clone() };
+    let resident = Resident::start(console, options, home, Kind::Process, terms).await?;
+    if let Some(file) = file {
+        let file = std::path::absolute(&file).unwrap_or(file).display().to_string();
+        let message = format!(
+            "essaim: made a private swarm for the occasion; to use it: essaim run --swarm {} …",
+            shlex::try_quote(&file).unwrap_or_default()
+        );
+        console.report(message, "occasion", json!({ "file": file }));
+    }
+    let words = join.typed.words(|name| FOR_WORKERS.contains(&name));
+    node::add_hosts(console, &resident.service, hosts, words.clone()).await?;
+    let submitted = match slurm {
+        Some(count) => {
+            Some(Submitted::new(console, &resident.node, count, &join.cluster, words).await?)
+        }
+        None => None,
+    };
+    let stayed = resident.stay(listener, until).await;
+    if let Some(submitted) = submitted {
+        submitted.cancel().await;
+    }
+    stayed
+}
+
+/// Returns the conditions for lending, and for leaving. An allocation of Slurm limits both.
+pub async fn terms(console: Console, join: &Join) -> (Terms, Until) {
+    let (began, mut terms) = (Instant::now(), join.terms());
+    let allocation = Allocation::of_this_process(console).await.unwrap_or_default();
+    let allotted = allocation.cores.map(|cores| cores.min(terms.cpus));
+    terms.cpus = node::cores(console, join.cpus.or(allotted).unwrap_or(terms.cpus));
+    // The node and its compilers need memory, too.
+    let allotted = allocation.memory_bytes.map(|bytes| bytes / 4 * 3);
+    terms.memory_bytes =
+        node::memory(console, join.memory.or(allotted).unwrap_or(terms.memory_bytes));
+    let left = join.cluster.lifetime.into_iter().chain(allocation.left).min();
+    (terms, Until { end: left.map(|left| began + left), idle: join.cluster.idle_exit })
 }

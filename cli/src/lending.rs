@@ -1,20 +1,24 @@
 //! `essaim status`, `pause`, `resume` and `stop`: commands that control the nodes on this
 //! machine.
 
+use std::path::Path;
 use std::time::Duration;
 
 use serde_json::json;
 
 use super::console::{Console, print};
 use super::fail::Fail;
-use super::format::coarse_duration;
-use super::format::count;
+use super::format::{coarse_duration, count, running_time, size};
 use super::homes::no_answer;
 use super::node::NodeOptions;
 use super::peer_label::label_of;
 use super::reachability;
 use essaim::control::{self, JobLending, LendingRequest, NodeStatus};
-use essaim::node::LendingLimit;
+use essaim::node::{LendingLimit, WorkReport, WorkShare, WorkerUse};
+use essaim::service::Service;
+
+/// Number of days, of people and of programs that the status shows as text.
+const SHOWN: usize = 5;
 
 /// Sends a request to the nodes of this user, and prints their status. With `--home`, only the node
 /// in that folder gets the request.
@@ -29,18 +33,57 @@ pub async fn send(
     let mut nodes = Vec::new();
     for home in options.homes()? {
         let status = control::lending(&home, request).await;
-        nodes.extend(status.map_err(|error| no_answer(&home, &error))?);
+        let Some(status) = status.map_err(|error| no_answer(&home, &error))? else { continue };
+        let work = match request {
+            LendingRequest::Status => work(&home).await,
+            _ => None,
+        };
+        nodes.push((status, work));
     }
     if nodes.is_empty() {
         let hint =
             "`essaim join` lends them; if it runs with --home DIR, give the same option here";
         return Err(Fail::new("you are not lending the cores of this machine", hint));
     }
-    for status in nodes {
-        let text = if console.is_json() { json!(status).to_string() } else { as_text(&status) };
-        print(text)?;
+    for (status, work) in nodes {
+        if console.is_json() {
+            let mut fields = json!(status);
+            work.iter().for_each(|work| fields["work"] = json!(work));
+            print(fields)?;
+        } else {
+            print(as_text(&status) + &work.as_ref().map(work_text).unwrap_or_default())?;
+        }
     }
     Ok(())
+}
+
+/// Asks the node in a home for its work. A node of another version does not tell it.
+async fn work(home: &Path) -> Option<WorkReport> {
+    Service::connect(home).await?.work().await
+}
+
+/// Formats the workers of a node, and its past work, as indented lines.
+fn work_text(work: &WorkReport) -> String {
+    let cpu = |seconds: f64| running_time(Duration::from_secs_f64(seconds));
+    let mut text = String::new();
+    for WorkerUse { process, cpu_percent, memory_bytes, .. } in &work.workers {
+        let share = cpu_percent.map(|it| format!("{it} % of a core, ")).unwrap_or_default();
+        text += &format!("\n  worker {process}: {share}{} of memory", size(*memory_bytes));
+    }
+    if work.chunks == 0 {
+        return text;
+    }
+    let hours = work.cpu_seconds / 3_600.0;
+    text += &format!("\n  in all: {hours:.2} CPU hours, {}", count(work.chunks, "chunk"));
+    let days: Vec<WorkShare> = work.days.iter().rev().cloned().collect();
+    for (word, shares) in [("on", &days), ("for", &work.authors), ("of", &work.programs)] {
+        for WorkShare { name, chunks, cpu_seconds, .. } in shares.iter().take(SHOWN) {
+            let name = if word == "for" { name.get(..8).unwrap_or(name) } else { name };
+            let (time, chunks) = (cpu(*cpu_seconds), count(*chunks, "chunk"));
+            text += &format!("\n    {word:3} {name:12} {time:>9}, {chunks}");
+        }
+    }
+    text
 }
 
 /// Formats the status of a node as several lines of text.

@@ -10,6 +10,7 @@ mod command_line;
 mod config;
 mod console;
 mod doctor;
+mod examples;
 mod explain;
 mod fail;
 mod homes;
@@ -28,10 +29,14 @@ mod peers;
 mod programs;
 mod python;
 mod reachability;
+mod remote_worker;
+mod removal;
 mod resident;
 mod run;
 mod serve;
+mod service;
 mod shell;
+mod slurm;
 mod staying;
 mod stdio;
 mod swarm;
@@ -65,7 +70,11 @@ const USAGE: u8 = 2;
 fn main() -> ExitCode {
     essaim::sandbox::run_if_started_as_sandbox();
     raise_file_limit();
-    let args::Parsed { global, command, configured } = match args::parse(std::env::args_os()) {
+    let (order, words) = match remote_worker::order(std::env::args_os().collect()) {
+        Ok(started) => started,
+        Err(fail) => return Console::default().report_error(&fail),
+    };
+    let args::Parsed { global, command, configured } = match args::parse(words) {
         Ok(parsed) => parsed,
         Err(error) => {
             // Clap reports --help as an error, too, but on standard output.
@@ -88,7 +97,14 @@ fn main() -> ExitCode {
             return console.report_error(&Fail::new(message, "raise `ulimit -u`"));
         }
     };
-    let command = run(console, &options, command, &configured);
+    let command = async {
+        match (order, command) {
+            (Some(order), Command::Join(join)) => {
+                remote_worker::work(console, &options, &join, order).await
+            }
+            (_, command) => run(console, &options, command, &configured).await,
+        }
+    };
     let done = runtime.block_on(node_failure::unless_failed(command));
     // A thread that waits for standard input would otherwise keep the process alive.
     runtime.shutdown_background();
@@ -131,6 +147,7 @@ async fn run(
     options.check_peers().await?;
     match command {
         Command::Join(join) => join::join(console, options, &join).await,
+        Command::Service(args) => service::manage(console, options, &args).await,
         Command::Run(run) => run_job(console, options, *run).await,
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
         Command::Serve(serve) => serve::serve(console, options, &serve).await,
@@ -164,13 +181,14 @@ async fn run(
 async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Result<(), Fail> {
     let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
     let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
-    let mut run = run.options(&options.swarm)?;
+    let hosts = run.machine.ssh.hosts()?;
+    let mut run = run.options(&options.swarm_with(&hosts))?;
     run.program = programs::locate(console, options, run.program)?;
     let show = async |service: &Service| {
         server = http::show(console, listener, service, options, Owner::Command).await?;
         Ok(())
     };
-    let done = run::run(console, options, machine, run, has_page.then_some(show)).await;
+    let done = run::run(console, options, (machine, hosts), run, has_page.then_some(show)).await;
     if let Some(server) = server {
         server.close().await;
     }

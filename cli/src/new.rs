@@ -8,7 +8,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use toml::{Table, Value};
 
 use super::console::Console;
 use super::fail::Fail;
@@ -19,7 +18,7 @@ const KIT: &str = "essaim-guest";
 /// Lists the given source files of the crate `essaim-guest`, with their contents.
 macro_rules! sources {
     ($($name:literal),* $(,)?) => {
-        &[$(($name, include_str!(concat!("../../jobs/guest/src/", $name)))),*]
+        &[$(($name, include_str!(concat!("../embedded/essaim-guest/", $name)))),*]
     };
 }
 
@@ -37,8 +36,7 @@ const SOURCES: &[(&str, &str)] = sources![
     "step.rs",
     "testing.rs",
 ];
-const KIT_MANIFEST: &str = include_str!("../../jobs/guest/Cargo.toml");
-const WORKSPACE: &str = include_str!("../../Cargo.toml");
+const KIT_MANIFEST: &str = include_str!("../embedded/essaim-guest.toml");
 
 /// Creates a new job in the folder `path`. The last component of the path is the name of the job.
 ///
@@ -57,7 +55,7 @@ pub fn new(console: Console, path: &Path) -> Result<(), Fail> {
             Fail::new(format!("cannot create the folder {}: {error}", path.display()), hint)
         },
     )?;
-    for (file, content) in files(name)? {
+    for (file, content) in files(name) {
         let file = path.join(file);
         let parent = file.parent().unwrap_or(path);
         fs::create_dir_all(parent).and_then(|()| fs::write(&file, content)).map_err(|error| {
@@ -93,45 +91,20 @@ fn check(name: &str, path: &Path) -> Result<(), Fail> {
 }
 
 /// Returns the paths and contents of all files in a new job.
-fn files(name: &str) -> Result<Vec<(PathBuf, String)>, Fail> {
+fn files(name: &str) -> Vec<(PathBuf, String)> {
     let named = |template: &str| template.replace("{name}", name);
-    let kit = standalone(KIT_MANIFEST, WORKSPACE).map_err(|error| {
-        Fail::new(
-            format!("the kit's manifest is invalid: {error}"),
-            "please report this as a bug of essaim",
-        )
-    })?;
     let mut files = vec![
         (PathBuf::from("Cargo.toml"), named(include_str!("new/manifest.toml"))),
         (PathBuf::from(".gitignore"), "/target\n".to_owned()),
         (PathBuf::from("README.md"), named(include_str!("new/readme.md"))),
         (PathBuf::from("src/main.rs"), named(include_str!("new/job.rs"))),
-        (Path::new(KIT).join("Cargo.toml"), kit),
+        (Path::new(KIT).join("Cargo.toml"), KIT_MANIFEST.to_owned()),
     ];
     let source = |(name, source): &(&str, &str)| {
         (Path::new(KIT).join("src").join(name), (*source).to_owned())
     };
     files.extend(SOURCES.iter().map(source));
-    Ok(files)
-}
-
-/// Makes the `Cargo.toml` of a crate independent of its workspace. Every inherited value is
-/// replaced by the workspace's value.
-fn standalone(manifest: &str, workspace: &str) -> Result<String, toml::de::Error> {
-    let mut manifest: Table = manifest.parse()?;
-    let workspace: Table = workspace.parse()?;
-    manifest.remove("lints");
-    for section in ["package", "dependencies"] {
-        let Some(Value::Table(own)) = manifest.get_mut(section) else { continue };
-        for (key, value) in own.iter_mut().filter(|(_, value)| value.get("workspace").is_some()) {
-            if let Some(inherited) =
-                workspace["workspace"].get(section).and_then(|section| section.get(key))
-            {
-                *value = inherited.clone();
-            }
-        }
-    }
-    Ok(manifest.to_string())
+    files
 }
 
 #[cfg(test)]
@@ -150,12 +123,22 @@ mod tests {
     }
 
     #[test]
-    fn the_copied_manifest_inherits_nothing() {
-        let kit: Table = standalone(KIT_MANIFEST, WORKSPACE).unwrap().parse().unwrap();
-        assert!(!kit.to_string().contains("workspace"), "{kit}");
-        assert_eq!(kit["package"]["edition"].as_str(), Some("2024"));
-        assert_eq!(kit["dependencies"]["serde"]["version"].as_str(), Some("1"));
-        assert!(kit.get("lints").is_none());
+    fn the_copied_manifests_have_the_values_of_the_workspace() {
+        let table = |text: &str| text.parse::<toml::Table>().unwrap();
+        let (workspace, kit) =
+            (&table(include_str!("../../Cargo.toml"))["workspace"], table(KIT_MANIFEST));
+        let original = table(include_str!("../../jobs/guest/Cargo.toml"));
+        for section in ["package", "dependencies"] {
+            for (key, value) in original[section].as_table().unwrap() {
+                let value =
+                    if value.get("workspace").is_some() { &workspace[section][key] } else { value };
+                assert_eq!(kit[section].get(key), Some(value), "{key}");
+            }
+        }
+        let examples = table(include_str!("../embedded/examples.toml"));
+        for name in ["png", "rustc-hash"] {
+            assert_eq!(examples["dependencies"][name], workspace["dependencies"][name]);
+        }
     }
 
     #[test]

@@ -4,19 +4,24 @@ use std::path::{PathBuf, absolute};
 
 use essaim::machine::{Memory, all_cpus, half_memory, loopback_place};
 use essaim::net::{
-    Internet, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached, shared_address,
+    Internet, KeyFolder, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached, shared_address,
 };
 use essaim::node::{Config, Node, Terms, Whose};
+use essaim::remote::{Login, Ssh};
 use essaim::sandbox;
 use essaim::service::{Service, Storage};
-use essaim::store::Home;
+use essaim::store::{Home, SavedJob};
 use essaim_jobs::Diagnostic;
+use essaim_os::process::this_executable;
 use serde_json::json;
 
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::{count, size};
 use crate::{node_failure, peer_label, ulimits};
+
+/// Name of a private swarm that is made for one occasion.
+const OCCASION: &str = "occasion";
 
 /// Options for the node started by a command.
 #[derive(Clone, Debug)]
@@ -73,6 +78,59 @@ impl NodeOptions {
             Some(_) => Ok(Vec::new()),
             None => Home::defaults().map_err(|e| Fail::of(&e, e.hint())),
         }
+    }
+
+    /// Returns this machine's folder with the secrets of private swarms.
+    pub fn keys(&self) -> KeyFolder {
+        KeyFolder::new(Home::key_places(self.home.as_deref()))
+    }
+
+    /// Creates a private swarm whose manager is this machine. Warns if it cannot be.
+    pub fn create_swarm(&self, console: Console, name: &SwarmName) -> SwarmName {
+        self.keys().create(name).unwrap_or_else(|error| {
+            let message = format!(
+                "no machine can be removed from this swarm: cannot save its manager's key: {error}"
+            );
+            let hint = "make essaim's data folder writable, and create the swarm again";
+            console.warn(&Diagnostic::new(message, hint), "no-manager");
+            name.with_new_key()
+        })
+    }
+
+    /// Returns the options for a node in `home` that starts workers on other machines. A public
+    /// swarm is replaced by a private one for the occasion. That stays the same while the home has
+    /// unfinished jobs in it.
+    ///
+    /// # Errors
+    /// Returns an error if the key cannot be saved.
+    pub fn private(&self, home: &Home) -> Result<NodeOptions, Fail> {
+        if self.swarm.is_private() {
+            return Ok(self.clone());
+        }
+        let file = Home::occasion_file(home.dir());
+        let jobs = SavedJob::all(home).map_err(|error| Fail::of(&error, error.hint()))?;
+        let is_used =
+            |swarm: &SwarmName| jobs.iter().any(|it| it.row().manifest.body.swarm == swarm.id());
+        let swarm = SwarmName::read(&file).ok().filter(is_used);
+        let name = OCCASION.parse::<SwarmName>().unwrap_or_default();
+        let swarm = swarm.unwrap_or_else(|| name.with_new_key());
+        swarm.write(&file).map_err(|error| {
+            Fail::new(format!("cannot write {}: {error}", file.display()), "make room there")
+        })?;
+        Ok(NodeOptions { swarm, ..self.clone() })
+    }
+
+    /// Returns a swarm of the kind that a command with `hosts` uses, for the defaults of its jobs.
+    pub fn swarm_with(&self, hosts: &[Login]) -> SwarmName {
+        if hosts.is_empty() { self.swarm.clone() } else { self.swarm.with_new_key() }
+    }
+
+    /// Returns the options for a node that continues a job in `home` with the swarm `id`, which may
+    /// have been made for the occasion.
+    pub fn of_job(&self, home: &Home, id: [u8; 32]) -> NodeOptions {
+        let swarm =
+            SwarmName::read(&Home::occasion_file(home.dir())).ok().filter(|it| it.id() == id);
+        NodeOptions { swarm: swarm.unwrap_or_else(|| self.swarm.clone()), ..self.clone() }
     }
 
     /// Describes how the node finds and serves peers. A command can use a running node that has all
@@ -202,6 +260,32 @@ impl NodeOptions {
     }
 }
 
+/// Starts a worker with the given options of `essaim join` on each host.
+///
+/// # Errors
+/// Returns the errors of [`Service::add_hosts`].
+pub async fn add_hosts(
+    console: Console,
+    service: &Service,
+    logins: Vec<Login>,
+    options: Vec<String>,
+) -> Result<(), Fail> {
+    let mut ssh = Ssh::default();
+    (ssh.logins, ssh.options, ssh.command) = (logins, options, this_executable().ok());
+    service.add_hosts(ssh, console.reporter()).await
+}
+
+/// Returns the warning for a machine that lacks the latest key of its private swarm.
+pub fn outdated(swarm: &SwarmName) -> Diagnostic {
+    let message = format!(
+        "the swarm `{swarm}` has a new key: this machine was removed, or was offline when another \
+         one was"
+    );
+    let hint = "pair it again: run `essaim swarm leave` here, `essaim pair` on a machine of the \
+                swarm, and its command here; then start essaim again";
+    Diagnostic::new(message, hint)
+}
+
 /// Returns the option `--peer` that lets other machines connect to a node at `addresses`.
 pub fn peer_option(addresses: &[Multiaddr]) -> String {
     shared_address(addresses).map_or_else(String::new, |address| format!("--peer {address}"))
@@ -257,7 +341,7 @@ pub fn replaced(home: &Home) -> Option<Diagnostic> {
 
 /// Reports in the background which of the peers named by the user cannot be reached. Each is
 /// reported once, and again if it was reached in between. Also reports if the internet cannot be
-/// searched for peers, and peers with whose version this node cannot work.
+/// searched for peers, peers with whose version this node cannot work, and a key that is out of date.
 pub fn report_unreached(console: Console, node: &Node) {
     let mut others = node.net().other_versions();
     tokio::spawn(async move {
@@ -266,6 +350,12 @@ pub fn report_unreached(console: Console, node: &Node) {
             let (peer, Diagnostic { message, hint }) = &all[next];
             let message = format!("peer {}: {message}", peer_label::peer_label(peer));
             console.warn(&Diagnostic::new(message, hint), "other-version");
+        }
+    });
+    let (mut is_outdated, swarm) = (node.net().outdated(), node.net().swarm());
+    tokio::spawn(async move {
+        if is_outdated.wait_for(|is_outdated| *is_outdated).await.is_ok() {
+            console.warn(&outdated(&swarm), "outdated-key");
         }
     });
     let mut searchable = node.net().searchable();

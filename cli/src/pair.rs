@@ -60,10 +60,11 @@ pub async fn pair(
 /// Without a current private swarm, creates one. The key is saved in `file`.
 async fn give(console: Console, options: &NodeOptions, file: &Path) -> Result<SwarmName, Fail> {
     let swarm = if options.swarm.is_private() {
-        options.swarm.clone()
+        options.keys().latest(&options.swarm)
     } else {
         let name = NAME.parse::<SwarmName>();
-        name.map_err(|error: AddrError| Fail::new(&error, error.hint()))?.with_new_key()
+        let name = name.map_err(|error: AddrError| Fail::new(&error, error.hint()))?;
+        options.create_swarm(console, &name)
     };
     let offer = Offer::new(&options.listen, options.mdns).await;
     let offer = offer.map_err(|error| Fail::of(&error, error.hint()))?;

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::args::programs::Install;
 use crate::console::{Console, print};
+use crate::examples;
 use crate::fail::Fail;
 use crate::format::size;
 use crate::interrupts::while_building;
@@ -68,7 +69,7 @@ pub fn uninstall(console: Console, options: &NodeOptions, name: &ProgramName) ->
     let programs = installed(options)?;
     programs.remove(name).map_err(|error| {
         let is_missing = matches!(error, ProgramsError::Missing(_));
-        match similar(&programs, name.as_str()).filter(|_| is_missing) {
+        match similar(programs.names().unwrap_or_default(), name.as_str()).filter(|_| is_missing) {
             Some(other) => Fail::of(&error, suggestion(&other)),
             None => failed(error),
         }
@@ -88,7 +89,8 @@ pub fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     let names = programs.names().map_err(failed)?;
     if names.is_empty() {
         if !console.is_json() {
-            let hint = "`essaim install PROGRAM` installs one";
+            let hint = "`essaim install PROGRAM` installs one; mandelbrot, primes and wordcount are \
+                        built in";
             let message = Diagnostic::new("essaim: no programs are installed", hint);
             console.report(message, "programs", json!({}));
         }
@@ -185,7 +187,7 @@ impl ListedProgram {
 }
 
 /// Returns the path of the program with which the user starts a job. A word without a slash can be
-/// the name of an installed program. A file or the folder of a Rust program with the same name comes
+/// the name of an installed program, or else of an example. A file or the folder of a Rust program with the same name comes
 /// first, and a message then says so.
 ///
 /// # Errors
@@ -195,11 +197,12 @@ pub fn locate(console: Console, options: &NodeOptions, program: PathBuf) -> Resu
         return Ok(program);
     };
     // Without a data folder, the user has installed nothing.
-    let Ok(programs) = Programs::of(options.home.as_deref()) else { return Ok(program) };
+    let programs = Programs::of(options.home.as_deref()).ok();
     let about = fs::metadata(&program);
     let is_here =
         about.as_ref().is_ok_and(|about| !about.is_dir() || program.join("Cargo.toml").exists());
-    match word.parse::<ProgramName>().ok().and_then(|name| programs.find(&name)) {
+    let name = word.parse::<ProgramName>().ok();
+    match name.zip(programs.as_ref()).and_then(|(name, programs)| programs.find(&name)) {
         Some(installed) if !is_here => return Ok(installed),
         Some(_) => {
             let message =
@@ -207,21 +210,27 @@ pub fn locate(console: Console, options: &NodeOptions, program: PathBuf) -> Resu
             let hint = "the same command runs the installed program in other folders";
             console.warn(&Diagnostic::new(message, hint), "shadowed-program");
         }
-        None if about.is_err() => {
-            if let Some(other) = similar(&programs, word) {
+        None if is_here => {}
+        None => {
+            if let Some(example) = examples::file(word)? {
+                return Ok(example);
+            }
+            let built_in = examples::ALL.iter().filter_map(|(name, _)| name.parse().ok());
+            let names =
+                programs.and_then(|it| it.names().ok()).into_iter().flatten().chain(built_in);
+            if let Some(other) = similar(names, word).filter(|_| about.is_err()) {
                 return Err(Fail::new(format!("there is no program {word}"), suggestion(&other)));
             }
         }
-        None => {}
     }
     Ok(program)
 }
 
-/// Returns the installed program with the name that is most similar to `word`, if there is one.
-fn similar(programs: &Programs, word: &str) -> Option<ProgramName> {
+/// Returns the name that is most similar to `word`, if there is one.
+fn similar(names: impl IntoIterator<Item = ProgramName>, word: &str) -> Option<ProgramName> {
     let similarity = |name: &ProgramName| strsim::jaro(word, name.as_str());
-    let names = programs.names().unwrap_or_default().into_iter();
     names
+        .into_iter()
         .filter(|name| similarity(name) > SIMILAR)
         .max_by(|one, other| similarity(one).total_cmp(&similarity(other)))
 }

@@ -12,6 +12,7 @@ use essaim::service::Service;
 use essaim::store::Home;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::console::Console;
 use super::fail::Fail;
@@ -26,69 +27,147 @@ const FAREWELL: Duration = Duration::from_secs(1);
 /// Interval between checks for changes in the node's status.
 const STATUS_EVERY: Duration = Duration::from_secs(10);
 
-/// Runs a node, perhaps with an HTTP server, until its user ends it.
-///
-/// # Errors
-/// Returns an error if the node or the server cannot start.
-pub async fn stay(
-    console: Console,
-    options: &NodeOptions,
-    sandbox: Kind,
-    terms: Terms,
-    listener: Option<Listener>,
-) -> Result<(), Fail> {
-    let node = options.start(options.open_home()?, sandbox, terms).await?;
-    // Scripts may send a request or a signal as soon as the node reports that it has joined.
-    let service = Service::start(node.clone(), &options.swarm, Some(options.network()));
-    let service = service.inspect_err(|_| node::report_gaps(console, &node))?;
-    let mut interrupts = Interrupts::listen();
-    if node.terms().whose == Whose::Anyones {
-        report_start(console, options, &node);
-    }
-    node::report_gaps(console, &node);
-    node::report_unreached(console, &node);
-    let server = http::show(console, listener, &service, options, Owner::Api).await?;
-    let (status, mut visits, mut runs) = (node.status(), Visits::new(server), JoinSet::new());
-    let mut reported = Status::default();
-    let mut report = tokio::time::interval(STATUS_EVERY);
-    loop {
+/// Time before the end of its life at which a node begins to leave: running chunks get ten seconds.
+const LEAVING: Duration = Duration::from_secs(15);
+
+/// Conditions under which a node leaves by itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Until {
+    /// Time at which the node must have ended.
+    pub end: Option<Instant>,
+    /// Time without work after which the node leaves.
+    pub idle: Option<Duration>,
+}
+
+impl Until {
+    /// Waits until the node has to leave, and returns the reason.
+    async fn due(self, node: &Node) -> String {
+        let Until { end, idle } = self;
+        let leaving = end.map(|end| end - LEAVING.min((end - Instant::now()) / 2));
         tokio::select! {
-            _ = report.tick() => {
-                let now = status.borrow().clone();
-                if differs(&now, &reported) {
-                    console.report(status_line(&now), "status", fields_of(&now));
-                }
-                reported = now;
-            }
-            (request, client) = service.guest() => match request.get("run").cloned() {
-                Some(spec) => {
-                    let (service, swarm) = (service.clone().with_cores(all_cpus()), &options.swarm);
-                    runs.spawn(essaim::run::answer(service, swarm.clone(), spec, client));
-                }
-                None => visits.admit(&service, options, request["page"].clone(), client).await,
-            },
-            Some(_) = runs.join_next() => {}
-            () = visits.tend() => {}
-            () = service.finishing() => break,
-            _ = interrupts.next() => break,
+            () = at(leaving) => "its time is nearly over".to_owned(),
+            time = idle_for(node, idle) => format!("it has had no work for {}", coarse_duration(time)),
         }
     }
-    let message = "essaim: leaving: running chunks are finished first, the others are handed back";
-    console.report(message, "leaving", json!({}));
-    let leaving = async {
-        service.hand_over().await;
-        // A program may have stopped reading.
-        let _ = tokio::time::timeout(FAREWELL, runs.join_all()).await;
-        visits.close().await;
-    };
-    tokio::select! {
-        () = leaving => {}
-        () = interrupts.insisted() => return Ok(()),
+}
+
+/// Waits until a time, or for ever.
+async fn at(time: Option<Instant>) {
+    match time {
+        Some(time) => tokio::time::sleep_until(time).await,
+        None => std::future::pending().await,
     }
-    let last = status.borrow().clone();
-    interrupts.shut_down(service).await;
-    console.report(status_line(&last), "left", fields_of(&last));
-    Ok(())
+}
+
+/// Waits until a node has run no chunk, and has had no job of its user, for a time. Returns the time.
+async fn idle_for(node: &Node, time: Option<Duration>) -> Duration {
+    let Some(time) = time else { return std::future::pending().await };
+    let (mut status, mut chunks_run) = (node.status(), 0);
+    loop {
+        let is_busy = |now: &Status| {
+            now.chunks_run != chunks_run || now.jobs.iter().any(|job| job.running > 0)
+        };
+        let busy = async { status.wait_for(is_busy).await.map(|now| now.chunks_run) };
+        match tokio::time::timeout(time, busy).await {
+            Ok(Ok(now)) => chunks_run = now,
+            _ if node.open_jobs(1).await.is_empty() => return time,
+            _ => {}
+        }
+        tokio::time::sleep(time / 20).await;
+    }
+}
+
+/// Node that has started, and stays until its user ends it.
+pub struct Resident<'a> {
+    pub service: Service,
+    pub node: Node,
+    console: Console,
+    options: &'a NodeOptions,
+    interrupts: Interrupts,
+}
+
+impl Resident<'_> {
+    /// Starts the node, and reports that.
+    ///
+    /// # Errors
+    /// Returns an error if the node cannot start.
+    pub async fn start(
+        console: Console,
+        options: &NodeOptions,
+        home: Home,
+        sandbox: Kind,
+        terms: Terms,
+    ) -> Result<Resident<'_>, Fail> {
+        let node = options.start(home, sandbox, terms).await?;
+        // Scripts may send a request or a signal as soon as the node reports that it has joined.
+        let service = Service::start(node.clone(), &options.swarm, Some(options.network()));
+        let service = service.inspect_err(|_| node::report_gaps(console, &node))?;
+        let interrupts = Interrupts::listen();
+        if node.terms().whose == Whose::Anyones {
+            report_start(console, options, &node);
+        }
+        node::report_gaps(console, &node);
+        node::report_unreached(console, &node);
+        Ok(Resident { service, node, console, options, interrupts })
+    }
+
+    /// Runs the node, perhaps with an HTTP server, until its user ends it, or `until` says so.
+    ///
+    /// # Errors
+    /// Returns an error if the server cannot start.
+    pub async fn stay(self, listener: Option<Listener>, until: Until) -> Result<(), Fail> {
+        let Resident { service, node, console, options, mut interrupts } = self;
+        let server = http::show(console, listener, &service, options, Owner::Api).await?;
+        let (status, mut visits, mut runs) = (node.status(), Visits::new(server), JoinSet::new());
+        let (mut reported, mut due) = (Status::default(), std::pin::pin!(until.due(&node)));
+        let mut report = tokio::time::interval(STATUS_EVERY);
+        let reason = loop {
+            tokio::select! {
+                _ = report.tick() => {
+                    let now = status.borrow().clone();
+                    if differs(&now, &reported) {
+                        console.report(status_line(&now), "status", fields_of(&now));
+                    }
+                    reported = now;
+                }
+                (request, client) = service.guest() => match request.get("run").cloned() {
+                    Some(spec) => {
+                        let (service, swarm) = (service.clone().with_cores(all_cpus()), &options.swarm);
+                        runs.spawn(essaim::run::answer(service, swarm.clone(), spec, client));
+                    }
+                    None => visits.admit(&service, options, request["page"].clone(), client).await,
+                },
+                Some(_) = runs.join_next() => {}
+                () = visits.tend() => {}
+                () = service.finishing() => break None,
+                _ = interrupts.next() => break None,
+                reason = &mut due => break Some(reason),
+            }
+        };
+        let because = reason.as_ref().map(|it| format!(", as {it}")).unwrap_or_default();
+        let message = format!(
+            "essaim: leaving{because}: running chunks are finished first, the others are handed back"
+        );
+        console.report(message, "leaving", reason.map_or(json!({}), |it| json!({ "reason": it })));
+        let leaving = async {
+            service.hand_over().await;
+            // A program may have stopped reading.
+            let _ = tokio::time::timeout(FAREWELL, runs.join_all()).await;
+            visits.close().await;
+        };
+        tokio::select! {
+            () = leaving => {}
+            () = interrupts.insisted() => return Ok(()),
+            () = at(until.end) => return Ok(()),
+        }
+        let last = status.borrow().clone();
+        tokio::select! {
+            () = interrupts.shut_down(service) => {}
+            () = at(until.end) => {}
+        }
+        console.report(status_line(&last), "left", fields_of(&last));
+        Ok(())
+    }
 }
 
 /// Reports the cores and memory that the node lends, and how other machines can connect to it.

@@ -7,8 +7,8 @@ use crate::console::Console;
 use crate::fail::Fail;
 use crate::http::{self, Listener};
 use crate::interrupts::Interrupts;
-use crate::node::NodeOptions;
-use crate::resident::stay;
+use crate::node::{self, NodeOptions};
+use crate::resident::{Resident, Until};
 
 /// Accepts jobs over HTTP until `essaim stop`, Ctrl-C, SIGTERM, or the end of the terminal.
 ///
@@ -16,7 +16,9 @@ use crate::resident::stay;
 /// Returns an error if the node or the server cannot start.
 pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
     let machine = serve.machine.resolved(console);
-    if let Some(service) = options.running(machine, 0).await
+    let hosts = serve.machine.ssh.hosts()?;
+    if hosts.is_empty()
+        && let Some(service) = options.running(machine, 0).await
         && let Ok((page, mut visit)) = http::visit(&service, &serve.http).await
     {
         let mut interrupts = Interrupts::listen();
@@ -29,5 +31,10 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         return Ok(());
     }
     let listener = Listener::bind(&serve.http).await?;
-    stay(console, options, machine.sandbox, machine.terms(), Some(listener)).await
+    let home = options.open_home()?;
+    let options = &if hosts.is_empty() { options.clone() } else { options.private(&home)? };
+    let resident =
+        Resident::start(console, options, home, machine.sandbox, machine.terms()).await?;
+    node::add_hosts(console, &resident.service, hosts, Vec::new()).await?;
+    resident.stay(Some(listener), Until::default()).await
 }

@@ -12,8 +12,9 @@ use serde_json::json;
 use super::args::swarm::SwarmAction;
 use super::console::{Console, print};
 use super::fail::Fail;
+use super::format::count;
 use super::node::NodeOptions;
-use super::{staying, stdio};
+use super::{removal, staying, stdio};
 
 /// Runs one subcommand of `essaim swarm`, and names the running nodes that it leaves behind.
 ///
@@ -25,9 +26,10 @@ pub async fn manage(
     action: &SwarmAction,
 ) -> Result<(), Fail> {
     let swarm = match action {
-        SwarmAction::New { name } => print_key(name)?,
-        SwarmAction::Show => show(console, &options.swarm).map(|()| options.swarm.clone())?,
-        SwarmAction::Rotate { file } => rotate(console, file)?,
+        SwarmAction::New { name } => print_key(options.create_swarm(console, name))?,
+        SwarmAction::Show => show(console, options).map(|()| options.swarm.clone())?,
+        SwarmAction::Rotate { file } => rotate(console, options, file)?,
+        SwarmAction::Remove(remove) => return removal::remove(console, options, remove).await,
         SwarmAction::Leave => {
             leave(console)?;
             staying::report_default(console, options, &SwarmName::default()).await;
@@ -38,40 +40,52 @@ pub async fn manage(
     Ok(())
 }
 
-/// Prints a new key, and returns its swarm. If standard output is a file, only its owner can read
+/// Prints the key of a new swarm, and returns the swarm. If standard output is a file, only its owner can read
 /// it afterwards.
-fn print_key(name: &SwarmName) -> Result<SwarmName, Fail> {
+fn print_key(new: SwarmName) -> Result<SwarmName, Fail> {
     if let Ok(out) = stdout_file()
         && out.metadata().is_ok_and(|about| about.is_file())
     {
         restrict_open(&out).map_err(stdio::unwritten)?;
     }
-    let new = name.with_new_key();
     print(new.key_text().unwrap_or_default())?;
     Ok(new)
 }
 
 /// Prints the name of a swarm, and the fingerprint of its key.
-fn show(console: Console, swarm: &SwarmName) -> Result<(), Fail> {
+fn show(console: Console, options: &NodeOptions) -> Result<(), Fail> {
+    let swarm = &options.keys().latest(&options.swarm);
+    let manager = options.keys().manager_file(swarm).map(|file| file.display().to_string());
     let fingerprint = swarm.fingerprint();
     if console.is_json() {
         let swarm = json!({
             "swarm": swarm.as_str(),
             "private": swarm.is_private(),
             "fingerprint": fingerprint,
+            "removals": swarm.removals(),
+            "manager_key": manager,
         });
         return print(swarm);
     }
     match fingerprint {
-        Some(digits) => print(format!("{swarm}: private, with the key {digits}")),
+        Some(digits) => {
+            let mut text = format!("{swarm}: private, with the key {digits}");
+            if swarm.removals() > 0 {
+                text += &format!(", renewed {}", count(swarm.removals().into(), "time"));
+            }
+            text.extend(
+                manager.map(|file| format!("\n  this machine can remove others, by {file}")),
+            );
+            print(text)
+        }
         None => print(format!("{swarm}: public, open to everybody who knows its name")),
     }
 }
 
 /// Replaces the key in a file, and returns the new swarm.
-fn rotate(console: Console, file: &Path) -> Result<SwarmName, Fail> {
+fn rotate(console: Console, options: &NodeOptions, file: &Path) -> Result<SwarmName, Fail> {
     let old = SwarmName::read(file).map_err(|error| Fail::new(&error, error.hint()))?;
-    let new = old.with_new_key();
+    let new = options.create_swarm(console, &old);
     new.write(file).map_err(|error| {
         let message = format!("cannot write {}: {error}", file.display());
         Fail::new(message, "check that the folder is writable; the old key is still valid")

@@ -11,6 +11,7 @@ mod bench;
 #[cfg(target_os = "linux")]
 mod claims;
 mod clean;
+mod cluster;
 mod compiled;
 mod config;
 mod continued;
@@ -18,6 +19,9 @@ mod new;
 mod one_node;
 mod own_past;
 mod owner;
+mod removal;
+mod service;
+mod ssh;
 
 mod damaged;
 mod doctor;

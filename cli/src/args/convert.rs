@@ -5,8 +5,8 @@ use crate::command_line::command_line;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::{self, Machine, NodeOptions};
-use clap::ArgMatches;
 use clap::parser::ValueSource;
+use clap::{ArgAction, ArgMatches};
 use essaim::machine::{all_cpus, half_memory};
 use essaim::net::{Internet, SwarmName};
 use essaim::node::{Admission, Hours, Terms, When, Whose};
@@ -15,6 +15,7 @@ use essaim::run::{
 };
 use essaim::sandbox::Kind as Sandbox;
 use essaim_os::file::{bytes_of_name, name_of_bytes};
+use std::ffi::{OsStr, OsString};
 
 impl Global {
     /// Returns the settings for a command's messages.
@@ -40,6 +41,49 @@ impl Global {
             upload: self.upload,
             disk_bytes: self.disk,
         }
+    }
+}
+
+/// Options of a command line, each with its long name, and its value if it has one.
+#[derive(Clone, Debug, Default)]
+pub struct Typed(pub Vec<(String, Option<OsString>)>);
+
+impl Typed {
+    /// Lists the options that the innermost verb has from the command line or the environment.
+    pub fn of(command: &clap::Command, matches: &ArgMatches) -> Typed {
+        if let Some((name, inner)) = matches.subcommand()
+            && let Some(verb) = command.find_subcommand(name)
+        {
+            return Typed::of(verb, inner);
+        }
+        let mut typed = Vec::new();
+        for option in
+            command.get_arguments().filter(|it| !matches!(it.get_action(), ArgAction::Help))
+        {
+            let id = option.get_id().as_str();
+            let source = matches.value_source(id).filter(|it| *it != ValueSource::DefaultValue);
+            if let Some(name) = source.and(option.get_long()) {
+                let value = |it: &OsStr| option.get_action().takes_values().then(|| it.to_owned());
+                typed.extend(
+                    matches.get_raw(id).into_iter().flatten().map(|it| (name.into(), value(it))),
+                );
+            }
+        }
+        Typed(typed)
+    }
+
+    /// True if the option `name` was given.
+    pub fn has(&self, name: &str) -> bool {
+        self.0.iter().any(|(other, _)| other == name)
+    }
+
+    /// Returns the options whose names are wanted, each as one word.
+    pub fn words(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+        let word = |(name, value): &(String, Option<OsString>)| match value {
+            Some(value) => format!("--{name}={}", value.display()),
+            None => format!("--{name}"),
+        };
+        self.0.iter().filter(|(name, _)| is_wanted(name)).map(word).collect()
     }
 }
 

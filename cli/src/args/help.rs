@@ -12,18 +12,20 @@ use super::global::NETWORK;
 const GROUPS: [(&str, &[&str]); 6] = [
     ("run jobs", &["run", "attach", "results", "cancel"]),
     ("watch jobs", &["jobs", "top", "explain", "serve", "open"]),
-    ("lend this machine", &["join", "status", "pause", "resume", "stop"]),
+    ("lend this machine", &["join", "status", "pause", "resume", "stop", "service"]),
     ("connect machines", &["peers", "pair", "swarm", "bench"]),
     ("manage programs", &["new", "install", "programs", "uninstall"]),
     ("maintain essaim", &["doctor", "config", "clean", "shell"]),
 ];
 /// Commands that connect to other machines.
-const ONLINE: [&str; 10] =
-    ["run", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench", "doctor"];
+const ONLINE: [&str; 11] = [
+    "service", "run", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench",
+    "doctor",
+];
 /// Options in `essaim run -h`. All of them would fill four screens.
-const SHORT_RUN: [&str; 13] = [
+const SHORT_RUN: [&str; 14] = [
     "per-file", "block", "data", "timeout", "memory", "out", "results", "detach", "dry-run",
-    "cpus", "swarm", "peer", "help",
+    "cpus", "sshlogin", "swarm", "peer", "help",
 ];
 
 /// Prepares the definition of the command line for man pages and completions. Commands that do not
@@ -33,7 +35,9 @@ pub fn manual(mut command: Command) -> Command {
     command.build();
     command.mut_subcommands(|verb| match verb.get_name() {
         name if ONLINE.contains(&name) => verb,
-        "swarm" => hide(verb, &|arg| is_of_network(arg) && arg.get_id() != "swarm"),
+        "swarm" => hide(verb, &|arg| {
+            is_of_network(arg) && !["swarm", "peers"].contains(&arg.get_id().as_str())
+        }),
         _ => hide(verb, &is_of_network),
     })
 }

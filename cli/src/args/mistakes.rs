@@ -6,6 +6,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use essaim_jobs::Diagnostic;
 
 use super::bench::Own;
+use super::service::{ServiceAction, ServiceArgs};
 use super::{Command, SandboxArg, ThisMachine};
 
 /// Options of GNU parallel that `essaim run` does not have, each with a hint on its replacement.
@@ -65,10 +66,6 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
     (
         &["--quote", "--will-cite", "--plain", "--gnu"],
         "leave it out: essaim has no such settings, and no shell changes the program's arguments",
-    ),
-    (
-        &["-S", "--sshlogin", "--sshloginfile", "--slf"],
-        "run `essaim join` on the other machines: essaim finds them by itself, or by --peer ADDR",
     ),
 ];
 
@@ -181,16 +178,35 @@ fn unknown_option(
 /// Returns a message if two options contradict one another because of their values.
 pub fn contradiction(command: &Command) -> Option<Diagnostic> {
     let ThisMachine { cpus, lend, .. } = match command {
+        Command::Run(run) if run.job.detach && !run.machine.ssh.is_empty() => {
+            let message = "the workers of -S end with the command, so they cannot take a job over";
+            let hint = "leave out --detach, or keep the workers with `essaim join --ssh HOSTS`";
+            return Some(Diagnostic::new(message, hint));
+        }
         Command::Run(run) => &run.machine,
         Command::Attach(attach) => &attach.machine,
         Command::Serve(serve) => &serve.machine,
-        Command::Join(join) if join.sandbox == Some(SandboxArg::None) => {
+        Command::Service(ServiceArgs { action: ServiceAction::Install { join, .. }, .. })
+            if join.cluster.slurm.is_some() =>
+        {
+            let message = "a service would submit workers to Slurm again at each start";
+            return Some(Diagnostic::new(message, "run `essaim join --slurm N` yourself"));
+        }
+        Command::Join(join)
+        | Command::Service(ServiceArgs { action: ServiceAction::Install { join, .. }, .. })
+            if join.sandbox == Some(SandboxArg::None) =>
+        {
             let message = "`join --sandbox none` is not allowed: a program of another person that \
                            breaks out of WebAssembly could read your files and keys";
             return Some(Diagnostic::new(message, "leave out `--sandbox none`"));
         }
         Command::Bench(bench) => {
             let Own::Run(run) = bench.own.as_ref()?;
+            if !run.machine.ssh.is_empty() {
+                let hint =
+                    "start them with `essaim join --ssh HOSTS`, and use `essaim bench --peers`";
+                return Some(Diagnostic::new("`essaim bench` starts no workers on hosts", hint));
+            }
             let message = "`essaim bench` runs its jobs to their end";
             let hint = "leave out --dry-run and --detach, or use them with `essaim run`";
             return (run.job.dry_run || run.job.detach).then(|| Diagnostic::new(message, hint));

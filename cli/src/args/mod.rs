@@ -4,11 +4,13 @@ pub mod bench;
 mod convert;
 mod global;
 mod help;
+mod hosts;
 pub mod http;
 mod mistakes;
 mod parsing;
 pub mod programs;
 mod run;
+pub mod service;
 pub mod swarm;
 mod values;
 
@@ -20,13 +22,15 @@ use clap::{Arg, ArgAction, Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use essaim_jobs::AuthorId;
 
 use self::bench::Bench;
-pub use self::convert::job_options;
+pub use self::convert::{Typed, job_options};
 use self::global::GENERAL;
 pub use self::global::Global;
+pub use self::hosts::{ClusterArgs, SshArgs};
 use self::http::{HttpArgs, Open};
 pub use self::parsing::{Parsed, parse};
 use self::programs::{Install, ListPrograms, Uninstall};
 pub use self::run::{Reduce, Run};
+use self::service::ServiceArgs;
 use self::swarm::{Pair, SwarmKeys};
 use self::values::{author, chunk_time, hours, keep, memory, search_time};
 use crate::shell;
@@ -45,7 +49,7 @@ const GUESTS: &str = "Jobs of other people";
 Examples:
   essaim join                            lend this machine's cores to others
   essaim run wordcount.wasm corpus.txt   run a program on the lines of a text
-  essaim run examples/primes 0..1000000  build a Rust program, and run it
+  essaim run primes 0..1000000           run an example that is built in
   essaim run simulate.wasm ::: 1 2 3 4   run a program once for each value
   essaim new hello                       create a Rust program to start from
   essaim pair                            create a swarm of your own machines
@@ -69,7 +73,8 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     #[command(alias = "lend")]
-    Join(Join),
+    Join(Box<Join>),
+    Service(ServiceArgs),
     #[command(alias = "submit")]
     Run(Box<Run>),
     /// Create a folder with a small Rust program to run and extend
@@ -130,7 +135,8 @@ pub enum Command {
     Open(Open),
     /// Show which jobs use this machine's cores at the moment
     ///
-    /// If the machine lends fewer cores than it could, the command shows the reason.
+    /// If the machine lends fewer cores than it could, the command shows the reason. It also shows
+    /// the CPU time that the machine has given, by day, person and program.
     Status,
     /// Stop lending this machine's cores until you run `essaim resume`
     ///
@@ -238,7 +244,12 @@ pub struct Join {
     #[arg(long, value_name = "KIND", hide = true)]
     pub sandbox: Option<SandboxArg>,
     #[command(flatten)]
+    pub cluster: ClusterArgs,
+    #[command(flatten)]
     pub http: HttpArgs,
+    /// Options that were given on the command line or in the environment.
+    #[arg(skip)]
+    pub typed: Typed,
 }
 
 /// Accept jobs from a web page and an HTTP API.
@@ -277,6 +288,8 @@ pub struct ThisMachine {
     /// Programs of other people always run in separate processes.
     #[arg(long, value_name = "KIND", default_value = "process", hide_short_help = true)]
     pub sandbox: SandboxArg,
+    #[command(flatten)]
+    pub ssh: SshArgs,
 }
 
 /// Options that decide where a job's outputs are written.

@@ -11,7 +11,8 @@ use essaim::store::Home;
 use essaim_jobs::split;
 
 use super::bench::Own;
-use super::{Cli, Command, Global, command, convert, help, mistakes};
+use super::service::{ServiceAction, ServiceArgs};
+use super::{Cli, Command, Global, Typed, command, convert, help, mistakes};
 use crate::config::Config;
 
 /// Kinds of clap's errors that are help texts.
@@ -94,6 +95,8 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let with_run = matches.subcommand_matches("bench").unwrap_or(&matches);
     let typed = command.find_subcommand("run").zip(with_run.subcommand_matches("run"));
     let given = typed.map(|(run, matches)| (convert::given(run, matches), matches.clone()));
+    let is_join = matches!(matches.subcommand_name(), Some("join" | "service"));
+    let of_join = if is_join { Typed::of(&command, &matches) } else { Typed::default() };
     let peers_from = matches.value_source("peers");
     let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
@@ -108,6 +111,13 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let run = match &mut cli.command {
         Command::Run(run) => Some(run),
         Command::Bench(bench) => bench.own.as_mut().map(|Own::Run(run)| run),
+        Command::Join(join)
+        | Command::Service(ServiceArgs { action: ServiceAction::Install { join, .. }, .. }) => {
+            join.typed = of_join;
+            join.cluster.sbatch =
+                arguments.take_if(|_| join.cluster.slurm.is_some()).unwrap_or_default();
+            None
+        }
         _ => None,
     };
     match run {
@@ -124,7 +134,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
         None if parameters.is_some() || arguments.is_some() => {
             return Err(command.error(
                 ErrorKind::UnknownArgument,
-                "only `essaim run` accepts `:::`, `::::` and `--`",
+                "only `essaim run` accepts `:::`, `::::` and `--`, and `essaim join --slurm` the last",
             ));
         }
         None => {}

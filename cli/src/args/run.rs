@@ -29,7 +29,8 @@ Examples:
 
 /// Further examples, for the long help.
 const MORE_EXAMPLES: &str = "
-  essaim run examples/mandelbrot 0..1080 > mandelbrot.png
+  essaim run mandelbrot 0..1080 > mandelbrot.png
+  essaim run -S n1,n2 primes 0..10_000_000_000 use two more machines, by ssh
   tail -f log | essaim run parse.wasm          process lines as they arrive
   essaim run --ok 0,1 grep.wasm text -- honey  pass arguments to the program
   essaim run tally.py sales.tsv -- 2           run a Python script
@@ -146,8 +147,9 @@ pub struct Run {
     /// A WebAssembly file (.wasm or .wat) must contain a WASI command, or a library together with
     /// the option --invoke. A Rust program is built first.
     ///
-    /// `essaim install` installs a program. If the current folder contains a file or a Rust program
-    /// with the same name, essaim runs that one.
+    /// The examples `mandelbrot`, `primes` and `wordcount` are built in, and `essaim install`
+    /// installs further programs. If the current folder contains a file or a Rust program with the
+    /// same name, essaim runs that one.
     #[arg(value_name = "PROGRAM")]
     pub program: PathBuf,
     /// Input files, a range of integers such as 0..1000, or `-` for standard input [default: -]

@@ -8,7 +8,7 @@ use essaim::net::pairing::Code;
 
 use super::values::{new_swarm, pairing_code};
 
-/// Create, show or replace the key of a private swarm.
+/// Create a private swarm, show its key, or remove a machine from it.
 ///
 /// Only machines that have the key of a private swarm can connect to its machines. Others cannot
 /// see its jobs or its members. To use a private swarm, create a key file, copy it to each of your
@@ -46,6 +46,33 @@ pub struct Pair {
     pub code: Option<Code>,
 }
 
+/// Remove a machine from the private swarm, while the others go on.
+///
+/// All other machines that are online get a new key over their connections, and keep their jobs.
+/// Machines that are offline have to be paired again. Key files from before admit no further machine.
+///
+/// Only the swarm's manager can do this: the machine that has created the swarm, or one with a copy
+/// of the file that `essaim swarm show` names there.
+///
+/// A removed machine keeps all programs, inputs and outputs that it has received. It knows the names
+/// and addresses of the others, and can look up new addresses of those that use --internet.
+#[derive(Debug, Args)]
+pub struct Remove {
+    /// Name of the machine, or the beginning of its identifier, as `essaim peers` prints them
+    #[arg(value_name = "MACHINE", required_unless_present_any = ["offline", "dry_run"])]
+    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub machines: Vec<String>,
+    /// Remove only the machines that are offline, such as a lost laptop
+    #[arg(long, conflicts_with = "machines")]
+    pub offline: bool,
+    /// File with the manager's key, copied from the machine that has created the swarm
+    #[arg(long, value_name = "FILE")]
+    pub key: Option<PathBuf>,
+    /// List the machines that would stay, and change nothing
+    #[arg(long, short = 'n')]
+    pub dry_run: bool,
+}
+
 /// Subcommand of `essaim swarm`.
 #[derive(Debug, Subcommand)]
 pub enum SwarmAction {
@@ -57,7 +84,8 @@ pub enum SwarmAction {
     },
     /// Show the current swarm, and a fingerprint of its key that you can compare with others
     Show,
-    /// Replace the key in FILE by a new one, to exclude everybody who has only the old key
+    Remove(Remove),
+    /// Replace the key in FILE by a new one, which makes a new swarm of the same name
     ///
     /// Copy the file to your other machines, and restart essaim there. Machines with the old key
     /// can no longer connect to machines with the new key.

@@ -8,6 +8,7 @@ use essaim::machine::LEAST_MEMORY;
 use essaim::net::pairing::{Code, CodeError};
 use essaim::net::{AddrError, MachineName, Multiaddr, PeerAddr, SwarmName, parse_listen};
 use essaim::node::{HourRange, HoursError};
+use essaim::remote::Login;
 use essaim::run::DataOption;
 pub use essaim::run::values::*;
 use essaim::store::{ProgramName, ProgramsError};
@@ -23,6 +24,20 @@ pub fn search_time(text: &str) -> Result<Duration, Fail> {
 /// Parses the simulated delay of messages between two machines.
 pub fn latency(text: &str) -> Result<Duration, Fail> {
     time(text, Duration::ZERO..=Duration::from_secs(10))
+}
+
+/// Parses the time after which a worker ends.
+pub fn lifetime(text: &str) -> Result<Duration, Fail> {
+    time(text, Duration::from_secs(1)..=Duration::from_hours(24 * 366))
+}
+
+/// Hosts given with one option.
+#[derive(Clone, Debug)]
+pub struct Logins(pub Vec<Login>);
+
+/// Parses hosts for ssh.
+pub fn logins(text: &str) -> Result<Logins, Fail> {
+    Login::list(text).map(Logins)
 }
 
 /// Parses the amount of memory lent by a node.

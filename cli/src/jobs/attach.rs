@@ -15,7 +15,7 @@ use crate::console::Console;
 use crate::fail::Fail;
 use crate::homes::{Access, access};
 use crate::interrupts::Interrupts;
-use crate::node::NodeOptions;
+use crate::node::{self, NodeOptions};
 use crate::run::watch;
 
 /// Resumes a stored job, waits until it ends, and prints its complete output. The output of an
@@ -26,6 +26,7 @@ use crate::run::watch;
 /// fails.
 pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) -> Result<(), Fail> {
     let (began, machine) = (Instant::now(), attach.machine.resolved(console));
+    let hosts = attach.machine.ssh.hosts()?;
     let (given, key) = (attach.out.options(), attach.key.as_deref());
     let to = |job: Option<&JobFiles>| Attaching::new(job, given.clone(), key, console.reporter());
     let (service, job, to) = match find::open(options, &attach.job).await {
@@ -36,8 +37,13 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         Ok((home, job)) => {
             let to = to(Some(&job))?;
             let service = match access(home).await? {
+                Access::Node(_) if !hosts.is_empty() => {
+                    let hint = "leave out -S; `essaim join --ssh HOSTS` adds hosts to the swarm";
+                    return Err(Fail::new("a running node has the job", hint).wrong_use());
+                }
                 Access::Node(service) => service.with_cores(machine.cpus),
                 Access::Free(home) => {
+                    let options = &options.of_job(&home, job.row().manifest.body.swarm);
                     if let Ok(Some(saved)) = SavedJob::find(&home, job.id())
                         && let Some(kept) = kept_results(options, &home, &saved).await
                     {
@@ -58,6 +64,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         }
         Err(unavailable) => return Err(unavailable.into()),
     };
+    node::add_hosts(console, &service, hosts, Vec::new()).await?;
     let (copies, interrupts) = (job.row().manifest.body.options.copies, Interrupts::listen());
     let run = to.start(&service, job, began).await?;
     watch(console, service, run, interrupts, Some(copies)).await

@@ -17,7 +17,7 @@ use essaim::machine::half_memory;
 use essaim::node::{Node, Terms};
 use essaim::sandbox;
 use essaim::service::{Service, Storage};
-use essaim::store::Home;
+use essaim::store::{Home, SavedJob};
 
 /// Cancels a job on all machines.
 ///
@@ -65,7 +65,12 @@ async fn cancel_stored(
     }
     let service = match access(home).await? {
         Access::Node(service) => service,
-        Access::Free(home) => Service::start(start(options, home).await?, &options.swarm, None)?,
+        Access::Free(home) => {
+            let swarm =
+                SavedJob::find(&home, id).ok().flatten().map(|it| it.row().manifest.body.swarm);
+            let options = options.of_job(&home, swarm.unwrap_or_default());
+            Service::start(start(&options, home).await?, &options.swarm, None)?
+        }
     };
     let informed = service.discard(id).await;
     service.shutdown().await;

@@ -11,6 +11,7 @@ mod frames;
 use std::collections::BTreeMap;
 
 use essaim::control::{self, Connection};
+use essaim::net::SwarmName;
 use essaim::run::{JobSpec, Settings};
 use essaim::service::{Continuing, Opened, Service};
 use essaim_jobs::JobId;
@@ -29,7 +30,7 @@ use crate::explain::{hint, sentence};
 use crate::fail::Fail;
 use crate::http::{self, Listener, Owner};
 use crate::interrupts::Interrupts;
-use crate::node::NodeOptions;
+use crate::node::{self, NodeOptions};
 use crate::peer_label::peer_label;
 use crate::stdio;
 
@@ -39,13 +40,22 @@ use crate::stdio;
 /// Returns an error if the node cannot start, or if standard input contains no valid request.
 pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
     let client = Client::new(stdio::stdout().map_err(stdio::unwritten)?);
-    let (machine, settings) = (serve.machine.resolved(console), settings(options)?);
+    let (machine, hosts) = (serve.machine.resolved(console), serve.machine.ssh.hosts()?);
+    let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
-    let running = if listener.is_none() { options.running(machine, 0).await } else { None };
-    let service = match running {
-        Some(service) => service,
-        None => options.embed(console, options.open_home()?, machine).await?,
+    let may_share = listener.is_none() && hosts.is_empty();
+    let (service, options) = match if may_share { options.running(machine, 0).await } else { None }
+    {
+        Some(service) => (service, options.clone()),
+        None => {
+            let home = options.open_home()?;
+            let options =
+                if hosts.is_empty() { options.clone() } else { options.private(&home)? };
+            (options.embed(console, home, machine).await?, options)
+        }
     };
+    let options = &options;
+    node::add_hosts(console, &service, hosts, Vec::new()).await?;
     let page = http::show(console, listener, &service, options, Owner::Command).await?;
     let (mut requests, mut interrupts) = (read_requests()?, Interrupts::listen());
     let ready = json!({
@@ -83,9 +93,9 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
 
 /// Returns the options of calls, by their names in Python, that the swarm or the user's settings
 /// decide. For the others, the package has defaults of its own.
-fn settings(options: &NodeOptions) -> Result<Map<String, Value>, Fail> {
+fn settings(swarm: &SwarmName) -> Result<Map<String, Value>, Fail> {
     let settings = Settings::read()?;
-    let run = settings.complete(JobSpec::default(), &options.swarm)?;
+    let run = settings.complete(JobSpec::default(), swarm)?;
     let all = [
         ("trust", json!(format!("{:?}", run.trust).to_lowercase())),
         ("copies", json!(run.copies)),

@@ -7,6 +7,7 @@ use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::time::Duration;
 
+use essaim::remote::Login;
 use essaim::run::{Invocation, Plan, Run, RunOptions};
 use essaim::service::{Service, Storage};
 
@@ -14,7 +15,7 @@ use self::progress::ProgressView;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts, while_building};
-use crate::node::{Machine, NodeOptions};
+use crate::node::{self, Machine, NodeOptions};
 
 /// Time after a job was left in which a second Ctrl-C still cancels it.
 const CANCEL_WITHIN: Duration = Duration::from_secs(3);
@@ -28,7 +29,7 @@ const CANCEL_WITHIN: Duration = Duration::from_secs(3);
 pub async fn run(
     console: Console,
     options: &NodeOptions,
-    machine: Machine,
+    (machine, hosts): (Machine, Vec<Login>),
     run: RunOptions,
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
@@ -37,7 +38,8 @@ pub async fn run(
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();
     let earlier = earlier::home(options, &command);
     // A detached job must survive this machine, and the copies of a chunk need several nodes.
-    let may_share = earlier.is_none() && on_start.is_none() && !detach && copies == 1;
+    let may_share =
+        earlier.is_none() && on_start.is_none() && !detach && copies == 1 && hosts.is_empty();
     let running = match may_share {
         true => options.running(machine, limits.memory_bytes).await,
         false => None,
@@ -51,10 +53,14 @@ pub async fn run(
                 let plan = tokio::task::block_in_place(|| Plan::new(invocation, &home, &|| cpus));
                 return plan.map(|plan| plan.report());
             }
-            let kept = earlier::kept_results(options, &home, &command).await;
+            let (options, kept) = match hosts.is_empty() {
+                true => (options.clone(), earlier::kept_results(options, &home, &command).await),
+                false => (options.private(&home)?, None),
+            };
             (options.embed(console, home, machine).await?, kept)
         }
     };
+    node::add_hosts(console, &service, hosts, Vec::new()).await?;
     if let Some(on_start) = on_start {
         on_start(&service).await?;
     }

@@ -77,13 +77,6 @@ const FOLLOWED: &[(&str, bool, &str, &str, &str)] = &[
         "",
     ),
     ("--quote --will-cite --plain --gnu", true, "leave it out", "@echo ::: a", "a\n"),
-    (
-        "-S --sshlogin --sshloginfile --slf",
-        true,
-        "--peer ADDR",
-        "--peer 127.0.0.1:1 @echo ::: a",
-        "a\n",
-    ),
 ];
 
 #[test]

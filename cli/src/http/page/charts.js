@@ -39,6 +39,33 @@ export function Charts({ samples }) {
   </div>`;
 }
 
+/** Number of days in the chart of a machine's work. */
+const DAYS = 30;
+const DAY_MS = 86_400_000;
+const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short", timeZone: "UTC" });
+
+/** Bars with the CPU time that this machine has given on each of the latest days. */
+export function DayChart({ work: { today, days } }) {
+  const bars = Array.from({ length: DAYS }, (_, at) => {
+    const ms = Date.parse(today) - (DAYS - 1 - at) * DAY_MS;
+    return { label: DAY.format(ms), cpu_seconds: 0, chunks: 0, ...days.find((day) => Date.parse(day.name) === ms) };
+  });
+  const [pointed, setPointed] = useState(null);
+  const most = Math.max(...bars.map((bar) => bar.cpu_seconds));
+  const { label, cpu_seconds, chunks } = bars[pointed ?? DAYS - 1];
+  const told = html`<span class="soft">${label}: ${duration(cpu_seconds)}, ${count(chunks, "chunk")}</span>`;
+  return html`<${Card} title="CPU time per day" tools=${told}>
+    <small>${duration(most)}</small>
+    <div class="days" role="img" aria-label="CPU time on each of ${DAYS} days. At most ${duration(most)}."
+      onPointerLeave=${() => setPointed(null)}>
+      ${bars.map((bar, at) => html`<div onPointerEnter=${() => setPointed(at)}>
+        ${bar.chunks > 0 && html`<div style=${{ height: `${(100 * bar.cpu_seconds) / (most || 1)}%` }} />`}
+      </div>`)}
+    </div>
+    <small class="apart"><span>${bars[0].label}</span><span>${bars[DAYS - 1].label}</span></small>
+  <//>`;
+}
+
 function options(lines, whole, colours, onCursor) {
   const axis = {
     stroke: colours("soft"),

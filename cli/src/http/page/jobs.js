@@ -63,7 +63,10 @@ export function JobsView({ node, jobs }) {
 }
 
 function NoJobs({ node }) {
-  return html`<${Empty} title="No jobs yet">
+  const helps = node.terms.lends && (node.jobs.length > 0 || node.chunks_run > 0);
+  return html`<${Empty} title=${helps ? "No jobs of your own" : "No jobs yet"}>
+    ${node.terms.lends && html`<p>This machine works on ${count(node.jobs.length, "job")} of other people now.
+      ${" "}<a href="#/machine">See what it has done.</a></p>`}
     <p>A job runs one program on many chunks of an input, on all machines of your swarm.</p>
     ${node.accepts_jobs && html`<p>Drop a <code>.wasm</code> or <code>.py</code> file on this page to start one.</p>
       <a class="button primary" href="#/new">Start a job</a>`}

@@ -1,7 +1,8 @@
 // The view of this machine: the cores that it lends, its schedule and limits, and the jobs that it works on.
 
-import { capitalized, count, duration, number, size } from "./format.js";
-import { useCommand } from "./hooks.js";
+import { DayChart } from "./charts.js";
+import { NONE, capitalized, count, duration, number, rounded, runningTime, short, size } from "./format.js";
+import { useCommand, useResource } from "./hooks.js";
 import { Badge, Card, Confirm, Facts, Problem, Prose, Table, Tile, Title } from "./parts.js";
 import { html } from "./vendor/htm-preact.js";
 
@@ -19,6 +20,14 @@ const JOB_COLUMNS = [
   ["Assigned", (job) => count(job.held, "chunk")],
 ];
 
+const WORK_COLUMNS = [["CPU time", (share) => runningTime(share.cpu_seconds)], ["Chunks", (share) => number(share.chunks)]];
+
+const WORKER_COLUMNS = [
+  ["Process", (worker) => worker.process],
+  ["Share of a core", (worker) => (worker.cpu_percent == null ? NONE : `${worker.cpu_percent}\u00a0%`)],
+  ["Memory", (worker) => size(worker.memory_bytes)],
+];
+
 function State({ node }) {
   if (node.leaving) return html`<${Badge} tone="warn">finishing<//>`;
   if (node.paused) return html`<${Badge} tone="warn">paused<//>`;
@@ -28,6 +37,7 @@ function State({ node }) {
 
 export function MachineView({ node }) {
   const { send, failure } = useCommand();
+  const work = useResource("/node/work", { everyMs: 2000 }).data;
   const badge = html`<span role="status"><${State} node=${node} /></span>`;
   const running = node.jobs.reduce((sum, job) => sum + job.running, 0);
   const use = node.terms.lends ? "for all jobs of the swarm" : "for your own jobs";
@@ -45,14 +55,32 @@ export function MachineView({ node }) {
     <div class="tiles">
       <${Tile} value="${number(node.lent)} of ${number(node.cpus)}" label="cores offered">${REASONS[node.why] ?? use}<//>
       <${Tile} value=${number(running)} label="chunks running">of ${count(node.jobs.length, "job")}<//>
-      <${Tile} value=${number(node.chunks_run)} label="chunks run">${number(node.chunks_failed)} failed<//>
+      <${Tile} value=${number(node.chunks_run)} label="chunks run">since the start, ${number(node.chunks_failed)} failed<//>
+      ${node.terms.lends && work && html`<${Tile} value=${rounded(work.cpu_seconds / 3600)} label="CPU hours given">
+        ${count(work.chunks, "chunk")} in all
+      <//>`}
       <${Tile} value=${number(node.connected)} label="peers connected"><a href="#/peers">Show peers</a><//>
     </div>
+    ${work?.chunks > 0 && html`<${History} work=${work} />`}
     <div class="columns"><${Terms} node=${node} /><${Identity} node=${node} /></div>
     <${Card} title="Jobs on this machine">
       ${node.jobs.length ? html`<${Table} label="Jobs on this machine" columns=${JOB_COLUMNS} rows=${node.jobs} />`
         : html`<p class="soft">This machine is not working on any job.</p>`}
-    <//>`;
+    <//>
+    ${work?.workers.length > 0 && html`<${Card} title="Workers">
+      <${Table} label="Workers" columns=${WORKER_COLUMNS} rows=${work.workers} rowKey=${(worker) => worker.process} />
+    <//>`}`;
+}
+
+function History({ work }) {
+  const table = (title, heading, name, rows) => html`<${Card} title=${title}>
+    <${Table} label=${title} columns=${[[heading, name], ...WORK_COLUMNS]} rows=${rows} />
+  <//>`;
+  return html`<${DayChart} work=${work} />
+    <div class="columns">
+      ${table("Work by person", "Person", (share) => short(share.name), work.authors)}
+      ${table("Work by program", "Program", (share) => share.name, work.programs)}
+    </div>`;
 }
 
 function Terms({ node: { cpus, terms } }) {

@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use essaim::control::{self, LendingRequest};
-use essaim::node::{own_peers, reputations, runs_here};
+use essaim::node::{WorkReport, own_peers, reputations, runs_here};
 
 use super::Shared;
 use crate::http::api::Api;
@@ -34,6 +34,15 @@ pub async fn open_session(State(api): Shared) -> impl IntoResponse {
 )]
 pub async fn show_node(State(api): Shared) -> Json<NodeInfo> {
     Json(api.monitor.state().borrow().node.clone())
+}
+
+/// Returns the work that this node has done while it lent its cores, and its workers now.
+#[utoipa::path(
+    get, path = "/node/work", tag = "node",
+    responses((status = 200, description = "Work by day, person and program.", body = WorkReport))
+)]
+pub async fn show_work(State(api): Shared) -> Json<WorkReport> {
+    Json(api.monitor.node.work().await)
 }
 
 /// Suspends all chunks that run on this machine, except those of the user's other commands.

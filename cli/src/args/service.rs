@@ -1,0 +1,49 @@
+//! Command line of `essaim service`.
+
+use clap::{Args, Subcommand};
+
+use super::Join;
+
+/// Lend this machine's cores in the background, also after a reboot.
+///
+/// systemd runs `essaim join` for you, and starts it again after a crash. At a shutdown, the node
+/// hands its work back. Its messages go to the journal, which limits their size.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  essaim service install --when idle       lend unused cores from now on
+  sudo essaim service install --system --swarm lab.swarm
+  essaim service logs --follow             watch the node's messages")]
+pub struct ServiceArgs {
+    /// Use the service of the system, which has the account `essaim`, and not your own
+    #[arg(long, global = true)]
+    pub system: bool,
+    #[command(subcommand)]
+    pub action: ServiceAction,
+}
+
+/// Subcommand of `essaim service`.
+#[derive(Debug, Subcommand)]
+pub enum ServiceAction {
+    /// Install and start the service, with the options of `essaim join`
+    ///
+    /// The service stays in the swarm that it has now. To change the swarm or an option, or after
+    /// an upgrade, run this command again.
+    Install {
+        /// Only print the unit for systemd
+        #[arg(long, hide_short_help = true)]
+        print: bool,
+        #[command(flatten)]
+        join: Box<Join>,
+    },
+    /// Show if the service runs, and what it has done
+    Status,
+    /// Print the latest messages of the service
+    Logs {
+        /// Go on to print new messages
+        #[arg(long, short)]
+        follow: bool,
+    },
+    /// Stop and remove the service; its home folder stays
+    Uninstall,
+}

@@ -1,0 +1,46 @@
+//! Examples that are built into the command, and run by their names.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use essaim::machine::{cache_place, meeting_place};
+use essaim_jobs::BlobId;
+
+use crate::fail::Fail;
+
+/// Lists the given examples with their code, which `build.rs` has compiled.
+macro_rules! examples {
+    ($($name:literal),*) => {
+        &[$(($name, include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".wasm")))),*]
+    };
+}
+
+/// Names and code of the examples. The code is empty if there was no compiler for WebAssembly.
+pub const ALL: &[(&str, &[u8])] = examples!["mandelbrot", "primes", "wordcount"];
+
+/// Returns the path of a file with the example `name`, if there is such an example.
+///
+/// # Errors
+/// Returns an error if the command was built without its examples, or if the file cannot be written.
+pub fn file(name: &str) -> Result<Option<PathBuf>, Fail> {
+    let Some((_, code)) = ALL.iter().find(|(other, _)| *other == name) else { return Ok(None) };
+    if code.is_empty() {
+        let hint = "run `rustup target add wasm32-wasip1`, and install essaim again with --force";
+        return Err(Fail::new(format!("this essaim was built without the example {name}"), hint));
+    }
+    let write = || {
+        let place = cache_place().or_else(meeting_place).ok_or(io::ErrorKind::PermissionDenied)?;
+        // Several versions of essaim may be in use.
+        let folder = place.join("examples").join(BlobId::of(code).short());
+        let file = folder.join(format!("{name}.wasm"));
+        if std::fs::read(&file).ok().as_deref() != Some(code) {
+            essaim_os::private::new_folder(&folder)?;
+            let mut draft = tempfile::NamedTempFile::new_in(&folder)?;
+            draft.write_all(code)?;
+            draft.persist(&file)?;
+        }
+        io::Result::Ok(Some(file))
+    };
+    let hint = "make room in your cache folder, or name another one with XDG_CACHE_HOME";
+    write().map_err(|error| Fail::new(format!("cannot save the example {name}: {error}"), hint))
+}

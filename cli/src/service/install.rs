@@ -1,0 +1,191 @@
+//! `essaim service install`: writes the unit and the key, and starts the service.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::path::{Path, absolute};
+use std::time::{Duration, Instant};
+
+use essaim::service::Service;
+use essaim::store::Home;
+use essaim_os::private::user_name;
+use serde_json::json;
+
+use super::systemd::{Scope, run};
+use super::unit::{self, NAME};
+use crate::args::{Join, Typed};
+use crate::console::Console;
+use crate::fail::Fail;
+use crate::node::NodeOptions;
+use crate::stdio;
+
+/// Place of the command for the system's service, if the original is among a user's files.
+pub const COPY: &str = "/usr/local/lib/essaim/essaim";
+/// Options that concern this command, or that the unit gets in another form.
+const NOT_PASSED: [&str; 7] = ["system", "print", "home", "swarm", "json", "quiet", "help"];
+/// Environment variables that decide where a user's files are.
+const PLACES: [&str; 4] = ["XDG_DATA_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "ESSAIM_CONFIG"];
+/// Time in which the node of a new service has to answer.
+const START: Duration = Duration::from_secs(90);
+
+/// Installs or replaces the service, and waits until its node runs. With `only_print`, prints the
+/// unit instead.
+pub async fn install(
+    console: Console,
+    options: &NodeOptions,
+    scope: Scope,
+    join: &Join,
+    only_print: bool,
+) -> Result<(), Fail> {
+    let is_system = scope == Scope::System;
+    if is_system && !options.swarm.is_private() && !join.typed.has("swarm") {
+        // sudo hides the swarm that `essaim pair` has set for the user.
+        let hint = "add --swarm ~/.local/share/essaim/default.swarm for the swarm of `essaim pair`, \
+                    or --swarm public to lend to everybody";
+        return Err(
+            Fail::new("the service of the system needs its swarm by name", hint).wrong_use()
+        );
+    } else if is_system && join.typed.has("home") {
+        let message = "the service of the system has its home in /var/lib/essaim";
+        return Err(Fail::new(message, "leave out --home and ESSAIM_HOME").wrong_use());
+    }
+    join.cluster.ssh().hosts()?;
+    let own = std::env::current_exe().map_err(|error| Fail::of(&error, "install essaim again"))?;
+    let is_copied = is_system && !own.starts_with("/usr");
+    let command = if is_copied { Path::new(COPY) } else { &own };
+    let unit_with = |home: &Path| unit_text(options, scope, &join.typed, command, home);
+    let named = scope.home().or_else(|| options.home.clone());
+    let first = || Home::first_default().map_err(|error| Fail::of(&error, error.hint()));
+    let draft = unit_with(&named.clone().map_or_else(first, Ok)?)?;
+    if only_print {
+        return stdio::print(draft.as_bytes());
+    }
+    scope.check()?;
+    let file = scope.unit_file()?;
+    if file.exists() {
+        scope.systemctl(&["stop", NAME])?;
+    }
+    // The service returns to the same home, in which it has kept the jobs of absent authors.
+    let home = match scope.home() {
+        Some(home) => home,
+        None => options.open_home()?.dir().to_owned(),
+    };
+    if is_system && run("id", &[NAME]).is_err() {
+        let account =
+            ["--system", "--user-group", "--home-dir=/var/lib/essaim", "--shell=/bin/false"];
+        run("useradd", &[&account[..], &["--no-create-home", NAME]].concat())?;
+    }
+    if is_copied {
+        run("install", &["-D", "-m", "755", &own.to_string_lossy(), COPY])?;
+    }
+    write_key(options, scope)?;
+    let text = unit_with(&home)?;
+    write(&file, || fs::write(&file, text))?;
+    for words in [&["daemon-reload"][..], &["enable", NAME], &["restart", NAME]] {
+        scope.systemctl(words)?;
+    }
+    wait_for_node(scope, &home).await?;
+    report(console, options, scope, &file);
+    Ok(())
+}
+
+/// Returns the unit for a node in `home`.
+fn unit_text(
+    options: &NodeOptions,
+    scope: Scope,
+    typed: &Typed,
+    command: &Path,
+    home: &Path,
+) -> Result<String, Fail> {
+    let text = |path: &OsStr| {
+        let whole = absolute(path).unwrap_or_else(|_| path.into()).into_os_string();
+        let hint = "systemd takes only names in UTF-8: rename it";
+        whole.into_string().map_err(|_| Fail::new(format!("cannot name {}", path.display()), hint))
+    };
+    let mut typed = typed.clone();
+    for (name, value) in &mut typed.0 {
+        if let ("shared-files" | "sshloginfile", Some(path)) = (name.as_str(), value) {
+            *path = text(path)?.into();
+        }
+    }
+    let swarm = match options.swarm.is_private() {
+        true => text(scope.key_file()?.as_os_str())?,
+        false => options.swarm.to_string(),
+    };
+    let mut words = vec![text(command.as_os_str())?, "join".into(), format!("--swarm={swarm}")];
+    words.push(format!("--home={}", text(home.as_os_str())?));
+    words.extend(typed.words(|name| !NOT_PASSED.contains(&name)));
+    let set = |name| Some((name, std::env::var_os(name).filter(|value| !value.is_empty())?));
+    let variables = match scope {
+        Scope::System => {
+            let (state, config, runtime) = ("/var/lib/essaim", "/etc", "/run/essaim");
+            let places = [
+                ("XDG_DATA_HOME", state),
+                ("XDG_CONFIG_HOME", config),
+                ("XDG_RUNTIME_DIR", runtime),
+            ];
+            places.map(|(name, place)| (name, place.to_owned())).to_vec()
+        }
+        Scope::User => {
+            let known = PLACES.into_iter().filter_map(set);
+            known.map(|(name, place)| Ok((name, text(&place)?))).collect::<Result<_, Fail>>()?
+        }
+    };
+    Ok(unit::text(scope == Scope::System, &words, &variables))
+}
+
+/// Gives the service a copy of the swarm's key, so that it never falls back to the public swarm.
+fn write_key(options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
+    let (swarm, file) = (options.keys().latest(&options.swarm), scope.key_file()?);
+    if swarm.is_private() {
+        if scope == Scope::System {
+            run("install", &["-d", "-m", "755", "/etc/essaim"])?;
+        }
+        write(&file, || swarm.write(&file))?;
+        if scope == Scope::System {
+            run("chown", &[NAME, &file.to_string_lossy()])?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates the folder of a file, and writes the file.
+fn write(file: &Path, write: impl FnOnce() -> std::io::Result<()>) -> Result<(), Fail> {
+    let written = file.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| write());
+    let hint = "make the folder writable, and run this command again";
+    written.map_err(|error| Fail::new(format!("cannot write {}: {error}", file.display()), hint))
+}
+
+/// Waits until the node of the service answers. If it fails instead, the service is switched off.
+async fn wait_for_node(scope: Scope, home: &Path) -> Result<(), Fail> {
+    let began = Instant::now();
+    while began.elapsed() < START && scope.property("SubState")? == "running" {
+        if Service::connect(home).await.is_some() {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    scope.systemctl(&["disable", "--now", NAME])?;
+    let hint = "`essaim service logs` tells why; then run this command again";
+    Err(Fail::new("the service does not start, and is switched off", hint))
+}
+
+fn report(console: Console, options: &NodeOptions, scope: Scope, file: &Path) {
+    let (swarm, user) = (&options.swarm, user_name());
+    let kind = if swarm.is_private() { "private" } else { "public" };
+    let mut message = format!(
+        "essaim: the service lends this machine's cores to the {kind} swarm `{swarm}` ({})",
+        file.display()
+    );
+    let linger = || run("loginctl", &["show-user", &user, "--property=Linger"]);
+    let at_boot = scope == Scope::System || linger().is_ok_and(|it| it.trim() == "Linger=yes");
+    message += match at_boot {
+        true => "\n  it starts at each boot; `essaim service uninstall` removes it",
+        false => {
+            "\n  it runs only while you are logged in; to keep it running, and to start it at boot:\n    \
+             loginctl enable-linger"
+        }
+    };
+    let fields =
+        json!({ "unit": file.to_string_lossy(), "swarm": swarm.as_str(), "at_boot": at_boot });
+    console.report(message, "service-installed", fields);
+}

@@ -1,0 +1,109 @@
+//! `essaim service`: lets systemd run `essaim join`, for one user or for the system.
+
+mod install;
+mod systemd;
+mod unit;
+
+use std::process::Command;
+
+use essaim::control::LendingRequest;
+use serde_json::json;
+
+use self::systemd::Scope;
+use self::unit::NAME;
+use crate::args::service::{ServiceAction, ServiceArgs};
+use crate::console::{Console, print};
+use crate::fail::Fail;
+use crate::lending;
+use crate::node::NodeOptions;
+
+/// Runs one subcommand of `essaim service`.
+///
+/// # Errors
+/// Returns an error if there is no systemd or no such service, or if the service does not run.
+pub async fn manage(
+    console: Console,
+    options: &NodeOptions,
+    args: &ServiceArgs,
+) -> Result<(), Fail> {
+    let scope = if args.system { Scope::System } else { Scope::User };
+    match &args.action {
+        ServiceAction::Install { print, join } => {
+            install::install(console, options, scope, join, *print).await
+        }
+        ServiceAction::Status => status(console, options, scope.installed()?).await,
+        ServiceAction::Logs { follow } => logs(scope.installed()?, *follow),
+        ServiceAction::Uninstall => uninstall(console, scope.installed()?),
+    }
+}
+
+/// Prints the state of the unit, and the status of its node.
+async fn status(console: Console, options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
+    let [state, boot, restarts] =
+        ["ActiveState", "UnitFileState", "NRestarts"].map(|it| scope.property(it));
+    let (state, boot, restarts, file) = (state?, boot?, restarts?, scope.unit_file()?);
+    if console.is_json() {
+        let (system, restarts) = (scope == Scope::System, restarts.parse::<u64>().ok());
+        let unit = file.to_string_lossy();
+        print(
+            json!({ "state": state, "boot": boot, "restarts": restarts, "system": system, "unit": unit }),
+        )?;
+    } else {
+        print(format!(
+            "service {state}, {boot} at boot, restarts: {restarts}\n  unit {}",
+            file.display()
+        ))?;
+    }
+    if state != "active" {
+        let hint = format!(
+            "`essaim service logs` tells why; `{} start {NAME}` starts it",
+            scope.systemctl_text()
+        );
+        return Err(Fail::new("the service does not run", hint));
+    }
+    let home = scope.home().or_else(|| options.home.clone());
+    if scope == Scope::System && !essaim_os::confine::is_root() {
+        console.report("essaim: with sudo, this command shows the node, too", "hint", json!({}));
+        return Ok(());
+    }
+    lending::send(console, &NodeOptions { home, ..options.clone() }, LendingRequest::Status).await
+}
+
+/// Lets journalctl print the messages of the service.
+fn logs(scope: Scope, follow: bool) -> Result<(), Fail> {
+    let mut journal = Command::new("journalctl");
+    let unit = if scope == Scope::System { "--unit" } else { "--user-unit" };
+    journal.args([unit, NAME, "--no-pager", "--lines=100"]).args(follow.then_some("--follow"));
+    match journal.status() {
+        Ok(status) if status.success() || follow => Ok(()),
+        Ok(_) => {
+            Err(Fail::new("journalctl has failed", "the group `systemd-journal` may read all logs"))
+        }
+        Err(error) => Err(Fail::new(format!("cannot run journalctl: {error}"), "install systemd")),
+    }
+}
+
+/// Stops the service, and deletes the files that its installation has written.
+fn uninstall(console: Console, scope: Scope) -> Result<(), Fail> {
+    scope.check()?;
+    scope.systemctl(&["disable", "--now", NAME])?;
+    let copy = (scope == Scope::System).then(|| install::COPY.into());
+    for file in [scope.unit_file()?, scope.key_file()?].into_iter().chain(copy) {
+        match std::fs::remove_file(&file) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Fail::new(
+                    format!("cannot delete {}: {error}", file.display()),
+                    "delete it yourself",
+                ));
+            }
+            _ => {}
+        }
+    }
+    scope.systemctl(&["daemon-reload"])?;
+    let stays = match scope {
+        Scope::System => "the account `essaim` and its folder /var/lib/essaim stay",
+        Scope::User => "its home folder stays",
+    };
+    console.report(format!("essaim: removed the service; {stays}"), "service-removed", json!({}));
+    Ok(())
+}
