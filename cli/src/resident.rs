@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::console::Console;
 use super::fail::Fail;
-use super::format::{coarse_duration, count, size};
+use super::format::{coarse_duration, count, exact_duration, size};
 use super::http::{self, Listener, Owner, Visits};
 use super::interrupts::Interrupts;
 use super::node::{self, NodeOptions};
@@ -46,7 +46,7 @@ impl Until {
         let leaving = end.map(|end| end - LEAVING.min((end - Instant::now()) / 2));
         tokio::select! {
             () = at(leaving) => "its time is nearly over".to_owned(),
-            time = idle_for(node, idle) => format!("it has had no work for {}", coarse_duration(time)),
+            time = idle_for(node, idle) => format!("it has had no work for {}", exact_duration(time)),
         }
     }
 }

@@ -60,6 +60,7 @@ pub const TARGETS: &[Target] = &[
     target("receipt", receipt, 8_000),
     target("handover", handover, 8_000),
     target("advert", advert, 20_000),
+    target("removal", removal, 4_000),
     target("exchange_message", exchange_message, 8_000),
     target("direct_stream", direct_stream, 8_000),
     target("blob_stream", blob_stream, 8_000),
@@ -179,6 +180,12 @@ fn handover(bytes: &[u8]) {
 /// Fuzzes the decoder of messages that advertise spare CPU.
 fn advert(bytes: &[u8]) {
     wire::<Advert>(bytes, decoders::ADVERT_BYTES);
+}
+
+/// Fuzzes the decoders of the messages that remove a machine from a private swarm.
+fn removal(bytes: &[u8]) {
+    wire::<decoders::RemovalRequest>(bytes, decoders::REMOVAL_BYTES);
+    wire::<decoders::Present>(bytes, decoders::REMOVAL_BYTES);
 }
 
 /// Fuzzes the decoder and the handler of blob exchange messages.

@@ -11,6 +11,7 @@ import pytest
 from conftest import forever, spin, until
 
 from essaim import BrokenSwarm, Swarm, SwarmError, _files, _journal
+from essaim._connection import command
 
 # Prints the identifier of a map when some of its calls have ended, and then waits for all.
 SLOW_MAP = """
@@ -176,3 +177,23 @@ def test_the_journal_of_a_release_is_read():
     about, jobs = journal.read()
     journal.delete()
     assert about["swarm"] == "sample" and jobs[0][1][0] == range(1)
+
+
+def test_hosts_work_through_ssh(tmp_path, monkeypatch):
+    ssh = tmp_path / "ssh"
+    ssh.write_text(f'#!/bin/sh\nwhile [ "$1" != -- ]; do shift; done\necho "$2" >{tmp_path}/host\nexec sh -c "$3"\n')
+    ssh.chmod(0o755)
+    monkeypatch.setenv("PATH", os.pathsep.join([str(tmp_path), os.path.dirname(command()), os.environ["PATH"]]))
+    # A home on another disk would not find the compiled interpreter.
+    monkeypatch.setenv("TMPDIR", os.environ["XDG_DATA_HOME"])
+    with Swarm(cpus=0, ssh=["1/ada@n1"]) as swarm:
+        assert list(swarm.map(abs, [-1, -2])) == [1, 2]
+        assert [peer.cores for peer in swarm.peers()] == [1]
+    assert (tmp_path / "host").read_text() == "ada@n1\n"
+
+
+def test_the_command_runs_scripts_with_the_interpreter_of_the_wheel(tmp_path, start, monkeypatch):
+    monkeypatch.delenv("ESSAIM_PYTHON", raising=False)
+    (tmp_path / "six.py").write_text("print(6 * int(input()))")
+    printed, messages = start(command(), "run", "--no-mdns", tmp_path / "six.py", ":::", "7").communicate()
+    assert printed == "42\n", messages

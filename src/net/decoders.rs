@@ -12,6 +12,8 @@ use super::transferring::packing::Packer;
 use super::transferring::{blob_fetch, event_queue, pieces};
 use crate::blob::{Blob, Pieces};
 
+pub use super::removal::{MESSAGE_BYTES as REMOVAL_BYTES, Present, Request as RemovalRequest};
+
 /// Maximum length of an encoded [`super::Advert`], in bytes.
 pub const ADVERT_BYTES: usize = limits::ADVERT_BYTES;
 

@@ -24,12 +24,13 @@ use super::naming::swarm_key::Pass;
 use super::tuning::{CONNECTIONS, REMOVAL};
 
 /// Maximum length of a message, in bytes. The longest lists all peers with their addresses.
-const MESSAGE_BYTES: usize = MEMBERS * (64 + HINTS_PER_PEER * (ADDRESS_BYTES + 2));
+pub const MESSAGE_BYTES: usize = MEMBERS * (64 + HINTS_PER_PEER * (ADDRESS_BYTES + 2));
 /// Number of members that are asked at once.
 const AT_ONCE: usize = 32;
 
-#[derive(Serialize, Deserialize)]
-enum Request {
+/// Request of the manager's node to a member.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub enum Request {
     /// Asks for [`Present`].
     Roll,
     /// Asks the receiver to take a new pass. The answer is true if it has saved it.
@@ -37,19 +38,26 @@ enum Request {
 }
 
 /// Answer of a member to a roll call.
-#[derive(Serialize, Deserialize)]
-struct Present {
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct Present {
     #[serde(deserialize_with = "bounds::text::<_, 32>")]
     name: String,
     mark: [u8; 16],
-    /// Connected peers, each with its addresses.
+    /// Connected peers.
     #[serde(deserialize_with = "bounds::seq::<_, _, MEMBERS>")]
-    peers: Vec<(NodeId, Vec<Vec<u8>>)>,
+    peers: Vec<Neighbour>,
 }
 
+/// Peer of a member, with its addresses.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Neighbour(
+    NodeId,
+    #[serde(deserialize_with = "bounds::seq::<_, _, HINTS_PER_PEER>")] Vec<Vec<u8>>,
+);
+
 /// Statement of the manager that only some nodes stay in the swarm.
-#[derive(Clone, Serialize, Deserialize)]
-struct Renewal {
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Renewal {
     swarm: [u8; 32],
     pass: Pass,
     #[serde(deserialize_with = "bounds::seq::<_, _, MEMBERS>")]
@@ -101,7 +109,8 @@ pub async fn call_roll(client: &Client, me: NodeId, membership: &Membership) -> 
                 continue;
             };
             machines.entry(mark).or_default().nodes.push((node, name.parse().ok()));
-            for (peer, addresses) in peers.into_iter().filter(|(peer, _)| !asked.contains(peer)) {
+            for Neighbour(peer, addresses) in peers.into_iter().filter(|it| !asked.contains(&it.0))
+            {
                 let addresses = addresses.into_iter().filter_map(|it| it.try_into().ok()).collect();
                 let [witness, id] = [node, peer].map(peer_id);
                 client.tell(Command::Hint { witness, peer: id, addresses }).await;
@@ -164,7 +173,10 @@ pub async fn answer(
     match receive(&mut stream).await? {
         Request::Roll => {
             let listed = |PeerInfo { node, addresses, .. }| {
-                (node, addresses.iter().take(HINTS_PER_PEER).map(Multiaddr::to_vec).collect())
+                Neighbour(
+                    node,
+                    addresses.iter().take(HINTS_PER_PEER).map(Multiaddr::to_vec).collect(),
+                )
             };
             let peers = client.ask(Command::Peers).await.unwrap_or_default();
             let name = names.of(&me).map(|name| name.to_string()).unwrap_or_default();

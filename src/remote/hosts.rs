@@ -17,6 +17,9 @@ use crate::report::{Error, Reporter};
 
 /// Maximum number of hosts. Each has a process and a connection here.
 const HOSTS: usize = 256;
+/// Number of logins after which a host without a worker is given up. sshd refuses some at random
+/// while it has too many.
+const TRIES: u32 = 3;
 /// First and longest time before another login to a host whose worker was lost.
 const AGAIN: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 /// Time in which dismissed workers have to close their other connections.
@@ -25,7 +28,7 @@ const GONE: Duration = Duration::from_secs(2);
 /// State of the worker on a host.
 #[derive(Clone, Debug)]
 enum State {
-    /// The worker has not joined yet. The first login may have failed.
+    /// The worker has not joined yet. A login may have failed.
     Starting(Option<Error>),
     Joined(NodeId),
     Lost,
@@ -127,8 +130,8 @@ impl Hosts {
 
 /// Keeps a worker on a host. Returns if the worker leaves by itself, or if it has never worked.
 async fn keep(sessions: &Sessions, login: &Login, reporter: &Reporter, set: impl Fn(State)) {
-    let (mut has_worked, mut is_first, mut wait) = (false, true, AGAIN.0);
-    loop {
+    let (mut has_worked, mut wait) = (false, AGAIN.0);
+    for tried in 1.. {
         let mut has_joined = false;
         let on_joined = |worker: NodeId| {
             has_joined = true;
@@ -140,20 +143,18 @@ async fn keep(sessions: &Sessions, login: &Login, reporter: &Reporter, set: impl
         };
         match sessions.run(login, on_joined).await {
             End::Left => return,
-            End::Failed(error) | End::NoLogin(error) if has_joined => {
+            End::Failed(error) | End::Unreached(error) if has_joined => {
                 let error = Error::new(error.parts().0, "essaim logs in there again by itself");
                 report(reporter, login, &error, "host-lost");
                 set(State::Lost);
                 (has_worked, wait) = (true, AGAIN.0);
             }
             _ if has_worked => wait = (2 * wait).min(AGAIN.1),
-            // sshd refuses logins at random while it has too many.
-            End::NoLogin(error) if is_first => set(State::Starting(Some(error))),
-            End::Failed(error) | End::NoLogin(error) => {
+            End::Unreached(error) if tried < TRIES => set(State::Starting(Some(error))),
+            End::Failed(error) | End::Unreached(error) => {
                 return report(reporter, login, &error, "host-failed");
             }
         }
-        is_first = false;
         sleep(wait.mul_f64(rand::random_range(0.5..1.0))).await;
     }
 }

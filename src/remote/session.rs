@@ -56,8 +56,8 @@ pub struct Ssh {
 pub(super) enum End {
     /// The worker has left, as its options or the host's owner wanted.
     Left,
-    /// ssh has not logged in.
-    NoLogin(Error),
+    /// ssh has not logged in, or the worker has not connected in time. Another try may succeed.
+    Unreached(Error),
     Failed(Error),
 }
 
@@ -76,7 +76,9 @@ struct Streams {
     from: BufReader<ChildStdout>,
     to: ChildStdin,
     /// True once the host has answered.
-    is_logged_in: bool,
+    is_starting: bool,
+    /// True once the worker has started.
+    has_started: bool,
 }
 
 impl Sessions {
@@ -102,11 +104,12 @@ impl Sessions {
             unreachable!("all three streams are pipes");
         };
         let messages = tokio::spawn(last_words(messages));
-        let mut streams = Streams { from: BufReader::new(from), to, is_logged_in: false };
+        let mut streams =
+            Streams { from: BufReader::new(from), to, is_starting: false, has_started: false };
         let _ = timeout(LOGIN_TURN, streams.from.fill_buf()).await;
         drop(turn);
         let done = self.converse(login, &mut streams, on_joined).await;
-        let is_logged_in = streams.is_logged_in;
+        let Streams { is_starting, has_started, .. } = streams;
         drop(streams);
         let status = timeout(EXIT, ssh.wait()).await.ok().and_then(Result::ok);
         drop(ssh);
@@ -117,7 +120,11 @@ impl Sessions {
             Ok(Err(refusal)) => End::Failed(refusal),
             Ok(Ok(())) if status.is_some_and(|status| status.success()) => End::Left,
             Ok(Ok(())) => End::Failed(Error::new("the connection has ended", "")),
-            Err(error) if is_logged_in => {
+            Err(error) if has_started => {
+                let message = format!("its worker does not connect: {error}");
+                End::Unreached(Error::new(message, "the host or this machine may be overloaded"))
+            }
+            Err(error) if is_starting => {
                 let hint = "install a package of essaim there, and run `essaim doctor`";
                 End::Failed(Error::new(format!("essaim does not start: {}", reason(&error)), hint))
             }
@@ -125,7 +132,7 @@ impl Sessions {
                 let port = login.port.map(|port| format!("-p {port} ")).unwrap_or_default();
                 let hint =
                     format!("`ssh {port}{} true` must work without a question", login.destination);
-                End::NoLogin(Error::new(reason(&error), hint))
+                End::Unreached(Error::new(reason(&error), hint))
             }
         }
     }
@@ -175,6 +182,7 @@ impl Sessions {
         let order = Order { key: self.net.swarm().key_text().unwrap_or_default(), options };
         streams.to.write_all(order.line().as_bytes()).await?;
         streams.wait_for(JOINED).await?;
+        streams.has_started = true;
         self.carry(streams, on_joined).await.map(Ok)
     }
 
@@ -242,7 +250,7 @@ impl Streams {
                 let line = String::from_utf8_lossy(&line);
                 let system = line.trim_end().strip_prefix(MISSING).map(str::to_owned);
                 if system.is_some() || line.trim_end() == wanted {
-                    self.is_logged_in = true;
+                    self.is_starting = true;
                     return Ok(system);
                 }
             }

@@ -96,8 +96,8 @@ impl Service {
         self.host.as_deref().map(|host| &host.node)
     }
 
-    /// Starts a worker on each host of `ssh`, in the background. The workers end when the node in
-    /// this process leaves a job or the swarm. If this machine runs no chunks, waits for the first.
+    /// Starts a worker on each host of `ssh`, in the background. The workers end with the node in
+    /// this process. If this machine runs no chunks, waits for the first one.
     ///
     /// # Errors
     /// Returns an error if the node is in another process or a public swarm, if there are too many
@@ -116,6 +116,14 @@ impl Service {
             return Err(Error::new("no host has a worker", hint));
         }
         Ok(())
+    }
+
+    /// Ends the workers of [`Service::add_hosts`]. A command does so before it leaves its jobs, which
+    /// would otherwise be handed over to them.
+    pub async fn dismiss_hosts(&self) {
+        if let Some(host) = &self.host {
+            host.dismiss_hosts().await;
+        }
     }
 
     /// Returns the node's home.
@@ -164,11 +172,8 @@ impl Service {
     /// Stops following a job. The node of another process goes on with the job, and that of this
     /// process hands it over to its peers. For the time `grace`, the job can still be cancelled.
     pub async fn leave(&self, job: &mut Opened, grace: Duration) {
-        match &self.host {
-            Some(host) => {
-                host.dismiss_hosts().await;
-                host.node.detach(job.id, grace).await;
-            }
+        match self.node() {
+            Some(node) => node.detach(job.id, grace).await,
             None => job.release(grace),
         }
     }

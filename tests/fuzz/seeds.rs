@@ -44,6 +44,7 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "receipt" => [0, 1, 3].map(|leaves| encode(&results(leaves).receipt)).into(),
         "handover" => handover(),
         "advert" => adverts(),
+        "removal" => removals(),
         "exchange_message" => exchange_messages().iter().map(encode).collect(),
         "direct_stream" => direct_streams(),
         "blob_stream" => blob_streams(),
@@ -292,6 +293,16 @@ fn adverts() -> Vec<Vec<u8>> {
     };
     let short = Advert { engine: "engine".to_owned(), version: "0.1.0".to_owned(), ..full.clone() };
     [Advert::default(), short, full].iter().map(encode).collect()
+}
+
+/// The fields of these messages are private, so tuples stand for them.
+fn removals() -> Vec<Vec<u8>> {
+    let (node, signature) = (NodeId([1; 32]), [[5_u8; 32]; 3]);
+    let renew = encode(&(1_u8, [2_u8; 32], 1_u32, [3_u8; 32], vec![node; 2], signature));
+    let present = encode(&("lab-3", [4_u8; 16], vec![(node, vec![vec![4_u8, 10, 0, 0, 1]; 2])]));
+    assert!(essaim_jobs::decode::<decoders::RemovalRequest>(&renew, renew.len()).is_ok());
+    assert!(essaim_jobs::decode::<decoders::Present>(&present, present.len()).is_ok());
+    vec![encode(&decoders::RemovalRequest::Roll), renew, present]
 }
 
 fn exchange_messages() -> Vec<ExchangeMessage> {

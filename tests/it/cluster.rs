@@ -24,7 +24,7 @@ fn a_worker_leaves_when_it_is_idle_or_its_time_is_over() {
     let bin = world.dir.path().join("bin");
     script(bin.join("squeue"), "#!/bin/sh\necho 0:04");
     for (words, reason) in
-        [(&["--idle-exit", "1s"][..], "no work"), (&["--for", "4s"], "time"), (&[], "time")]
+        [(&["--idle-exit", "1s"][..], "no work for 1s"), (&["--for", "4s"], "time"), (&[], "time")]
     {
         let mut join = with_path(world.alone("join"), bin.clone());
         if words.is_empty() {

@@ -89,7 +89,10 @@ fn only_commands_that_use_the_network_show_its_options() {
     let mut online = verbs(&world, "");
     // `World::bare` gives network options to each command, so all of them accept these.
     online.retain(|verb| help(&world, verb, "--help", 100).contains("--listen <ADDR>"));
-    assert_eq!(online.join(" "), "run attach cancel jobs serve join peers pair bench doctor");
+    assert_eq!(
+        online.join(" "),
+        "run attach cancel jobs serve join service install peers pair bench doctor"
+    );
     assert!(help(&world, "swarm show", "-h", 100).contains("--swarm <NAME>"));
 }
 

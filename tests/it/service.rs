@@ -1,4 +1,4 @@
-//! Tests of `essaim service` that need no systemd. `tests/vm/systemd` boots a real one.
+//! Tests of `essaim service` that need no systemd. `tests/cluster/systemd` boots a real one.
 
 use std::fs;
 use std::process::Command;
@@ -51,5 +51,6 @@ fn nothing_is_installed_after_a_wrong_use_or_without_systemd() {
     refused(&mut service("install --system"), 2, &["needs its swarm by name", "--swarm public"]);
     refused(&mut service("install --slurm 2"), 2, &["again at each start"]);
     refused(&mut service("install --sshloginfile missing"), 2, &["cannot read hosts"]);
+    refused(&mut service("install --ssh n1"), 2, &["needs a private swarm"]);
     assert!(!world.dir.path().join("config/systemd").exists());
 }

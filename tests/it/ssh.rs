@@ -7,6 +7,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use essaim::swarm::{Config, Swarm};
 use essaim_test_support::{Ran, Worker, World, essaim, guest, process, run, spawn, until};
 use serde_json::Value;
 
@@ -207,4 +208,29 @@ fn a_command_that_no_host_can_serve_ends() {
         assert!(ran.status == 2 && ran.stderr.contains("hint:"), "{host}: {}", ran.stderr);
     }
     assert!(!lab.path("words").exists(), "ssh was run");
+}
+
+#[test]
+fn a_rust_program_starts_workers_on_hosts() {
+    let lab = Lab::new(&["one"]);
+    let mut test = Command::new(std::env::current_exe().unwrap());
+    essaim_test_support::copy_env(&lab.verb("run"), &mut test);
+    let ran =
+        run(test.args(["--ignored", "--exact", "ssh::host_program", "--nocapture"]), b"").well();
+    assert!(ran.stderr.contains("outputs: [1, 2, 3]"), "{}", ran.stderr);
+    lab.is_left_clean("one");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "the test above runs it, with another PATH"]
+async fn host_program() {
+    assert!(std::env::var_os("HOSTS").is_some(), "the real ssh must not run");
+    let listen = essaim::net::parse_listen("127.0.0.1:0").unwrap();
+    let config = Config { listen, mdns: false, cpus: 0, ..Config::default() };
+    assert!(Swarm::join_with_hosts(config.clone(), ["-oops"]).await.is_err());
+    let swarm = Swarm::join_with_hosts(config, ["dead", "one"]).await.unwrap();
+    let program = swarm.program(guest("echo")).await.unwrap();
+    let outputs: Vec<u64> = swarm.map(&program, [1, 2, 3]).await.unwrap();
+    swarm.shutdown().await;
+    eprintln!("outputs: {outputs:?}");
 }

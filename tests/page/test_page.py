@@ -77,6 +77,23 @@ def test_a_job_from_the_form_fills_the_map_and_is_cancelled(world, screen):
     assert [job["state"] for job in server.api("GET", "/jobs")] == ["cancelled"]
 
 
+def test_a_volunteer_sees_what_the_machine_has_done(world, screen):
+    peer = world.join("lab-3")
+    author = world.serve("--cpus", "0", "--peer", peer.address)
+    own = {"trust": "own"}
+    author.ended(author.submit(GUESTS / "slow.wat", name=f"{MARKUP[:30]}.wat", values=[["a", "b", "c"]], settings=own))
+    author.submit(GUESTS / "loop.wat", values=[["a"]], settings=own)
+    screen.open(peer, "jobs")
+    expect(screen.page.get_by_role("heading", name="No jobs of your own")).to_be_visible()
+    screen.link("See what it has done.").click()
+    expect(screen.tile("CPU hours given")).to_contain_text("3 chunks in all")
+    expect(screen.card("CPU time per day")).to_contain_text("3 chunks")
+    expect(screen.card("Work by program")).to_contain_text(MARKUP[:30])
+    expect(screen.card("Workers")).to_contain_text("MiB")
+    expect(screen.page.locator("#planted")).to_have_count(0)
+    screen.audit()
+
+
 def test_the_node_is_paused_resumed_and_finished(world, screen):
     server = world.serve("--cpus", "1", "--lend")
     screen.open(server, "peers")

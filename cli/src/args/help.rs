@@ -18,14 +18,12 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("maintain essaim", &["doctor", "config", "clean", "shell"]),
 ];
 /// Commands that connect to other machines.
-const ONLINE: [&str; 11] = [
-    "service", "run", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench",
-    "doctor",
-];
+const ONLINE: [&str; 10] =
+    ["run", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench", "doctor"];
 /// Options in `essaim run -h`. All of them would fill four screens.
-const SHORT_RUN: [&str; 14] = [
-    "per-file", "block", "data", "timeout", "memory", "out", "results", "detach", "dry-run",
-    "cpus", "sshlogin", "swarm", "peer", "help",
+const SHORT_RUN: [&str; 13] = [
+    "per-file", "block", "data", "timeout", "memory", "out", "results", "detach", "cpus",
+    "sshlogin", "swarm", "peer", "help",
 ];
 
 /// Prepares the definition of the command line for man pages and completions. Commands that do not
@@ -35,6 +33,12 @@ pub fn manual(mut command: Command) -> Command {
     command.build();
     command.mut_subcommands(|verb| match verb.get_name() {
         name if ONLINE.contains(&name) => verb,
+        "service" => verb
+            .mut_args(|arg| if is_of_network(&arg) { arg.hide(true) } else { arg })
+            .mut_subcommands(|action| match action.get_name() {
+                "install" => action,
+                _ => hide(action, &is_of_network),
+            }),
         "swarm" => hide(verb, &|arg| {
             is_of_network(arg) && !["swarm", "peers"].contains(&arg.get_id().as_str())
         }),

@@ -81,6 +81,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         tasks: JoinSet::new(),
     };
     let served = server.serve(&mut requests, &mut interrupts).await;
+    server.service.dismiss_hosts().await;
     server.jobs.into_values().for_each(Followed::leave);
     tokio::select! {
         _ = server.tasks.join_all() => {}

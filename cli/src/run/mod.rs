@@ -113,6 +113,7 @@ pub async fn watch(
             interrupt = interrupts.next() => match (interrupt, is_leaving) {
                 (_, false) => {
                     is_leaving = true;
+                    service.dismiss_hosts().await;
                     // Without a terminal, nobody presses Ctrl-C again.
                     let is_typed = interrupt == Interrupt::CtrlC && io::stderr().is_terminal();
                     orders.leave(if is_typed { CANCEL_WITHIN } else { Duration::ZERO });

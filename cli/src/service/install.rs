@@ -48,7 +48,10 @@ pub async fn install(
         let message = "the service of the system has its home in /var/lib/essaim";
         return Err(Fail::new(message, "leave out --home and ESSAIM_HOME").wrong_use());
     }
-    join.cluster.ssh().hosts()?;
+    if !join.cluster.ssh().hosts()?.is_empty() && !options.swarm.is_private() {
+        let hint = "create one with `essaim swarm new NAME > FILE`, and add --swarm FILE";
+        return Err(Fail::new("a service with hosts needs a private swarm", hint).wrong_use());
+    }
     let own = std::env::current_exe().map_err(|error| Fail::of(&error, "install essaim again"))?;
     let is_copied = is_system && !own.starts_with("/usr");
     let command = if is_copied { Path::new(COPY) } else { &own };
