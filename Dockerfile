@@ -1,0 +1,10 @@
+# Image of a worker. `packaging/build` comes first; docs/machines.md shows how to run the image.
+#
+#   docker build -t essaim .
+FROM debian:12-slim
+RUN --mount=type=bind,source=dist,target=/dist sh /dist/install.sh /dist /usr/local \
+    && useradd --uid 10001 --create-home essaim
+USER 10001
+ENV HOME=/home/essaim
+ENTRYPOINT ["essaim"]
+CMD ["join"]
