@@ -6,7 +6,7 @@ use essaim::machine::{Memory, all_cpus, half_memory, loopback_place};
 use essaim::net::{
     Internet, KeyFolder, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached, shared_address,
 };
-use essaim::node::{Config, Node, Terms, Whose};
+use essaim::node::{Config, Node, Terms, Whose, outdated_key};
 use essaim::remote::{Login, Ssh};
 use essaim::sandbox;
 use essaim::service::{Service, Storage};
@@ -275,17 +275,6 @@ pub async fn add_hosts(
     service.add_hosts(ssh, console.reporter()).await
 }
 
-/// Returns the warning for a machine that lacks the latest key of its private swarm.
-pub fn outdated(swarm: &SwarmName) -> Diagnostic {
-    let message = format!(
-        "the swarm `{swarm}` has a new key: this machine was removed, or was offline when another \
-         one was"
-    );
-    let hint = "pair it again: run `essaim swarm leave` here, `essaim pair` on a machine of the \
-                swarm, and its command here; then start essaim again";
-    Diagnostic::new(message, hint)
-}
-
 /// Returns the option `--peer` that lets other machines connect to a node at `addresses`.
 pub fn peer_option(addresses: &[Multiaddr]) -> String {
     shared_address(addresses).map_or_else(String::new, |address| format!("--peer {address}"))
@@ -352,10 +341,10 @@ pub fn report_unreached(console: Console, node: &Node) {
             console.warn(&Diagnostic::new(message, hint), "other-version");
         }
     });
-    let (mut is_outdated, swarm) = (node.net().outdated(), node.net().swarm());
+    let mut is_outdated = node.net().outdated();
     tokio::spawn(async move {
         if is_outdated.wait_for(|is_outdated| *is_outdated).await.is_ok() {
-            console.warn(&outdated(&swarm), "outdated-key");
+            console.warn(&outdated_key(), "outdated-key");
         }
     });
     let mut searchable = node.net().searchable();

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use essaim::net::pairing::{self, Code, Offer, PairError};
 use essaim::net::{AddrError, SwarmName};
+use essaim::node::outdated_key;
 use essaim::store::Home;
 use serde_json::json;
 
@@ -27,9 +28,13 @@ pub async fn pair(
 ) -> Result<(), Fail> {
     let file = Home::swarm_file().map_err(|error| Fail::of(&error, error.hint()))?;
     let shares_own = code.is_none() && SwarmName::read(&file).as_ref() == Ok(&options.swarm);
-    if file.exists() && !shares_own {
+    // A key that admits nobody may be replaced, and is not passed on.
+    let is_outdated = SwarmName::read(&file).is_ok_and(|own| options.keys().is_outdated(&own));
+    if code.is_none() && options.keys().is_outdated(&options.swarm) {
+        return Err(outdated_key().into());
+    } else if file.exists() && !shares_own && !is_outdated {
         let message = "this machine already belongs to a private swarm";
-        let hint = "if `essaim swarm show` prints the same key on both machines, they are paired; to \
+        let hint = "if `essaim swarm show` prints the same first line on both machines, they are paired; to \
                     leave that swarm, run `essaim swarm leave`; to add another machine to it, run \
                     `essaim pair` here without further words, and use the code there";
         return Err(Fail::new(message, hint));
@@ -42,6 +47,10 @@ pub async fn pair(
         None => give(console, options, &file).await,
     };
     if let Ok(swarm) = &paired {
+        if swarm.removals() > 0 {
+            // Nodes that are started with an earlier key file of this swarm find the pass there.
+            let _ = options.keys().save(swarm);
+        }
         let message = format!(
             "essaim: paired: the private swarm `{swarm}` is the default on both machines, for each \
              `essaim join` and `essaim run` that starts from now on\n  `essaim swarm leave` ends this"

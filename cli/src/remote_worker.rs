@@ -4,11 +4,14 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufReader};
+use std::time::Duration;
 
 use essaim::net::SwarmName;
+use essaim::node::runs_here;
 use essaim::remote::{ARGUMENT, Order, PROBE, tether};
 use essaim::sandbox::Kind;
 use essaim::store::Home;
+use tokio::time::{sleep, timeout};
 
 use crate::args::Join;
 use crate::console::Console;
@@ -17,6 +20,8 @@ use crate::node::NodeOptions;
 use crate::resident::Resident;
 use crate::{join, stdio};
 
+/// Time in which a node stops after its connection has ended.
+const STOP: Duration = Duration::from_secs(2);
 /// Hint for a worker that has no valid order.
 const NO_ORDER: &str = "`essaim run -S` and `essaim join --slurm` start this command; under Slurm, \
                         all machines must see the submitter's home folder";
@@ -85,7 +90,7 @@ pub async fn work(
     }
     let (node, service) = (resident.node.clone(), resident.service.clone());
     let to = stdio::stdout().map_err(stdio::unwritten)?;
-    tokio::select! {
+    let worked = tokio::select! {
         stayed = resident.stay(None, until) => stayed,
         ended = tether(&node, io::stdin(), to) => match ended {
             // A node that leaves closes the connection itself.
@@ -93,5 +98,15 @@ pub async fn work(
             Ok(()) => Err(Fail::new("the connection has ended", "")),
             Err(error) => Err(Fail::of(&error, "the host needs a loopback interface")),
         },
-    }
+    };
+    // A dropped node stops at once, and then writes no more files.
+    let me = node.net().node();
+    drop((node, service));
+    let stopped = async {
+        while runs_here(&me) {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    let _ = timeout(STOP, stopped).await;
+    worked
 }

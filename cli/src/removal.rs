@@ -2,7 +2,7 @@
 
 use essaim::machine::half_memory;
 use essaim::net::{KeyFolder, Machine, Roll};
-use essaim::node::{Node, Terms};
+use essaim::node::{Node, Terms, outdated_key};
 use essaim::sandbox::Kind;
 use essaim_jobs::{Diagnostic, Keypair, NodeId};
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::args::swarm::Remove;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::node::{self, NodeOptions};
+use crate::node::NodeOptions;
 
 /// Gives a new key to all machines that are online, except the named ones.
 ///
@@ -56,7 +56,7 @@ async fn remove_with(
     console.report("essaim: looking for the machines of the swarm", "searching", json!({}));
     let Roll { mut machines, silent, .. } = net.call_roll().await;
     if *net.outdated().borrow() {
-        return Err(node::outdated(&options.swarm).into());
+        return Err(outdated_key().into());
     }
     let mut gone = Vec::new();
     for word in &remove.machines {

@@ -12,7 +12,7 @@ use essaim_jobs::Diagnostic;
 use essaim_os::private;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -23,6 +23,8 @@ use crate::format::{count, exact_duration};
 
 /// Time without work after which a submitted worker gives its allocation back, by default.
 const IDLE: Duration = Duration::from_mins(10);
+/// Maximum number of bytes that are read from each stream of sbatch.
+const TEXT_BYTES: u64 = 16 << 10;
 /// Timeout for `squeue` and `scancel`.
 const ANSWER: Duration = Duration::from_secs(20);
 
@@ -131,7 +133,7 @@ impl Submitted {
             format!("--output={}/%A_%a.log", folder.display().to_string().replace('%', "%%"));
         let mut sbatch = std::process::Command::new("sbatch");
         sbatch.args(["--parsable", "--wait", "--no-requeue", "--job-name=essaim", &logs]);
-        sbatch.arg(format!("--array=1-{workers}")).args(&args.sbatch).arg(folder.join("worker.sh"));
+        sbatch.args(&args.sbatch).arg(format!("--array=1-{workers}")).arg(folder.join("worker.sh"));
         essaim_os::process::apart_from_terminal(&mut sbatch);
         let mut sbatch = Command::from(sbatch);
         sbatch
@@ -145,23 +147,13 @@ impl Submitted {
                 "run this on a login node of the cluster",
             )
         })?;
-        let (mut line, mut said) = (String::new(), String::new());
-        if let Some(printed) = sbatch.stdout.as_mut() {
-            let _ = BufReader::new(printed.take(256)).read_line(&mut line).await;
-        }
-        // The name of the cluster may follow.
-        let job = line.trim().split(';').next().unwrap_or_default().to_owned();
-        if job.parse::<u64>().is_err() {
-            drop(sbatch.stdout.take());
-            if let Some(messages) = sbatch.stderr.take() {
-                let _ = timeout(ANSWER, messages.take(4_096).read_to_string(&mut said)).await;
-            }
+        let job = job_number(&mut sbatch).await.map_err(|said| {
             let hint = "the options behind `--` are those of sbatch, such as `-- -c 8 -t 60`";
-            return Err(Fail::new(format!("Slurm has taken no worker: {}", said.trim()), hint));
-        }
+            Fail::new(format!("sbatch has named no job: {}", said.trim()), hint)
+        })?;
         let message = format!(
             "essaim: submitted {} to Slurm as job {job}; each ends after {idle} without work\n  \
-             `essaim run --cpus 0 …` uses them; their logs are in {}\n  press Ctrl-C to cancel them",
+             `essaim run` in this swarm uses them, and with --cpus 0 no core here\n  their logs are in {}\n  press Ctrl-C to cancel them",
             count(workers.into(), "worker"),
             folder.display()
         );
@@ -188,6 +180,27 @@ impl Submitted {
                 .warn(&Diagnostic::new(message, format!("run `scancel {}`", self.job)), "slurm");
         }
     }
+}
+
+/// Reads the number of the job that sbatch has submitted. Otherwise returns all that it has printed. The
+/// wrapper of a site may print other lines first.
+async fn job_number(sbatch: &mut Child) -> Result<String, String> {
+    let mut said = String::new();
+    if let Some(printed) = sbatch.stdout.as_mut() {
+        let mut lines = BufReader::new(printed.take(TEXT_BYTES)).lines();
+        while let Ok(Some(line)) = lines.next_line().await {
+            // The name of the cluster may follow.
+            let number = line.trim().trim_start_matches("Submitted batch job ").split(';').next();
+            if let Some(number) = number.filter(|it| it.parse::<u64>().is_ok()) {
+                return Ok(number.to_owned());
+            }
+            said += &format!("{line}\n");
+        }
+    }
+    if let Some(messages) = sbatch.stderr.take() {
+        let _ = timeout(ANSWER, messages.take(TEXT_BYTES).read_to_string(&mut said)).await;
+    }
+    Err(said)
 }
 
 /// Returns the options by which a worker finds `node`. A login node is often in several networks.

@@ -55,17 +55,22 @@ fn print_key(new: SwarmName) -> Result<SwarmName, Fail> {
 /// Prints the name of a swarm, and the fingerprint of its key.
 fn show(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     let swarm = &options.keys().latest(&options.swarm);
+    if options.keys().is_outdated(swarm) {
+        console.warn(&essaim::node::outdated_key(), "outdated-key");
+    }
     let manager = options.keys().manager_file(swarm).map(|file| file.display().to_string());
     let fingerprint = swarm.fingerprint();
     if console.is_json() {
-        let swarm = json!({
+        let mut fields = json!({
             "swarm": swarm.as_str(),
             "private": swarm.is_private(),
             "fingerprint": fingerprint,
-            "removals": swarm.removals(),
-            "manager_key": manager,
         });
-        return print(swarm);
+        if swarm.removals() > 0 {
+            fields["removals"] = swarm.removals().into();
+        }
+        manager.iter().for_each(|file| fields["manager_key"] = json!(file));
+        return print(fields);
     }
     match fingerprint {
         Some(digits) => {

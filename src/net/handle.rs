@@ -82,8 +82,8 @@ impl Handle {
         self.membership.swarm()
     }
 
-    /// Returns a channel that contains true once a peer has shown a later pass of the private swarm.
-    /// This machine was removed then, or was offline when another one was.
+    /// Returns a channel that contains true if the private swarm has a later pass. This machine was
+    /// removed then, or was offline when another one was. The node accepts no peer any more.
     #[must_use]
     pub fn outdated(&self) -> watch::Receiver<bool> {
         self.membership.outdated.subscribe()

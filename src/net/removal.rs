@@ -19,8 +19,8 @@ use super::connecting::membership::Membership;
 use super::connecting::streams::Kind;
 use super::limits::{ADDRESS_BYTES, CONNECTIONS as MEMBERS, HINTS_PER_PEER};
 use super::naming::addr::peer_id;
+use super::naming::pass::{Edition, Pass};
 use super::naming::peer_names::{MachineName, PeerNames};
-use super::naming::swarm_key::Pass;
 use super::tuning::{CONNECTIONS, REMOVAL};
 
 /// Maximum length of a message, in bytes. The longest lists all peers with their addresses.
@@ -135,7 +135,8 @@ pub async fn renew(
     staying: &[NodeId],
 ) -> io::Result<Vec<NodeId>> {
     let swarm = membership.swarm();
-    let pass = Pass { number: swarm.removals().saturating_add(1), secret: rand::random() };
+    let edition = Edition::new(swarm.id(), swarm.removals().saturating_add(1), manager);
+    let pass = Pass { edition, secret: rand::random() };
     let renewal = Renewal { swarm: swarm.id(), pass, staying: [staying, &[me]].concat() };
     let renewal = Signed::sign(renewal, manager);
     obey(client, membership, renewal.clone()).await?;
@@ -150,7 +151,7 @@ pub async fn renew(
 /// stay.
 async fn obey(client: &Client, membership: &Membership, said: Signed<Renewal>) -> io::Result<()> {
     let swarm = membership.swarm();
-    let is_next = said.body.swarm == swarm.id() && said.body.pass.number > swarm.removals();
+    let is_next = said.body.swarm == swarm.id() && swarm.is_replaced_by(said.body.pass.edition);
     if !is_next || !swarm.is_manager(&said.signer) || said.verify().is_err() {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
@@ -226,7 +227,8 @@ mod tests {
         let (membership, (client, _commands)) =
             (Membership::new(&swarm, folder.clone()), channel());
         let said = |id, number, signer| {
-            let pass = Pass { number, secret: [7; 32] };
+            let pass =
+                Pass { edition: Edition::new(swarm.id(), number, &manager), secret: [7; 32] };
             Signed::sign(Renewal { swarm: id, pass, staying: Vec::new() }, signer)
         };
         let mut forged = said(swarm.id(), 1, &member);
@@ -242,6 +244,16 @@ mod tests {
             assert_eq!(obey(&client, &membership, statement).await.is_ok(), is_obeyed);
             assert_eq!(membership.swarm().removals(), removals);
             assert_eq!(folder.latest(&swarm), membership.swarm());
+        }
+        // A removed machine cannot make a member believe that it has missed a pass.
+        for (number, signer, is_later) in
+            [(3, &member, false), (2, &manager, false), (3, &manager, true)]
+        {
+            assert_eq!(membership.learn(Edition::new(swarm.id(), number, signer)).await, is_later);
+            assert_eq!(
+                (*membership.outdated.borrow(), folder.is_outdated(&swarm)),
+                (is_later, is_later)
+            );
         }
     }
 }

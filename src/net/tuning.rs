@@ -356,8 +356,11 @@ pub struct Pairing {
     pub valid: Duration,
     /// Maximum time to search for the machine that shows the code.
     pub search: Duration,
+    /// Interval at which this search begins anew in the local network.
+    pub ask_again: Duration,
     /// Maximum duration of each half of an exchange: before and after the key is saved.
     pub exchange: Duration,
 }
 
-pub const PAIRING: Pairing = Pairing { valid: secs(600), search: secs(30), exchange: secs(20) };
+pub const PAIRING: Pairing =
+    Pairing { valid: secs(600), search: secs(30), ask_again: secs(3), exchange: secs(20) };

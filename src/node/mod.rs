@@ -48,7 +48,7 @@ pub use observing::diagnosis::standby::StandbyNotice;
 pub use observing::diagnosis::{Cause, Finding};
 pub use observing::outcome::{JobOutcome, outcomes, record_fold};
 pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
-pub use observing::status::{JobStatus, LendingLimit, Status};
+pub use observing::status::{JobStatus, LendingLimit, Status, outdated_key};
 pub use observing::text_position::TextPosition;
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse};
 pub use running::assets::spec;

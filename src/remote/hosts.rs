@@ -62,7 +62,10 @@ impl Hosts {
             let hint = "name fewer, and run `essaim service install` on the others";
             return Err(Error::new(format!("there are more than {HOSTS} hosts"), hint).wrong_use());
         } else if !net.swarm().is_private() {
-            return Err(Error::new("hosts can join only a private swarm", "give the swarm a key"));
+            return Err(Error::new(
+                "hosts cannot work on a job of a public swarm",
+                "leave out -S, or start the job anew with `essaim run -S`",
+            ));
         }
         let sessions = Arc::new(Sessions::new(net.clone(), ssh));
         let states = watch::Sender::new(vec![State::Starting(None); logins.len()]);

@@ -344,10 +344,10 @@ impl Host {
         lock(&self.hosts).push(hosts);
     }
 
-    /// Ends the workers that this node has started. They cannot take a job over.
-    pub async fn dismiss_hosts(&self) {
+    /// Ends the workers that this node has started. Returns true if there were any.
+    pub async fn dismiss_hosts(&self) -> bool {
         let all = std::mem::take(&mut *lock(&self.hosts));
-        futures::future::join_all(all.into_iter().map(Hosts::dismiss)).await;
+        !futures::future::join_all(all.into_iter().map(Hosts::dismiss)).await.is_empty()
     }
 
     pub async fn hand_over(&self) {

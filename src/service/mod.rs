@@ -119,10 +119,11 @@ impl Service {
     }
 
     /// Ends the workers of [`Service::add_hosts`]. A command does so before it leaves its jobs, which
-    /// would otherwise be handed over to them.
-    pub async fn dismiss_hosts(&self) {
-        if let Some(host) = &self.host {
-            host.dismiss_hosts().await;
+    /// would otherwise be handed over to them. Returns true if there were any.
+    pub async fn dismiss_hosts(&self) -> bool {
+        match &self.host {
+            Some(host) => host.dismiss_hosts().await,
+            None => false,
         }
     }
 

@@ -298,7 +298,7 @@ fn adverts() -> Vec<Vec<u8>> {
 /// The fields of these messages are private, so tuples stand for them.
 fn removals() -> Vec<Vec<u8>> {
     let (node, signature) = (NodeId([1; 32]), [[5_u8; 32]; 3]);
-    let renew = encode(&(1_u8, [2_u8; 32], 1_u32, [3_u8; 32], vec![node; 2], signature));
+    let renew = encode(&(1_u8, [2_u8; 32], 1_u32, [[3_u8; 32]; 3], vec![node; 2], signature));
     let present = encode(&("lab-3", [4_u8; 16], vec![(node, vec![vec![4_u8, 10, 0, 0, 1]; 2])]));
     assert!(essaim_jobs::decode::<decoders::RemovalRequest>(&renew, renew.len()).is_ok());
     assert!(essaim_jobs::decode::<decoders::Present>(&present, present.len()).is_ok());

@@ -86,7 +86,7 @@ fn workers_are_submitted_once_find_the_submitter_and_are_cancelled() {
     let (bin, log) = (world.dir.path().join("bin"), world.dir.path().join("bin/log"));
     let sbatch = "#!/bin/sh\nprintf '%s\\n' \"$@\" >>\"$LOG\"\nfor last; do :; done\n\
                   case $* in *wrong*) echo 'sbatch: no such partition' >&2; exit 1; esac\n\
-                  echo '42;lab'; exec sh \"$last\"";
+                  echo Welcome; echo '42;lab'; exec sh \"$last\"";
     script(bin.join("sbatch"), sbatch);
     script(bin.join("scancel"), "#!/bin/sh\necho cancelled \"$@\" >>\"$LOG\"");
     let join = |sbatch: &[&str]| {
@@ -108,7 +108,7 @@ fn workers_are_submitted_once_find_the_submitter_and_are_cancelled() {
     assert!(process::signal(child.id(), "INT") && child.wait().unwrap().success());
     let log = fs::read_to_string(&log).unwrap();
     assert!(
-        log.contains("--array=1-3\n-p\ntwo words\n") && log.ends_with("cancelled 42\n"),
+        log.contains("-p\ntwo words\n--array=1-3\n") && log.ends_with("cancelled 42\n"),
         "{log}"
     );
     assert!(log.matches("--no-requeue").count() == 1 && !log.contains("essaim1-"), "{log}");

@@ -146,7 +146,12 @@ fn a_job_survives_a_worker_killed_half_way() {
     let world = World::new("killed");
     let mut job = HalfDone::start(&world, 120);
     let killed = job.one.peer.clone();
+    // The other worker could end the job before the author has noticed the loss.
+    let other = world.dir.path().join("home1");
+    tell(&world, "pause", &other);
     kill_with_a_chunk(&world, &mut job.one);
+    wait_for(&job.events, "lost");
+    tell(&world, "resume", &other);
     let done = job.finish();
     assert_eq!(done["lost"][0]["peer"], killed);
     let again =

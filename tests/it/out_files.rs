@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use essaim_test_support::{Ran, Worker, World, guest, run, spawn, wait_for};
 
 use crate::jobs::kill_with_a_chunk;
+use crate::owner::tell;
 use crate::uses::refused;
 
 /// Photos in a folder, the peer that works on them, and the author's home.
@@ -221,14 +222,20 @@ fn files_are_the_same_on_one_and_two_cores_after_a_restart_and_from_the_cache() 
 #[test]
 fn no_file_is_lost_or_written_twice_if_a_worker_is_killed() {
     let mut photos = Photos::many("killed-files", 60);
-    let mut join = photos.world.alone("join");
+    let home = photos.world.dir.path().join("other");
+    let mut join = photos.world.at(&home, "join");
     join.args(["--peer", &photos.worker.address]);
     let other = Worker::start(join);
+    // The other worker could end the job before the author has noticed the loss.
+    tell(&photos.world, "pause", &home);
     let to = ["--joblog", "log", "--out-file", "small/{/}=/tmp/copy"];
     let options = [&["--json", "--peer", &other.address][..], &to].concat();
     let (mut child, events) = spawn(photos.copy(&options).arg("for a while").stdout(Stdio::null()));
     let killed = photos.worker.peer.clone();
+    wait_for(&events, "submitted");
     kill_with_a_chunk(&photos.world, &mut photos.worker);
+    wait_for(&events, "lost");
+    tell(&photos.world, "resume", &home);
     let done = wait_for(&events, "done");
     assert!(child.wait().unwrap().success());
     assert_eq!(done["lost"][0]["peer"], killed, "{done}");

@@ -79,7 +79,7 @@ fn a_removed_machine_cannot_return_and_the_others_go_on_with_their_job() {
         run(&mut remove(&creator, &staying, &["--json", "goes"]), b"").well().event("removed");
     assert_eq!(removed["removed"].as_array().unwrap().len(), 2, "{removed}");
     assert_eq!(removed["staying"].as_array().unwrap().len(), 2, "{removed}");
-    until("only the twin is left to the removed node", || goes.connected() == 1);
+    until("at most the twin is left to the removed node", || goes.connected().as_u64() <= Some(1));
     tell_all("resume", 3);
     assert_eq!(wait_for(&events, "done")["by"], json!({ &staying.peer: 40 }));
     let printed = std::io::read_to_string(child.stdout.take().unwrap()).unwrap();
@@ -96,15 +96,26 @@ fn a_removed_machine_cannot_return_and_the_others_go_on_with_their_job() {
         assert_eq!((machine.connected(), stays.connected()), (0.into(), 0.into()));
     }
     // A machine that dials nobody is told by those that dial it.
-    let waiting = sleeps.join(None);
+    let late = Machine::new("late", creator.swarm());
+    let waiting = late.join(None);
     let mut dials = creator.alone("join");
     dials.args(["--peer", &waiting.address]);
     let dials = Worker::start(dials);
     let _ = (waiting.event("outdated-key"), dials.event("unreached"));
+    until("its status tells it", || {
+        tell(&late.world, "status", &late.world.dir.path().join("home"))["trouble"]
+            .as_str()
+            .is_some_and(|it| it.contains("new key"))
+    });
+    // A machine that was told gives nothing to one with the old key.
+    let thief = Machine::new("thief", creator.swarm());
+    let stolen = thief.join(None);
+    let _ = sleeps.join(Some(&stolen)).event("unreached");
 
     // The new key file admits a machine, and so does pairing.
     one_chunk(&Machine::new("new", removed["file"].as_str().unwrap()).world, &staying);
-    let paired = World::new("paired").in_swarm("");
+    let paired = sleeps.world.in_swarm("");
+    paired.file("data/essaim/default.swarm", std::fs::read(creator.swarm()).unwrap());
     let (_offer, events) = spawn(stays.world.bare("pair").args(["--json", "--no-mdns"]));
     let shown = wait_for(&events, "code");
     let (code, address) =
@@ -136,11 +147,14 @@ fn only_the_manager_removes_and_only_one_machine_that_it_finds() {
         refused(&mut remove(on, &one, words), 1, &[said]);
     }
     run(&mut remove(&creator, &one, &["--dry-run", &two.peer[..8]]), b"").well();
-    assert_eq!(show(member)["removals"], 0);
+    assert_eq!(show(member).get("removals"), None);
 
     run(&mut remove(member, &one, &[&two.peer[..8], "--key", &key]), b"").well();
     let _ = two.event("outdated-key");
-    assert_eq!([member, &machines[1].world].map(|on| show(on)["removals"].clone()), [1, 0]);
+    assert_eq!(
+        [member, &machines[1].world].map(|on| show(on)["removals"].as_u64()),
+        [Some(1), None]
+    );
     // The creator was offline, and must not give out a second key with the same number.
     refused(&mut remove(&creator, &one, &["--offline"]), 1, &["has a new key"]);
 }

@@ -118,6 +118,7 @@ fn a_bare_host_gets_a_copy_once_and_bad_hosts_cost_a_message() {
     assert!(failure(&ran, "dead").contains("No route to host"));
     assert!(failure(&ran, "other").contains("does not run on Linux riscv64"));
     lab.is_left_clean("bare");
+    assert_eq!(fs::read_dir(lab.path("bare/.cache/essaim/nodes")).unwrap().count(), 0);
 
     let key = fs::read_to_string(lab.path("author/occasion.swarm")).unwrap();
     assert!(

@@ -131,6 +131,9 @@ fn better(words: &[OsString], has_values: bool, error: &clap::Error) -> Option<D
         ),
         ErrorKind::ArgumentConflict => with("leave out one of the options"),
         ErrorKind::TooManyValues if is_of_peers => with("--peers --on 4 measures four machines"),
+        ErrorKind::UnknownArgument if has("--slurm") => {
+            with("the options of sbatch go after `--`, as in `essaim join --slurm 4 -- --mem=8G`")
+        }
         ErrorKind::UnknownArgument if is_of_peers => with("write --peers before `run`"),
         ErrorKind::MissingRequiredArgument if option.starts_with("--simulate") => {
             with("--latency is a setting of the simulation: add --simulate 100, for example")

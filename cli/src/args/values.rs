@@ -28,7 +28,7 @@ pub fn latency(text: &str) -> Result<Duration, Fail> {
 
 /// Parses the time after which a worker ends.
 pub fn lifetime(text: &str) -> Result<Duration, Fail> {
-    time(text, Duration::from_secs(1)..=Duration::from_hours(24 * 366))
+    time(text, Duration::from_secs(1)..=Duration::from_hours(8_766))
 }
 
 /// Hosts given with one option.

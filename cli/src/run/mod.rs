@@ -10,6 +10,7 @@ use std::time::Duration;
 use essaim::remote::Login;
 use essaim::run::{Invocation, Plan, Run, RunOptions};
 use essaim::service::{Service, Storage};
+use serde_json::json;
 
 use self::progress::ProgressView;
 use crate::console::{Console, print};
@@ -113,7 +114,10 @@ pub async fn watch(
             interrupt = interrupts.next() => match (interrupt, is_leaving) {
                 (_, false) => {
                     is_leaving = true;
-                    service.dismiss_hosts().await;
+                    if service.dismiss_hosts().await {
+                        let message = "essaim: the workers of -S have ended; the same command starts them again";
+                        console.report(message, "hosts-ended", json!({}));
+                    }
                     // Without a terminal, nobody presses Ctrl-C again.
                     let is_typed = interrupt == Interrupt::CtrlC && io::stderr().is_terminal();
                     orders.leave(if is_typed { CANCEL_WITHIN } else { Duration::ZERO });

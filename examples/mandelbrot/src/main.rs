@@ -76,13 +76,15 @@ fn colour(escape: Option<f64>) -> [f64; 3] {
     [0, 1, 2].map(|channel| from[channel] + (to[channel] - from[channel]) * position.fract())
 }
 
-fn write_png(parts: impl Iterator<Item = Bytes>) {
+fn write_png(parts: impl Iterator<Item = Bytes>) -> Result<(), String> {
     let (width, height) = size();
     let mut png = png::Encoder::new(essaim_guest::stdout(), width, height);
     png.set_color(png::ColorType::Rgb);
     let mut png = png.write_header().and_then(|png| png.into_stream_writer()).expect("a header");
+    let usage =
+        || format!("the range must be 0..{height}, unless a size follows: 0..360 -- 640 360");
     for rows in parts {
-        png.write_all(&rows).expect("at most as many rows as the height");
+        png.write_all(&rows).map_err(|_| usage())?;
     }
-    png.finish().expect("as many rows as the height");
+    png.finish().map_err(|_| usage())
 }

@@ -3,15 +3,18 @@
 use std::io;
 
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
 use crate::net::naming::key_folder::KeyFolder;
-use crate::net::naming::swarm_key::{Pass, SwarmName};
+use crate::net::naming::pass::{Edition, Pass};
+use crate::net::naming::swarm_key::SwarmName;
 
 /// Swarm of a running node, with its latest pass. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Membership {
     swarm: watch::Sender<SwarmName>,
-    /// True once a peer has shown a later pass than this node's.
+    /// True if the swarm has a later pass than this node. The node then accepts no peer, because only
+    /// removed machines still have its own.
     pub outdated: watch::Sender<bool>,
     pub folder: KeyFolder,
 }
@@ -19,8 +22,8 @@ pub struct Membership {
 impl Membership {
     /// Starts with the latest pass of `swarm` that `folder` has. Later ones are saved there.
     pub fn new(swarm: &SwarmName, folder: KeyFolder) -> Membership {
-        let swarm = watch::Sender::new(folder.latest(swarm));
-        Membership { swarm, outdated: watch::Sender::default(), folder }
+        let outdated = watch::Sender::new(folder.is_outdated(swarm));
+        Membership { swarm: watch::Sender::new(folder.latest(swarm)), outdated, folder }
     }
 
     pub fn swarm(&self) -> SwarmName {
@@ -35,12 +38,26 @@ impl Membership {
     pub fn renew(&self, pass: Pass) -> io::Result<()> {
         let renewed = self.swarm().with_pass(pass);
         let is_later = self.swarm.send_if_modified(|swarm| {
-            pass.number > swarm.removals() && std::mem::replace(swarm, renewed.clone()) != renewed
+            pass.edition.number > swarm.removals()
+                && std::mem::replace(swarm, renewed.clone()) != renewed
         });
         if !is_later {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
+        self.outdated.send_replace(self.folder.is_outdated(&renewed));
         self.folder.save(&renewed).map(drop)
+    }
+
+    /// Handles the edition of a peer's pass. Returns true if it replaces this node's.
+    pub async fn learn(&self, edition: Edition) -> bool {
+        let (swarm, folder) = (self.swarm(), self.folder.clone());
+        let is_later = swarm.is_replaced_by(edition);
+        if is_later && !*self.outdated.borrow() {
+            // Without the file, the next node learns it from a peer again.
+            let _ = spawn_blocking(move || folder.save_missed(&swarm, edition)).await;
+            self.outdated.send_replace(self.swarm().is_replaced_by(edition));
+        }
+        is_later
     }
 }
 

@@ -9,7 +9,7 @@
 //! stranger that dials a node gets no answer, even if it knows this protocol.
 //!
 //! After a machine was removed from the swarm, the second and third MAC depend on the pass, too.
-//! Both are then followed by the number of the pass, so that the side with an earlier one finds out.
+//! Both are then followed by the edition of the pass, so that the side with an earlier one finds out.
 //!
 //! The proof is part of the transport, because libp2p's own layer for pre-shared keys (pnet) works
 //! with TCP, but not with QUIC.
@@ -35,6 +35,7 @@ use super::membership::Membership;
 use super::nat::OwnPort;
 use super::ordered::{Heard, Ordered};
 use crate::net::limits;
+use crate::net::naming::pass::Edition;
 use crate::net::naming::swarm_key::Purpose;
 use crate::net::naming::{addr, reach};
 use crate::net::tuning::CONNECTIONS;
@@ -125,8 +126,8 @@ struct Proof {
     membership: Membership,
     /// Secret for the MACs that depend only on the swarm's key.
     secret: [u8; 32],
-    /// Secret for the MACs that depend on the pass, too, and the number of this pass.
-    pass: ([u8; 32], u32),
+    /// Secret for the MACs that depend on the pass, too, and the edition of this pass.
+    pass: ([u8; 32], Option<Edition>),
     role: Endpoint,
     dialer: PeerId,
     listener: PeerId,
@@ -152,7 +153,7 @@ impl Proof {
         let swarm = membership.swarm();
         let [secret, pass] = [swarm.derive(Purpose::Proof), swarm.derive_with_pass(Purpose::Proof)]
             .map(|secret| secret.unwrap_or_else(rand::random));
-        let pass = (pass, swarm.removals());
+        let pass = (pass, swarm.edition());
         Proof { membership, secret, pass, role, dialer, listener, in_order }
     }
 
@@ -167,8 +168,8 @@ impl Proof {
         };
         let early = driven(&mut muxer, exchange, self.in_order).await?;
         drop(stream);
-        if self.membership.swarm().removals() != self.pass.1 {
-            return Err(io::Error::other("a machine was removed during the proof"));
+        if self.membership.swarm().edition() != self.pass.1 || *self.membership.outdated.borrow() {
+            return Err(io::Error::other("the pass of the proof has been replaced"));
         }
         Ok(StreamMuxerBox::new(Proven { muxer, early }))
     }
@@ -180,11 +181,11 @@ impl Proof {
         let theirs = read(stream).await?;
         let nonces = [mine, theirs];
         let checked = self.check(stream, 2, &nonces).await;
-        if checked.is_ok() || self.pass.1 > 0 {
-            write(stream, &self.with_number(3, &nonces)).await?;
+        if checked.is_ok() || self.pass.1.is_some() {
+            write(stream, &self.with_edition(3, &nonces)).await?;
         }
         if checked.is_err() {
-            self.compare_numbers(stream, 2, &nonces).await?;
+            self.compare_editions(stream).await?;
         }
         checked
     }
@@ -198,44 +199,27 @@ impl Proof {
         self.check(stream, 1, &[theirs]).await?;
         let mine: Nonce = rand::random();
         let nonces = [theirs, mine];
-        write(stream, &[&mine[..], &self.with_number(2, &nonces)].concat()).await?;
+        write(stream, &[&mine[..], &self.with_edition(2, &nonces)].concat()).await?;
         let checked = self.check(stream, 3, &nonces).await;
         if checked.is_err() {
-            self.compare_numbers(stream, 3, &nonces).await?;
+            self.compare_editions(stream).await?;
         }
         checked
     }
 
-    /// Returns the MAC of a message, followed by the number of this node's pass if it has one.
-    fn with_number(&self, message: u8, nonces: &[Nonce]) -> Vec<u8> {
-        let mut bytes = self.mac(message, nonces).as_bytes().to_vec();
-        if let (_, number @ 1..) = self.pass {
-            bytes.extend(number.to_be_bytes());
-            bytes.extend(self.number_mac(message, nonces, number).as_bytes());
-        }
-        bytes
+    /// Returns the MAC of a message, followed by the edition of this node's pass if it has one.
+    fn with_edition(&self, message: u8, nonces: &[Nonce]) -> Vec<u8> {
+        let edition = self.pass.1.map(Edition::to_bytes).unwrap_or_default();
+        [&self.mac(message, nonces).as_bytes()[..], &edition].concat()
     }
 
-    /// Reads the number of the peer's pass behind a message with a wrong MAC, and records if it is a
-    /// later one. Otherwise waits for the peer to close the stream, so that it reads this node's.
-    async fn compare_numbers(
-        &self,
-        stream: &mut (impl AsyncRead + Unpin),
-        message: u8,
-        nonces: &[Nonce],
-    ) -> io::Result<()> {
-        let number = u32::from_be_bytes(read(stream).await?);
-        let mac = blake3::Hash::from_bytes(read(stream).await?);
-        if mac == self.number_mac(message, nonces, number) && number >= self.pass.1 {
-            self.membership.outdated.send_replace(true);
-            return Ok(());
+    /// Reads the edition of the peer's pass behind a wrong MAC. Unless it is a later one, waits for the
+    /// peer to close the stream, so that it reads this node's.
+    async fn compare_editions(&self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
+        match Edition::from_bytes(&read::<{ Edition::BYTES }>(stream).await?) {
+            Some(edition) if self.membership.learn(edition).await => Ok(()),
+            _ => read::<1>(stream).await.map(drop),
         }
-        read::<1>(stream).await.map(drop)
-    }
-
-    /// Returns the MAC of the number of a pass. It depends on the key alone.
-    fn number_mac(&self, message: u8, nonces: &[Nonce], number: u32) -> blake3::Hash {
-        blake3::keyed_hash(self.mac(message + 2, nonces).as_bytes(), &number.to_be_bytes())
     }
 
     /// Reads the MAC of a message from the other end, and compares it in constant time.
@@ -369,7 +353,7 @@ mod tests {
     fn proof(secret: u8, dialer: PeerId, listener: PeerId) -> Proof {
         let (membership, secret) = ((&SwarmName::default()).into(), [secret; 32]);
         let role = Endpoint::Dialer;
-        Proof { membership, secret, pass: (secret, 0), role, dialer, listener, in_order: true }
+        Proof { membership, secret, pass: (secret, None), role, dialer, listener, in_order: true }
     }
 
     /// Connection of a stranger that opens substreams without end. Counts those in memory.

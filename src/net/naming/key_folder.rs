@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use essaim_jobs::Keypair;
 
+use super::pass::Edition;
 use super::swarm_key::SwarmName;
 use crate::private_files;
 
@@ -41,6 +42,24 @@ impl KeyFolder {
     /// Returns the system's error if the folder cannot be written.
     pub fn save(&self, swarm: &SwarmName) -> io::Result<PathBuf> {
         write_first(self.paths(swarm, "swarm"), |path| swarm.write(path))
+    }
+
+    /// True if a node of this machine has learnt of a later pass than the latest that it has.
+    #[must_use]
+    pub fn is_outdated(&self, swarm: &SwarmName) -> bool {
+        let mut missed =
+            self.paths(swarm, "missed").filter_map(|it| Edition::from_bytes(&fs::read(it).ok()?));
+        missed.any(|edition| self.latest(swarm).is_replaced_by(edition))
+    }
+
+    /// Records that a swarm has a pass which this machine has missed.
+    pub(in crate::net) fn save_missed(
+        &self,
+        swarm: &SwarmName,
+        edition: Edition,
+    ) -> io::Result<()> {
+        let write = |path: &Path| private_files::replace(path, &edition.to_bytes());
+        write_first(self.paths(swarm, "missed"), write).map(drop)
     }
 
     /// Creates a private swarm with the name of `name`, and saves its manager's key.

@@ -4,6 +4,7 @@
 
 pub mod addr;
 pub mod key_folder;
+pub mod pass;
 pub mod peer_names;
 pub mod reach;
 pub mod swarm_key;

@@ -18,9 +18,9 @@ use std::str::FromStr;
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
 use essaim_jobs::Keypair;
 use libp2p::kad;
-use serde::{Deserialize, Serialize};
 
 use super::addr::AddrError;
+use super::pass::{Edition, Pass};
 use crate::private_files;
 use crate::saved::text::read_short;
 
@@ -31,7 +31,7 @@ const CHECKSUM_BYTES: usize = 4;
 /// Number of base32 characters that encode a key and its checksum.
 const CODE_CHARS: usize = 58;
 /// Number of base32 characters that encode a key, a pass and their checksum.
-const LONG_CODE_CHARS: usize = 116;
+const LONG_CODE_CHARS: usize = 218;
 /// Ending of a file name that always means a key file, even if the file is missing.
 const EXTENSION: &str = ".swarm";
 /// Maximum number of bytes read from a key file.
@@ -46,20 +46,6 @@ pub struct SwarmName {
     key: Option<SwarmKey>,
     /// Further secret of a private swarm from which a machine was removed.
     pass: Option<Pass>,
-}
-
-/// Secret that the members of a private swarm prove in addition to its key.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Pass {
-    /// Number of removals from the swarm, including the one that has created the secret.
-    pub number: u32,
-    pub secret: [u8; 32],
-}
-
-impl fmt::Debug for Pass {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Pass({})", self.number)
-    }
 }
 
 impl SwarmName {
@@ -180,7 +166,17 @@ impl SwarmName {
     /// Returns the number of removals from the swarm that this value knows of.
     #[must_use]
     pub fn removals(&self) -> u32 {
-        self.pass.map_or(0, |pass| pass.number)
+        self.pass.map_or(0, |pass| pass.edition.number)
+    }
+
+    /// True if the swarm's manager has signed `edition`, and this value has an earlier pass.
+    pub(in crate::net) fn is_replaced_by(&self, edition: Edition) -> bool {
+        let is_signed = |SwarmKey(manager): &SwarmKey| edition.is_signed(self.id(), manager);
+        edition.number > self.removals() && self.key.as_ref().is_some_and(is_signed)
+    }
+
+    pub(in crate::net) fn edition(&self) -> Option<Edition> {
+        self.pass.map(|pass| pass.edition)
     }
 
     pub(in crate::net) fn with_pass(&self, pass: Pass) -> SwarmName {
@@ -194,7 +190,7 @@ impl SwarmName {
     }
 
     fn pass_bytes(&self) -> Vec<u8> {
-        let bytes = |Pass { number, secret }| [&number.to_be_bytes()[..], &secret].concat();
+        let bytes = |Pass { edition, secret }| [&secret[..], &edition.to_bytes()].concat();
         self.pass.map(bytes).unwrap_or_default()
     }
 
@@ -335,9 +331,8 @@ fn parse(text: &str) -> Option<SwarmName> {
     let (key, rest) = bytes.split_first_chunk()?;
     let (pass, checksum) = rest.split_last_chunk()?;
     let mut swarm = name.parse::<SwarmName>().ok()?.with_key(*key);
-    if let Some((number, secret)) = pass.split_first_chunk() {
-        let (number, secret) = (u32::from_be_bytes(*number), secret.try_into().ok()?);
-        swarm = swarm.with_pass(Pass { number, secret });
+    if let Some((secret, edition)) = pass.split_first_chunk() {
+        swarm = swarm.with_pass(Pass { edition: Edition::from_bytes(edition)?, secret: *secret });
     }
     (swarm.checksum()? == *checksum).then_some(swarm)
 }
@@ -409,7 +404,9 @@ mod tests {
 
     #[test]
     fn a_pass_changes_the_text_and_the_proof_but_not_the_swarm() {
-        let later = lab().with_pass(Pass { number: 3, secret: [9; 32] });
+        let edition = Edition::new(lab().id(), 3, &Keypair::from_seed(&[1; 32]));
+        assert!(!lab().is_replaced_by(edition), "another key than the manager's has signed it");
+        let later = lab().with_pass(Pass { edition, secret: [9; 32] });
         let text = later.key_text().expect("a private swarm");
         assert_eq!(text.parse::<SwarmName>(), Ok(later.clone()));
         for at in 0..text.len() {

@@ -23,7 +23,7 @@ use libp2p::identity::Keypair;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Stream, Swarm, SwarmBuilder, mdns};
-use tokio::time::timeout;
+use tokio::time::{Instant, interval_at, timeout};
 
 pub use self::code::{Code, CodeError};
 
@@ -237,8 +237,17 @@ pub async fn take(code: &Code, peers: &[PeerAddr], file: &Path) -> Result<SwarmN
         }
     }
     let search = async {
+        let mut again = interval_at(Instant::now() + PAIRING.ask_again, PAIRING.ask_again);
         while peers.is_empty() || dials > 0 {
-            match swarm.select_next_some().await {
+            let event = tokio::select! {
+                event = swarm.select_next_some() => event,
+                // libp2p stops asking after the first answer, which may be that of another node.
+                _ = again.tick(), if peers.is_empty() => {
+                    swarm.behaviour_mut().mdns = LocalDiscovery::new(*swarm.local_peer_id(), true);
+                    continue;
+                }
+            };
+            match event {
                 SwarmEvent::Behaviour(BehaviourEvent::Streams(streams::Event::Member(peer))) => {
                     return Some(peer);
                 }
@@ -317,10 +326,12 @@ async fn give_to(
         if is_right { Ok(secret) } else { Err(PairError::WrongCode) }
     });
     let sealed = proven.await?.seal(shared).ok_or(PairError::Public)?;
-    let length = u8::try_from(sealed.len()).map_err(io::Error::other)?;
+    // A key with a pass is too long for one byte. Its length follows a zero.
+    let [high, low] = u16::try_from(sealed.len()).map_err(io::Error::other)?.to_be_bytes();
+    let length = if high == 0 { vec![low] } else { vec![0, high, low] };
     save(shared, file)?;
     let confirmed = in_time(async {
-        stream.write_all(&[length]).await?;
+        stream.write_all(&length).await?;
         stream.write_all(&sealed).await?;
         stream.flush().await?;
         // The other machine confirms that it has saved the key.
@@ -350,7 +361,11 @@ async fn take_from(
         let mut length = [0];
         // The giver closes the stream without a word if the code is wrong.
         stream.read_exact(&mut length).await.map_err(|_| PairError::WrongCode)?;
-        let mut sealed = vec![0; length[0].into()];
+        let mut long = [0, length[0]];
+        if length == [0] {
+            stream.read_exact(&mut long).await?;
+        }
+        let mut sealed = vec![0; u16::from_be_bytes(long).into()];
         stream.read_exact(&mut sealed).await?;
         Ok((secret.open(&sealed)?, stream))
     });

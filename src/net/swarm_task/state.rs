@@ -180,6 +180,9 @@ impl SwarmTask {
                 Some(_) = self.tasks.join_next() => {}
                 _ = check.tick() => {
                     self.disconnect_unproven();
+                    if *self.parts.membership.outdated.borrow() {
+                        self.execute(Command::KeepOnly(HashSet::new()));
+                    }
                     let dht = &mut self.parts.swarm.behaviour_mut().dht;
                     dht.end_late_queries(DHT.query);
                     dht.store_mut().remove_expired(Instant::now().into_std());

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::context::{Context, JobTable, LocalNode};
 use crate::node::job::JobState;
 use crate::node::lending::governor::Lent;
-use crate::node::observing::status::{JobStatus, Status};
+use crate::node::observing::status::{JobStatus, Status, outdated_key};
 use crate::node::running::reports::ProgressGauges;
 use crate::node::running::source::Holders;
 
@@ -31,6 +31,8 @@ pub(super) struct StatusBoard {
     input_problem: Option<Diagnostic>,
     /// True if peers can find this node on the DHT.
     is_announced: bool,
+    /// True if the node has missed the latest key of its private swarm.
+    is_outdated: bool,
     /// Current error message if outputs cannot be written to disk.
     output_problem: watch::Receiver<Option<Diagnostic>>,
     /// Progress of the chunks running on this node.
@@ -50,6 +52,7 @@ impl StatusBoard {
             join_problem: None,
             input_problem: None,
             is_announced: true,
+            is_outdated: false,
             output_problem,
             gauges,
         }
@@ -100,6 +103,7 @@ impl StatusBoard {
     pub(super) fn refresh(&mut self, ctx: &mut Context, lent: Lent) {
         ctx.jobs.states_mut().for_each(|state| refresh(state, &ctx.node, ctx.peers.connected()));
         self.set_announced(ctx.node.net.is_announced());
+        self.is_outdated = *ctx.node.net.outdated().borrow();
         self.report(&ctx.jobs, ctx.node.cpus, lent, ctx.peers.count());
     }
 
@@ -107,10 +111,8 @@ impl StatusBoard {
     fn report(&self, jobs: &JobTable, cpus: u16, lent: Lent, connected: usize) {
         let unsaved = jobs.states().find_map(|state| state.safekeeping.as_ref()?.problem.clone());
         let jobs = jobs.states().map(|state| self.of_job(state)).collect();
-        let trouble = self
-            .output_problem
-            .borrow()
-            .clone()
+        let trouble = (self.is_outdated.then(outdated_key))
+            .or_else(|| self.output_problem.borrow().clone())
             .or_else(|| self.input_problem.clone())
             .or(unsaved)
             .or_else(|| self.join_problem.clone())

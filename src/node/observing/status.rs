@@ -6,6 +6,16 @@ use essaim_jobs::Diagnostic;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// Describes the problem of a machine that has missed the latest key of its private swarm.
+#[must_use]
+pub fn outdated_key() -> Diagnostic {
+    let message = "the swarm has a new key, so this machine works alone: it was removed, or was \
+                   offline when another one was";
+    let hint = "pair it again: run `essaim pair` on a machine of the swarm, and its command here; \
+                then start essaim again";
+    Diagnostic::new(message, hint)
+}
+
 /// Status of a node: its lent cores, peers, jobs and problems.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
