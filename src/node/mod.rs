@@ -285,6 +285,12 @@ impl Node {
         let _ = self.commands.send(Command::Detach(job, grace)).await;
     }
 
+    /// Hands no job over to `peers`, which are about to end.
+    pub(crate) async fn expect_loss(&self, peers: Vec<NodeId>) {
+        // A node that has ended hands nothing over.
+        let _ = self.commands.send(Command::Ending(peers)).await;
+    }
+
     /// Invites peers to a job that will be detached, even if this node could run all of it alone.
     pub async fn will_detach(&self, job: JobId) {
         // A node that has ended has left all its jobs.

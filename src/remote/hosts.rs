@@ -7,7 +7,7 @@ use essaim_jobs::NodeId;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::login::Login;
 use super::session::{End, Sessions, Ssh};
@@ -22,8 +22,6 @@ const HOSTS: usize = 256;
 const TRIES: u32 = 3;
 /// First and longest time before another login to a host whose worker was lost.
 const AGAIN: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
-/// Time in which dismissed workers have to close their other connections.
-const GONE: Duration = Duration::from_secs(2);
 
 /// State of the worker on a host.
 #[derive(Clone, Debug)]
@@ -38,7 +36,6 @@ enum State {
 /// Workers on hosts. They end when this value is dropped.
 #[derive(Debug)]
 pub struct Hosts {
-    net: net::Handle,
     logins: Vec<Login>,
     states: watch::Sender<Vec<State>>,
     reporter: Reporter,
@@ -78,7 +75,7 @@ impl Hosts {
                 set(State::Ended);
             });
         }
-        Ok(Hosts { net: net.clone(), logins, states, reporter, tasks })
+        Ok(Hosts { logins, states, reporter, tasks })
     }
 
     /// Guesses the number of cores on the hosts that have not failed, before they have told it.
@@ -99,9 +96,9 @@ impl Hosts {
         }
     }
 
-    /// Ends all workers, and reports the hosts that have never answered. Returns once this node has
-    /// no connection to the workers.
-    pub async fn dismiss(mut self) {
+    /// Ends all workers, and reports the hosts that have never answered. Returns the workers,
+    /// which may stay connected for a moment.
+    pub async fn dismiss(mut self) -> Vec<NodeId> {
         self.tasks.shutdown().await;
         let states = self.states.borrow().clone();
         let mut workers = Vec::new();
@@ -122,12 +119,7 @@ impl Hosts {
                 State::Lost | State::Ended => {}
             }
         }
-        let gone = async {
-            while self.net.peers().await.iter().any(|peer| workers.contains(&peer.node)) {
-                sleep(Duration::from_millis(10)).await;
-            }
-        };
-        let _ = timeout(GONE, gone).await;
+        workers
     }
 }
 

@@ -347,7 +347,11 @@ impl Host {
     /// Ends the workers that this node has started. Returns true if there were any.
     pub async fn dismiss_hosts(&self) -> bool {
         let all = std::mem::take(&mut *lock(&self.hosts));
-        !futures::future::join_all(all.into_iter().map(Hosts::dismiss)).await.is_empty()
+        let has_hosts = !all.is_empty();
+        for hosts in all {
+            self.node.expect_loss(hosts.dismiss().await).await;
+        }
+        has_hosts
     }
 
     pub async fn hand_over(&self) {

@@ -30,6 +30,8 @@ pub enum Command {
     /// Hands a job over to peers, which continue the job without its author. For the given time
     /// after the handover, the job can still be cancelled.
     Detach(JobId, Duration),
+    /// Names peers that are about to end, and cannot take a job over.
+    Ending(Vec<NodeId>),
     /// Searches for jobs whose identifiers start with the given prefix. The channel receives all
     /// their announcements, until it is closed.
     Find(String, mpsc::Sender<VerifiedAnnouncement>),
@@ -65,6 +67,7 @@ impl EventLoop {
             Command::Detach(job, grace) => {
                 self.hand_over(job, grace).instrument(spans::job(job)).await;
             }
+            Command::Ending(peers) => self.ctx.peers.ending.extend(peers),
             Command::Find(prefix, reply) => {
                 self.search.want(prefix, reply);
                 self.search.find_workers(&self.ctx, &self.ends);

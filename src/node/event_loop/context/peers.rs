@@ -12,6 +12,8 @@ use crate::node::lending::weights::Place;
 
 /// Peers that are connected to this node.
 pub struct Peers {
+    /// Workers that this node has started on hosts, and has just ended.
+    pub ending: HashSet<NodeId>,
     connected: HashSet<NodeId>,
     /// IP address of each connected peer.
     addresses: HashMap<NodeId, IpAddr>,
@@ -20,7 +22,7 @@ pub struct Peers {
 
 impl Peers {
     pub fn new(own: OwnNodes) -> Peers {
-        Peers { connected: HashSet::new(), addresses: HashMap::new(), own }
+        Peers { ending: HashSet::new(), connected: HashSet::new(), addresses: HashMap::new(), own }
     }
 
     pub fn on_up(&mut self, peer: NodeId) {
@@ -61,7 +63,10 @@ impl Peers {
     /// Returns the living members of a job that are connected to this node.
     pub fn connected_members(&self, state: &JobState) -> BTreeSet<NodeId> {
         let members = state.member.view().members.into_iter().filter(|member| member.alive);
-        members.map(|member| member.node).filter(|node| self.is_connected(node)).collect()
+        members
+            .map(|member| member.node)
+            .filter(|node| self.is_connected(node) && !self.ending.contains(node))
+            .collect()
     }
 
     /// Returns a peer's network prefix, and whether the peer belongs to this node's user. Both are
