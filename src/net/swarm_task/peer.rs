@@ -74,6 +74,11 @@ pub struct Upgrade {
     pub direct_since: Option<Instant>,
 }
 
+/// True unless a connection is one by TCP on this machine, whose end the system reports.
+fn can_vanish(end: &Multiaddr) -> bool {
+    Reach::of(end) > Reach::Machine || !reach::is_tcp(end)
+}
+
 impl PeerState {
     pub fn info(&self) -> PeerInfo {
         let ends = self.connections.values().map(|connection| &connection.address);
@@ -149,15 +154,16 @@ impl PeerState {
     }
 
     /// Returns the connections that are dead if the peer has not answered. Later ones may be alive,
-    /// as the peer connects anew after it has got another address.
+    /// as the peer connects anew after it has got another address. A tunnel stays, because it could not
+    /// be dialled again, and has signs of life of its own.
     pub fn silent_connections(&self) -> impl Iterator<Item = ConnectionId> {
-        self.connections.keys().copied().filter(|id| Some(*id) <= self.probe.connection)
+        let fragile = self.connections.iter().filter(|(_, end)| can_vanish(&end.address));
+        fragile.map(|(id, _)| *id).filter(|id| Some(*id) <= self.probe.connection)
     }
 
     /// True if a connection to the peer can be dead without the system noticing it.
     pub fn can_vanish(&self) -> bool {
-        let mut ends = self.connections.values().map(|connection| &connection.address);
-        ends.any(|end| Reach::of(end) > Reach::Machine || !reach::is_tcp(end))
+        self.connections.values().any(|end| can_vanish(&end.address))
     }
 
     /// Takes bytes that have arrived on an ordered connection for the answer to the question, which
@@ -247,6 +253,13 @@ pub mod tests {
         peer.connections.insert(id(3), new);
         let silent: HashSet<ConnectionId> = peer.silent_connections().collect();
         assert_eq!(silent, HashSet::from([id(0), id(1)]));
+    }
+
+    #[test]
+    fn a_silent_peer_keeps_its_tunnel() {
+        let mut peer = member(&["/ip4/127.0.0.1/tcp/1", "/ip4/10.0.0.1/tcp/1"]);
+        peer.probe.connection = peer.latest_connection();
+        assert!(peer.silent_connections().eq([ConnectionId::new_unchecked(1)]));
     }
 
     #[test]

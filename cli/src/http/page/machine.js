@@ -1,7 +1,7 @@
 // The view of this machine: the cores that it lends, its schedule and limits, and the jobs that it works on.
 
 import { DayChart } from "./charts.js";
-import { NONE, capitalized, count, duration, number, rounded, runningTime, short, size } from "./format.js";
+import { NONE, capitalized, count, duration, number, runningTime, short, size } from "./format.js";
 import { useCommand, useResource } from "./hooks.js";
 import { Badge, Card, Confirm, Facts, Problem, Prose, Table, Tile, Title } from "./parts.js";
 import { html } from "./vendor/htm-preact.js";
@@ -56,7 +56,7 @@ export function MachineView({ node }) {
       <${Tile} value="${number(node.lent)} of ${number(node.cpus)}" label="cores offered">${REASONS[node.why] ?? use}<//>
       <${Tile} value=${number(running)} label="chunks running">of ${count(node.jobs.length, "job")}<//>
       <${Tile} value=${number(node.chunks_run)} label="chunks run">since the start, ${number(node.chunks_failed)} failed<//>
-      ${node.terms.lends && work && html`<${Tile} value=${rounded(work.cpu_seconds / 3600)} label="CPU hours given">
+      ${node.terms.lends && work && html`<${Tile} value=${(work.cpu_seconds / 3600).toFixed(2)} label="CPU hours given">
         ${count(work.chunks, "chunk")} in all
       <//>`}
       <${Tile} value=${number(node.connected)} label="peers connected"><a href="#/peers">Show peers</a><//>
