@@ -1,7 +1,7 @@
 //! Labels by which messages name peers: a short identifier and, if the peer has told it, the name
 //! of the peer's machine.
 
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 use crate::net::PeerNames;
 use crate::node::Node;
@@ -9,7 +9,10 @@ use essaim_jobs::NodeId;
 
 use crate::report::format::short;
 
+/// Names that this command's node learns.
 static NAMES: OnceLock<PeerNames> = OnceLock::new();
+/// Names that the node of another process has told. The command may still start a node of its own.
+static TOLD: LazyLock<PeerNames> = LazyLock::new(PeerNames::default);
 
 /// Adds the names of machines to all later labels. `node` is this command's node, which learns the
 /// names from its peers.
@@ -21,14 +24,14 @@ pub fn learn_from(node: &Node) {
 /// Adds a name that the node of another process has learnt to all later labels.
 pub(crate) fn learn(peer: NodeId, name: &str) {
     if let Ok(name) = name.parse() {
-        NAMES.get_or_init(PeerNames::default).insert(peer, name);
+        TOLD.insert(peer, name);
     }
 }
 
 /// Returns the label of a peer, such as `1a2b3c4d@lab-3`. Without a name, the label is only the
 /// identifier.
 pub fn peer_label(peer: &NodeId) -> String {
-    NAMES.get().map_or_else(|| peer.short(), |names| names.label(peer))
+    peer_name(peer).map_or_else(|| peer.short(), |name| format!("{}@{name}", peer.short()))
 }
 
 /// Names the place where a chunk was run: `on this machine`, or `at peer` with the peer's label.
@@ -39,7 +42,7 @@ pub fn place(peer: NodeId, me: NodeId) -> String {
 
 /// Returns the name that a peer has given itself, if it has told one.
 pub fn peer_name(peer: &NodeId) -> Option<String> {
-    Some(NAMES.get()?.of(peer)?.to_string())
+    NAMES.get().and_then(|names| names.of(peer)).or_else(|| TOLD.of(peer)).map(|it| it.to_string())
 }
 
 /// Returns the label of a peer whose identifier and name are text. The name may be empty.

@@ -35,6 +35,21 @@ fn a_machine_is_named_beside_its_identifier() {
 }
 
 #[test]
+fn a_command_that_cannot_use_the_running_node_still_learns_names() {
+    let world = World::new("two-nodes");
+    let mut join = world.alone("join");
+    join.args(["--name", "lab-3"]);
+    let worker = Worker::start(join);
+    let mut own = world.bare("join");
+    own.args(["--no-mdns", "--name", "here"]);
+    let _own = Worker::start(own);
+    let mut command = world.bare("run");
+    command.args(["--no-mdns", "--cpus", "0", "--peer", &worker.address]).arg(guest("echo"));
+    let ran = run(command.args([":::", "1"]), b"").well();
+    assert!(ran.stderr.contains("@lab-3 1"), "{}", ran.stderr);
+}
+
+#[test]
 fn strangers_do_not_learn_the_name_of_the_host() {
     let name = |world: &World| {
         let (_node, events) = spawn(world.alone("join").arg("--json"));

@@ -77,6 +77,10 @@ pub async fn install(
             ["--system", "--user-group", "--home-dir=/var/lib/essaim", "--shell=/bin/false"];
         run("useradd", &[&account[..], &["--no-create-home", NAME]].concat())?;
     }
+    if is_system {
+        // systemd creates this folder itself only from version 235 on.
+        run("install", &["-d", "-m", "700", "-o", NAME, "/var/lib/essaim"])?;
+    }
     if is_copied {
         run("install", &["-D", "-m", "755", &own.to_string_lossy(), COPY])?;
     }
