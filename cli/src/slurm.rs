@@ -153,7 +153,8 @@ impl Submitted {
         })?;
         let message = format!(
             "essaim: submitted {} to Slurm as job {job}; each ends after {idle} without work\n  \
-             `essaim run` in this swarm uses them, and with --cpus 0 no core here\n  their logs are in {}\n  press Ctrl-C to cancel them",
+             `essaim run` in this swarm uses them, and with --cpus 0 no core here\n  \
+             their logs are in {}\n  press Ctrl-C to cancel them",
             count(workers.into(), "worker"),
             folder.display()
         );

@@ -125,7 +125,8 @@ impl Sessions {
                 End::Unreached(Error::new(message, "the host or this machine may be overloaded"))
             }
             Err(error) if is_starting => {
-                let hint = "make room in the home folder there, or install a package of essaim, and run `essaim doctor`";
+                let hint = "make room in the home folder there, or install a package of essaim, \
+                            and run `essaim doctor`";
                 End::Failed(Error::new(format!("essaim does not start: {}", reason(&error)), hint))
             }
             Err(error) => {

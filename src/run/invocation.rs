@@ -248,7 +248,8 @@ fn interpreter(script: &Path, python: Option<&Path>) -> Result<PathBuf, Error> {
         );
         let hint = format!(
             "the command in essaim's wheel has one; or get a CPython compiled to WebAssembly \
-             (wasm32-wasip1) with its library in it, and name it with --python FILE or ESSAIM_PYTHON{place}\nexamples/languages/README.md says where to get one"
+             (wasm32-wasip1) with its library in it, and name it with --python FILE or \
+             ESSAIM_PYTHON{place}\nexamples/languages/README.md says where to get one"
         );
         Error::new(message, hint)
     })
