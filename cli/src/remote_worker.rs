@@ -85,25 +85,22 @@ pub async fn work(
     let (terms, until) = join::terms(console, join).await;
     let console = if started.is_tethered { Console::new(false, true, 0) } else { console };
     let resident = Resident::start(console, &options, home, Kind::Process, terms).await?;
-    if !started.is_tethered {
-        return resident.stay(None, until).await;
-    }
     let (node, service) = (resident.node.clone(), resident.service.clone());
     let to = stdio::stdout().map_err(stdio::unwritten)?;
     let worked = tokio::select! {
         stayed = resident.stay(None, until) => stayed,
-        ended = tether(&node, io::stdin(), to) => match ended {
+        ended = tether(&node, io::stdin(), to), if started.is_tethered => match ended {
             // A node that leaves closes the connection itself.
             Ok(()) if service.is_leaving() => Ok(()),
             Ok(()) => Err(Fail::new("the connection has ended", "")),
             Err(error) => Err(Fail::of(&error, "the host needs a loopback interface")),
         },
     };
-    // A dropped node stops at once, and then writes no more files.
+    // A dropped node stops at once. A file that it is just writing can keep its folder from going.
     let me = node.net().node();
     drop((node, service));
     let stopped = async {
-        while runs_here(&me) {
+        while runs_here(&me) || std::fs::remove_dir_all(folder.path()).is_err() {
             sleep(Duration::from_millis(10)).await;
         }
     };

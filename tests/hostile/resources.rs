@@ -175,8 +175,9 @@ fn a_flood_on_standard_error_uses_only_the_chunks_time() {
 #[test]
 fn a_huge_program_is_refused() {
     let mut node = Node::start();
-    let mut huge = b"\0asm\x01\0\0\0".to_vec();
-    huge.resize(PROGRAM_BYTES as usize + 1, 0);
+    // Pages that are never written take no memory, which other tests of this process measure.
+    let mut huge = vec![0; PROGRAM_BYTES as usize + 1];
+    huge[..8].copy_from_slice(b"\0asm\x01\0\0\0");
     let error = node.load(huge, limits(|_| {})).unwrap_err();
     assert!(matches!(error, ProgramError::TooLarge { .. }), "{error:?}");
     node.is_well();
