@@ -69,8 +69,6 @@ class Swarm(Executor):
         Number of this machine's cores that run calls; by default all. With 0, only peers do.
     peers : iterable of str
         Addresses of machines in other networks, as HOST:PORT.
-    ssh : iterable of str
-        Hosts on which workers are started by ssh until the swarm is shut down, as with ``essaim run -S``.
     home : path-like, optional
         Folder for the node's keys and jobs.
     node_options : iterable of str
@@ -86,7 +84,8 @@ class Swarm(Executor):
         Packages and modules in pure Python that the sandbox imports from their files. Needed only if functions import them
         indirectly. All files in their folders are sent, with the modules that they import. Later changes are not.
     **options
-        Default options of the calls; see `Options`.
+        Default options of the calls; see `Options`. In addition, ``ssh=["n1", "n2"]`` names hosts on which workers are started
+        until the swarm is shut down, as with ``essaim run -S``.
 
     Raises
     ------
@@ -109,7 +108,6 @@ class Swarm(Executor):
         python: Literal["plain", "scientific"] = "plain",
         cpus: int | None = None,
         peers: Iterable[str] = (),
-        ssh: Iterable[str] = (),
         home: str | os.PathLike | None = None,
         node_options: Iterable[str] = (),
         initializer: Callable[..., object] | None = None,
@@ -129,6 +127,7 @@ class Swarm(Executor):
             raise SwarmError("native=True is not available: only WebAssembly is confined well enough", "leave it out")
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
+        ssh = options.pop("ssh", ())
         checked, sent, preload = Options().changed(options), _names(packages) + _names(modules), _names(preload)
         known = Modules(INTERPRETERS[python], sent)
         for name in sent + preload:
