@@ -67,7 +67,7 @@ class Images:
         self._memory = max(memory, self._interpreter.memory)
         self._folder = _files.folder("images")
         here = Path(__file__).parent
-        recipe = _key(*((here / name).read_bytes() for name in ["_interpreters.py", "_wasm.py"]))
+        recipe = _key(*((here / name).read_bytes() for name in ["_interpreters.py", "_scientific.py", "_wasm.py"]))
         self.program = self._folder / f"{self._interpreter.name}-{recipe}.wasm"
         blank = self.program.with_suffix(".image")
         files = {_IMAGE: blank, **self._interpreter.locate()[1]}

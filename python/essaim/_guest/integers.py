@@ -1,7 +1,7 @@
 """64-bit integers for numpy in the guest, as on a 64-bit machine.
 
 WebAssembly has 32-bit addresses, and numpy's default integer is as wide as an address. A sum such as
-`np.arange(100_000).sum()` would overflow without an error. `essaim._interpreters` changes this default in numpy's code.
+`np.arange(100_000).sum()` would overflow without an error. `essaim._scientific` changes this default in numpy's code.
 This module does the rest:
 
 - Indices, counts and the numbers of the legacy generator stay 32 bits wide in numpy, because the C code of the libraries
