@@ -235,20 +235,27 @@ fn a_slow_start_is_a_small_part_of_a_chunk_or_the_chunks_are_few() {
             (InputSize::text(36 << 20, 512 << 20), 36 << 20),
             (InputSize::range(10_000_000), 10_000_000),
         ] {
-            let mut sizer = ChunkSizer::new(input);
-            for _ in 0..2 {
-                while let Some((_, len)) = sizer.next_trial() {
-                    match start + 10 * len {
-                        nanos if nanos > sizer.limit_nanos() => sizer.timed_out(),
-                        nanos => sizer.measured(len, nanos, 8),
+            // A processor that is shared takes up to twice as long. Each bit slows one run down.
+            for (slow_runs, most) in
+                (0..=u8::MAX).map(|bits| (bits, if bits == 0 { 32 } else { 64 }))
+            {
+                let mut speeds = (0..8).cycle().map(|run| 1 + u64::from(slow_runs >> run & 1));
+                let mut taken = |len: u64| (start + 10 * len) * speeds.next().unwrap();
+                let mut sizer = ChunkSizer::new(input);
+                for _ in 0..2 {
+                    while let Some((_, len)) = sizer.next_trial() {
+                        match taken(len) {
+                            nanos if nanos > sizer.limit_nanos() => sizer.timed_out(),
+                            nanos => sizer.measured(len, nanos, 8),
+                        }
+                    }
+                    if sizer.may_start_slowly() {
+                        sizer.measured_start(taken(0));
                     }
                 }
-                if sizer.may_start_slowly() {
-                    sizer.measured_start(start);
-                }
+                let chunks = u64::div_ceil(total, sizer.choose(2).block.get());
+                assert!(chunks <= most, "{chunks} chunks of {total}, {start} ns, {slow_runs:08b}");
             }
-            let chunks = u64::div_ceil(total, sizer.choose(2).block.get());
-            assert!(chunks <= 32, "{chunks} chunks of {total} for a start of {start} ns");
         }
     }
 }

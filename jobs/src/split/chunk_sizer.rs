@@ -233,13 +233,14 @@ impl ChunkSizer {
     /// input can show whether the start of the program is the cause.
     #[must_use]
     pub fn may_start_slowly(&self) -> bool {
-        let is_long = self.is_expensive || (self.trials.len() == 1 && self.is_done());
+        let is_long = self.is_expensive || (self.one_item_nanos() >= LONG_NANOS && self.is_done());
         is_long && self.slow.is_none() && !self.input.is_small()
     }
 
     /// Records the CPU time of that run. After a slow start, there are more trial runs.
     pub fn measured_start(&mut self, nanos: u64) {
-        if nanos >= BUDGET_NANOS {
+        let is_much = !self.is_expensive && nanos >= LONG_NANOS.max(self.one_item_nanos() / 4);
+        if nanos >= BUDGET_NANOS || is_much {
             (self.is_over, self.is_expensive) = (false, false);
             self.slow = Some(SlowStart::new(nanos));
         }

@@ -7,6 +7,9 @@ const MAX_GROWTH: u64 = 32;
 const MAX_RUNS: u32 = 16;
 /// Number of consecutive pieces that must take clearly longer than the start. One can be noise.
 const CLEAR_RUNS: u32 = 2;
+/// Minimum ratio of the last piece's own CPU time to that of the start. On a processor that is
+/// shared, the start alone can take twice its time in several consecutive runs.
+const CLEAR_STARTS: u64 = 2;
 /// Ratio of the start's CPU time to the least time that can be told from its noise.
 const NOISE_PART: u64 = 16;
 
@@ -36,11 +39,12 @@ impl SlowStart {
     }
 
     /// Returns the length of the next piece, at most `most`, if another one is needed. It is to take
-    /// about as long again as the start.
+    /// somewhat more than [`CLEAR_STARTS`] starts.
     pub(super) fn next_len(&self, most: u64) -> Option<u64> {
         let Some((len, beyond)) = self.last else { return Some(1) };
-        let growth = (self.nanos / beyond.max(1)).clamp(2, MAX_GROWTH);
-        let is_needed = len < most && self.clear_runs < CLEAR_RUNS && self.runs < MAX_RUNS;
+        let growth = ((CLEAR_STARTS + 1) * self.nanos / beyond.max(1)).clamp(2, MAX_GROWTH);
+        let is_clear = self.clear_runs >= CLEAR_RUNS && beyond >= CLEAR_STARTS * self.nanos;
+        let is_needed = len < most && !is_clear && self.runs < MAX_RUNS;
         is_needed.then(|| len.saturating_mul(growth).min(most))
     }
 
