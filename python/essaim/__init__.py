@@ -11,7 +11,7 @@ travels with the job.
 """
 
 from . import _joblib_hook
-from ._errors import BadResult, BrokenSwarm, CallFailed, CannotSend, RemoteError, RemoteTraceback, SwarmError
+from ._errors import BadResult, BrokenSwarm, CallFailed, CannotSend, DifferenceWarning, RemoteError, RemoteTraceback, SwarmError
 from ._executor import Executor, Future
 from ._files import Reference, open  # noqa: F401 (`import *` must not hide the built-in `open`)
 from ._job import Job
@@ -23,6 +23,7 @@ __all__ = [
     "BrokenSwarm",
     "CallFailed",
     "CannotSend",
+    "DifferenceWarning",
     "Executor",
     "Future",
     "Job",

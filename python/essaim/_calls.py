@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import abc
 import hashlib
+import os
 import pickle
 from collections import deque
 from collections.abc import Sequence
@@ -12,10 +13,15 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from . import _copies, _notices
+from ._copies import Arguments, Copy
 from ._files import DataFile
 from ._guest import sections
+from ._guest.notices import Filter
+from ._guest.paths import Places
 from ._options import Options
 from ._pack import Packed, Packer
+from ._paths import Snapshot
 from ._results import Results
 from ._sizer import Sizer
 from ._unpack import Outcome, Unpacker
@@ -29,6 +35,20 @@ class Settings:
     files: frozenset[DataFile]
     packer: Packer
     unpacker: Unpacker
+
+
+class Context(NamedTuple):
+    """State of this process that calls take along: the filters of warnings, and the working folder."""
+
+    filters: tuple[Filter, ...] = ()
+    folder: str = "/"
+
+    @classmethod
+    def now(cls, options: Options) -> Context:
+        return cls(_notices.filters(), os.getcwd() if options.files or options.outputs else "/")
+
+    def places(self, options: Options) -> tuple:
+        return tuple(Places(self.folder, options.files, options.outputs, tuple(options.data)))
 
 
 class Batch(NamedTuple):
@@ -48,8 +68,10 @@ class Batch(NamedTuple):
 class Calls(abc.ABC):
     """Calls with the same settings and about the same cost."""
 
-    def __init__(self, name: str, settings: Settings, seed: bytes, size: int | None) -> None:
-        self.name, self.settings, self._seed = name, settings, seed
+    def __init__(self, name: str, settings: Settings, context: Context, seed: bytes, size: int | None) -> None:
+        self.name, self.settings, self._context, self._seed = name, settings, context, seed
+        # Absolute paths below which the files of the calls are saved.
+        self.outputs = settings.options.outputs
         self.sizer = Sizer(size or (1 if settings.options.cache else None))
         # Parts of failed batches, which are sent again.
         self.retried: list[Batch] = []
@@ -90,29 +112,45 @@ class Calls(abc.ABC):
         if self.settings.options.cache:
             # The seed is the same in each run, and different calls need different numbers.
             seed, numbers = hashlib.sha256(b"".join([seed, *parts])).digest(), range(len(numbers))
-        parts.insert(0, pickle.dumps((seed, numbers, self.settings.options.env, self.settings.options.allow_pickle), 5))
+        options, context = self.settings.options, self._context
+        settings = seed, numbers, options.env, options.allow_pickle, context.filters, context.places(options)
+        parts.insert(0, pickle.dumps(settings, 5))
         return [*parts, sections.trailer(parts)]
 
 
 class Mapped(Calls):
     """Calls of one function with many arguments, whose outputs go to `results`."""
 
-    def __init__(self, name: str, settings: Settings, seed: bytes, size: int | None, function: Packed, results: Results):
-        super().__init__(name, settings, seed, size)
+    def __init__(
+        self, name: str, settings: Settings, context: Context, seed: bytes, size: int | None, function: Packed, results: Results
+    ):
+        super().__init__(name, settings, context, seed, size)
         self.results, self._function = results, function
-        self._waiting: deque[tuple] = deque()
+        # Files of the option `files`, as they were when the map was submitted.
+        self.snapshot: Snapshot | None = None
+        # First calls of the batches whose files an earlier process has saved.
+        self.saved: Sequence[int] = ()
+        self._waiting: deque[Arguments] = deque()
+        # Number of the calls that wait for futures. All calls wait with them.
+        self._blocked = 0
         # Number of the first waiting call.
         self._first = 0
         # True if calls may be taken from the end, because no further ones follow.
         self._is_whole = False
 
-    def extend(self, items: list[tuple], is_whole: bool) -> None:
-        """Adds the arguments of further calls. `is_whole` is true if they are those of all calls."""
+    def extend(self, items: list[Arguments], is_whole: bool, blocked: int) -> None:
+        """Adds the arguments of further calls, of which `blocked` wait for futures. `is_whole` is true if these are all."""
         self._waiting += items
-        self._is_whole = is_whole
+        self._is_whole, self._blocked = is_whole, self._blocked + blocked
+
+    def resolve(self, blocked: list[Copy], results: dict) -> None:
+        """Gives calls the results of their futures."""
+        for copy in blocked:
+            copy.resolve(results)
+        self._blocked -= len(blocked)
 
     def waiting(self) -> int:
-        return 0 if self.results.is_closed else len(self._waiting)
+        return 0 if self.results.is_closed or self._blocked else len(self._waiting)
 
     def take(self, size: int, count: int) -> list[Batch]:
         batches = []
@@ -129,7 +167,7 @@ class Mapped(Calls):
         return batches
 
     def pack(self, batch: Batch) -> list[Packed]:
-        return [self._function, self.settings.packer.pack(batch.items)]
+        return [self._function, _copies.batch_of(batch.items)]
 
     def is_wanted(self, batch: Batch) -> bool:
         return not self.results.is_closed
@@ -146,15 +184,23 @@ class Mapped(Calls):
         return self.results.is_closed and not self.running
 
 
+class Item(NamedTuple):
+    """Call with a future: its pickled function and arguments, and its name and outcome if it has also run here."""
+
+    future: Future
+    call: Packed
+    native: tuple[str, Outcome] | None
+
+
 class Submitted(Calls):
-    """Calls of which each has a future. Each item is a future, with its pickled function and arguments."""
+    """Calls of which each has a future."""
 
-    def __init__(self, name: str, settings: Settings, seed: bytes) -> None:
-        super().__init__(name, settings, seed, None)
-        self._waiting: deque[tuple[int, tuple[Future, Packed]]] = deque()
+    def __init__(self, name: str, settings: Settings, context: Context, seed: bytes) -> None:
+        super().__init__(name, settings, context, seed, None)
+        self._waiting: deque[tuple[int, Item]] = deque()
 
-    def add(self, number: int, future: Future, call: Packed) -> None:
-        self._waiting.append((number, (future, call)))
+    def add(self, number: int, item: Item) -> None:
+        self._waiting.append((number, item))
 
     def waiting(self) -> int:
         return len(self._waiting)
@@ -167,17 +213,18 @@ class Submitted(Calls):
         return batches
 
     def pack(self, batch: Batch) -> list[Packed]:
-        return [Packed(b"", frozenset(), frozenset()), *(call for _, call in batch.items)]
+        return [Packed(b"", frozenset(), frozenset()), *(item.call for item in batch.items)]
 
     def is_wanted(self, batch: Batch) -> bool:
-        return not all(future.done() for future, _ in batch.items)
+        return not all(item.future.done() for item in batch.items)
 
     def deliver(self, batch: Batch, output: bytes | BaseException, peer: str = "") -> None:
         if isinstance(output, BaseException):
             outcomes = [Outcome(None, output)] * len(batch.items)
         else:
-            outcomes = self.settings.unpacker.outcomes(output, len(batch.items), peer)
-        for (future, _), (value, error) in zip(batch.items, outcomes):
+            native = {position: item.native for position, item in enumerate(batch.items) if item.native}
+            outcomes = self.settings.unpacker.outcomes(output, len(batch.items), peer, native)
+        for (future, *_), (value, error) in zip(batch.items, outcomes):
             # The user may cancel a future at any time.
             with suppress(InvalidStateError):
                 future.set_result(value) if error is None else future.set_exception(error)

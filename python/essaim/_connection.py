@@ -26,7 +26,7 @@ from ._files import DataFile
 # Maximum number of lines of the node's messages that an error repeats.
 _LAST_LINES = 20
 _HINTS = {
-    "time": "allow more processor time with swarm.options(timeout=SECONDS)",
+    "time": "allow more processor time with swarm.options(timeout=SECONDS); the clock of the sandbox is not real",
     "memory": 'allow more memory with swarm.options(memory="2GiB"); the maximum is 4 GiB',
     "output": "a result can have at most 256 MiB: return less, or make more calls",
 }

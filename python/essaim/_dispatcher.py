@@ -14,13 +14,17 @@ from concurrent.futures import CancelledError, Future
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ._calls import Batch, Calls, Mapped, Settings, Submitted
+from . import _outputs
+from ._calls import Batch, Calls, Context, Item, Mapped, Settings, Submitted
 from ._connection import Connection, JobRequest, failure
+from ._copies import Withheld
 from ._errors import BrokenSwarm, CannotSend, SwarmError, tell
 from ._files import DataFile, check_length
 from ._images import Images
+from ._inputs import Inputs
 from ._journal import Journal
 from ._pack import Packed
+from ._paths import Snapshot, Snapshots
 
 # Limit on the processor time of a batch whose size was estimated, in seconds. A batch that exceeds it is split.
 _BATCH_SECONDS = 10
@@ -59,6 +63,8 @@ class _Job:
     owner: Mapped | None
     # True if an earlier process has submitted the job. The arguments of its calls are not known then.
     is_attached: bool = False
+    # Archives of the option `files`, which exist as long as this object.
+    snapshot: Snapshot | None = None
 
 
 @dataclass
@@ -75,12 +81,13 @@ class _Map:
 class Dispatcher:
     """Node, with the thread that sends it calls. `options` are those of the node's command line."""
 
-    def __init__(self, options: Sequence[str]) -> None:
+    def __init__(self, options: Sequence[str], snapshots: Snapshots) -> None:
         self._inbox: queue.SimpleQueue[functools.partial] = queue.SimpleQueue()
         self._connection = Connection(options)
         self._connection.listen(lambda event: self.post(self._handle, event))
         self.node = self._connection.node
         self.images: Images | None = None
+        self.inputs, self._snapshots = Inputs(self.post), snapshots
         # Estimated number of cores that work for this node.
         self.cores = max(self.node["cores"], 1)
         # Reason why no further call can run.
@@ -106,12 +113,13 @@ class Dispatcher:
     # The following methods are for `post`.
 
     def submit(
-        self, key: object, name: str, settings: Settings, seed: bytes, number: int, future: Future, call: Packed
+        self, key: object, name: str, settings: Settings, context: Context, seed: bytes, number: int, item: Item
     ) -> None:
-        """Adds a call with a future. Calls with the same `key` share batches."""
+        """Adds a call with a future. Calls with the same `key`, settings and needs share batches."""
+        key = key, settings, context, item.call.files, item.call.modules
         if key not in self._submitted:
-            self._submitted[key] = Submitted(name, settings, seed)
-        self._submitted[key].add(number, future, call)
+            self._submitted[key] = Submitted(name, settings, context, seed)
+        self._submitted[key].add(number, item)
 
     def add_map(self, calls: Mapped, journal: Journal | None) -> None:
         self._maps[calls] = _Map(journal)
@@ -165,7 +173,8 @@ class Dispatcher:
         return [*self._submitted.values(), *self._maps]
 
     def _is_busy(self) -> bool:
-        return not self._inbox.empty() or any(calls.running or calls.retried or calls.waiting() for calls in self._all_calls())
+        has_calls = any(calls.running or calls.retried or calls.waiting() for calls in self._all_calls())
+        return has_calls or not self._inbox.empty() or self.inputs.is_waiting()
 
     def _patience(self) -> float | None:
         """Returns the seconds after which the thread has work even if nothing happens."""
@@ -235,20 +244,23 @@ class Dispatcher:
                 if len(batch.numbers) == 1 or (length <= _BATCH_BYTES and len(kind.files) <= _JOB_FILES // 2):
                     yield kind, batch, packed
                     continue
-            except CannotSend as error:
+            except (CannotSend, Withheld) as error:
                 if len(batch.numbers) == 1:
                     batch.calls.sizer.record(1, None)
-                    batch.calls.deliver(batch, error)
+                    batch.calls.deliver(batch, error.args[0] if isinstance(error, Withheld) else error)
                     continue
             yield from self._packed(batch.split(_PARTS))
 
     def _submit(self, kind: _Kind, chunks: list[tuple[Batch, list[bytes]]]) -> None:
         batches, options = [batch for batch, _ in chunks], kind.settings.options
         try:
-            data = self.images.having(kind.modules).data | kind.files
+            snapshot = kind.owner.snapshot if kind.owner else self._snapshots.take(options.files, options.outputs)
+            data = self.images.having(kind.modules).data.union(kind.files, snapshot.archives)
             if len(data) > _JOB_FILES:
                 most = _JOB_FILES - len(data) + len(kind.files)
                 message = f"a call uses {len(kind.files)} files and objects of `put`; the maximum is {most}"
+                if most < 0:
+                    raise CannotSend("the option `files` names more than a job can hold: about 3 GiB", "name fewer in each map")
                 raise CannotSend(message, "put several objects together, or pack several files into a ZIP archive")
         except Exception as error:
             for batch in batches:
@@ -276,7 +288,7 @@ class Dispatcher:
             self._unnoted[tag] = lambda id: journal.add(id, numbers, tokens)
         for batch in batches:
             batch.calls.running += 1
-        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner))
+        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, snapshot=snapshot))
 
     def _add_job(self, tag: int, job: _Job) -> None:
         if not self._jobs:
@@ -318,7 +330,7 @@ class Dispatcher:
         is_trusted = calls.settings.options.trust == "own" or peer == own
         calls.sizer.record(count, event["cpu"] if event["event"] == "output" else None, "" if is_trusted else peer)
         if event["event"] == "output":
-            calls.deliver(batch, event["data"], event["peer"])
+            calls.deliver(batch, self._saved(batch, event["data"], event["peer"]), event["peer"])
         elif job.is_attached:
             self._maps[calls].errors.append((batch.numbers, failure(event)))
         elif count > 1:
@@ -327,6 +339,18 @@ class Dispatcher:
             calls.deliver(batch, failure(event), event["peer"])
         if job.is_attached:
             self._fill_gaps(calls)
+
+    def _saved(self, batch: Batch, output: bytes, peer: str) -> bytes | SwarmError:
+        """Saves the files that a batch has written. Returns its output, or the error."""
+        calls, state = batch.calls, self._maps.get(batch.calls)
+        if calls.outputs and calls.is_wanted(batch) and not (state and batch.numbers.start in calls.saved):
+            try:
+                _outputs.save(output, calls.outputs, peer)
+            except SwarmError as error:
+                return error
+            if state and state.journal:
+                state.journal.add_saved(batch.numbers)
+        return output
 
     def _end_job(self, tag: int, error: BaseException | None) -> None:
         """Forgets a job. Its batches without a result end with `error`."""

@@ -25,10 +25,14 @@ def tell(message: str) -> None:
 
 
 def warn_of_generator(name: str) -> None:
-    """Warns that the variable `name` gives each batch of calls the same random numbers."""
-    message = f"`{name}` is a random generator, and each batch of calls starts with the same copy of it"
+    """Warns that the variable `name` gives calls the same random numbers."""
+    message = f"`{name}` is a random generator, and calls start with equal copies of it"
     hint = "create it inside the function, or use `random` and `numpy.random` directly: these differ from call to call"
-    warnings.warn(f"{message}\n  hint: {hint}", RuntimeWarning, stacklevel=2)
+    warnings.warn(f"{message}\n  hint: {hint}", DifferenceWarning, stacklevel=2)
+
+
+class DifferenceWarning(RuntimeWarning):
+    """A call may have given another result than in this interpreter. The text names the cause, and what to do."""
 
 
 class SwarmError(RuntimeError):

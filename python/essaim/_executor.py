@@ -10,13 +10,18 @@ import hashlib
 import itertools
 import secrets
 import time
+from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator
-from typing import Any, TypeVar
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
 
-from ._calls import Mapped, Settings
+from . import _check, _copies
+from ._calls import Context, Item, Mapped, Settings
+from ._check import Outcome
+from ._copies import Copy
 from ._errors import CannotSend
 from ._files import Reference
-from ._guest import rebuild
+from ._guest import copies, rebuild
 from ._job import Job, Reading
 from ._journal import Journal
 from ._options import Options
@@ -26,15 +31,28 @@ from ._session import Session
 from ._unpack import Unpacker
 
 T = TypeVar("T")
+P = ParamSpec("P")
+A = TypeVar("A")
+B = TypeVar("B")
+C = TypeVar("C")
+D = TypeVar("D")
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from ._typing import CallOptions, MapOptions
+
+    # Argument for a parameter of the type `T`.
+    Arg = T | concurrent.futures.Future[T] | Reference[T]
 
 # Length of a pickled function from which on it is sent once, as a file, and not with each batch, in bytes.
 _INLINE_BYTES = 64 << 10
 
 
-class Future(concurrent.futures.Future):
+class Future(concurrent.futures.Future[T]):
     """Result of `Swarm.submit`. It can be awaited, and cancelled until the result has arrived."""
 
-    def __await__(self) -> Generator[Any, None, Any]:
+    def __await__(self) -> Generator[Any, None, T]:
         return asyncio.wrap_future(self).__await__()
 
 
@@ -61,13 +79,15 @@ class Executor(concurrent.futures.Executor):
         allow_pickle = is_private and trust == "own" if options.allow_pickle is None else options.allow_pickle
         memory = options.memory or session.interpreter.memory
         options = dataclasses.replace(options, trust=trust, memory=memory, allow_pickle=allow_pickle)
-        unpacker = Unpacker(session.packer.classes, allow_pickle)
+        unpacker = Unpacker(session.packer.classes, allow_pickle, session.notices, options.files)
         self._settings = Settings(options, session.data_files(options), session.packer, unpacker)
         self._seed = secrets.token_bytes(16) if options.seed is None and not options.cache else b"%d" % (options.seed or 0)
         # Each map and each call of `submit` gets other random numbers.
         self._maps, self._calls = itertools.count(), itertools.count()
+        # Number of the calls of `submit` that the option `check` has taken, by function.
+        self._checked: Counter[object] = Counter()
 
-    def options(self, **options: Any) -> Executor:
+    def options(self, **options: Unpack[CallOptions]) -> Executor:
         """Returns an executor for the same swarm whose calls have other options. `Options` describes them."""
         changed = self._options.changed(options)
         executor = Executor(self._session, changed, self)
@@ -75,8 +95,25 @@ class Executor(concurrent.futures.Executor):
             executor._maps, executor._calls = self._maps, self._calls
         return executor
 
-    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future:
-        """Calls ``fn(*args, **kwargs)`` on some machine.
+    @overload
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]: ...
+    @overload
+    def submit(self, fn: Callable[[A], T], a: Arg[A], /) -> Future[T]: ...
+    @overload
+    def submit(self, fn: Callable[[list[A]], T], a: list[Future[A]], /) -> Future[T]: ...
+    @overload
+    def submit(self, fn: Callable[[A, B], T], a: Arg[A], b: Arg[B], /) -> Future[T]: ...
+    @overload
+    def submit(self, fn: Callable[[A, B, C], T], a: Arg[A], b: Arg[B], c: Arg[C], /) -> Future[T]: ...
+    @overload
+    def submit(self, fn: Callable[[A, B, C, D], T], a: Arg[A], b: Arg[B], c: Arg[C], d: Arg[D], /) -> Future[T]: ...
+    @overload
+    def submit(self, fn: Reference[Callable[..., T]], /, *args: Any, **kwargs: Any) -> Future[T]: ...
+    def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
+        """Calls ``fn(*args, **kwargs)`` on some machine, with a copy of the function and its arguments as they are now.
+
+        A future among the arguments, also inside a container, is replaced by its result. If it fails or is cancelled, so is
+        this call.
 
         Returns
         -------
@@ -91,14 +128,75 @@ class Executor(concurrent.futures.Executor):
             If the swarm was shut down.
         """
         session, settings, future = self._session, self._settings, Future()
-        call = session.packer.pack((_callable(fn), args, kwargs))
-        inner = _unwrapped(fn)
-        key = settings, getattr(inner, "__code__", None) or _name(inner), call.files, call.modules
+        call, name = session.packer.pack((_callable(fn), args, kwargs), takes_futures=True), _name(fn)
+        key, native = getattr(_unwrapped(fn), "__code__", None) or name, None
+        if settings.options.check > self._checked[key]:
+            self._checked[key] += 1
+            native = self._run_here(f"a call of {name}", _check.native(fn, args, kwargs), call)
         with session.open() as dispatcher:
             session.watch(future)
-            dispatcher.post(dispatcher.submit, key, _name(fn), settings, self._seed, next(self._calls), future, call)
+            how = key, name, settings, Context.now(settings.options), self._seed, next(self._calls)
+            if not call.futures:
+                dispatcher.post(dispatcher.submit, *how, Item(future, call, native))
+                return future
+            send = functools.partial(_send_dependent, functools.partial(dispatcher.submit, *how), future, call)
+            dispatcher.inputs.wait(call.futures, session.packer, lambda: not future.done(), send, stops_at_error=True)
         return future
 
+    def _run_here(self, name: str, call: Callable[[], Outcome], *parts: Packed | Copy | tuple) -> tuple[str, Outcome] | None:
+        """Runs a call for the option `check`. `parts` are its pickled function and arguments."""
+        session = self._session
+        if any(getattr(part, "futures", ()) or getattr(part, "references", False) for part in parts):
+            text = "calls with futures, objects of `put` or files of `essaim.open` are not checked"
+            session.notices.differs(f"{text}\n  hint: check one call with the objects themselves")
+            return None
+        initializer, session.initializer = session.initializer, None
+        if initializer:
+            initializer()
+        return name, call()
+
+    @overload
+    def map(self, fn: Callable[[A], T], a: Iterable[Arg[A]], /, **keywords: Unpack[MapOptions]) -> Job[T]: ...
+    @overload
+    def map(
+        self, fn: Callable[[A, B], T], a: Iterable[Arg[A]], b: Iterable[Arg[B]], /, **keywords: Unpack[MapOptions]
+    ) -> Job[T]: ...
+    @overload
+    def map(
+        self,
+        fn: Callable[[A, B, C], T],
+        a: Iterable[Arg[A]],
+        b: Iterable[Arg[B]],
+        c: Iterable[Arg[C]],
+        /,
+        **keywords: Unpack[MapOptions],
+    ) -> Job[T]: ...
+    @overload
+    def map(
+        self,
+        fn: Callable[[A, B, C, D], T],
+        a: Iterable[Arg[A]],
+        b: Iterable[Arg[B]],
+        c: Iterable[Arg[C]],
+        d: Iterable[Arg[D]],
+        /,
+        **keywords: Unpack[MapOptions],
+    ) -> Job[T]: ...
+    @overload
+    def map(
+        self,
+        fn: Callable[..., T],
+        a: Iterable,
+        b: Iterable,
+        c: Iterable,
+        d: Iterable,
+        e: Iterable,
+        /,
+        *iterables: Iterable,
+        **keywords: Unpack[MapOptions],
+    ) -> Job[T]: ...
+    @overload
+    def map(self, fn: Reference[Callable[..., T]], *iterables: Iterable, **keywords: Unpack[MapOptions]) -> Job[T]: ...
     def map(self, fn: Callable[..., T], *iterables: Iterable, **keywords: Any) -> Job[T]:
         """Calls `fn` for each item of the iterables, as the built-in `map` does, on many machines.
 
@@ -107,7 +205,8 @@ class Executor(concurrent.futures.Executor):
         fn : callable
             Function with one parameter per iterable.
         *iterables : iterable
-            Arguments. They, and the global variables that their methods use, must not change until the results have arrived.
+            Arguments. Each call gets a copy of them and of `fn`, as they are when they are read. The calls start when the
+            futures among them have ended.
         timeout : float, optional
             Seconds from now on after which the iteration raises `TimeoutError` instead of waiting.
         chunksize : int, optional
@@ -138,11 +237,11 @@ class Executor(concurrent.futures.Executor):
         """
         return self._map(fn, zip(*iterables), **keywords)
 
-    def starmap(self, fn: Callable[..., T], iterable: Iterable[Iterable], **keywords: Any) -> Job[T]:
+    def starmap(self, fn: Callable[..., T], iterable: Iterable[Iterable], **keywords: Unpack[MapOptions]) -> Job[T]:
         """Calls ``fn(*args)`` for each item `args` of the iterable. Otherwise like `map`."""
         return self._map(fn, map(tuple, iterable), **keywords)
 
-    def amap(self, fn: Callable[..., T], *iterables: Iterable, **keywords: Any) -> Job[T]:
+    def amap(self, fn: Callable[..., T], *iterables: Iterable, **keywords: Unpack[MapOptions]) -> Job[T]:
         """Like `map`, for ``async for result in swarm.amap(…)`` and ``results = await swarm.amap(…)``."""
         return self.map(fn, *iterables, **keywords)
 
@@ -165,37 +264,71 @@ class Executor(concurrent.futures.Executor):
             if number is not None and number < 1:
                 raise ValueError(f"{name} must be None or > 0")
         executor, session = self.options(**options) if options else self, self._session
-        settings, function = executor._settings, session.packer.pack(_callable(fn))
-        if len(function.data) > _INLINE_BYTES:
-            function = session.packer.pack(self._stored(function, rebuild.loaded))
+        settings, function = executor._settings, _copies.callable_of(_callable(fn), session.packer, self._shrunk)
         position = 0 if settings.options.cache else next(executor._maps)
         seed = hashlib.sha256(b"%b %d" % (executor._seed, position)).digest()[:16]
         results = Results(settings.unpacker, is_stream=bool(buffersize))
-        calls = Mapped(_name(fn), settings, seed, chunksize, function, results)
-        id, items = secrets.token_hex(4), [] if buffersize else list(inputs)
-        results.total = len(items)
+        calls = Mapped(_name(fn), settings, Context.now(settings.options), seed, chunksize, function, results)
+        calls.snapshot = session.snapshots.take(settings.options.files, settings.options.outputs)
+        read = functools.partial(self._read, calls, fn, function, iter(inputs))
+        id, items = secrets.token_hex(4), [] if buffersize else read(None)
         with session.open() as dispatcher:
             about = {"id": id, "function": calls.name, "calls": len(items), "time": time.time()}
             about |= {"home": dispatcher.node["home"], "swarm": dispatcher.node["swarm"]}
-            about |= {"allow_pickle": settings.options.allow_pickle}
+            about |= {name: getattr(settings.options, name) for name in ["allow_pickle", "files", "outputs"]}
             journal = Journal.create(id, about) if items else None
+            if journal:
+                # The map may outlive this process.
+                calls.snapshot.keep()
             session.remember(about, dispatcher, calls)
             dispatcher.post(dispatcher.add_map, calls, journal)
-            dispatcher.post(calls.extend, items, not buffersize)
+            self._extend(calls, items, not buffersize)
         reading = Reading(timeout, order_outputs, return_exceptions, progress)
-        return Job(id, dispatcher, calls, reading, self._keeping(inputs) if buffersize else None, buffersize or 0)
+        # The function also keeps this executor from being dropped before the end of the inputs.
+        feed = (lambda count: self._extend(calls, read(count), False)) if buffersize else None
+        return Job(id, dispatcher, calls, reading, feed, buffersize or 0)
 
-    def _keeping(self, inputs: Iterable[tuple]) -> Iterator[tuple]:
-        """Returns the inputs, and keeps this executor from being dropped before their end."""
-        yield from inputs
+    def _read(self, calls: Mapped, fn: Callable, function: Packed, inputs: Iterator[tuple], count: int | None) -> list:
+        """Returns the arguments of at most `count` further calls of a map. Runs those here that are to be checked."""
+        first, native = calls.results.total, []
 
-    def gather(self, futures: Iterable[concurrent.futures.Future], return_exceptions: bool = False) -> list:
+        def noting(args: tuple) -> tuple:
+            native.append(_check.native(fn, args, {}))
+            return args
+
+        taken = itertools.islice(inputs, count)
+        checked = map(noting, itertools.islice(taken, max(calls.settings.options.check - first, 0)))
+        items = _copies.arguments_of(itertools.chain(checked, taken), self._session.packer, self._shrunk)
+        for number, call, args in zip(itertools.count(first), native, items):
+            if outcome := self._run_here(f"call {number} of {calls.name}", call, function, args):
+                calls.results.native[number] = outcome
+        return items
+
+    def _extend(self, calls: Mapped, items: list, is_whole: bool) -> int:
+        """Adds calls to a map, and returns their number."""
+        dispatcher, blocked = self._session.dispatcher, [item for item in items if type(item) is Copy and item.futures]
+        dispatcher.post(calls.extend, items, is_whole, len(blocked))
+        calls.results.total += len(items)
+        if blocked:
+            futures, resolve = [one for item in blocked for one in item.futures], functools.partial(calls.resolve, blocked)
+            dispatcher.inputs.wait(futures, self._session.packer, lambda: not calls.results.is_closed, resolve)
+        return len(items)
+
+    def _shrunk(self, packed: Packed) -> Packed:
+        """Returns a pickle that is short enough to be sent with each batch."""
+        if len(packed.data) <= _INLINE_BYTES:
+            return packed
+        return dataclasses.replace(
+            self._session.packer.pack(self._stored(packed, rebuild.loaded)), references=packed.references
+        )
+
+    def gather(self, futures: Iterable[concurrent.futures.Future[T]], return_exceptions: bool = False) -> list[T]:
         """Waits for futures, and returns their results in order. Raises the first exception, unless they are to be returned."""
         futures = list(futures)
         errors = [future.exception() if return_exceptions else None for future in futures]
         return [future.result() if error is None else error for future, error in zip(futures, errors)]
 
-    def put(self, value: object) -> Reference:
+    def put(self, value: T) -> Reference[T]:
         """Pickles a large object that many calls use, so that each machine receives it only once.
 
         Returns
@@ -217,6 +350,19 @@ class Executor(concurrent.futures.Executor):
 
     def __reduce__(self) -> tuple:
         raise CannotSend("a function uses the Swarm itself", "a call cannot submit further calls; return their arguments")
+
+
+def _send_dependent(send: Callable[[Item], None], future: Future, call: Packed, results: dict) -> None:
+    """Sends a call with the results of its futures, or passes on their failure."""
+    copy = Copy([call.data], call.modules, call.files, tuple(one for one in call.futures if one in results))
+    copy.resolve(results)
+    if any(one.cancelled() for one in results):
+        future.cancel()
+    elif copy.error is not None:
+        with suppress(concurrent.futures.InvalidStateError):
+            future.set_exception(copy.error)
+    else:
+        send(Item(future, copy.packed(copies.load_one), None))
 
 
 def _callable(function: T) -> T:

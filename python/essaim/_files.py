@@ -12,10 +12,12 @@ import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, NamedTuple
+from typing import IO, Any, Generic, NamedTuple, TypeVar
 
 from ._errors import CannotSend, SwarmError
 from ._guest import rebuild
+
+T = TypeVar("T", covariant=True)
 
 # Maximum length of a data file, and of the input and the output of a chunk, in bytes.
 BLOB_BYTES = 256 << 20
@@ -31,7 +33,7 @@ class DataFile(NamedTuple):
 
 
 @dataclass(frozen=True, repr=False)
-class Reference:
+class Reference(Generic[T]):
     """Stands for an object or a file that each machine receives only once.
 
     `Swarm.put` and `essaim.open` return it. A function that gets it as an argument, or uses it as a global variable,
@@ -44,7 +46,7 @@ class Reference:
     files: frozenset[DataFile]
 
 
-def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> Reference:
+def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> Reference[IO[Any]]:
     """Makes a file of this machine available to functions on all machines.
 
     Parameters
@@ -148,26 +150,26 @@ class Store:
     def __init__(self) -> None:
         delete_abandoned(parent := folder("objects"))
         with writing(parent):
-            self._folder = Path(tempfile.mkdtemp(dir=parent))
-        self._handle = os.open(self._folder, os.O_RDONLY)
+            self.folder = Path(tempfile.mkdtemp(dir=parent))
+        self._handle = os.open(self.folder, os.O_RDONLY)
         try_lock(self._handle)
 
     def add(self, data: bytes) -> DataFile:
         """Returns a file with the given content."""
         check_length(len(data), "the object")
-        path = self._folder / _digest(data)
+        path = self.folder / _digest(data)
         if not path.exists():
             write(path, data)
         return DataFile(f"essaim/objects/{path.name}", str(path))
 
     def link(self, file: Path) -> str:
         """Returns another path of a file in the cache, which remains when the cache deletes the file."""
-        with writing(self._folder), contextlib.suppress(FileExistsError):
-            os.link(file, self._folder / file.name)
-        return str(self._folder / file.name)
+        with writing(self.folder), contextlib.suppress(FileExistsError):
+            os.link(file, self.folder / file.name)
+        return str(self.folder / file.name)
 
     def close(self, keep: bool) -> None:
         """Deletes the folder. With `keep`, it remains for jobs that continue."""
         os.close(self._handle)
         if not keep:
-            shutil.rmtree(self._folder, ignore_errors=True)
+            shutil.rmtree(self.folder, ignore_errors=True)

@@ -13,18 +13,20 @@ import json
 import pickle
 import secrets
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from . import _files, _modules
 from ._connection import Connection, JobRequest
-from ._errors import CallFailed, CannotSend, SwarmError, tell, warn_of_generator
+from ._errors import CallFailed, CannotSend, SwarmError
 from ._files import DataFile
 from ._guest import sections
 from ._interpreters import BOOT, GUEST, RUN, STATEMENTS
 from ._modules import Modules
+from ._notices import Notices
 from ._pack import Packed
+from ._progress import compiling
 from ._unpack import read_report
 from ._wasm import PAGE_BYTES
 
@@ -62,7 +64,8 @@ class Images:
     `engine` is the name of the node's engine. Cached images that another engine has made are not used.
     """
 
-    def __init__(self, modules: Modules, store: _files.Store, memory: int, engine: str) -> None:
+    def __init__(self, modules: Modules, store: _files.Store, memory: int, engine: str, notices: Notices) -> None:
+        self._notices, self._versions = notices, {}
         self._modules, self._store, self._interpreter = modules, store, modules.interpreter
         self._memory = max(memory, self._interpreter.memory)
         self._folder = _files.folder("images")
@@ -74,19 +77,26 @@ class Images:
         data = frozenset(DataFile(name, str(files[name])) for name in files)
         self._latest = Image(_key(blank.name, engine), frozenset(), frozenset(), data)
         if not (self.program.exists() and blank.exists()):
-            tell(f"compiling the {self._interpreter.name} Python, once; this takes {self._interpreter.compile_time}")
             code, memory = self._interpreter.convert()
             _files.write(blank, memory)
             _files.write(self.program, code)
         sources = [(f"essaim/_guest/{file.name}", file.read_bytes()) for file in sorted(here.glob("_guest/*.py"))]
         guest = _modules.archive([("essaim/__init__.py", b""), *sources])
         settings = self._interpreter.preload, (), sorted(self._interpreter.packages)
-        self._extend("boot", settings, b"", frozenset(), DataFile(GUEST, store.add(guest).path))
+        with compiling(self._interpreter):
+            self._extend("boot", settings, b"", frozenset(), DataFile(GUEST, store.add(guest).path))
 
-    def having(self, modules: Iterable[str], initializer: Packed | None = None, data: frozenset = frozenset()) -> Image:
+    def having(
+        self,
+        modules: frozenset[str],
+        initializer: Packed | None = None,
+        data: frozenset = frozenset(),
+        sent: Sequence[str] = (),
+    ) -> Image:
         """Returns an image in which `modules` are imported. Names that end with `?` are imported if they can be.
 
-        With an `initializer`, the image is the state after its call, during which it can read the files `data`.
+        With an `initializer`, the image is the state after its call, during which it can read the files `data`. `sent`
+        is then the option `files`.
         """
         missing = sorted(name for name in modules if name.rstrip("?") not in self._latest.modules)
         if missing or initializer:
@@ -95,11 +105,14 @@ class Images:
             settings = required, optional, ()
             packages = self._latest.packages | self._modules.packages(required + optional)
             files = sorted(initializer.files | data) if initializer else []
-            self._extend("snapshot", settings, initializer.data if initializer else b"", packages, *files)
+            report = self._extend("snapshot", settings, initializer.data if initializer else b"", packages, *files)
+            for _, error in self._notices.show(report, sent, lambda tree: None):
+                raise error
+        self._notices.compare_versions(modules, self._versions)
         return self._latest
 
-    def _extend(self, entry: str, settings: tuple, initializer: bytes, packages: frozenset[str], *files: DataFile) -> None:
-        """Replaces the latest image by the next one. `files` can be read only while it is made."""
+    def _extend(self, entry: str, settings: tuple, initializer: bytes, packages: frozenset[str], *files: DataFile) -> dict:
+        """Replaces the latest image by the next one, and returns its report. `files` can be read only while it is made."""
         parent = self._latest
         data = dict(parent.data)
         if packages != parent.packages:
@@ -117,10 +130,10 @@ class Images:
         # The time of the listing is that of the last use. Jobs need the image itself unchanged.
         listing.touch()
         data[_IMAGE], report = self._store.link(path), json.loads(listing.read_bytes())
-        for name in report["generators"]:
-            warn_of_generator(name)
+        self._versions = report["versions"]
         modules = parent.modules | {*report["modules"], *settings[1]}
         self._latest = Image(key, modules, packages, frozenset(map(DataFile._make, data.items())))
+        return report
 
     def _snapshot(self, entry: str, data: list[DataFile], parts: list[bytes]) -> tuple[memoryview, dict]:
         """Runs the interpreter in a node without peers. Returns its memory, and its report."""

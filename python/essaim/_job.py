@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Generator, Iterator
+from collections.abc import AsyncIterator, Callable, Generator
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from typing import Generic, TypeVar
@@ -40,9 +39,8 @@ def ask(dispatcher: Dispatcher, request: Callable, *args: object) -> dict | None
     return answer.result() if answer.done() else None
 
 
-def _interrupted() -> Iterator[tuple]:
+def _interrupted(_: int) -> int:
     raise RuntimeError("the map cannot go on, because Ctrl-C has interrupted the reading of its input")
-    yield
 
 
 def _close(dispatcher: Dispatcher, calls: Mapped) -> None:
@@ -63,13 +61,15 @@ class Job(Generic[T]):
     """
 
     def __init__(
-        self, id: str, dispatcher: Dispatcher, calls: Mapped, reading: Reading, inputs: Iterator | None = None, buffer: int = 0
+        self, id: str, dispatcher: Dispatcher, calls: Mapped, reading: Reading, feed: Callable | None = None, buffer: int = 0
     ) -> None:
         self.id = id
         self._dispatcher, self._calls, self._results, self._reading = dispatcher, calls, calls.results, reading
         self._deadline = None if reading.timeout is None else time.monotonic() + reading.timeout
-        # Arguments that are not submitted yet, and the maximum number of submitted calls without a read result.
-        self._inputs, self._buffer = inputs, buffer
+        # Function that submits up to a number of further calls and returns their number, unless all are submitted.
+        self._feed = feed
+        # Maximum number of submitted calls without a read result.
+        self._buffer = buffer
         # Numbers of the parts and of the outcomes that were loaded, and the loaded outcomes that were not read.
         self._parts = self._loaded = 0
         self._outcomes: deque[Outcome] = deque()
@@ -147,7 +147,7 @@ class Job(Generic[T]):
         # Ctrl-C cannot interrupt an assignment.
         self._outcomes, self._parts, self._loaded = outcomes, self._parts + 1, self._loaded + len(outcomes)
         self._results.discard(part)
-        if self._loaded == self._results.total and not self._inputs and is_right:
+        if self._loaded == self._results.total and not self._feed and is_right:
             # The user may never ask for the end.
             self._end()
         return True
@@ -163,19 +163,16 @@ class Job(Generic[T]):
 
     def _submit_more(self) -> None:
         room = self._buffer - (self._results.total - self._loaded)
-        if not self._inputs or room <= self._buffer // 4:
+        if not self._feed or room <= self._buffer // 4:
             return
         if self._dispatcher.broken:
             # As in `concurrent.futures`, the calls that were submitted before a shutdown remain.
-            if self._loaded == self._results.total and next(self._inputs, None) is not None:
+            if self._loaded == self._results.total and self._feed(1):
                 raise self._dispatcher.broken
             return
         # An interrupted generator has ended, and the arguments that were taken from it are lost.
-        inputs, self._inputs = self._inputs, _interrupted()
-        items = list(itertools.islice(inputs, room))
-        self._dispatcher.post(self._calls.extend, items, False)
-        self._results.total += len(items)
-        self._inputs = inputs if len(items) == room else None
+        feed, self._feed = self._feed, _interrupted
+        self._feed = feed if feed(room) == room else None
 
     def _show(self) -> None:
         """Updates the progress bar."""

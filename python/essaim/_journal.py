@@ -1,7 +1,7 @@
 """List of the jobs of one map on the disk, by which another process can collect the results.
 
-The first line describes the map. Each further line names a job of the node, and the calls in each of its chunks. All are
-JSON. The process that follows the map locks the file.
+The first line describes the map. Each further line names a job of the node, and the calls in each of its chunks, or the
+calls whose files were saved. All are JSON. The process that follows the map locks the file.
 """
 
 from __future__ import annotations
@@ -48,18 +48,28 @@ class Journal:
         """Notes a job, and the classes that were sent so far."""
         self._append({"job": job, "batches": [[numbers.start, numbers.stop] for numbers in batches], "classes": list(tokens)})
 
+    def add_saved(self, numbers: range) -> None:
+        """Notes that the files of some calls were saved. They must not be appended twice."""
+        self._append({"saved": numbers.start})
+
     def _append(self, entry: dict) -> None:
         # With a full disk, the map can go on. `attach` reports the calls that it does not find.
         with contextlib.suppress(OSError):
-            print(json.dumps(entry), file=self._file, flush=True)
+            # A job can start after the end of its map.
+            if not self._file.closed:
+                print(json.dumps(entry), file=self._file, flush=True)
 
     def read(self) -> tuple[dict, list[tuple[str, list[range]]]]:
-        """Returns the description of the map with the tokens of its `classes`, and its jobs with their batches."""
+        """Returns the description of the map with the tokens of its `classes`, and its jobs with their batches.
+
+        The description also lists the first calls of the batches whose files were `saved`.
+        """
         entries = _entries(self._file)
         if not entries:
             raise SwarmError(f"the file {self._path} is damaged", "delete it, and run the map again")
-        description = entries[0] | {"classes": entries[-1].get("classes", [])}
-        return description, [(entry["job"], [range(*pair) for pair in entry["batches"]]) for entry in entries[1:]]
+        jobs, saved = [entry for entry in entries if "job" in entry], [entry["saved"] for entry in entries if "saved" in entry]
+        description = entries[0] | {"classes": jobs[-1].get("classes", []) if jobs else [], "saved": saved}
+        return description, [(entry["job"], [range(*pair) for pair in entry["batches"]]) for entry in jobs]
 
     def close(self) -> None:
         with contextlib.suppress(OSError):

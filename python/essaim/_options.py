@@ -5,8 +5,10 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Literal
+
+from ._guest.paths import is_below
 
 _UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 _MOST_MEMORY = 4 << 30
@@ -51,6 +53,15 @@ class Options:
     cache : bool, default False
         True if a map takes results from the disk where an earlier map had the same calls at the same positions. Batches
         then have a fixed size, and equal calls get equal random numbers.
+    files : iterable of path-like
+        Files and folders that calls find at the same relative and absolute paths as here. A folder is sent with all that
+        it contains. A map reads them when it is submitted, and a call with a future when it is sent.
+    outputs : iterable of path-like
+        Files and folders below which the files that calls write arrive here, each whole or not at all. **The machines
+        that run the calls can write anything there.** A folder that does not exist yet needs a slash at its end.
+    check : int, default 0
+        Number of the first calls of each map, and of each function of `submit`, that also run in this interpreter. A
+        `DifferenceWarning` reports each other result. The side effects of these calls, and of the initializer, happen twice.
     """
 
     timeout: float = 3_600
@@ -63,6 +74,9 @@ class Options:
     env: Mapping[str, str] = dataclasses.field(default_factory=dict)
     seed: int | None = None
     cache: bool = False
+    files: Sequence[str] = ()
+    outputs: Sequence[str] = ()
+    check: int = 0
 
     def changed(self, changes: Mapping[str, object]) -> Options:
         """Returns these options with some others. Raises `TypeError` or `ValueError` if one is wrong."""
@@ -80,10 +94,28 @@ class Options:
             ("data", isinstance(new.data, Mapping) and is_relative, 'a mapping such as {"model.bin": path}'),
             ("env", all(isinstance(text, str) for item in dict(new.env).items() for text in item), "a mapping of str to str"),
             ("seed", new.seed is None or hasattr(new.seed, "__index__"), "an integer"),
+            ("check", isinstance(new.check, int) and new.check >= 0, "a number of calls"),
         ]:
             if not is_right:
                 raise ValueError(f"the option `{name}` must be {rule}, and not {getattr(new, name)!r:.200}")
-        return dataclasses.replace(new, memory=_bytes(new.memory), data=dict(new.data), env=dict(new.env))
+        paths = {name: _paths(name, getattr(new, name)) for name in ["files", "outputs"] if name in changes}
+        return dataclasses.replace(new, memory=_bytes(new.memory), data=dict(new.data), env=dict(new.env), **paths)
+
+
+def _paths(option: str, given: object) -> tuple[str, ...]:
+    """Returns the absolute paths in the option `files` or `outputs`. Creates the output folders that end with a slash."""
+    try:
+        names = [os.fsdecode(name) for name in ([given] if isinstance(given, (str, bytes, os.PathLike)) else given)]
+    except TypeError:
+        names = [""]
+    if isinstance(given, Mapping) or "" in names:
+        raise ValueError(f'the option `{option}` must be a list of paths such as ["images"], and not {given!r:.200}')
+    for name in names:
+        if is_below(os.path.abspath(name), ["/dev", "/essaim"]) or os.path.abspath(name) == "/":
+            raise ValueError(f"the option `{option}` cannot name {name!r}\n  hint: the sandbox has that folder itself")
+        if option == "outputs" and name.endswith("/"):
+            os.makedirs(name, exist_ok=True)
+    return tuple(sorted({os.path.abspath(name) for name in names}))
 
 
 def _bytes(size: int | str | None) -> int | None:

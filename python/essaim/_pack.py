@@ -19,14 +19,16 @@ import sys
 import threading
 import types
 import typing
+import warnings
 from collections import Counter
+from concurrent.futures import Future
 from dataclasses import dataclass
 
 from . import _classes, _modules, _source
 from ._classes import Call
-from ._errors import CannotSend, warn_of_generator
+from ._errors import CannotSend, DifferenceWarning, warn_of_generator
 from ._files import DataFile, Reference
-from ._guest import arrays, rebuild
+from ._guest import arrays, copies, rebuild
 from ._modules import Modules, Way
 
 # Flag of the classes that were created while Python was running.
@@ -35,6 +37,10 @@ _CACHED_FUNCTION = type(functools.lru_cache(len))
 _DISPATCHER_CODE = functools.singledispatch(len).__code__
 # Types that `pickle` cannot find by name, each with its name in the module `types`.
 _UNNAMED_TYPES = {kind: name for name, kind in vars(types).items() if isinstance(kind, type) and kind.__module__ == "builtins"}
+_MEMMAP = (
+    "a writable memmap arrives as a copy that is read-only, because changes would not reach its file\n"
+    '  hint: return the values, or write files under Swarm(outputs=[…]); if calls only read it, open it with mode="r"'
+)
 
 
 @dataclass(frozen=True)
@@ -47,6 +53,10 @@ class Packed:
     data: bytes
     modules: frozenset[str]
     files: frozenset[DataFile]
+    # Futures whose results the pickle needs; see `_guest/copies.py`.
+    futures: tuple[Future, ...] = ()
+    # True if the pickle contains a `Reference`.
+    references: bool = False
 
 
 class Packer:
@@ -60,19 +70,14 @@ class Packer:
         self._namesakes: Counter[str] = Counter()
         self._lock = threading.Lock()
 
-    def pack(self, value: object) -> Packed:
+    def pack(self, value: object, takes_futures: bool = False) -> Packed:
         """Pickles an object. Raises `CannotSend` if the guest could not rebuild it."""
         file = io.BytesIO()
-        pickler = _Pickler(file, self)
-        try:
-            pickler.dump(value)
-        except CannotSend:
-            raise
-        except Exception as error:
-            user = f" (the function `{pickler.function}` may use it)" if pickler.function else ""
-            hint = "create such an object inside the function, or in Swarm(initializer=…)"
-            raise CannotSend(f"an object cannot be sent to other machines{user}: {error}", hint) from error
-        return Packed(file.getvalue(), frozenset(pickler.modules), frozenset(pickler.files))
+        pickler = Pickler(file, self, takes_futures)
+        pickler.send(value)
+        return Packed(
+            file.getvalue(), frozenset(pickler.modules), frozenset(pickler.files), tuple(pickler.futures), bool(pickler.files)
+        )
 
     def token(self, kind: type) -> str:
         """Returns the name by which results refer to a class. It is the same in each run of a script."""
@@ -93,16 +98,32 @@ def _is_named(value: object, module: str) -> bool:
         return False
 
 
-class _Pickler(pickle.Pickler):
-    def __init__(self, file: io.BytesIO, packer: Packer) -> None:
+class Pickler(pickle.Pickler):
+    def __init__(self, file: io.BytesIO, packer: Packer, takes_futures: bool) -> None:
         super().__init__(file, protocol=5)
-        self._packer = packer
+        self._packer, self._takes_futures = packer, takes_futures
+        self.futures: list[Future] = []
         # Global variables of the functions that belong to no module of the user, by the identity of the originals.
         self._namespaces: dict[int, dict] = {}
         self.modules: set[str] = set()
         self.files: set[DataFile] = set()
         # Name of the latest function that was sent by value.
         self.function = ""
+
+    def send(self, value: object) -> None:
+        """Pickles an object. Raises `CannotSend` if the guest could not rebuild it."""
+        try:
+            self.dump(value)
+        except (CannotSend, Warning):
+            raise
+        except Exception as error:
+            user = f" (the function `{self.function}` may use it)" if self.function else ""
+            hint = "create such an object inside the function, or in Swarm(initializer=…)"
+            raise CannotSend(f"an object cannot be sent to other machines{user}: {error}", hint) from error
+
+    def global_variables(self, function: types.FunctionType, values: dict[str, object]) -> object:
+        """Returns what stands for the values of the global variables that a function uses."""
+        return values
 
     def reducer_override(self, value: object) -> object:
         kind = type(value)
@@ -118,6 +139,11 @@ class _Pickler(pickle.Pickler):
             self.modules |= value.modules
             self.files |= value.files
             return value.call
+        if issubclass(kind, Future):
+            if not self._takes_futures:
+                raise CannotSend("a future can be sent only among the arguments of a call", "send its `result()`")
+            self.futures.append(value)
+            return copies.result, (len(self.futures) - 1,)
         if kind is _CACHED_FUNCTION and not self._is_sent_by_name(value):
             return rebuild.cached_function, (value.__wrapped__, value.cache_parameters())
         if kind is types.BuiltinFunctionType:
@@ -127,6 +153,9 @@ class _Pickler(pickle.Pickler):
                 break
         if kind.__module__.partition(".")[0] in ("numpy", "pandas"):
             self._way(kind.__module__.partition(".")[0])
+            if _is_writable_memmap(value) and reduced is not NotImplemented:
+                warnings.warn(_MEMMAP, DifferenceWarning)
+                return rebuild.read_only_array, (Call(reduced[0], *reduced[1]),)
         return reduced
 
     def _way(self, module: str) -> Way:
@@ -180,7 +209,8 @@ class _Pickler(pickle.Pickler):
         attributes = {name: getattr(function, name) for name in names}
         attributes["__annotations__"] = _classes.simple_annotations(function)
         empty = found.source, self._namespace(variables), cells
-        return rebuild.function, empty, (attributes, values, contents, imported), None, None, rebuild.fill_function
+        state = attributes, self.global_variables(function, values), contents, imported
+        return rebuild.function, empty, state, None, None, rebuild.fill_function
 
     def _namespace(self, variables: dict) -> object:
         """Returns what stands for the global variables of a function."""
@@ -224,6 +254,14 @@ class _Pickler(pickle.Pickler):
             except (CannotSend, ImportError):
                 if not is_optional:
                     raise
+
+
+def _is_writable_memmap(value: object) -> bool:
+    """True if writing to an array changes a file."""
+    numpy, array = sys.modules["numpy"], value
+    while isinstance(array, numpy.ndarray) and not isinstance(array, numpy.memmap):
+        array = array.base
+    return isinstance(array, numpy.memmap) and array.mode in ("r+", "w+") and value.flags.writeable
 
 
 def _is_content(name: str) -> bool:

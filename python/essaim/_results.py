@@ -39,6 +39,8 @@ class Results:
         self._arrivals: dict[int, int] = {}
         self._arrived = self._memory_bytes = 0
         self._file = None
+        # Names and outcomes of the calls that have also run in this interpreter, by their numbers.
+        self.native: dict[int, tuple[str, Outcome]] = {}
         self._broken: BaseException | None = None
         # Number of calls so far, and number of those that have ended.
         self.total = self.finished = 0
@@ -114,7 +116,8 @@ class Results:
             output = os.pread(self._file.fileno(), len(output), output.start)
         if isinstance(output, BaseException):
             return [Outcome(None, output)] * len(numbers)
-        return self._unpacker.outcomes(output, len(numbers), peer)
+        native = {number - numbers.start: one for number, one in self.native.items() if number in numbers}
+        return self._unpacker.outcomes(output, len(numbers), peer, native)
 
     def discard(self, part: Part) -> None:
         """Frees a part that was read, unless it may be read again."""

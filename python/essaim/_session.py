@@ -9,7 +9,7 @@ import sys
 import threading
 import time
 import weakref
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, InvalidStateError
 
 from . import _files
@@ -18,8 +18,10 @@ from ._dispatcher import Dispatcher
 from ._errors import BrokenSwarm, tell
 from ._files import DataFile, Store
 from ._modules import Modules
+from ._notices import Notices
 from ._options import Options
 from ._pack import Packer
+from ._paths import Snapshots
 
 # Seconds for which `attach` waits for a home. Its last node may still be handing its jobs over.
 _HOME_SECONDS = 20
@@ -33,8 +35,11 @@ class Session:
     def __init__(self, options: Sequence[str], home: str | None, modules: Modules) -> None:
         self._options, self.interpreter = options, modules.interpreter
         self.packer, self.store = Packer(modules), Store()
+        self.notices, self.snapshots = Notices(), Snapshots(self.store.folder)
+        # Initializer, until the option `check` has run it in this interpreter.
+        self.initializer: Callable[[], object] | None = None
         try:
-            self.dispatcher = Dispatcher([*options, *(["--home", home] if home else [])])
+            self.dispatcher = Dispatcher([*options, *(["--home", home] if home else [])], self.snapshots)
         except BaseException:
             self.store.close(keep=False)
             raise
@@ -82,7 +87,7 @@ class Session:
         deadline = time.monotonic() + _HOME_SECONDS
         while home not in self._dispatchers:
             try:
-                self._dispatchers[home] = Dispatcher([*self._options, "--home", home])
+                self._dispatchers[home] = Dispatcher([*self._options, "--home", home], self.snapshots)
             except BrokenSwarm:
                 if time.monotonic() > deadline:
                     raise

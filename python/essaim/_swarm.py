@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import datetime
 import functools
 import os
+import pickle
 import weakref
 from collections.abc import Callable, Iterable
-from typing import Any, Literal, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from . import _html, _journal, _modules
-from ._calls import Mapped
+from ._calls import Context, Mapped
 from ._errors import SwarmError
 from ._executor import Executor
 from ._images import Images
@@ -23,6 +25,11 @@ from ._options import Options
 from ._results import Results
 from ._session import Session
 from ._unpack import Unpacker
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+    from ._typing import ReadingOptions, SwarmOptions
 
 # Swarms whose `with` blocks are running, the innermost last.
 entered: list[Swarm] = []
@@ -63,7 +70,7 @@ class Swarm(Executor):
     swarm : str or path-like, optional
         Name of the swarm, or key file of a private swarm. The default is that of the command `essaim`.
     python : {"plain", "scientific"}, default "plain"
-        Interpreter: CPython 3.12 with the standard library, or CPython 3.15 with numpy, pandas, scipy, scikit-learn and
+        Interpreter: CPython 3.13 with the standard library, or CPython 3.15 with numpy, pandas, scipy, scikit-learn and
         more. The latter needs the extra ``scientific`` of this package.
     cpus : int, optional
         Number of this machine's cores that run calls; by default all. With 0, only peers do.
@@ -115,7 +122,7 @@ class Swarm(Executor):
         preload: Iterable[str] = (),
         packages: Iterable[str] = (),
         modules: Iterable[str] = (),
-        **options: Any,
+        **options: Unpack[SwarmOptions],
     ) -> None:
         if python not in INTERPRETERS:
             raise ValueError(f'python must be "plain" or "scientific", and not {python!r}')
@@ -129,6 +136,8 @@ class Swarm(Executor):
             raise TypeError("initializer must be a callable")
         ssh = options.pop("ssh", ())
         checked, sent, preload = Options().changed(options), _names(packages) + _names(modules), _names(preload)
+        # These may have been iterators.
+        options |= {"files": checked.files, "outputs": checked.outputs}
         known = Modules(INTERPRETERS[python], sent)
         for name in sent + preload:
             if known.way(name) is not Way.BUILT_IN and not _modules.exists(name.partition(".")[0]):
@@ -143,9 +152,17 @@ class Swarm(Executor):
         try:
             # The user's settings, and the kind of the swarm, decide what the caller leaves open.
             super().__init__(session, Options().changed({**session.dispatcher.node["options"], **options}))
-            call = initializer and session.packer.pack((b"%d" % (checked.seed or 0), functools.partial(initializer, *initargs)))
-            images = Images(known, session.store, self._settings.options.memory, session.dispatcher.node["engine"])
-            images.having({*sent, *preload, *(call.modules if call else ())}, call, self._settings.files)
+            images = Images(
+                known, session.store, self._settings.options.memory, session.dispatcher.node["engine"], session.notices
+            )
+            call, snapshot = None, session.snapshots.take(checked.files, ())
+            if initializer:
+                session.initializer = functools.partial(initializer, *initargs)
+                places = Context.now(checked).places(dataclasses.replace(checked, outputs=()))
+                call = session.packer.pack(session.initializer)
+                call = dataclasses.replace(call, data=pickle.dumps((b"%d" % (checked.seed or 0), places, call.data), 5))
+            needed, data = frozenset([*sent, *preload, *(call.modules if call else ())]), self._settings.files
+            images.having(needed, call, data.union(snapshot.archives), checked.files)
         except BaseException:
             session.leave()
             raise
@@ -206,7 +223,7 @@ class Swarm(Executor):
         ]
         return sorted(maps, key=lambda one: one.submitted)
 
-    def attach(self, job: str | Unfinished | Job | None = None, **reading: Any) -> Job:
+    def attach(self, job: str | Unfinished | Job | None = None, **reading: Unpack[ReadingOptions]) -> Job[Any]:
         """Returns all results of a map again, after Ctrl-C or after the end of the process that has submitted it.
 
         Peers have continued the map in the meantime. Classes of results must be defined again, with the same names.
@@ -239,9 +256,13 @@ class Swarm(Executor):
                 raise SwarmError(
                     f"the map belongs to the swarm {about['swarm']!r}", "attach it from a Swarm with that name or key"
                 )
-            results = Results(Unpacker(dict.fromkeys(about["classes"]), about["allow_pickle"]), is_stream=False)
+            results = Results(
+                Unpacker(dict.fromkeys(about["classes"]), about["allow_pickle"], session.notices, about.get("files", ())),
+                is_stream=False,
+            )
             results.total, results.is_kept = about["calls"], True
-            calls = Mapped(about["function"], self._settings, b"", 1, None, results)
+            calls = Mapped(about["function"], self._settings, Context(), b"", 1, None, results)
+            calls.outputs, calls.saved = about.get("outputs", ()), set(about["saved"])
             with session.open():
                 dispatcher = session.dispatcher_in(about["home"])
                 session.remember(about, dispatcher, calls)

@@ -12,12 +12,14 @@ import operator
 import pickle
 import sys
 import traceback
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Mapping, Sequence
 
+from . import _check
+from ._check import Outcome
 from ._decode import Decoder
 from ._errors import BadResult, RemoteError, RemoteTraceback, printable
 from ._guest import data, rebuild, sections
+from ._notices import Notices
 
 # Exceptions that would end the user's loop without a word, or look like those of the executor.
 _MISLEADING = (StopIteration, StopAsyncIteration, concurrent.futures.CancelledError)
@@ -31,42 +33,56 @@ _PICKLE_HINT = (
 )
 
 
-class Outcome(NamedTuple):
-    """Result of one call: its value, or its exception."""
-
-    value: object
-    error: BaseException | None = None
-
-
 class Unpacker:
     """Reads outputs. `classes` contains the classes that were sent by value, by their tokens.
 
     After a restart, it contains `None` for those that an earlier process has sent. They are found by their names.
+    `sent` is the option `files`.
     """
 
-    def __init__(self, classes: dict[str, type | None], allows_pickle: bool) -> None:
-        self.classes, self._allows_pickle = classes, allows_pickle
+    def __init__(
+        self, classes: dict[str, type | None], allows_pickle: bool, notices: Notices | None = None, sent: Sequence[str] = ()
+    ) -> None:
+        self.classes, self._allows_pickle, self._notices, self._sent = classes, allows_pickle, notices or Notices(), sent
 
-    def outcomes(self, output: bytes, count: int, peer: str) -> list[Outcome]:
-        """Returns the outcomes of the `count` calls in the output of a chunk, and prints what they have printed."""
+    def outcomes(self, output: bytes, count: int, peer: str, native: Mapping[int, tuple[str, Outcome]] = {}) -> list[Outcome]:
+        """Returns the outcomes of the `count` calls in the output of a chunk. Shows what they have printed, and warnings.
+
+        `native` has the name and the outcome of the calls that have also run here, by their positions.
+        """
         try:
             report, buffers = read_report(output)
             if type(report["values"]) is not list or len(report["values"]) != count:
                 raise ValueError(f"it does not have {count} results")
+            decoder = Decoder(len(output), buffers, self._sent_class, self._sent_classes)
+            errors = dict(self._notices.show(report, self._sent, lambda tree: self._exception(tree, decoder, peer)))
         except Exception as error:
             message = f"the output of {peer} is malformed: {_described(error)}"
             return [Outcome(None, BadResult(message, 'if the machine lies, trust="quorum" checks all results'))] * count
-        decoder = Decoder(len(output), buffers, self._sent_class, self._sent_classes)
-        return [
+        outcomes = [
             self._outcome(tree, decoder, peer) if type(tree) in (list, dict) else Outcome(tree) for tree in report["values"]
         ]
+        for position, (name, here) in native.items():
+            try:
+                if found := _check.difference(here, outcomes[position]):
+                    self._notices.differs(f"check of {name}: {found}\n  hint: {_check.HINT}")
+            except Warning as error:
+                errors[position] = error
+        for position in range(count) if errors else ():
+            if outcomes[position].error is None and (error := errors.get(position, errors.get(-1))):
+                outcomes[position] = Outcome(None, error)
+        return outcomes
+
+    def _exception(self, tree: object, decoder: Decoder, peer: str) -> Exception | None:
+        error = self._outcome(tree, decoder, peer).value if type(tree) is list else None
+        return error if _is_harmless(error) else None
 
     def _outcome(self, tree: list, decoder: Decoder, peer: str) -> Outcome:
         try:
             match tree:
                 case ["raise", str(summary), str(frames), inner]:
-                    error = self._outcome(inner, decoder, peer).value if type(inner) is list else None
-                    error = error if _is_harmless(error) else RemoteError(printable(summary))
+                    error = self._exception(inner, decoder, peer)
+                    error = RemoteError(printable(summary)) if error is None else error
                     object.__setattr__(error, "__cause__", RemoteTraceback(f"on {peer}\n{printable(frames).rstrip()}"))
                     return Outcome(None, error)
                 case ["refused", str(name)]:
@@ -99,10 +115,15 @@ class Unpacker:
         return found
 
 
+def split_report(output: bytes) -> tuple[memoryview, dict, list[memoryview]]:
+    """Returns what C code has printed, the report, and the buffers in the output of a chunk."""
+    stray, (report, *buffers) = sections.split(output)
+    return stray, _parsed(bytes(report)), buffers
+
+
 def read_report(output: bytes) -> tuple[dict, list[memoryview]]:
     """Returns the report and the buffers in the output of a chunk, and prints what the chunk has printed."""
-    stray, (report, *buffers) = sections.split(output)
-    report = _parsed(bytes(report))
+    stray, report, buffers = split_report(output)
     for text, stream in [(str(stray, "utf-8", "replace") + report["stdout"], sys.stdout), (report["stderr"], sys.stderr)]:
         if text := printable(text):
             # The stream may be missing, closed, or unable to encode the text. The results are valid nevertheless.

@@ -47,6 +47,13 @@ def _own_swarm(monkeypatch):
     monkeypatch.setenv("ESSAIM_SWARM", secrets.token_hex(8))
 
 
+@pytest.fixture(autouse=True)
+def _nothing_told(request):
+    """Lets the swarms that tests share give each warning again."""
+    for name in {"swarm", "scientific"} & set(request.fixturenames):
+        request.getfixturevalue(name)._session.notices.__init__()
+
+
 @pytest.fixture(scope="session")
 def swarm(_folders):
     with Swarm(secrets.token_hex(8), cpus=2) as swarm:

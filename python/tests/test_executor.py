@@ -33,10 +33,12 @@ def test_a_map_returns_all_results_in_order_and_leaves_nothing_behind(swarm):
     until(lambda: not saved_jobs(swarm) and not swarm.jobs())
 
 
+CALLS = []
+
+
 def test_short_calls_share_chunks(swarm):
     # Each chunk has its own copy of the list.
-    calls = []
-    assert list(swarm.map(lambda _: calls.append(0) or len(calls), range(5_000))).count(1) < 2_500
+    assert list(swarm.map(lambda _: CALLS.append(0) or len(CALLS), range(5_000))).count(1) < 2_500
 
 
 def after_first_wave(calls, seconds):
@@ -161,8 +163,7 @@ def test_stop_iteration_in_a_call_does_not_end_the_map_silently(swarm):
 
 
 def test_a_result_does_not_change_with_later_calls(swarm):
-    seen = []
-    assert list(swarm.map(lambda n: seen.append(n) or seen, [1, 2], chunksize=2)) == [[1], [1, 2]]
+    assert list(swarm.map(lambda n: CALLS.append(n) or CALLS, [1, 2], chunksize=2)) == [[1], [1, 2]]
 
 
 def test_memory_has_a_limit(swarm):
@@ -236,19 +237,6 @@ def test_calls_see_the_present_values_of_variables_that_others_have_only_read(sw
     job = swarm.map(lambda _: RATE, (Model() for _ in range(9)), buffersize=1)
     monkeypatch.setitem(globals(), "RATE", 3)
     assert set(job) == {2}
-
-
-def keep_generator():
-    global GENERATOR
-    GENERATOR = random.Random()
-
-
-def test_a_generator_that_each_batch_would_copy_is_reported(swarm):
-    generator = random.Random()
-    with pytest.warns(RuntimeWarning, match="`generator` is a random generator"):
-        swarm.submit(lambda: generator.random()).result()
-    with pytest.warns(RuntimeWarning, match="`GENERATOR` is a random generator"):
-        Swarm(cpus=1, initializer=keep_generator).shutdown()
 
 
 def test_an_interrupted_input_does_not_look_like_its_end(swarm):

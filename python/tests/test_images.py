@@ -17,9 +17,9 @@ def test_a_cached_image_serves_only_the_engine_that_has_made_it(swarm, monkeypat
     dispatcher = swarm._session.dispatcher
     settings = dispatcher.images._modules, dispatcher.images._store, dispatcher.images._memory
     monkeypatch.setattr(Images, "_snapshot", refuse)
-    Images(*settings, dispatcher.node["engine"])
+    Images(*settings, dispatcher.node["engine"], swarm._session.notices)
     with pytest.raises(LookupError, match="not in the cache"):
-        Images(*settings, "wasmtime-48.0.8/x86_64/7")
+        Images(*settings, "wasmtime-48.0.8/x86_64/7", swarm._session.notices)
 
 
 def use_files():

@@ -10,9 +10,10 @@ import os
 import pickle
 import sys
 import traceback
+import warnings
 import zipimport
 
-from . import arrays, data, rebuild, sections, seeds
+from . import arrays, clock, copies, data, generators, notices, paths, rebuild, sections, seeds
 
 # Data file with the packages that the host has sent as source.
 PACKAGES = "/essaim/packages.zip"
@@ -58,14 +59,30 @@ class _Output:
 
     def error(self, error):
         frames = error.__traceback__
-        while frames and frames.tb_frame.f_globals is globals():
+        while frames and frames.tb_frame.f_globals.get("__name__") in (__name__, copies.__name__):
             frames = frames.tb_next
         text = "".join(traceback.format_exception(type(error), error, frames))
-        summary = "".join(traceback.format_exception_only(error)).strip()
+        return ["raise", _summary(error), text, self._exception(error)]
+
+    def _exception(self, error):
         try:
-            return ["raise", summary, text, self.value(error, False)]
+            return self.value(error, False)
         except Exception:
-            return ["raise", summary, text, None]
+            return None
+
+    def notices(self, tree):
+        """Returns the parts of the report that tell of warnings, differences and files, and forgets them."""
+        state = notices.State
+        state.call = -1
+        files = tree.changes(self.buffers) if tree else []
+        warned = [[call, _summary(one), self._exception(one), *place] for call, one, *place in state.warned]
+        report = {"warnings": warned, "notes": state.notes, "files": files}
+        state.warned, state.notes = [], {}
+        return {name: part for name, part in report.items() if part}
+
+
+def _summary(error):
+    return "".join(traceback.format_exception_only(error)).strip()
 
 
 def _read():
@@ -113,14 +130,9 @@ def _calls(count, function, rest):
     if not function:
         return _call_pickled, [(call,) for call in rest]
     rebuild.begin_call()
-    is_common = True
     try:
-        function, is_common = pickle.loads(function), count == 1
-        return function, pickle.loads(rest.pop())
+        return pickle.loads(function), pickle.loads(rest.pop())
     except Exception as error:
-        # If the arguments of one call are the cause, the host splits the batch to find it.
-        if not is_common:
-            raise
         return _raise, [(error, error.__traceback__)] * count
 
 
@@ -133,26 +145,34 @@ def run():
     """Makes the calls in the input of the chunk, and writes their results.
 
     The input consists of the settings, the function, and the list of all arguments. If the function is empty, each
-    further section is a function with its arguments.
+    further section is a function with its arguments. Arguments are a tuple, or a copy of `copies`.
     """
     settings, function, *rest = _read()
-    seed, numbers, environment, as_pickles = pickle.loads(settings)
+    seed, numbers, environment, as_pickles, filters, places = pickle.loads(settings)
     os.environ.update(environment)
-    seeds.begin(seed, -1)
+    notices.use_filters(filters)
+    tree = paths.Tree(paths.Places(*places))
+    seeds.begin_batch(seed)
     call, arguments = _calls(len(numbers), function, rest)
     # The input may be large, and these views keep it in memory.
     del settings, function, rest
-    values, output = [], _Output(as_pickles)
-    for number, args in zip(numbers, arguments):
+    values, output, state = [], _Output(as_pickles), notices.State
+    for state.call, number in enumerate(numbers):
         seeds.begin(seed, number)
         rebuild.rewind()
         try:
+            args = arguments[state.call]
+            if type(args) is list:
+                arguments[state.call] = None
+                args = copies.load(args)
             value = call(*args)
             is_plain = type(value) in data.PLAIN or (type(value) is int and value.bit_length() <= data.DECIMAL_BITS)
             values.append(value if is_plain else output.value(value, number == numbers[-1]))
         except BaseException as error:
             values.append(output.error(error))
-    _write({"values": values}, output.buffers)
+    state.call = -1
+    generators.report()
+    _write({"values": values, **output.notices(tree)}, output.buffers)
     os._exit(0)
 
 
@@ -165,6 +185,7 @@ def prepare():
     sys.path_importer_cache.clear()
     zipimport._zip_directory_cache.pop(PACKAGES, None)
     if libraries:
+        notices.State.libraries = frozenset(libraries)
         importlib.import_module("essaim._guest.integers").install(frozenset(libraries))
     for name in required:
         importlib.import_module(name)
@@ -174,17 +195,27 @@ def prepare():
         except Exception:
             # The call that needs the module reports this, unless it can do without.
             pass
-    changed = {}
-    if initializer:
-        rebuild.begin_call()
-        seed, call = pickle.loads(initializer)
-        seeds.begin(seed, -1)
-        changed = rebuild.initialize(call)
-    generators = [name for name, value in changed.items() if rebuild.is_generator(value)]
-    _write({"modules": sorted(sys.modules), "generators": generators}, [])
-    # The collector would write to each object, and each chunk would copy all pages of the image.
+    # Warnings of imports would come at a moment that depends on the cache of images.
+    output = _Output(False)
+    output.notices(None)
+    report = output.notices(_initialize(*pickle.loads(initializer))) if initializer else {}
+    versions = {name: vars(sys.modules[name]).get("__version__") for name in notices.State.libraries & sys.modules.keys()}
+    _write({"modules": sorted(sys.modules), "versions": versions, **report}, [])
+    gc.unfreeze()
     gc.collect()
+    generators.find()
+    # The collector would write to each object, and each chunk would copy all pages of the image.
     gc.freeze()
+
+
+def _initialize(seed, places, call):
+    """Calls the initializer. Returns its tree of files."""
+    tree, filters = paths.Tree(paths.Places(*places)), list(warnings.filters)
+    rebuild.begin_call()
+    seeds.begin(seed, -1)
+    rebuild.initialize(pickle.loads(call))
+    notices.State.own_filters = [one for one in warnings.filters if not any(one is old for old in filters)]
+    return tree
 
 
 def boot():
@@ -192,7 +223,9 @@ def boot():
     builtins._essaim_run, builtins._essaim_prepare = _capturing(run), _capturing(prepare)
     sys.path.append(PACKAGES)
     sys.dont_write_bytecode = True
-    seeds.install()
+    warnings.showwarning = notices.record
+    for part in [seeds, clock, paths]:
+        part.install()
     builtins._essaim_prepare()
 
 

@@ -15,6 +15,7 @@ import pickle
 import sys
 import types
 import typing
+import weakref
 
 # Text of a `def` or `lambda`, with its surroundings: the variables of enclosing functions (`free`), and the name of the
 # enclosing class (`owner`). `lazy` is true if annotations are not evaluated.
@@ -32,7 +33,7 @@ _filled = set()
 # Global variables and attributes of classes that the pickles of the present call have set.
 _written = set()
 # Files of `essaim.open`.
-_files = []
+_files = weakref.WeakSet()
 # Not empty while an object of `put` is loaded. Its copies of global variables may be old.
 _loading_stored = []
 
@@ -147,15 +148,12 @@ def _state():
 
 
 def initialize(initializer):
-    """Calls the initializer, and returns the variables that it has set or changed. Later calls cannot overwrite them."""
+    """Calls the initializer. Later calls cannot overwrite the variables that it has set or changed."""
     before = _state()
     initializer()
-    changed = {}
     for key, (value, content) in _state().items():
         if key not in before or before[key][0] is not value or before[key][1] != content:
             _pinned.add(key)
-            changed[key[1]] = value
-    return changed
 
 
 def is_generator(value):
@@ -315,6 +313,11 @@ def exception(kind, args, attributes):
     return made
 
 
+def read_only_array(array):
+    array.flags.writeable = False
+    return array
+
+
 def reduce_common(value):
     """Returns how pickle builds a path or an exception in every version of Python, or `NotImplemented`."""
     if type(value) in (pathlib.PosixPath, pathlib.PurePosixPath):
@@ -346,21 +349,27 @@ class _Binary(io.BufferedReader):
     def close(self):
         """Does nothing: the next call of the batch may need the file."""
 
+    def __del__(self):
+        self.raw.close()
+
 
 class _Text(io.TextIOWrapper):
     close = _Binary.close
+
+    def __del__(self):
+        """Does nothing: the buffer closes the file."""
 
 
 def opened(name, encoding):
     """Returns an open data file of the job. Without an encoding, it yields bytes."""
     file = _Binary(io.FileIO(name))
-    _files.append(_Text(file, encoding) if encoding else file)
-    return _files[-1]
+    _files.add(file := _Text(file, encoding) if encoding else file)
+    return file
 
 
 def rewind():
     """Lets the next call read the open data files from their beginnings."""
-    for file in _files:
+    for file in _files or ():
         file.seek(0)
 
 

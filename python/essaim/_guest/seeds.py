@@ -11,6 +11,8 @@ import posix
 import random
 import sys
 
+from . import generators
+
 
 class _Stream:
     """Random bytes of the running call."""
@@ -21,12 +23,23 @@ class _Stream:
     requests = 0
     # True if `random` is imported. Seeding a generator takes longer than a short call.
     is_used = False
+    # True while an image is made.
+    is_preparing = True
 
 
 def urandom(size):
     """Returns `size` random bytes, as `os.urandom` does."""
     _Stream.requests += 1
-    return hashlib.shake_128(b"%b %d %d" % (_Stream.seed, _Stream.number, _Stream.requests)).digest(size)
+    drawn = hashlib.shake_128(b"%b %d %d" % (_Stream.seed, _Stream.number, _Stream.requests)).digest(size)
+    if _Stream.is_preparing and size <= 64:
+        generators.entropy.add(int.from_bytes(drawn, "big"))
+    return drawn
+
+
+def begin_batch(seed):
+    """Starts the stream for the unpickling of a batch's function."""
+    _Stream.is_preparing = False
+    begin(seed, -1)
 
 
 def begin(seed, number):
@@ -34,6 +47,8 @@ def begin(seed, number):
     _Stream.seed, _Stream.number, _Stream.requests = seed, number, 0
     if _Stream.is_used:
         _seed_generators()
+        if not _Stream.is_preparing:
+            generators.renew(seed, number)
 
 
 def _seed_generators():
@@ -63,13 +78,19 @@ class _FirstImport:
 def install():
     """Replaces the system's source of random bytes. Must precede the import of libraries."""
     os.urandom = posix.urandom = random._urandom = urandom
-    seed = random.Random.seed
+    seed, setstate = random.Random.seed, random.Random.setstate
 
     # Without a number, a generator would ask the system in C.
     def seed_from_stream(self, a=None, version=2):
         seed(self, int.from_bytes(urandom(16), "little") if a is None else a, version)
+        if _Stream.is_preparing:
+            generators.unseeded.update({id(self): self}) if a is None else generators.unseeded.pop(id(self), None)
 
-    random.Random.seed = seed_from_stream
+    def set_chosen_state(self, state):
+        setstate(self, state)
+        generators.unseeded.pop(id(self), None)
+
+    random.Random.seed, random.Random.setstate = seed_from_stream, set_chosen_state
     random.seed = random._inst.seed
     del sys.modules["random"]
     sys.meta_path.insert(0, _FirstImport())

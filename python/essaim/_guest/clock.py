@@ -1,0 +1,68 @@
+"""Tells the user when a call reads the clock, which is not real: it counts its readings, so that results can be checked."""
+
+from __future__ import annotations
+
+import datetime
+import gc
+import sys
+import time
+import types
+from collections.abc import Callable
+from typing import Any
+
+from . import notices
+
+_DATE = (
+    "a call has read the date or the time, but the clock of the sandbox starts on 1 January 2020 and is not real\n"
+    "  hint: pass the date as an argument, and count steps instead of seconds"
+)
+# Seconds by which each of the user's readings advances the clock, so that a loop with a budget of time ends.
+_STEP = 0.001
+# Modules that read the clock for the user, or call the function of a job.
+_CALLING = ("timeit", "essaim._guest.main", "essaim._guest.copies")
+# Functions of `time`, each with the number of arguments from which on it does not read the clock.
+_FUNCTIONS = {"localtime": 1, "gmtime": 1, "ctime": 1, "asctime": 1, "strftime": 2, "clock_gettime": 2, "clock_gettime_ns": 2}
+_FUNCTIONS |= {name + unit: 1 for name in ["time", "monotonic", "perf_counter", "process_time"] for unit in ["", "_ns"]}
+
+
+def _read(caller: types.FrameType) -> None:
+    if notices.is_of_user(caller) or caller.f_globals.get("__name__") in _CALLING:
+        notices.differs(_DATE)
+        time.sleep(_STEP)
+
+
+class _Watched:
+    """Function of `time`. Like a function in C, it does not become a method in a class."""
+
+    __module__ = "time"
+
+    def __init__(self, name: str) -> None:
+        self.__name__, self._function, self._enough = name, getattr(time, name), _FUNCTIONS[name]
+
+    def __call__(self, *args: object) -> object:
+        if len(args) < self._enough or args[-1] is None:
+            _read(sys._getframe(1))
+        return self._function(*args)
+
+    def __reduce__(self) -> str:
+        return self.__name__
+
+
+def _watched_method(method: Any) -> Callable[..., object]:
+    def read(kind: type, *args: object, **kwargs: object) -> object:
+        _read(sys._getframe(1))
+        return method(kind, *args, **kwargs)
+
+    read.__name__ = method.__name__
+    return read
+
+
+def install() -> None:
+    """Replaces the functions that read the clock. Must precede the import of the user's modules."""
+    for name in _FUNCTIONS.keys() & vars(time).keys():
+        setattr(time, name, _Watched(name))
+    for kind, name in [(datetime.datetime, "now"), (datetime.datetime, "utcnow"), (datetime.date, "today")]:
+        # A type in C refuses `setattr`. The only object behind the view of its attributes is their dictionary.
+        attributes = gc.get_referents(vars(kind))[0]
+        attributes[name] = classmethod(_watched_method(attributes[name]))
+    (getattr(sys, "_clear_internal_caches", None) or sys._clear_type_cache)()

@@ -1,0 +1,55 @@
+"""Gives each call of a map its own copy of its arguments and its callable. The host's `_copies.py` pickles them.
+
+A copy is a list: the pickle of the definitions that the calls of a batch share, the pickles of the results of futures, and
+one pickle for each value. The pickles of the values have one memo, so a value can refer to a part of an earlier one.
+"""
+
+from __future__ import annotations
+
+import functools
+import io
+import pickle
+from collections.abc import Callable, Sequence
+from typing import Any
+
+
+class _Loading:
+    """Objects to which the pickles that are being loaded refer by their positions."""
+
+    shared: Sequence[object] = ()
+    inputs: Sequence[bytes] = ()
+
+
+def shared(position: int) -> object:
+    """Returns a class, a function, a module, or the global variables of a function."""
+    return _Loading.shared[position]
+
+
+def result(position: int) -> object:
+    """Returns the result of a future."""
+    return pickle.loads(_Loading.inputs[position])
+
+
+@functools.cache
+def _definitions(data: bytes) -> Any:
+    return pickle.loads(data) if data else ()
+
+
+def load(copy: Sequence[Any]) -> list[Any]:
+    """Returns the values of a copy."""
+    definitions, _Loading.inputs, *values = copy
+    _Loading.shared = _definitions(definitions)
+    unpickler = pickle.Unpickler(io.BytesIO(b"".join(values)))
+    return [unpickler.load() for _ in values]
+
+
+def load_one(copy: Sequence[Any]) -> Any:
+    """Returns the only value of a copy."""
+    return load(copy)[0]
+
+
+def fresh(copy: Sequence[Any]) -> Callable[..., object]:
+    """Returns a function that calls a new copy of a callable each time."""
+    # The global variables of the callable take precedence over those that arguments bring.
+    _definitions(copy[0])
+    return lambda *args: load(copy)[0](*args)

@@ -1,0 +1,144 @@
+"""Shows the warnings of calls, and tells where the sandbox has differed from this machine. Their texts come from peers."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import importlib.metadata
+import os
+import re
+import sys
+import threading
+import warnings
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any
+
+from ._errors import DifferenceWarning, printable
+from ._guest.notices import MOST, Filter
+from ._guest.paths import is_below
+
+# Maximum number of characters of a peer's warning.
+_LENGTH = 4_000
+# Maximum number of warnings about the paths in one folder, and of all warnings that are remembered.
+_PER_FOLDER, _REMEMBERED = 10, 10_000
+_SEND = "name it in Swarm(files=[…])"
+_FETCH = "name it, or its folder, in Swarm(outputs=[…])"
+# Text and hint for each kind of note about a path.
+_PATHS = {
+    "lost": ("a call has written {}, which does not reach this machine", _FETCH),
+    "not-written": ("a call could not write {}, because its folder exists only on this machine", _FETCH),
+    "removed": ("a call has deleted or renamed {}, but only in the sandbox", "do that after the call has ended"),
+    "missed": ("a call has looked for {}, which exists only on this machine", _SEND),
+    "listed": ("a call has listed the folder {}, which has more in it on this machine", _SEND),
+}
+
+
+def filters() -> tuple[Filter, ...]:
+    """Returns the present filters of warnings, in the form for the guest."""
+    return _portable(tuple(warnings.filters))
+
+
+@functools.lru_cache(maxsize=8)
+def _portable(present: tuple[Any, ...]) -> tuple[Filter, ...]:
+    def pattern(given: Any) -> Any:
+        return (given.pattern, given.flags) if isinstance(given, re.Pattern) else given
+
+    return tuple(
+        (action, pattern(text), (kind.__module__, kind.__qualname__), pattern(module), line)
+        for action, text, kind, module, line in present
+    )
+
+
+@functools.cache
+def _version(package: str) -> object:
+    """Returns the version of a package on this machine, or `None` if it is not installed."""
+    if package in sys.modules:
+        return getattr(sys.modules[package], "__version__", None)
+    names = importlib.metadata.packages_distributions().get(package)
+    return names and importlib.metadata.version(names[0])
+
+
+def _matters(kind: str, path: str, sent: Sequence[str]) -> bool:
+    """True if a call would have fared otherwise with a path on this machine. `sent` is the option `files`."""
+    if kind == "listed":
+        with contextlib.suppress(OSError, ValueError), os.scandir(os.path.abspath(path)) as entries:
+            return not all(is_below(entry.path, sent) for entry in entries)
+        return False
+    if kind == "not-written":
+        return os.path.isdir(os.path.dirname(path) or ".")
+    return kind != "missed" or os.path.exists(path)
+
+
+class Notices:
+    """Warnings of one `Swarm`. Each method raises a warning of which the user's filters make an error."""
+
+    def __init__(self) -> None:
+        self._told: set[str] = set()
+        self._per_folder: Counter[tuple[str, str]] = Counter()
+        self._registry: dict[Any, Any] = {}
+        self._lock = threading.RLock()
+
+    def differs(self, text: str) -> bool:
+        """Gives a `DifferenceWarning`, unless one with this text was given before. Returns true if it was new."""
+        with self._lock:
+            if text in self._told:
+                return False
+            warnings.warn_explicit(text, DifferenceWarning, "essaim", 0)
+            if len(self._told) == _REMEMBERED:
+                self._told.clear()
+                self._per_folder.clear()
+            self._told.add(text)
+            return True
+
+    def compare_versions(self, modules: frozenset[str], versions: Mapping[str, object]) -> None:
+        """Warns of the packages of `modules` that have other `versions` in the sandbox than here."""
+        for package in sorted({module.rstrip("?").partition(".")[0] for module in modules} & versions.keys()):
+            here, there = _version(package), versions[package]
+            if here and there and here != there:
+                hint = "install that version here, or compare some results with the option check=10"
+                self.differs(f"{package} has version {here} here, and {there} in the sandbox\n  hint: {hint}")
+
+    def show(
+        self, report: Mapping[str, Any], sent: Sequence[str], rebuilt: Callable[[Any], object]
+    ) -> Iterator[tuple[object, Warning]]:
+        """Gives the warnings in the report of a chunk. `sent` is the option `files`, and `rebuilt` decodes a warning.
+
+        Returns those that are errors, each with the position of its call, or with -1 for all calls.
+        """
+        for calls, warn in self._warnings(report, sent, rebuilt):
+            try:
+                warn()
+            except Warning as error:
+                yield from ((call, error) for call in calls)
+
+    def _warnings(
+        self, report: Mapping[str, Any], sent: Sequence[str], rebuilt: Callable[[Any], object]
+    ) -> Iterator[tuple[list[object], Callable[[], object]]]:
+        for call, summary, tree, file, line, module in report.get("warnings", ())[:MOST]:
+            warning = rebuilt(tree)
+            warning = warning if isinstance(warning, Warning) else UserWarning(printable(summary, _LENGTH))
+            place = printable(file, _LENGTH), min(int(line), 1 << 30), printable(module, _LENGTH)
+            yield [call], functools.partial(self._repeat, warning, *place)
+        for kind in ["differs", *_PATHS]:
+            for subject, calls in list(report.get("notes", {}).get(kind, {}).items())[:MOST]:
+                if kind == "differs":
+                    yield list(calls), functools.partial(self.differs, printable(subject, _LENGTH))
+                elif _matters(kind, subject, sent):
+                    yield list(calls), functools.partial(self._of_path, kind, subject)
+
+    def _repeat(self, warning: Warning, file: str, line: int, module: str) -> None:
+        if len(self._registry) > _REMEMBERED:
+            self._registry.clear()
+        # Python shows the line of the file, which a peer must not choose freely.
+        source = getattr(sys.modules.get(module), "__dict__", {}).get("__file__") or ""
+        file = source if source and os.path.basename(source) == os.path.basename(file) else f"<{file}>"
+        warnings.warn_explicit(warning, type(warning), file, line, module, self._registry)
+
+    def _of_path(self, kind: str, path: str) -> None:
+        # A sandbox without the options `files` and `outputs` works in its root folder.
+        is_relative = kind == "lost" and not os.path.isdir("/" + path.lstrip("/").partition("/")[0])
+        (text, hint), group = _PATHS[kind], (kind, os.path.dirname(path))
+        if self._per_folder[group] < _PER_FOLDER:
+            name = repr(path[is_relative:_LENGTH])
+            self._per_folder[group] += self.differs(f"{text.format(name)}\n  hint: {hint}")

@@ -1,0 +1,67 @@
+"""Saves the files that calls have written under the option `outputs`. Their paths and contents come from peers.
+
+A file arrives with its way: `None` replaces the file, `True` appends to it, and a text is the SHA-256 of the content that
+the call has changed. That text is empty if the call has seen no file.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import secrets
+import shutil
+from collections.abc import Sequence
+from pathlib import Path
+
+from ._errors import BadResult, SwarmError, printable
+from ._guest.paths import is_below
+from ._unpack import split_report
+
+# Maximum number of files and folders of one chunk.
+_MOST = 100_000
+
+
+def save(output: bytes, roots: Sequence[str], peer: str) -> None:
+    """Saves the files in the output of a chunk below `roots`. Raises `SwarmError` if one cannot be saved."""
+    try:
+        _, report, buffers = split_report(output)
+        files = [(path, way, None if at is None else buffers[at]) for path, way, at in report.get("files", ())]
+        real = [os.path.realpath(root) for root in roots]
+        if len(files) > _MOST:
+            raise ValueError(f"it has more than {_MOST:,} files")
+        for path, *_ in files:
+            # A link of the user must not lead out of the named folders either.
+            if os.path.abspath(path) != path or not is_below(path, roots) or not is_below(os.path.realpath(path), real):
+                raise ValueError(f"{path!r} is not among the outputs")
+    except Exception as error:
+        message = f"the files from {peer} are refused: {printable(str(error), 500)}"
+        raise BadResult(message, "if a link leads out of a folder, name its target in `outputs`, too") from None
+    for path, way, content in files:
+        try:
+            _save(Path(os.path.realpath(path)), way, content)
+        except OSError as error:
+            hint = "check the free space, and your rights to the folder"
+            raise SwarmError(f"cannot save {path!r}: {error.strerror}", hint) from None
+
+
+def _save(path: Path, way: object, content: memoryview | None) -> None:
+    (path if content is None else path.parent).mkdir(parents=True, exist_ok=True)
+    if content is None:
+        return
+    if way is True:
+        with path.open("ab") as file:
+            file.write(content)
+        return
+    if way is not None and way != (hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else ""):
+        message = f"a call has changed {str(path)!r} without seeing its present content, so the change was not saved"
+        raise SwarmError(message, "name the file in `files`, too, and let only one call at a time change it")
+    draft = path.with_name(f".essaim-{secrets.token_hex(8)}")
+    try:
+        with draft.open("xb") as file:
+            file.write(content)
+        with contextlib.suppress(FileNotFoundError):
+            shutil.copymode(path, draft)
+        draft.replace(path)
+    finally:
+        draft.unlink(missing_ok=True)

@@ -1,0 +1,134 @@
+"""Packs the files and folders of the option `files` into archives, which the sandbox shows at their paths.
+
+`jobs/src/archive.rs` describes the format. The archives also contain the folders of `outputs`, without their files.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+import tempfile
+import threading
+import weakref
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from . import _files
+from ._errors import CannotSend
+from ._files import DataFile
+from ._wasm import unsigned
+
+# Maximum number of files and folders of a job; see `jobs/src/bounds.rs`.
+_MOST = 65_000
+# Length that an entry adds to an archive beside its path and its content, at most, in bytes.
+_ENTRY_BYTES = 32
+
+
+class _Entry(NamedTuple):
+    """File, or folder if its path ends with a slash. `version` changes with the content."""
+
+    path: str
+    length: int = 0
+    version: tuple[int, ...] = ()
+
+
+def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()) -> Iterator[_Entry]:
+    """Lists a file or a folder. Follows links, except those that lead nowhere or to a folder that contains them."""
+    about = os.stat(path)
+    if stat.S_ISDIR(about.st_mode):
+        if (identity := (about.st_dev, about.st_ino)) not in above:
+            yield _Entry(os.path.join(path, ""))
+            for entry in list(os.scandir(path)):
+                if entry.is_dir() or (has_files and entry.is_file()):
+                    yield from _entries(entry.path, has_files, (*above, identity))
+    elif stat.S_ISREG(about.st_mode):
+        _files.check_length(about.st_size + (8 << 10), f"the file {path}")
+        yield _Entry(path, about.st_size, (about.st_ino, about.st_mtime_ns, about.st_ctime_ns))
+    else:
+        raise CannotSend(f"{path} is neither a file nor a folder", "copy its content into a file")
+
+
+def _listing(files: Sequence[str], outputs: Sequence[str]) -> list[_Entry]:
+    found: set[_Entry] = set()
+    folders = [path if os.path.isdir(path) else os.path.dirname(path) for path in outputs]
+    found.update(_Entry(os.path.join(path, "")) for path in folders)
+    for path in [*files, *filter(os.path.isdir, outputs)]:
+        for entry in _entries(path, path in files):
+            found.add(entry)
+            if len(found) > _MOST:
+                raise CannotSend(f"with {path}, there are more than {_MOST:,} files and folders", "name fewer in each map")
+    entries = sorted(found)
+    # An archive names only the folders that are empty.
+    pairs = zip(entries, [*entries[1:], _Entry("")])
+    return [one for one, after in pairs if not (one.path.endswith("/") and after.path.startswith(one.path)) and one.path != "/"]
+
+
+def _groups(entries: list[_Entry]) -> Iterator[list[_Entry]]:
+    """Splits entries into those of several archives."""
+    group: list[_Entry] = []
+    length = 0
+    for entry in entries:
+        needed = entry.length + len(entry.path.encode()) + _ENTRY_BYTES
+        if length + needed > _files.BLOB_BYTES:
+            yield group
+            group, length = [], 0
+        group.append(entry)
+        length += needed
+    yield from [group] if group else []
+
+
+class Snapshot:
+    """Archives of the files as they were at one moment. They are deleted with this object, unless `keep` was called."""
+
+    def __init__(self, entries: list[_Entry], folder: Path) -> None:
+        self.entries = entries
+        self.archives: list[DataFile] = []
+        self._deletion = weakref.finalize(self, _delete, self.archives)
+        for group in _groups(entries):
+            with _files.writing(folder):
+                archive = tempfile.NamedTemporaryFile(dir=folder, delete=False)
+            self.archives.append(DataFile("", archive.name))
+            index = [unsigned(len(group))]
+            with archive:
+                for path, length, _ in group:
+                    # What another program appends meanwhile is left out.
+                    content = Path(path).read_bytes()[:length] if length else b""
+                    with _files.writing(folder):
+                        archive.write(content)
+                    index += [unsigned(len(name := path[1:].encode())), name, unsigned(len(content))]
+                archive.write(b"".join([*index, sum(map(len, index)).to_bytes(8, "little")]))
+
+    def keep(self) -> None:
+        """Leaves the archives to the owner of their folder."""
+        self._deletion.detach()
+
+
+def _delete(archives: list[DataFile]) -> None:
+    for archive in archives:
+        with contextlib.suppress(OSError):
+            os.unlink(archive.path)
+
+
+class Snapshots:
+    """Latest snapshots of one `Swarm`, whose archives are in `folder`."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder, self._lock = folder, threading.Lock()
+        self._latest: dict[object, Snapshot] = {}
+
+    def take(self, files: Sequence[str], outputs: Sequence[str]) -> Snapshot:
+        """Returns the present state of the files. Raises `CannotSend` if they cannot be sent."""
+        key = tuple(files), tuple(outputs)
+        try:
+            entries = _listing(files, outputs)
+            with self._lock:
+                if key not in self._latest or self._latest[key].entries != entries:
+                    self._latest[key] = Snapshot(entries, self._folder)
+                return self._latest[key]
+        except OSError as error:
+            hint = "the option `files` must name what exists and can be read"
+            raise CannotSend(f"cannot read {error.filename}: {error.strerror}", hint) from None
+        except UnicodeEncodeError as error:
+            raise CannotSend(f"the name {error.object!r} is not UTF-8", "rename the file") from None

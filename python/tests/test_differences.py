@@ -1,0 +1,175 @@
+"""Where the sandbox gives another answer than this interpreter, a warning says so."""
+
+import datetime
+import json
+import math
+import sys
+import time
+import timeit
+import warnings
+from time import time as now
+
+import numpy as np
+import pandas as pd
+import pytest
+
+from essaim import BadResult, DifferenceWarning, Swarm, _check
+from essaim._guest import sections
+from essaim._notices import Notices
+from essaim._unpack import Outcome, Unpacker
+
+pytestmark = pytest.mark.filterwarnings("error::essaim.DifferenceWarning")
+
+
+class Own(UserWarning):
+    pass
+
+
+def warn(kind, text="careful"):
+    try:
+        warnings.warn(text, kind)
+    except Warning:
+        return "raised"
+    return "warned"
+
+
+@pytest.mark.parametrize("kind", [FutureWarning, Own])
+def test_warnings_and_their_filters_travel(swarm, kind):
+    with pytest.warns(kind, match="careful") as seen:
+        assert swarm.submit(warn, kind).result() == "warned"
+        assert list(swarm.map(warn, [kind] * 3, chunksize=3)) == ["warned"] * 3
+    assert [(one.category, one.filename, one.lineno) for one in seen] == [
+        (kind, __file__, warn.__code__.co_firstlineno + 2)
+    ] * 4
+    with warnings.catch_warnings(record=True) as seen:
+        warnings.simplefilter("ignore")
+        warnings.filterwarnings("error", "CARE", kind, __name__)
+        assert list(swarm.map(warn, [kind, kind, BytesWarning], ["careful", "other", "careful"])) == [
+            "raised",
+            "warned",
+            "warned",
+        ]
+        assert swarm.submit(warn, kind).result() == "raised"
+    assert not seen
+
+
+def test_filters_of_the_initializer_take_precedence():
+    with (
+        Swarm(cpus=1, initializer=warnings.simplefilter, initargs=("error", FutureWarning)) as swarm,
+        warnings.catch_warnings(),
+    ):
+        warnings.simplefilter("ignore")
+        assert swarm.submit(warn, FutureWarning).result() == "raised"
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda: datetime.date.today(),
+        lambda: datetime.datetime.now(datetime.timezone.utc),
+        lambda: datetime.datetime.today(),
+        lambda: time.strftime("%Y"),
+        lambda: time.localtime(None).tm_year,
+        lambda: now(),
+        lambda: time.perf_counter(),
+        lambda: timeit.timeit(int, number=1),
+        time.time,
+        datetime.datetime.now,
+    ],
+)
+def test_a_reading_of_the_clock_is_reported_once(swarm, function):
+    with pytest.warns(DifferenceWarning, match="clock of the sandbox") as seen:
+        swarm.submit(function).result()
+        swarm.submit(function).result()
+    assert len(seen) == 1
+
+
+def test_only_the_call_that_reads_the_clock_fails_if_that_is_an_error(swarm):
+    years = swarm.map(lambda seconds: time.gmtime(seconds).tm_year, [0, None, 0], chunksize=3, return_exceptions=True)
+    assert [year if year == 1970 else type(year) for year in years] == [1970, DifferenceWarning, 1970]
+    assert swarm.submit(lambda: __import__("logging").makeLogRecord({}).levelno).result() is None
+
+
+def search():
+    start, steps = time.time(), 0
+    while time.time() - start < 0.2:
+        steps += sum(range(10_000)) > 0
+    return steps
+
+
+def test_a_loop_with_a_budget_of_time_ends(swarm):
+    with pytest.warns(DifferenceWarning, match="count steps instead of seconds"):
+        assert 0 < swarm.submit(search).result() <= 200
+
+
+def cheapest(costs):
+    costs.append(sys.maxsize)
+    return {"best": [min(costs)], "count": len(costs)}
+
+
+def test_check_reports_the_first_calls_that_differ(swarm):
+    costs = [[1], [3_000_000_000], [4_000_000_000]]
+    for buffersize in [None, 1]:
+        swarm._session.notices.__init__()
+        with pytest.warns(DifferenceWarning) as seen:
+            assert len(list(swarm.map(cheapest, costs, check=2, buffersize=buffersize))) == 3
+        assert [str(one.message).splitlines()[0] for one in seen] == [
+            "check of call 1 of cheapest: result['best'][0] is 3000000000 here, and 2147483647 in the sandbox"
+        ]
+    assert costs == [[1], [3_000_000_000], [4_000_000_000]]
+    checked = swarm.options(check=1)
+    assert isinstance(checked.submit(cheapest, costs[1]).exception(), DifferenceWarning)
+    assert checked.submit(cheapest, costs[2]).exception() is None
+    assert isinstance(checked.submit(divmod, 1, 0).exception(), ZeroDivisionError)
+    with pytest.warns(DifferenceWarning, match="are not checked"):
+        assert list(checked.map(len, [swarm.put([1])])) == [1]
+
+
+class Point:
+    def __init__(self, x):
+        self.x = x
+
+
+@pytest.mark.parametrize(
+    "one, equal, other",
+    [
+        (0.3, 0.1 + 0.2, 0.3001),
+        (math.nan, math.nan, 0.0),
+        (1, 1, 1.0),
+        ([1, {2}], [1, {2}], [1, {2}, 3]),
+        (Point(1), Point(1), Point(2)),
+        (np.float32(2e7), np.float32(2e7 + 2), np.float32(2**24)),
+        (np.arange(3), np.arange(3), np.arange(3, dtype="i4")),
+        (np.array([1, np.nan, 1e-18]), np.array([1, np.nan, 0]), np.array([1, np.nan, 1e-6])),
+        (np.array([None, 1]), np.array([None, 1]), np.array([None, 2])),
+        (pd.DataFrame({"a": ["x", None]}), pd.DataFrame({"a": ["x", None]}), pd.DataFrame({"a": ["y", None]})),
+        (pd.Series([1.0], [pd.NaT]), pd.Series([1.0], [pd.NaT]), pd.Series([2.0], [pd.NaT])),
+    ],
+)
+def test_check_bears_rounding_and_nothing_else(one, equal, other):
+    assert _check.difference(Outcome(one), Outcome(equal)) is None
+    assert "here, and" in _check.difference(Outcome(one), Outcome(other))
+    assert "raises ValueError" in _check.difference(Outcome(one), Outcome(None, ValueError()))
+
+
+def test_each_package_with_another_version_is_reported_once():
+    notices, versions = Notices(), {"pandas": "0.1", "numpy": np.__version__, "pytest": "0.1", "absent": "1"}
+    with pytest.warns(DifferenceWarning, match=f"pandas has version {pd.__version__} here, and 0.1 in") as seen:
+        for _ in range(2):
+            notices.compare_versions(frozenset(["pandas.api?", "numpy", "absent", "json"]), versions)
+    assert len(seen) == 1
+
+
+def lied(**report):
+    parts = [json.dumps({"values": [1], "stdout": "", "stderr": "", **report}).encode()]
+    return Unpacker({}, False).outcomes(b"".join([*parts, sections.trailer(parts)]), 1, "liar")
+
+
+def test_a_peer_s_warnings_are_escaped_and_bounded():
+    with pytest.warns(Warning) as seen:
+        warning = [0, "\x1b[2J" * 9_000, ["exception", "builtins:SystemExit", ["tuple"], ["dict"]], "/etc/passwd", 1, "os"]
+        assert lied(warnings=[warning] * 1_000, notes={"differs": {"\x1b": [0]}}) == [Outcome(1)]
+    assert len(seen) == 65 and seen[0].filename == "</etc/passwd>"
+    assert all("\x1b" not in str(one.message) and len(str(one.message)) < 20_000 for one in seen)
+    for report in [{"warnings": [[]]}, {"notes": []}, {"notes": {"differs": {"x": [[]]}}}, {"notes": {"lost": {"x": 1}}}]:
+        assert isinstance(lied(**report)[0].error, BadResult)

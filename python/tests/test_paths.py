@@ -1,0 +1,215 @@
+"""The options `files` and `outputs`, and what happens to paths that they do not name."""
+
+import concurrent.futures
+import glob
+import gzip
+import json
+import os
+import re
+import sqlite3
+import tempfile
+from os import listdir
+from pathlib import Path
+
+import pytest
+
+from essaim import BadResult, CannotSend, DifferenceWarning, Swarm, SwarmError, _files, _outputs
+from essaim._guest import sections
+
+pytestmark = pytest.mark.filterwarnings("error::essaim.DifferenceWarning")
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    (tmp_path / "work" / "in" / "empty").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path / "work")
+    Path("in/a.txt").write_text("a")
+    Path("in/é b.txt").write_text("b")
+    Path("secret").write_text("secret")
+    return tmp_path / "work"
+
+
+def write(path, text="new", mode="w"):
+    os.makedirs(os.path.dirname(path) or ".", exist_ok=True)
+    with open(path, mode) as file:
+        file.write(text)
+
+
+def tree(root="."):
+    return {str(path): path.is_dir() or path.read_text() for path in Path(root).rglob("*")}
+
+
+def test_files_appear_at_their_paths(swarm, folder):
+    Path("../above").write_text("above")
+    Path("in/link").symlink_to("../../above")
+    Path("in/loop").symlink_to(".")
+    named = swarm.options(files=["in", Path("../above")], data={"extra/data": b"data"})
+    paths = ["in/a.txt", folder / "in/é b.txt", "../above", "in/link", "extra/data", "/extra/data"]
+    assert list(named.map(lambda path: Path(path).read_text(), paths)) == ["a", "b", "above", "above", "data", "data"]
+    assert named.submit(lambda: (os.getcwd(), listdir("in/empty"))).result() == (str(folder), [])
+    Path("in/a.txt").write_text("changed")
+    assert named.submit(Path("in/a.txt").read_text).result() == "changed"
+    with pytest.warns(DifferenceWarning, match="secret"), pytest.raises(FileNotFoundError):
+        named.submit(Path("secret").read_text).result()
+
+
+def test_files_can_fill_several_archives(swarm, monkeypatch):
+    monkeypatch.setattr(_files, "BLOB_BYTES", 100_000)
+    for number in range(40):
+        write(f"many/{number}", str(number % 10) * 7_000)
+    many = swarm.options(files="many")
+    assert len(many._session.snapshots.take(many._options.files, ()).archives) == 3
+    assert many.submit(tree, "many").result() == tree("many")
+
+
+def matches(path):
+    with gzip.open(path, "rt") as file:
+        return sum(bool(re.search(r" 5\d\d ", line)) for line in file)
+
+
+def test_logs_are_searched_as_in_a_process_pool():
+    os.mkdir("logs")
+    for day in range(20):
+        Path(f"logs/{day}.gz").write_bytes(gzip.compress(b"GET / 200 ok\nGET / 503 no\n" * day))
+    with (
+        concurrent.futures.ThreadPoolExecutor() as pool,
+        Swarm(cpus=2, files=["logs"], initializer=matches, initargs=("logs/1.gz",)) as swarm,
+    ):
+        assert list(swarm.map(matches, glob.glob("logs/*.gz"))) == list(pool.map(matches, glob.glob("logs/*.gz")))
+
+
+def produce(number):
+    write(f"out/{number % 2}/{number}.txt", str(number))
+    os.makedirs("out/empty", exist_ok=True)
+    with tempfile.NamedTemporaryFile("w", dir="out/old", delete=False) as draft:
+        draft.write("whole")
+    os.replace(draft.name, f"out/old/{number}")
+    write("log", "line\n", "a")
+
+
+def test_outputs_arrive_although_nobody_reads_the_results(folder):
+    def prepare(name):
+        (folder / name).mkdir()
+        os.chdir(folder / name)
+        write("out/old/0", "old")
+        write("out/kept", "kept")
+        write("log", "first\n")
+        os.chmod("out/old/0", 0o600)
+
+    prepare("here")
+    list(map(produce, range(30)))
+    expected = tree()
+    prepare("there")
+    with Swarm(cpus=2, outputs=["out", "log"]) as swarm:
+        swarm.map(produce, range(30), chunksize=4)
+    assert tree() == expected
+    assert os.stat("out/old/0").st_mode & 0o777 == 0o600
+
+
+def test_a_call_reads_what_the_call_before_it_has_written(swarm):
+    steps = swarm.options(outputs="steps/", files="steps")
+    last = steps.submit(write, "steps/text", "0")
+    for _ in range(3):
+        last = steps.submit(lambda _: write("steps/text", str(int(Path("steps/text").read_text()) + 1)), last)
+    steps.submit(lambda _: write("steps/text", "!", "a"), last).result()
+    assert tree("steps") == {"steps/text": "3!"}
+
+
+def insert(value):
+    with sqlite3.connect("db") as database:
+        database.execute("create table if not exists t (v)")
+        database.execute("insert into t values (?)", [value])
+    rows = database.execute("select count(*) from t").fetchone()[0]
+    database.close()
+    return rows
+
+
+def test_a_file_is_changed_only_from_its_present_content(swarm):
+    insert(1)
+    with pytest.raises(SwarmError, match="without seeing its present content"):
+        swarm.options(outputs=["db"]).submit(insert, 2).result()
+    assert swarm.options(outputs=["db"], files=["db"]).submit(insert, 2).result() == 2
+    assert insert(3) == 3
+
+
+@pytest.mark.parametrize("files", [[], ["in"]])
+@pytest.mark.parametrize("path", ["out.txt", "results/out.txt", "/tmp/essaim-lost.txt", "in/a.txt", "in/new.txt", "{}/new"])
+def test_a_write_that_is_lost_is_reported(swarm, folder, path, files):
+    with pytest.warns(DifferenceWarning) as seen:
+        swarm.options(files=files).submit(write, path.format(folder)).result()
+    assert any(re.search(f"written .*{os.path.basename(path)}.*\n.*outputs=", str(one.message)) for one in seen)
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda: os.path.exists("secret"),
+        lambda: os.access("secret", os.R_OK),
+        lambda: Path("secret").is_file(),
+        lambda: glob.glob("in/*.txt"),
+        lambda: list(Path("in").glob("*.txt")),
+        lambda: list(os.walk("in")),
+        lambda: listdir(),
+        lambda: gzip.open("secret"),
+    ],
+)
+def test_a_look_at_a_path_of_this_machine_is_reported(swarm, function):
+    with pytest.warns(DifferenceWarning, match=r"files=\["):
+        swarm.submit(function).exception()
+
+
+def test_other_differences_of_files_are_reported(swarm):
+    with pytest.warns(DifferenceWarning, match="could not write 'in/new'.*\n.*outputs="), pytest.raises(FileNotFoundError):
+        swarm.submit(lambda: open("in/new", "w")).result()
+    with pytest.warns(DifferenceWarning, match="deleted or renamed .*a.txt"):
+        swarm.options(files="in", outputs="in").submit(os.remove, "in/a.txt").result()
+    assert Path("in/a.txt").exists()
+
+
+def test_scratch_files_and_missing_files_are_no_difference(swarm):
+    def scratch():
+        with tempfile.TemporaryDirectory() as folder:
+            write(f"{folder}/a")
+            return os.listdir(folder), os.path.exists("nowhere"), __import__("difflib").__name__
+
+    assert swarm.submit(scratch).result() == (["a"], False, "difflib")
+    assert swarm.options(files="in").submit(scratch).result() == (["a"], False, "difflib")
+
+
+def test_wrong_paths_are_refused(swarm):
+    os.mkfifo("pipe")
+    Path(os.fsdecode(b"in/\xff")).touch()
+    for name, reason in [("nowhere", "No such file"), ("pipe", "neither a file"), ("in", "not UTF-8")]:
+        with pytest.raises(CannotSend, match=f"{reason}.*\n  hint"):
+            swarm.map(abs, [1], files=[name])
+    for paths in [5, [None], [""], {"name": "secret"}, "/", "/dev/null"]:
+        with pytest.raises(ValueError, match="the option `outputs`"):
+            swarm.options(outputs=paths)
+
+
+@pytest.mark.parametrize("path", ["{}/secret", "{}/in/../secret", "{}/inside", "in/new", "{}/in/link/secret", "{}/in/\0", 5])
+def test_a_peer_writes_nothing_outside_of_the_outputs(folder, path):
+    Path("in/link").symlink_to("..")
+    files = [[f"{folder}/in/a.txt", None, 0], [path.format(folder) if path != 5 else 5, None, 0]]
+    parts = [json.dumps({"files": files}).encode(), b"lie"]
+    with pytest.raises(BadResult):
+        _outputs.save(b"".join([*parts, sections.trailer(parts)]), [f"{folder}/in"], "liar")
+    assert (Path("secret").read_text(), Path("in/a.txt").read_text()) == ("secret", "a")
+
+
+def test_an_attached_map_saves_each_file_once(script):
+    first = script(
+        "import os, essaim\n"
+        "swarm = essaim.Swarm(cpus=1, outputs=['log'])\n"
+        "def note(n):\n"
+        "    with open('log', 'a') as file: print(n, file=file)\n"
+        "    return sum(range(3_000_000 * n))\n"
+        "job = swarm.map(note, range(5), chunksize=1)\n"
+        "next(job)\n"
+        "print(job.id)\n"
+        "swarm._session.leave()\n"
+    )
+    id = first.communicate()[0].strip()
+    with Swarm(cpus=1) as swarm:
+        assert len(list(swarm.attach(id))) == 5
+    assert sorted(Path("log").read_text().split()) == list("01234")
