@@ -13,7 +13,8 @@ travels with the job.
 from . import _joblib_hook
 from ._errors import BadResult, BrokenSwarm, CallFailed, CannotSend, DifferenceWarning, RemoteError, RemoteTraceback, SwarmError
 from ._executor import Executor, Future
-from ._files import Reference, open  # noqa: F401 (`import *` must not hide the built-in `open`)
+from ._files import Reference
+from ._files import open as open  # `import *` must not hide the built-in `open`
 from ._job import Job
 from ._options import Options
 from ._swarm import Peer, Swarm, Unfinished

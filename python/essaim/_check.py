@@ -106,4 +106,8 @@ def _parts(value: Any) -> dict[str, object] | None:
         return None
     if getattr(value, "__dict__", None):
         return {f".{name}": part for name, part in vars(value).items()}
-    return _parts(list(value.__reduce_ex__(2)[1:3])) if type(value).__eq__ is object.__eq__ else None
+    return (
+        _parts(list(value.__reduce_ex__(2)[1:3]))
+        if not any("__eq__" in vars(base) for base in type(value).__mro__[:-1])
+        else None
+    )

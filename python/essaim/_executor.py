@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, overload
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 
 from . import _check, _copies
 from ._calls import Context, Item, Mapped, Settings
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from ._typing import CallOptions, MapOptions
 
     # Argument for a parameter of the type `T`.
-    Arg = T | concurrent.futures.Future[T] | Reference[T]
+    Arg: TypeAlias = T | concurrent.futures.Future[T] | Reference[T]
 
 # Length of a pickled function from which on it is sent once, as a file, and not with each batch, in bytes.
 _INLINE_BYTES = 64 << 10
@@ -98,7 +98,7 @@ class Executor(concurrent.futures.Executor):
     @overload
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]: ...
     @overload
-    def submit(self, fn: Callable[[A], T], a: Arg[A], /) -> Future[T]: ...
+    def submit(self, fn: Callable[[A], T], a: concurrent.futures.Future[A] | Reference[A], /) -> Future[T]: ...
     @overload
     def submit(self, fn: Callable[[list[A]], T], a: list[Future[A]], /) -> Future[T]: ...
     @overload

@@ -36,7 +36,8 @@ _PATHS = {
 
 def filters() -> tuple[Filter, ...]:
     """Returns the present filters of warnings, in the form for the guest."""
-    return _portable(tuple(warnings.filters))
+    present: tuple[Any, ...] = tuple(warnings.filters)
+    return _portable(present)
 
 
 @functools.lru_cache(maxsize=8)
@@ -46,7 +47,8 @@ def _portable(present: tuple[Any, ...]) -> tuple[Filter, ...]:
 
     return tuple(
         (action, pattern(text), (kind.__module__, kind.__qualname__), pattern(module), line)
-        for action, text, kind, module, line in present
+        for action, text, kinds, module, line in present
+        for kind in (kinds if isinstance(kinds, tuple) else [kinds])
     )
 
 

@@ -26,12 +26,14 @@ async def main() -> None:
         assert_type(swarm.submit(scale, [swarm.submit(length, "a")]), Future[list[float]])
         assert_type(swarm.submit(scale, swarm.put([1]), 2), Future[list[float]])
         assert_type(swarm.gather([swarm.submit(length, "a")]), list[int])
+        assert_type(next(swarm.map(lambda x: x * x, range(5))), int)
+        assert_type(swarm.submit(lambda x: x + 1, swarm.submit(length, "a")), Future[int])
         swarm.submit(lambda file: file.read(), essaim.open("in/a"))
-        swarm.submit(length, 1)  # type: ignore[arg-type]
+        swarm.submit(length, 1)  # type: ignore[call-overload]
         swarm.submit(length)  # type: ignore[call-overload]
-        swarm.submit(scale, [1], bye=2)  # type: ignore[call-overload]
+        swarm.submit(scale, [1], bye=2)  # type: ignore[call-arg]
         swarm.submit(length, swarm.submit(length, "a"))  # type: ignore[arg-type]
-        swarm.map(length, [1])  # type: ignore[list-item]
+        swarm.map(length, [1])  # type: ignore[arg-type]
         swarm.map(length, ["a"], chunk_size=2)  # type: ignore[call-overload]
         swarm.options(memmory="1GiB")  # type: ignore[call-arg]
         swarm.options(trust="all")  # type: ignore[arg-type]
