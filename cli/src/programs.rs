@@ -15,6 +15,7 @@ use crate::fail::Fail;
 use crate::format::size;
 use crate::interrupts::while_building;
 use crate::node::NodeOptions;
+use crate::python;
 use essaim::run::{find_program, read_program};
 use essaim::store::{ProgramName, Programs, ProgramsError};
 use essaim::{build, sandbox};
@@ -42,7 +43,9 @@ pub async fn install(
     options: &NodeOptions,
     install: &Install,
 ) -> Result<(), Fail> {
-    let (given, reporter) = (&install.program, console.reporter());
+    let (Some(given), reporter) = (&install.program, console.reporter()) else {
+        return python::install(install.python.as_deref().unwrap_or_default()).await;
+    };
     let path = while_building(given, find_program(&reporter, given, true)).await?;
     let name = match &install.name {
         Some(name) => name.clone(),

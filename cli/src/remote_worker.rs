@@ -1,5 +1,5 @@
 //! `essaim remote-worker`: an `essaim join` that another machine has started, by ssh or through Slurm.
-//! It gets the swarm's key on standard input or in a file, and leaves nothing on the disk.
+//! The worker gets the swarm's key on standard input or in a file, and deletes its home in the end.
 
 use std::ffi::OsString;
 use std::fs::File;

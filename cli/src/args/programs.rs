@@ -20,13 +20,14 @@ Examples:
   essaim install oxipng.wasm           install a program under the name oxipng
   essaim install pkg.wasm --as oxipng  choose another name
   essaim install examples/primes       build a Rust program, and install it
-  essaim run --per-file oxipng *.png   run an installed program")]
+  essaim run --per-file oxipng *.png   run an installed program
+  essaim install --python              compile the interpreters of the Python package")]
 pub struct Install {
     /// Program to install: a WebAssembly file, or the folder of a Rust program
     ///
     /// A Rust program is built first.
-    #[arg(value_name = "PROGRAM")]
-    pub program: PathBuf,
+    #[arg(value_name = "PROGRAM", required_unless_present = "python")]
+    pub program: Option<PathBuf>,
     /// Name for the program [default: the name of its file, without the extension]
     ///
     /// NAME can have up to 64 letters, digits and the characters `-`, `_`, `.` and `+`.
@@ -35,6 +36,14 @@ pub struct Install {
     /// Replace another program with the same name
     #[arg(long)]
     pub force: bool,
+    /// Compile an interpreter of the Python package now, and not when it is first used
+    ///
+    /// Without a value, each one that is installed is compiled. The scientific one takes about four
+    /// minutes of processor time.
+    #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "all")]
+    #[arg(value_parser = ["all", "plain", "scientific"])]
+    #[arg(conflicts_with_all = ["program", "name", "force"])]
+    pub python: Option<String>,
 }
 
 /// List the installed programs.

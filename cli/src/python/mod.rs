@@ -7,6 +7,7 @@ mod cores;
 mod files;
 mod followed;
 mod frames;
+mod install;
 
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ use self::cores::PeerCores;
 use self::files::KnownFiles;
 use self::followed::Followed;
 use self::frames::{Client, Frame, JobRequest, Request};
+pub use self::install::install;
 use crate::args::Serve;
 use crate::args::http::HttpArgs;
 use crate::console::Console;
