@@ -68,6 +68,7 @@ class Images:
         self._folder = _files.folder("images")
         here = Path(__file__).parent
         recipe = _key(*((here / name).read_bytes() for name in ["_interpreters.py", "_scientific.py", "_wasm.py"]))
+        recipe = _key(recipe, self._interpreter.content_hash())
         self.program = self._folder / f"{self._interpreter.name}-{recipe}.wasm"
         blank = self.program.with_suffix(".image")
         files = {_IMAGE: blank, **self._interpreter.locate()[1]}

@@ -1,7 +1,8 @@
 """The two builds of CPython for WebAssembly that run the calls, and their conversion into programs for essaim.
 
-Each build is pinned by its hash, because the conversion knows the numbers of some of its functions. The converted code
-has no data of its own: it always starts from a memory image. It exports three functions:
+The plain build is made by `python/build-interpreter`. The scientific one is pinned by its hash, because the conversion knows
+the numbers of some of its functions. The converted code has no data of its own: it always starts from a memory image. It
+exports three functions:
 
 - `boot` starts Python in the blank image, and continues as `snapshot`;
 - `snapshot` calls `prepare` in `_guest/main.py`, and then prints the whole memory, which is the next image;
@@ -49,8 +50,6 @@ STATEMENTS = {
 }
 # Address of the arguments of `fd_write`.
 _SCRATCH = 512
-# Length of the stack for C code, in bytes. Python raises `RecursionError` before the stack is full.
-_STACK_BYTES = 8 << 20
 
 
 @dataclass(frozen=True)
@@ -61,7 +60,8 @@ class Interpreter:
     version: tuple[int, int]
     # Returns the path of the module, and the data files that it needs, by name.
     locate: Callable[[], tuple[Path, dict[str, Path]]]
-    sha256: str
+    # Hash that the module must have, or `None` if each build of the module fits.
+    sha256: str | None
     # Adds the entry points to the module, changes its memory, and returns the exported functions.
     adapt: Callable[[Module, bytearray], dict[str, int]]
     # Packages in the build, beside the standard library.
@@ -73,11 +73,15 @@ class Interpreter:
     # Rough processor time for compiling the code, in words.
     compile_time: str
 
+    def content_hash(self) -> str:
+        """Returns the SHA-256 of the module, on which the converted code and all images depend."""
+        return self.sha256 or hashlib.sha256(self.locate()[0].read_bytes()).hexdigest()
+
     def convert(self) -> tuple[bytes, bytearray]:
         """Returns the code, and the blank image."""
         path, _ = self.locate()
         binary = path.read_bytes()
-        if hashlib.sha256(binary).hexdigest() != self.sha256:
+        if self.sha256 and hashlib.sha256(binary).hexdigest() != self.sha256:
             raise SwarmError(f"{path} is not the interpreter that this version of essaim needs", "install essaim again")
         module = Module(binary)
         memory = module.take_memory()
@@ -109,23 +113,16 @@ def _print_memory(module: Module) -> bytes:
 def _locate_plain() -> tuple[Path, dict[str, Path]]:
     path = Path(__file__).with_name("interpreter") / "python.wasm"
     if not path.exists():
-        raise SwarmError(f"{path} is missing", "in a clone of the repository, run python/fetch-interpreter")
+        raise SwarmError(f"{path} is missing", "in a clone of the repository, run python/build-interpreter")
     return path, {}
 
 
 def _adapt_plain(module: Module, memory: bytearray) -> dict[str, int]:
-    run_simple_string, finalize = 4_056, 3_970
-
     def execute(statement: int) -> bytes:
-        return constant(statement) + constant(0) + call(run_simple_string) + DROP
+        return constant(statement) + constant(0) + call(module.exports["PyRun_SimpleStringFlags"]) + DROP
 
-    # The stack of the build is too small for 80 levels of recursion through C, as by `functools.cache`.
-    memory += bytes(_STACK_BYTES)
-    module.move_stack(len(memory))
-    # The build is a command. It gets the statement `BOOT` as an argument, and calls `Py_FinalizeEx` after it.
-    module.replace(finalize, _print_memory(module) + constant(0))
-    snapshot = module.add(execute(PREPARE) + _print_memory(module))
-    return {"boot": module.exports["_start"], "snapshot": snapshot, "_start": module.add(execute(RUN))}
+    boot = module.add(call(module.exports["initialize"]) + execute(BOOT) + _print_memory(module))
+    return {"boot": boot, "snapshot": module.add(execute(PREPARE) + _print_memory(module)), "_start": module.add(execute(RUN))}
 
 
 def _adapt_scientific(module: Module, memory: bytearray) -> dict[str, int]:
@@ -144,9 +141,9 @@ def _adapt_scientific(module: Module, memory: bytearray) -> dict[str, int]:
 
 PLAIN = Interpreter(
     name="plain",
-    version=(3, 12),
+    version=(3, 13),
     locate=_locate_plain,
-    sha256="04a8c76e8b8f247f16f442016c052abbf85c9a553763128f500f4ab3f1c7799a",
+    sha256=None,
     adapt=_adapt_plain,
     packages=frozenset(),
     preload=tuple("cmath datetime decimal fractions heapq itertools math string struct textwrap threading".split()),

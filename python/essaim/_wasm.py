@@ -1,6 +1,6 @@
 """Splits a WebAssembly interpreter into code and memory image, and gives the code the entry points that essaim calls.
 
-Source of the format: https://webassembly.github.io/spec/core/binary/. Only what the two pinned interpreters use is read.
+Source of the format: https://webassembly.github.io/spec/core/binary/. Only what the two interpreters use is read.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ PAGE_BYTES = 64 << 10
 
 
 class Section(enum.IntEnum):
-    CUSTOM, TYPE, IMPORT, FUNCTION, MEMORY, GLOBAL, EXPORT, CODE, DATA, DATA_COUNT = 0, 1, 2, 3, 5, 6, 7, 10, 11, 12
+    CUSTOM, TYPE, IMPORT, FUNCTION, MEMORY, EXPORT, CODE, DATA, DATA_COUNT = 0, 1, 2, 3, 5, 7, 10, 11, 12
 
 
 # Instructions. Numbers have 32 bits and no sign, and there is one local variable.
@@ -121,28 +121,19 @@ class Module:
         self._sections.pop(Section.DATA_COUNT, None)
         return memory
 
-    def move_stack(self, top: int) -> None:
-        """Sets the first value of the stack pointer, which must be the only global variable."""
-        self._sections[Section.GLOBAL] = _vector([b"\x7f\x01" + constant(top) + END])
-
     def patch(self, function: int, offset: int, old: bytes, new: bytes) -> None:
         """Replaces bytes in the body of a function."""
         body = self._bodies[function - len(self._imports)]
         assert body[offset : offset + len(old)] == old, "the interpreter is pinned"
         self._bodies[function - len(self._imports)] = body[:offset] + new + body[offset + len(old) :]
 
-    def replace(self, function: int, instructions: bytes) -> None:
-        """Gives a function another body, with one more local integer."""
-        self._bodies[function - len(self._imports)] = b"\x01\x01\x7f" + instructions + END
-
     def add(self, instructions: bytes) -> int:
         """Adds a function without parameters and results, which has one local integer. Returns its number."""
         reader = self._reader(Section.TYPE)
         signatures = [(reader.number(), reader.sized(), reader.sized())[1:] for _ in reader.items()]
         self._types.append(signatures.index((b"", b"")))
-        self._bodies.append(b"")
-        self.replace(function := len(self._imports) + len(self._bodies) - 1, instructions)
-        return function
+        self._bodies.append(b"\x01\x01\x7f" + instructions + END)
+        return len(self._imports) + len(self._bodies) - 1
 
     def export_only(self, memories: list[str], functions: dict[str, int]) -> None:
         """Replaces all exports."""
