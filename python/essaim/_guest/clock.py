@@ -65,4 +65,4 @@ def install() -> None:
         # A type in C refuses `setattr`. The only object behind the view of its attributes is their dictionary.
         attributes = gc.get_referents(vars(kind))[0]
         attributes[name] = classmethod(_watched_method(attributes[name]))
-    (getattr(sys, "_clear_internal_caches", None) or sys._clear_type_cache)()
+    vars(sys)["_clear_internal_caches"]()
