@@ -345,7 +345,7 @@ class Dispatcher:
         calls, state = batch.calls, self._maps.get(batch.calls)
         if calls.outputs and calls.is_wanted(batch) and not (state and batch.numbers.start in calls.saved):
             try:
-                _outputs.save(output, calls.outputs, peer)
+                _outputs.save(output, calls.outputs, peer, calls.settings.unpacker.notices.created)
             except SwarmError as error:
                 return error
             if state and state.journal:

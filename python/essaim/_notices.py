@@ -11,7 +11,7 @@ import sys
 import threading
 import warnings
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Any
 
 from ._errors import DifferenceWarning, printable
@@ -61,21 +61,26 @@ def _version(package: str) -> object:
     return names and importlib.metadata.version(names[0])
 
 
-def _matters(kind: str, path: str, sent: Sequence[str]) -> bool:
-    """True if a call would have fared otherwise with a path on this machine. `sent` is the option `files`."""
+def _matters(kind: str, path: str, sent: Sequence[str], own: Set[str]) -> bool:
+    """True if a call would have fared otherwise with a path on this machine.
+
+    `sent` is the option `files`, and `own` has the paths that exist because the call's batch has written them.
+    """
     if kind == "listed":
         with contextlib.suppress(OSError, ValueError), os.scandir(os.path.abspath(path)) as entries:
-            return not all(is_below(entry.path, sent) for entry in entries)
+            return not all(is_below(entry.path, sent) or entry.path in own for entry in entries)
         return False
     if kind == "not-written":
         return os.path.isdir(os.path.dirname(path) or ".")
-    return kind != "missed" or os.path.exists(path)
+    return kind != "missed" or (os.path.exists(path) and path not in own)
 
 
 class Notices:
     """Warnings of one `Swarm`. Each method raises a warning of which the user's filters make an error."""
 
     def __init__(self) -> None:
+        # Files and folders under `outputs` that did not exist when they were last saved.
+        self.created: set[str] = set()
         self._told: set[str] = set()
         self._per_folder: Counter[tuple[str, str]] = Counter()
         self._registry: dict[Any, Any] = {}
@@ -122,11 +127,12 @@ class Notices:
             warning = warning if isinstance(warning, Warning) else UserWarning(printable(summary, _LENGTH))
             place = printable(file, _LENGTH), min(int(line), 1 << 30), printable(module, _LENGTH)
             yield [call], functools.partial(self._repeat, warning, *place)
+        own = self.created.intersection(path for path, *_ in report.get("files", ()))
         for kind in ["differs", *_PATHS]:
             for subject, calls in list(report.get("notes", {}).get(kind, {}).items())[:MOST]:
                 if kind == "differs":
                     yield list(calls), functools.partial(self.differs, printable(subject, _LENGTH))
-                elif _matters(kind, subject, sent):
+                elif _matters(kind, subject, sent, own):
                     yield list(calls), functools.partial(self._of_path, kind, subject)
 
     def _repeat(self, warning: Warning, file: str, line: int, module: str) -> None:

@@ -22,8 +22,11 @@ from ._unpack import split_report
 _MOST = 100_000
 
 
-def save(output: bytes, roots: Sequence[str], peer: str) -> None:
-    """Saves the files in the output of a chunk below `roots`. Raises `SwarmError` if one cannot be saved."""
+def save(output: bytes, roots: Sequence[str], peer: str, created: set[str]) -> None:
+    """Saves the files in the output of a chunk below `roots`. Raises `SwarmError` if one cannot be saved.
+
+    Adds the paths that are new to `created`, and removes the others from it.
+    """
     try:
         _, report, buffers = split_report(output)
         files = [(path, way, None if at is None else buffers[at]) for path, way, at in report.get("files", ())]
@@ -38,6 +41,7 @@ def save(output: bytes, roots: Sequence[str], peer: str) -> None:
         message = f"the files from {peer} are refused: {printable(str(error), 500)}"
         raise BadResult(message, "if a link leads out of a folder, name its target in `outputs`, too") from None
     for path, way, content in files:
+        (created.discard if os.path.exists(path) else created.add)(path)
         try:
             _save(Path(os.path.realpath(path)), way, content)
         except OSError as error:

@@ -43,7 +43,7 @@ class Unpacker:
     def __init__(
         self, classes: dict[str, type | None], allows_pickle: bool, notices: Notices | None = None, sent: Sequence[str] = ()
     ) -> None:
-        self.classes, self._allows_pickle, self._notices, self._sent = classes, allows_pickle, notices or Notices(), sent
+        self.classes, self._allows_pickle, self.notices, self._sent = classes, allows_pickle, notices or Notices(), sent
 
     def outcomes(self, output: bytes, count: int, peer: str, native: Mapping[int, tuple[str, Outcome]] = {}) -> list[Outcome]:
         """Returns the outcomes of the `count` calls in the output of a chunk. Shows what they have printed, and warnings.
@@ -55,7 +55,7 @@ class Unpacker:
             if type(report["values"]) is not list or len(report["values"]) != count:
                 raise ValueError(f"it does not have {count} results")
             decoder = Decoder(len(output), buffers, self._sent_class, self._sent_classes)
-            errors = dict(self._notices.show(report, self._sent, lambda tree: self._exception(tree, decoder, peer)))
+            errors = dict(self.notices.show(report, self._sent, lambda tree: self._exception(tree, decoder, peer)))
         except Exception as error:
             message = f"the output of {peer} is malformed: {_described(error)}"
             return [Outcome(None, BadResult(message, 'if the machine lies, trust="quorum" checks all results'))] * count
@@ -65,7 +65,7 @@ class Unpacker:
         for position, (name, here) in native.items():
             try:
                 if found := _check.difference(here, outcomes[position]):
-                    self._notices.differs(f"check of {name}: {found}\n  hint: {_check.HINT}")
+                    self.notices.differs(f"check of {name}: {found}\n  hint: {_check.HINT}")
             except Warning as error:
                 errors[position] = error
         for position in range(count) if errors else ():

@@ -158,6 +158,18 @@ def test_a_look_at_a_path_of_this_machine_is_reported(swarm, function):
         swarm.submit(function).exception()
 
 
+def test_a_look_at_an_output_is_reported_only_if_it_was_there_before(swarm):
+    def ensure(path):
+        if not os.path.exists(path):
+            write(path)
+        return os.listdir(os.path.dirname(path))
+
+    saving = swarm.options(outputs="out/")
+    assert saving.submit(ensure, "out/a/b/c").result() == ["c"]
+    with pytest.raises(DifferenceWarning):
+        saving.submit(ensure, "out/a/b/c").result()
+
+
 def test_other_differences_of_files_are_reported(swarm):
     with pytest.warns(DifferenceWarning, match="could not write 'in/new'.*\n.*outputs="), pytest.raises(FileNotFoundError):
         swarm.submit(lambda: open("in/new", "w")).result()
@@ -193,7 +205,7 @@ def test_a_peer_writes_nothing_outside_of_the_outputs(folder, path):
     files = [[f"{folder}/in/a.txt", None, 0], [path.format(folder) if path != 5 else 5, None, 0]]
     parts = [json.dumps({"files": files}).encode(), b"lie"]
     with pytest.raises(BadResult):
-        _outputs.save(b"".join([*parts, sections.trailer(parts)]), [f"{folder}/in"], "liar")
+        _outputs.save(b"".join([*parts, sections.trailer(parts)]), [f"{folder}/in"], "liar", set())
     assert (Path("secret").read_text(), Path("in/a.txt").read_text()) == ("secret", "a")
 
 

@@ -24,6 +24,8 @@ from . import notices
 _SYSTEM = ("/dev", "/essaim", "/etc", "/lib", "/proc", "/sys", "/usr")
 # Modules that look for the source of functions, or for unused names.
 _SEARCHING = "_frozen_importlib_external importlib._bootstrap_external inspect linecache tempfile tokenize zipimport".split()
+# Beginnings of the names of modules that look at paths for their callers, and the module that calls a job's function.
+_PASSING, _MAIN = ("genericpath", "glob", "pathlib", "posixpath"), "essaim._guest.main"
 # Functions that are not watched.
 _stat, _scandir = posix.stat, posix.scandir
 
@@ -42,12 +44,19 @@ def is_below(path: str, roots: Iterable[str]) -> bool:
     return any(f"{path}/".startswith(f"{root.rstrip('/')}/") for root in roots)
 
 
-def _note(kind: str, path: object) -> None:
-    if isinstance(path, (str, bytes, os.PathLike)) and sys._getframe(2).f_globals.get("__name__") not in _SEARCHING:
+def _note(kind: str, path: object, is_probe: bool = False) -> None:
+    """Notes a path for the host. `is_probe` is true if the caller has only asked if the path exists."""
+    frame = sys._getframe(2)
+    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(_PASSING):
+        frame = frame.f_back
+    asker = frame.f_globals.get("__name__")
+    if isinstance(path, (str, bytes, os.PathLike)) and asker not in _SEARCHING and frame.f_code.co_name != "makedirs":
         name, folder = os.fsdecode(path), os.getcwd()
         # In the root folder, the host knows better what a relative path means.
         name = os.path.normpath(name if folder == "/" else os.path.join(folder, name))
-        if not is_below(name, _SYSTEM):
+        # Libraries look for a file before they replace it.
+        is_routine = is_probe and is_below(name, Tree.outputs) and not (notices.is_of_user(frame) or asker == _MAIN)
+        if not (is_routine or is_below(name, _SYSTEM)):
             notices.note(kind, name)
 
 
@@ -64,12 +73,12 @@ class _Watched:
         except FileNotFoundError as error:
             mode = args[1] if len(args) > 1 else kwargs.get("mode")
             is_creating = mode & os.O_CREAT if isinstance(mode, int) else set("wax") & set(mode or "")
-            _note("not-written" if is_creating else "missed", path)
+            _note("not-written" if is_creating else "missed", path, self.__name__ == "stat")
             # The traceback ends in the caller, as that of a function in C.
             error.__traceback__ = None
             raise
         if result is False or self.__name__ in ("listdir", "scandir"):
-            _note("missed" if result is False else "listed", path)
+            _note("missed" if result is False else "listed", path, result is False)
         return result
 
     def __reduce__(self) -> str:
@@ -111,7 +120,11 @@ def _content(path: str, start: int = 0) -> bytes:
 class Tree:
     """Files of a chunk, from the moment at which this object is created. It enters the working folder."""
 
+    # Option `outputs` of the running chunk.
+    outputs: Sequence[str] = ()
+
     def __init__(self, places: Places) -> None:
+        Tree.outputs = places.outputs
         self._places, self._is_watching = places, False
         # Way in which the host is to write a file (see `_outputs.py`), and the file's identity before the first change.
         self._touched: dict[str, tuple[int | str | None, object]] = {}
