@@ -48,7 +48,8 @@ class Context(NamedTuple):
         return cls(_notices.filters(), os.getcwd() if options.files or options.outputs else "/")
 
     def places(self, options: Options) -> tuple:
-        return tuple(Places(self.folder, options.files, options.outputs, tuple(options.data)))
+        home = os.path.expanduser("~") if options.files or options.outputs else ""
+        return tuple(Places(self.folder, home, options.files, options.outputs, tuple(options.data)))
 
 
 class Batch(NamedTuple):

@@ -405,6 +405,7 @@ class Dispatcher:
                     calls.deliver(batch, self.broken)
                 calls.abort(self.broken)
             for calls in unwanted:
+                calls.results.tell_differences()
                 self._forget(calls)
         finally:
             self._connection.close()

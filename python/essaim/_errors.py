@@ -26,7 +26,7 @@ def tell(message: str) -> None:
 
 def warn_of_generator(name: str) -> None:
     """Warns that the variable `name` gives calls the same random numbers."""
-    message = f"`{name}` is a random generator, and calls start with equal copies of it"
+    message = f"`{name}` is a random generator, or has one, and calls start with equal copies of it"
     hint = "create it inside the function, or use `random` and `numpy.random` directly: these differ from call to call"
     warnings.warn(f"{message}\n  hint: {hint}", DifferenceWarning, stacklevel=2)
 

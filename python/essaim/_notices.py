@@ -43,7 +43,8 @@ def filters() -> tuple[Filter, ...]:
 @functools.lru_cache(maxsize=8)
 def _portable(present: tuple[Any, ...]) -> tuple[Filter, ...]:
     def pattern(given: Any) -> Any:
-        return (given.pattern, given.flags) if isinstance(given, re.Pattern) else given
+        # A text must match as a whole.
+        return given and ((f"{re.escape(given)}$", 0) if isinstance(given, str) else (given.pattern, given.flags))
 
     return tuple(
         (action, pattern(text), (kind.__module__, kind.__qualname__), pattern(module), line)
@@ -132,7 +133,7 @@ class Notices:
             for subject, calls in list(report.get("notes", {}).get(kind, {}).items())[:MOST]:
                 if kind == "differs":
                     yield list(calls), functools.partial(self.differs, printable(subject, _LENGTH))
-                elif _matters(kind, subject, sent, own):
+                elif _matters(kind, os.path.expanduser(subject), sent, own):
                     yield list(calls), functools.partial(self._of_path, kind, subject)
 
     def _repeat(self, warning: Warning, file: str, line: int, module: str) -> None:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Literal
 
-from ._guest.paths import is_below
+from ._guest.paths import OWN, is_below
 
 _UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
 _MOST_MEMORY = 4 << 30
@@ -110,12 +110,21 @@ def _paths(option: str, given: object) -> tuple[str, ...]:
         names = [""]
     if isinstance(given, Mapping) or "" in names:
         raise ValueError(f'the option `{option}` must be a list of paths such as ["images"], and not {given!r:.200}')
+    names = list(map(os.path.expanduser, names))
     for name in names:
-        if is_below(os.path.abspath(name), ["/dev", "/essaim"]) or os.path.abspath(name) == "/":
-            raise ValueError(f"the option `{option}` cannot name {name!r}\n  hint: the sandbox has that folder itself")
-        if option == "outputs" and name.endswith("/"):
-            os.makedirs(name, exist_ok=True)
-    return tuple(sorted({os.path.abspath(name) for name in names}))
+        path, problem = os.path.abspath(name), None
+        if is_below(path, OWN) or path == "/":
+            problem = "the sandbox has that folder itself"
+        elif set(name) & set("*?\0") and not os.path.exists(name):
+            problem = "patterns are not expanded; name the folder, or use glob.glob"
+        elif option == "outputs" and name.endswith("/"):
+            try:
+                os.makedirs(name, exist_ok=True)
+            except OSError as error:
+                problem = f"name a folder that can be created ({error.strerror})"
+        if problem:
+            raise ValueError(f"the option `{option}` cannot name {name!r}\n  hint: {problem}")
+    return tuple(sorted(set(map(os.path.abspath, names))))
 
 
 def _bytes(size: int | str | None) -> int | None:

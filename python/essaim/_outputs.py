@@ -1,7 +1,7 @@
 """Saves the files that calls have written under the option `outputs`. Their paths and contents come from peers.
 
 A file arrives with its way: `None` replaces the file, `True` appends to it, and a text is the SHA-256 of the content that
-the call has changed. That text is empty if the call has seen no file.
+the call has read or changed. That text is empty if the call has found no file.
 """
 
 from __future__ import annotations
@@ -57,7 +57,10 @@ def _save(path: Path, way: object, content: memoryview | None) -> None:
         with path.open("ab") as file:
             file.write(content)
         return
-    if way is not None and way != (hashlib.sha256(path.read_bytes()).hexdigest() if path.exists() else ""):
+    present = path.read_bytes() if way is not None and path.exists() else None
+    # Several batches may create the same file if it is missing.
+    is_same = way == "" and content == present
+    if way not in (None, "" if present is None else hashlib.sha256(present).hexdigest()) and not is_same:
         message = f"a call has changed {str(path)!r} without seeing its present content, so the change was not saved"
         raise SwarmError(message, "name the file in `files`, too, and let only one call at a time change it")
     draft = path.with_name(f".essaim-{secrets.token_hex(8)}")

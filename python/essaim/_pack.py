@@ -8,6 +8,7 @@ version of Python.
 from __future__ import annotations
 
 import functools
+import gc
 import importlib
 import importlib.util
 import io
@@ -109,6 +110,9 @@ class Pickler(pickle.Pickler):
         self.files: set[DataFile] = set()
         # Name of the latest function that was sent by value.
         self.function = ""
+        # Random generators that `send` has met, by their identities, and the variables and classes that may hold them.
+        self._generators: set[int] = set()
+        self._holders: list[tuple[str, object]] = []
 
     def send(self, value: object) -> None:
         """Pickles an object. Raises `CannotSend` if the guest could not rebuild it."""
@@ -120,6 +124,11 @@ class Pickler(pickle.Pickler):
             user = f" (the function `{self.function}` may use it)" if self.function else ""
             hint = "create such an object inside the function, or in Swarm(initializer=…)"
             raise CannotSend(f"an object cannot be sent to other machines{user}: {error}", hint) from error
+        finally:
+            generators, holders, self._generators, self._holders = self._generators, self._holders, set(), []
+        for name, holder in holders if generators else ():
+            if _reaches(holder, generators):
+                warn_of_generator(name)
 
     def global_variables(self, function: types.FunctionType, values: dict[str, object]) -> object:
         """Returns what stands for the values of the global variables that a function uses."""
@@ -146,6 +155,8 @@ class Pickler(pickle.Pickler):
             return copies.result, (len(self.futures) - 1,)
         if kind is _CACHED_FUNCTION and not self._is_sent_by_name(value):
             return rebuild.cached_function, (value.__wrapped__, value.cache_parameters())
+        if rebuild.is_generator(value) and not _is_global_generator(value):
+            self._generators.add(id(value))
         if kind is types.BuiltinFunctionType:
             self._way(value.__module__ or "builtins")
         for reduce in [_reduce_standard, rebuild.reduce_common, arrays.reduce]:
@@ -178,6 +189,7 @@ class Pickler(pickle.Pickler):
         if self._is_sent_by_name(kind):
             self._packer.modules.interpreter.check_version(kind.__module__)
             return NotImplemented
+        self._holders.append((kind.__name__, list(vars(kind).values())))
         return _classes.reduce(kind, self._packer.token(kind)) if kind.__flags__ & _HEAP_TYPE else NotImplemented
 
     def _reduce_module(self, module: types.ModuleType) -> tuple:
@@ -202,9 +214,8 @@ class Pickler(pickle.Pickler):
             values["__package__"] = variables.get("__package__")
         free = {name: self._used(name, cell.cell_contents, found, imported) for name, cell in cells.items() if _is_filled(cell)}
         contents = [(cells[name], value) for name, value in free.items()]
-        for name, value in (values | free).items():
-            if rebuild.is_generator(value) and value is not random._inst:
-                warn_of_generator(name)
+        defaults = function.__defaults__, function.__kwdefaults__
+        self._holders += [*values.items(), *free.items(), (function.__name__, defaults)]
         names = "__name__ __qualname__ __module__ __defaults__ __kwdefaults__ __dict__ __doc__".split()
         attributes = {name: getattr(function, name) for name in names}
         attributes["__annotations__"] = _classes.simple_annotations(function)
@@ -254,6 +265,21 @@ class Pickler(pickle.Pickler):
             except (CannotSend, ImportError):
                 if not is_optional:
                     raise
+
+
+def _is_global_generator(value: object) -> bool:
+    return value is random._inst or value is getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None)
+
+
+def _reaches(holder: object, wanted: set[int]) -> bool:
+    """True if a value is one of the objects with the identities `wanted`, or contains one."""
+    left, seen = [holder], set()
+    while left and id(left[-1]) not in wanted:
+        value = left.pop()
+        if id(value) not in seen and not issubclass(type(value), (type, types.FunctionType, types.ModuleType)):
+            seen.add(id(value))
+            left += gc.get_referents(value)
+    return bool(left)
 
 
 def _is_writable_memmap(value: object) -> bool:

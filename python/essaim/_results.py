@@ -111,13 +111,21 @@ class Results:
 
     def read(self, part: Part) -> list[Outcome]:
         """Returns the outcomes of a part's calls."""
-        numbers, output, peer = part
-        if isinstance(output, range):
-            output = os.pread(self._file.fileno(), len(output), output.start)
+        numbers, output, peer = part.numbers, self._output(part), part.peer
         if isinstance(output, BaseException):
             return [Outcome(None, output)] * len(numbers)
         native = {number - numbers.start: one for number, one in self.native.items() if number in numbers}
         return self._unpacker.outcomes(output, len(numbers), peer, native)
+
+    def _output(self, part: Part) -> bytes | BaseException:
+        output = part.output
+        return os.pread(self._file.fileno(), len(output), output.start) if isinstance(output, range) else output
+
+    def tell_differences(self) -> None:
+        """Warns of what has differed, unless all results were read or cancelled. A map may run only to write files."""
+        for part in [] if self.is_closed else self.parts():
+            if isinstance(output := self._output(part), bytes):
+                self._unpacker.tell_differences(output)
 
     def discard(self, part: Part) -> None:
         """Frees a part that was read, unless it may be read again."""

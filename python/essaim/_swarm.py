@@ -155,7 +155,7 @@ class Swarm(Executor):
             images = Images(
                 known, session.store, self._settings.options.memory, session.dispatcher.node["engine"], session.notices
             )
-            call, snapshot = None, session.snapshots.take(checked.files, ())
+            call, snapshot = None, session.snapshots.take(checked.files, checked.outputs)
             if initializer:
                 session.initializer = functools.partial(initializer, *initargs)
                 places = Context.now(checked).places(dataclasses.replace(checked, outputs=()))

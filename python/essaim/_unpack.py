@@ -5,6 +5,7 @@ from __future__ import annotations
 import builtins
 import concurrent.futures
 import contextlib
+import errno
 import io
 import itertools
 import json
@@ -17,7 +18,7 @@ from collections.abc import Callable, Mapping, Sequence
 from . import _check
 from ._check import Outcome
 from ._decode import Decoder
-from ._errors import BadResult, RemoteError, RemoteTraceback, printable
+from ._errors import BadResult, RemoteError, RemoteTraceback, printable, tell
 from ._guest import data, rebuild, sections
 from ._notices import Notices
 
@@ -73,6 +74,14 @@ class Unpacker:
                 outcomes[position] = Outcome(None, error)
         return outcomes
 
+    def tell_differences(self, output: bytes) -> None:
+        """Warns of the differences in an output whose results nobody may read."""
+        # A malformed output is reported when it is read.
+        with contextlib.suppress(Exception):
+            report = split_report(output)[1] | {"warnings": []} if b'"notes"' in output else {}
+            for error in {error for _, error in self.notices.show(report, self._sent, lambda tree: None)}:
+                tell(str(error))
+
     def _exception(self, tree: object, decoder: Decoder, peer: str) -> Exception | None:
         error = self._outcome(tree, decoder, peer).value if type(tree) is list else None
         return error if _is_harmless(error) else None
@@ -80,9 +89,12 @@ class Unpacker:
     def _outcome(self, tree: list, decoder: Decoder, peer: str) -> Outcome:
         try:
             match tree:
-                case ["raise", str(summary), str(frames), inner]:
+                case ["raise", str(summary), str(frames), inner, *names]:
                     error = self._exception(inner, decoder, peer)
                     error = RemoteError(printable(summary)) if error is None else error
+                    if isinstance(error, OSError) and names and names[0] in errno.errorcode.values():
+                        error.errno = getattr(errno, names[0])
+                        error.args = (error.errno, *error.args[1:])
                     object.__setattr__(error, "__cause__", RemoteTraceback(f"on {peer}\n{printable(frames).rstrip()}"))
                     return Outcome(None, error)
                 case ["refused", str(name)]:

@@ -132,10 +132,22 @@ def test_a_generator_with_a_chosen_seed_keeps_its_numbers_and_is_named():
             assert swarm.submit(lambda: HELD["generators"][0].random()).result() == random.Random(5).random()
 
 
+class Simulation:
+    shared = {"noise": [random.Random()]}
+
+
 def test_a_generator_that_travels_with_a_function_is_named(swarm):
-    generator = random.Random()
-    with pytest.warns(RuntimeWarning, match="`generator` is a random generator"):
-        swarm.submit(lambda: generator.random()).result()
+    generator, counter = random.Random(), Counter()
+    counter.noise = random.Random()
+    for name, function in [
+        ("generator", lambda _: generator),
+        ("counter", lambda _: counter.count),
+        ("Simulation", lambda _: Simulation()),
+    ]:
+        with pytest.warns(RuntimeWarning, match=f"`{name}` is a random generator"):
+            swarm.map(function, [1]).cancel()
+    # A process pool copies these, too.
+    assert list(swarm.map(lambda one: one.count, [counter])) == [0]
 
 
 def test_a_map_that_ends_while_its_job_starts_leaves_the_swarm_usable(swarm):

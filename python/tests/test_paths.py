@@ -1,13 +1,16 @@
 """The options `files` and `outputs`, and what happens to paths that they do not name."""
 
 import concurrent.futures
+import errno
 import glob
 import gzip
 import json
 import os
 import re
+import shutil
 import sqlite3
 import tempfile
+import zipfile
 from os import listdir
 from pathlib import Path
 
@@ -132,6 +135,44 @@ def test_a_file_is_changed_only_from_its_present_content(swarm):
     assert insert(3) == 3
 
 
+def add_member(name):
+    with zipfile.ZipFile("out/file", "a") as archive:
+        archive.writestr(name, "")
+
+
+def rotate(text):
+    if os.path.exists("out/file"):
+        os.rename("out/file", "out/backup")
+    write("out/file", text)
+
+
+@pytest.mark.filterwarnings("ignore::essaim.DifferenceWarning")
+@pytest.mark.parametrize("function", [add_member, rotate, lambda text: write("out/file", text, "a+")])
+def test_a_file_that_a_call_has_not_found_is_not_replaced(swarm, function):
+    write("out/file", "precious")
+    assert "without seeing" in str(swarm.options(outputs="out").submit(function, "new").exception())
+    assert swarm.options(outputs="out").submit(Path("out/file").touch).result() is None
+    assert tree("out") == {"out/file": "precious"}
+
+
+def test_no_update_of_a_file_is_lost_between_batches(swarm):
+    def count(_):
+        write("out/count", str(int(Path("out/count").read_text()) + 1))
+
+    write("out/count", "0")
+    results = list(swarm.map(count, range(6), files="out", outputs="out", chunksize=3, return_exceptions=True))
+    assert (results.count(None), tree("out")) == (3, {"out/count": "3"})
+
+
+def test_copies_and_the_home_folder_work(swarm, folder, monkeypatch):
+    monkeypatch.setenv("HOME", str(folder / "home"))
+    copying = swarm.options(files="in", outputs="~/out/")
+    for _ in range(2):
+        copying.submit(lambda: shutil.copytree("in", Path("~/out/in").expanduser(), dirs_exist_ok=True)).result()
+    assert tree("home/out/in") == {f"home/out/{path}": content for path, content in tree("in").items()}
+    assert swarm.submit(open, "nowhere").exception().errno == errno.ENOENT
+
+
 @pytest.mark.parametrize("files", [[], ["in"]])
 @pytest.mark.parametrize("path", ["out.txt", "results/out.txt", "/tmp/essaim-lost.txt", "in/a.txt", "in/new.txt", "{}/new"])
 def test_a_write_that_is_lost_is_reported(swarm, folder, path, files):
@@ -150,6 +191,7 @@ def test_a_write_that_is_lost_is_reported(swarm, folder, path, files):
         lambda: list(Path("in").glob("*.txt")),
         lambda: list(os.walk("in")),
         lambda: listdir(),
+        lambda: os.remove("secret"),
         lambda: gzip.open("secret"),
     ],
 )
@@ -170,11 +212,18 @@ def test_a_look_at_an_output_is_reported_only_if_it_was_there_before(swarm):
         saving.submit(ensure, "out/a/b/c").result()
 
 
+def test_a_lost_write_is_reported_although_nobody_reads_the_results():
+    with pytest.warns(DifferenceWarning, match="written '/usr/lost'"), Swarm(cpus=1) as swarm:
+        swarm.map(write, ["/usr/lost"])
+
+
 def test_other_differences_of_files_are_reported(swarm):
     with pytest.warns(DifferenceWarning, match="could not write 'in/new'.*\n.*outputs="), pytest.raises(FileNotFoundError):
         swarm.submit(lambda: open("in/new", "w")).result()
     with pytest.warns(DifferenceWarning, match="deleted or renamed .*a.txt"):
         swarm.options(files="in", outputs="in").submit(os.remove, "in/a.txt").result()
+    with pytest.warns(DifferenceWarning, match="deleted or renamed .*/work/in"):
+        swarm.options(files="in").submit(shutil.rmtree, "in").result()
     assert Path("in/a.txt").exists()
 
 
@@ -194,7 +243,7 @@ def test_wrong_paths_are_refused(swarm):
     for name, reason in [("nowhere", "No such file"), ("pipe", "neither a file"), ("in", "not UTF-8")]:
         with pytest.raises(CannotSend, match=f"{reason}.*\n  hint"):
             swarm.map(abs, [1], files=[name])
-    for paths in [5, [None], [""], {"name": "secret"}, "/", "/dev/null"]:
+    for paths in [5, [None], [""], {"name": "secret"}, "/", "/dev/null", "in/*.txt", "a\0", "secret/"]:
         with pytest.raises(ValueError, match="the option `outputs`"):
             swarm.options(outputs=paths)
 

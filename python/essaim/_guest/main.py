@@ -2,6 +2,7 @@
 
 import builtins
 import enum
+import errno
 import gc
 import importlib
 import io
@@ -62,7 +63,17 @@ class _Output:
         while frames and frames.tb_frame.f_globals.get("__name__") in (__name__, copies.__name__):
             frames = frames.tb_next
         text = "".join(traceback.format_exception(type(error), error, frames))
-        return ["raise", _summary(error), text, self._exception(error)]
+        # The numbers of errors differ between systems.
+        is_of_system = (
+            isinstance(error, OSError) and error.errno in errno.errorcode and error.strerror == os.strerror(error.errno)
+        )
+        return [
+            "raise",
+            _summary(error),
+            text,
+            self._exception(error),
+            *([errno.errorcode[error.errno]] if is_of_system else []),
+        ]
 
     def _exception(self, error):
         try:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 # Maximum number of warnings of a chunk, and of its notes of each kind.
 MOST = 64
 # Action, pattern of the message, module and name of the category, pattern of the module, and line.
-Filter = tuple[str, "tuple[str, int] | None", tuple[str, str], "tuple[str, int] | str | None", int]
+Filter = tuple[str, tuple[str, int] | None, tuple[str, str], tuple[str, int] | None, int]
 
 
 class State:
@@ -87,7 +87,7 @@ def _category(module: str, name: str) -> type:
 def use_filters(filters: list[Filter]) -> None:
     """Puts the filters of the host before those of the image."""
     theirs = [
-        (action, text and _Pattern(*text), _category(*category), _Pattern(*place) if isinstance(place, tuple) else place, line)
+        (action, text and _Pattern(*text), _category(*category), place and _Pattern(*place), line)
         for action, text, category, place, line in filters
     ]
     module: Any = warnings

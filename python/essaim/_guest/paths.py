@@ -20,20 +20,25 @@ from typing import Any, NamedTuple
 
 from . import notices
 
-# Folders of the interpreter and the system. Libraries look there for what they can do without.
-_SYSTEM = ("/dev", "/essaim", "/etc", "/lib", "/proc", "/sys", "/usr")
+# Folders of the sandbox itself, and those in which libraries look for what they can do without.
+OWN = ("/dev", "/essaim")
+_SYSTEM = (*OWN, "/etc", "/lib", "/proc", "/sys", "/usr")
 # Modules that look for the source of functions, or for unused names.
 _SEARCHING = "_frozen_importlib_external importlib._bootstrap_external inspect linecache tempfile tokenize zipimport".split()
 # Beginnings of the names of modules that look at paths for their callers, and the module that calls a job's function.
 _PASSING, _MAIN = ("genericpath", "glob", "pathlib", "posixpath"), "essaim._guest.main"
+# Audit events that change the path in their first argument, and the way in which they do.
+_EVENTS = dict.fromkeys(["os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree"], "replace")
+_EVENTS |= dict.fromkeys(["open", "os.truncate", "sqlite3.connect"], "update")
 # Functions that are not watched.
 _stat, _scandir = posix.stat, posix.scandir
 
 
 class Places(NamedTuple):
-    """Absolute paths of the working folder and of the options `files` and `outputs`, and the names of the option `data`."""
+    """Absolute paths of the working and the home folder and of the options `files` and `outputs`, and the names in `data`."""
 
     folder: str = "/"
+    home: str = ""
     files: Sequence[str] = ()
     outputs: Sequence[str] = ()
     data: Sequence[str] = ()
@@ -54,10 +59,12 @@ def _note(kind: str, path: object, is_probe: bool = False) -> None:
         name, folder = os.fsdecode(path), os.getcwd()
         # In the root folder, the host knows better what a relative path means.
         name = os.path.normpath(name if folder == "/" else os.path.join(folder, name))
-        # Libraries look for a file before they replace it.
-        is_routine = is_probe and is_below(name, Tree.outputs) and not (notices.is_of_user(frame) or asker == _MAIN)
-        if not (is_routine or is_below(name, _SYSTEM)):
+        is_of_system = is_below(name, _SYSTEM) and (folder == "/" or not is_below(name, [folder]))
+        # Libraries also look for a file before they replace it.
+        is_routine = is_of_system or (is_probe and is_below(name, Tree.outputs))
+        if not is_routine or notices.is_of_user(frame) or asker == _MAIN:
             notices.note(kind, name)
+            Tree.seen.add(name)
 
 
 class _Watched:
@@ -71,7 +78,7 @@ class _Watched:
         try:
             result = self._function(*args, **kwargs)
         except FileNotFoundError as error:
-            mode = args[1] if len(args) > 1 else kwargs.get("mode")
+            mode = (args[1] if len(args) > 1 else kwargs.get("mode")) if self.__name__ == "open" else None
             is_creating = mode & os.O_CREAT if isinstance(mode, int) else set("wax") & set(mode or "")
             _note("not-written" if is_creating else "missed", path, self.__name__ == "stat")
             # The traceback ends in the caller, as that of a function in C.
@@ -91,7 +98,7 @@ def install() -> None:
     for module in [builtins, io, sys.modules["_io"]]:
         vars(module)["open"] = watched
     watched.__module__ = "io"
-    for name in ["access", "listdir", "open", "scandir", "stat"]:
+    for name in ["access", "listdir", "open", "remove", "rename", "replace", "scandir", "stat", "unlink"]:
         function = vars(posix)[name]
         vars(os)[name] = vars(posix)[name] = _Watched(function)
         for able in [os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks]:
@@ -122,15 +129,18 @@ class Tree:
 
     # Option `outputs` of the running chunk.
     outputs: Sequence[str] = ()
+    # Paths that calls have read or looked for. What they then write there may depend on what they have found.
+    seen: set[str] = set()
 
     def __init__(self, places: Places) -> None:
-        Tree.outputs = places.outputs
+        Tree.outputs, Tree.seen = places.outputs, set()
         self._places, self._is_watching = places, False
         # Way in which the host is to write a file (see `_outputs.py`), and the file's identity before the first change.
         self._touched: dict[str, tuple[int | str | None, object]] = {}
         if places.files or places.outputs:
             os.makedirs(places.folder, exist_ok=True)
             os.chdir(places.folder)
+            os.environ.setdefault("HOME", places.home)
             for name in {name.partition("/")[0] for name in places.data}:
                 if not os.path.lexists(name):
                     os.symlink(os.path.relpath(f"/{name}"), name)
@@ -142,7 +152,7 @@ class Tree:
 
     def _listing(self) -> Iterator[tuple[str, object]]:
         places = self._places
-        left, skipped = ["/", *places.outputs], {*_SYSTEM, *places.outputs}
+        left, skipped = ["/", *places.outputs], {*OWN, *places.outputs}
         skipped.update(path for path in places.files if not is_below(path, places.outputs))
         while left:
             path = left.pop()
@@ -153,28 +163,33 @@ class Tree:
                 left += [one.path for one in inside if one.path not in skipped]
 
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
-        if event == "open":
-            if args[2] & os.O_WRONLY and not isinstance(args[0], int):
-                self._touch(args[0], "replace" if args[2] & os.O_TRUNC else "append" if args[2] & os.O_APPEND else "update")
-        elif event in ("os.remove", "os.rename"):
-            for path in args[: 1 + (event == "os.rename")]:
-                self._touch(path, "replace")
-        elif event in ("os.truncate", "sqlite3.connect") and not isinstance(args[0], int):
-            self._touch(args[0], "update")
-
-    def _touch(self, name: str | bytes, way: str) -> None:
-        if not self._is_watching:
+        if event not in _EVENTS or not self._is_watching or isinstance(args[0], int):
             return
-        path = os.path.abspath(os.fsdecode(name))
-        identity = _identity(path)
-        earlier, first = self._touched.get(path, (False, identity))
+        path, way = os.path.abspath(os.fsdecode(args[0])), _EVENTS[event]
+        if event == "open":
+            access = args[2] & (os.O_RDWR | os.O_APPEND)
+            if not access & os.O_WRONLY:
+                return self.seen.add(path)
+            way = "replace" if args[2] & os.O_TRUNC else "append" if access == os.O_WRONLY | os.O_APPEND else "update"
+        self._touch(path, way)
+        if event == "os.rename":
+            self._touch(os.path.abspath(os.fsdecode(args[1])), way)
+
+    def _touch(self, path: str, way: str) -> None:
+        if path in self._touched:
+            earlier, first = self._touched[path]
+            if type(earlier) is not int or way == "append":
+                return
+        else:
+            is_listed = is_below(path, self._places.outputs) or not is_below(path, self._places.files)
+            first = self._before.get(path) if is_listed else _identity(path)
         length = first[2] if isinstance(first, tuple) else 0
-        if way == "replace":
-            self._touched[path] = None, first
-        elif way == "append" and earlier is False:
+        if way == "append":
             self._touched[path] = length, first
-        elif way == "update" and (earlier is False or type(earlier) is int):
-            is_file = first not in (None, (0, 0, 0))
+        elif way == "replace" and path not in self.seen:
+            self._touched[path] = None, first
+        else:
+            is_file = all(one not in (None, (0, 0, 0)) for one in [first, _identity(path)])
             self._touched[path] = hashlib.sha256(_content(path)[:length]).hexdigest() if is_file else "", first
 
     def changes(self, buffers: list[Any]) -> list[list[object]]:
@@ -190,7 +205,7 @@ class Tree:
             os.chdir("/")
         written: list[list[object]] = []
         for path, identity in sorted(after.items()):
-            if identity == before.get(path) or is_below(path, _SYSTEM):
+            if identity == before.get(path) or is_below(path, OWN):
                 continue
             if identity is None:
                 notices.note("removed", path)
@@ -201,6 +216,8 @@ class Tree:
                 written.append([path, None, None])
             else:
                 way = self._touched.get(path, (None,))[0]
+                # To create an empty file is to append nothing.
+                way = 0 if way == "" and not _content(path) and path not in self.seen else way
                 buffers.append(_content(path, way if isinstance(way, int) else 0))
                 written.append([path, True if isinstance(way, int) else way, len(buffers) - 1])
         return written
