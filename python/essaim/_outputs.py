@@ -59,7 +59,7 @@ def _save(path: Path, way: object, content: memoryview | None) -> None:
         return
     present = path.read_bytes() if way is not None and path.exists() else None
     # Several batches may create the same file if it is missing.
-    is_same = way == "" and content == present
+    is_same = way == "" and bytes(content) == present
     if way not in (None, "" if present is None else hashlib.sha256(present).hexdigest()) and not is_same:
         message = f"a call has changed {str(path)!r} without seeing its present content, so the change was not saved"
         raise SwarmError(message, "name the file in `files`, too, and let only one call at a time change it")
