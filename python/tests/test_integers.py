@@ -4,10 +4,13 @@ Each expression runs on both sides, with random operands of each type. Its opera
 (a number), `items` (a list) and `k` (small counts).
 """
 
+import importlib
 import random
 import warnings
 
 import pytest
+
+from essaim import DifferenceWarning
 
 np = pytest.importorskip("numpy")
 
@@ -51,7 +54,8 @@ np.random.RandomState(1).randint(2**40, size=5); np.random.RandomState(1).randin
 np.random.RandomState(1).choice(100, 5); np.random.RandomState(1).choice(a, 5); np.random.RandomState(1).poisson(9, 5)
 np.random.RandomState(1).binomial(9, 0.5, 5); np.random.RandomState(1).multinomial(9, [0.5, 0.5])
 np.random.default_rng(1).integers(10**6, size=5); np.random.default_rng(1).permutation(5)
-np.random.default_rng(1).choice(100, 5)
+np.random.default_rng(1).choice(100, 5); np.searchsorted(a, a, sorter=np.argsort(a)); np.partition(a, np.arange(len(a)))
+np.argpartition(items, np.arange(len(a))); np.insert(a, k % 2, 1); np.split(a, k[:1]); np.add.at(a, k % 2, a); a.take(k % 2)
 """
 EXPRESSIONS = [one.strip() for one in (CREATION + OTHERS).replace("\n", ";").split(";") if one.strip()]
 EXPRESSIONS += [f"np.{name}({operands})" for name in REDUCTIONS for operands in ["a", "items", "m, axis=0"]]
@@ -104,3 +108,76 @@ def test_creation_reduction_and_indices_are_the_same_as_here(scientific):
                 differences.setdefault(expression, f"{values['a'].dtype}: {there[expression]!s:.70} instead of {here!s:.70}")
     assert not differences, "\n".join(f"{expression}: {text}" for expression, text in differences.items())
     assert worked == set(EXPRESSIONS), "an expression that always fails shows nothing"
+
+
+# Expressions with `i`, an array of indices from a library, `j`, its last item, and `s`, a column of them.
+ARITHMETIC = """
+i * 10**5; 10**5 * i; i * i; i**2; i << 20; i + (2**31 - 9); -(2**31) - i; i * 2**40; i * np.int32(10**5); i // 1 * i
+i % 2**20 * i; (i & 0xFFFFFFFF) * i; divmod(i, 1)[0] * i; -i * i; i.astype("i4") * i; np.square(i); np.lcm(i, 99_991)
+i @ i; i.dot(i); np.inner(i, i); np.vdot(i, i); np.convolve(i, i); np.outer(i, i); np.multiply.outer(i, i)
+np.einsum("i,i", i, i); np.vecdot(i, i); np.multiply(i, i, out=np.zeros(len(i), int)); np.ma.array(i) * i; i * 0.5; i + 1
+i; j; j * j; j**3; 2 ** (j % 7 + 40); j << 20; j + (2**31 - 9); -(2**31) - j; j * i; i.max() * j; [0] * (j % 7); s * s
+(s * 10**5).sum(); s.to_numpy() * 10**5; i.astype("i4") * 10**5; i.astype(np.int32) ** 2; i.astype("int32")
+s.dtype.itemsize; s.to_frame().assign(b=i.astype("i4")).copy().b; s.groupby(i * 0).cumprod(); s.mask(s > 0, 2**40)
+"""
+
+
+def arithmetic(source):
+    import pandas as pd
+
+    i = eval(source, {"np": np, "pd": pd, "values": np.arange(50_000), "module": importlib.import_module})[-3:]
+    expressions = [one.strip() for one in ARITHMETIC.replace("\n", ";").split(";") if one.strip()]
+    return {one: np.asarray(eval(one, {"np": np, "i": i, "j": i[-1], "s": pd.Series(i)})) for one in expressions}
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "values.astype(np.intp)",
+        "pd.factorize(values)[0]",
+        "pd.Index(values).get_indexer(values)",
+        "module('sklearn.preprocessing').LabelEncoder().fit_transform(values)",
+        "module('scipy.spatial').KDTree(values[:, None]).query(values[-3:, None])[1]",
+    ],
+)
+def test_indices_of_libraries_compute_and_arrive_with_64_bits(scientific, source):
+    there = scientific.submit(arithmetic, source).result()
+    assert {one: described(there[one]) for one in there} == {one: described(here) for one, here in arithmetic(source).items()}
+
+
+def test_types_of_integers_travel_as_pickles(scientific):
+    assert scientific.options(allow_pickle=True).submit(lambda: (np.intp, np.int32)).result() == (np.intp, np.int32)
+
+
+def test_indices_that_would_overflow_in_place_raise(scientific):
+    def scaled(factor):
+        indices = np.arange(50_000, dtype=np.intp)
+        indices *= factor
+        return indices[-1]
+
+    assert scientific.submit(scaled, 2).result() == 99_998
+    with pytest.raises(OverflowError, match="32 bits in the sandbox"):
+        scientific.submit(scaled, 100_000).result()
+
+
+def test_counts_do_not_overflow_inside_a_library(scientific):
+    def pvalues():
+        from scipy.stats import mstats
+
+        samples = np.random.default_rng(0).normal(size=(200_000, 2))
+        return np.hstack(
+            [test(one).pvalue for test in [mstats.skewtest, mstats.kurtosistest] for one in [samples, samples[:, 0]]]
+        )
+
+    assert scientific.submit(pvalues).result().tolist() == pytest.approx(pvalues().tolist())
+
+
+def test_the_legacy_generator_draws_large_numbers_or_warns(scientific):
+    def draw():
+        generator = np.random.RandomState(1)
+        return [generator.geometric(*args) for args in [(1e-10, 2), (1e-10,), ([1e-10, 0.1, 0.9], (2, 3)), (0.5, 3)]]
+
+    assert described(scientific.submit(draw).result()) == described(draw())
+    for name, *args in [("zipf", 1.1), ("negative_binomial", 1, 1e-9), ("logseries", 1 - 1e-12)]:
+        with pytest.warns(DifferenceWarning, match=f"`{name}` draws no numbers above"):
+            scientific.submit(lambda: getattr(np.random.RandomState(1), name)(*args)).result()

@@ -75,6 +75,13 @@ def test_random_numbers_of_numpy_follow_the_seed(scientific):
     )
 
 
+def test_scikit_learn_draws_the_same_samples(scientific):
+    def draw():
+        return list(model_selection.ParameterSampler({"a": range(1_000)}, 5, random_state=0))
+
+    assert scientific.submit(draw).result() == draw()
+
+
 def test_scikit_learn_has_the_same_scores_on_the_backend(scientific):
     features, labels = datasets.load_digits(return_X_y=True)
     features, labels = features[:500], labels[:500]

@@ -64,6 +64,9 @@ def _reduce_array(value, np):
         return NotImplemented
     if value.dtype.char in "gG":
         raise pickle.PicklingError("numpy's `longdouble` has different formats on different machines")
+    # See `longs.py`.
+    if value.dtype.char == "l" and sys.platform == "wasi":
+        value = value.astype(np.int64)
     order = "F" if value.flags.f_contiguous and not value.flags.c_contiguous else "C"
     if value.nbytes < _LARGE_BYTES:
         buffer = value.tobytes(order)

@@ -7,6 +7,7 @@ This module does the rest:
 - Indices, counts and the numbers of the legacy generator stay 32 bits wide in numpy, because the C code of the libraries
   expects that. They are widened if the caller is the user's code.
 - Some functions refuse 64-bit indices. These are narrowed for all callers.
+- Other narrow integers reach the user's code. `longs.py` keeps them from overflowing.
 """
 
 import functools
@@ -14,6 +15,10 @@ import gc
 import sys
 
 import numpy as np
+
+from . import libraries as changes
+from . import longs
+from .notices import differs
 
 # Functions of which all integer results are indices or counts.
 _INDEX_FUNCTIONS = """argmax argmin argpartition argsort argwhere bincount count_nonzero digitize flatnonzero histogram ix_
@@ -26,6 +31,12 @@ _SET_FUNCTIONS = "intersect1d unique unique_all unique_counts unique_inverse".sp
 # Methods of the legacy generator that return a C `long`.
 _DISTRIBUTIONS = """binomial geometric hypergeometric logseries multinomial negative_binomial poisson random_integers
     zipf""".split()
+# Conditions under which the legacy generator may draw a number that does not fit into a `long`.
+_HEAVY_TAILS = {
+    "logseries": lambda p, size=None: np.greater(p, 1 - 1e-7),
+    "negative_binomial": lambda n, p, size=None: np.add(n, 20) > np.multiply(p, 1e9),
+    "zipf": lambda a, size=None: np.less(a, 2),
+}
 
 
 def _widened(value):
@@ -76,6 +87,19 @@ def _of_range(function, generator, *args, **kwargs):
     return _widened(result) if np.ndim(args[0] if args else kwargs.get("a", kwargs.get("x"))) == 0 else result
 
 
+def _operands(function, *args, **kwargs):
+    return function(*map(longs.widened, args), **kwargs)
+
+
+def _error_state(function, *args, **kwargs):
+    """Calls `seterr`, or the constructor of `errstate`."""
+    if any(value in ("raise", "call", "log", "print") for value in [*args, *kwargs.values()] if type(value) is str):
+        differs(
+            "WebAssembly reports no errors of floating point, so `np.errstate` misses them; test results with `np.isfinite`"
+        )
+    return function(*args, **kwargs)
+
+
 def _replace(owner, name, wrapper):
     """Replaces a function of a module, or a method of a type in C."""
     functools.update_wrapper(wrapper, getattr(owner, name))
@@ -103,15 +127,45 @@ def _narrow(owner, name, position, keyword):
     def wrapper(*args, **kwargs):
         if len(args) > position:
             args = (*args[:position], _narrowed(args[position]), *args[position + 1 :])
-        elif keyword in kwargs:
+        elif kwargs.get(keyword) is not None:
             kwargs[keyword] = _narrowed(kwargs[keyword])
         return function(*args, **kwargs)
 
     _replace(owner, name, wrapper)
 
 
+def _lift_geometric():
+    """Lets the legacy generator compute large geometric numbers as it does with a `long` of 64 bits."""
+    function = np.random.RandomState.geometric
+
+    def geometric(generator, p, size=None):
+        if not np.any(np.less(p, 1e-7)):
+            return function(generator, p, size)
+        state, narrow, p = generator.get_state(legacy=False), function(generator, p, size), np.asarray(p, float)
+        # Each number has taken one sample.
+        generator.set_state(state)
+        inverted = np.ceil(np.log1p(-generator.random_sample(np.shape(narrow))) / np.log(1 - p))
+        wide = np.where(p < 1 / 3, inverted, narrow).astype(np.int64)
+        return wide if isinstance(narrow, np.ndarray) else int(wide)
+
+    _replace(np.random.RandomState, "geometric", geometric)
+
+
+def _warn_of_tail(name, is_heavy):
+    function = getattr(np.random.RandomState, name)
+
+    def wrapper(generator, *args, **kwargs):
+        result = function(generator, *args, **kwargs)
+        if np.any(is_heavy(*args, **kwargs)):
+            differs(f"numpy's legacy `{name}` draws no numbers above 2**31 in the sandbox; use `np.random.default_rng()`")
+        return result
+
+    _replace(np.random.RandomState, name, wrapper)
+
+
 def install(libraries):
     """Changes numpy. `libraries` names the packages that were built for 32-bit indices."""
+    longs.install()
     np.int_, np.uint = np.int64, np.uint64
     np.sctypeDict.update({"int": np.int64, "int_": np.int64, "uint": np.uint64})
     # `genfromtxt` tries these types in order.
@@ -120,13 +174,22 @@ def install(libraries):
     _narrow(np.ndarray, "choose", 0, None)
     _narrow(np.ndarray, "repeat", 1, "repeats")
     _narrow(np.ndarray, "put", 1, "indices")
+    _narrow(np.ndarray, "searchsorted", 3, "sorter")
     _narrow(np.ufunc, "reduceat", 2, "indices")
     _narrow(np, "bincount", 0, None)
+    _lift_geometric()
+    for name, is_heavy in _HEAVY_TAILS.items():
+        _warn_of_tail(name, is_heavy)
+    changes.install()
     generator = np.random.RandomState
     groups = [
         (np, _INDEX_FUNCTIONS, _all_results),
         (np, _SET_FUNCTIONS, _further_results),
         (np, ["where"], _where),
+        (np, ["einsum"], _operands),
+        (np.ufunc, ["outer"], _operands),
+        (np, ["seterr"], _error_state),
+        (np.errstate, ["__init__"], _error_state),
         (np.ndarray, _INDEX_METHODS, _all_results),
         (np.strings, _STRING_FUNCTIONS, _all_results),
         (np.char, _STRING_FUNCTIONS, _all_results),
