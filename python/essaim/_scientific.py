@@ -10,10 +10,10 @@ from ._wasm import Module, call, constant, unsigned
 
 # Packages in the build, beside the standard library.
 PACKAGES = frozenset(
-    """PIL attr attrs bs4 cloudpickle contourpy cycler dateutil defusedxml fontTools formulaic html5lib jinja2 joblib
-    kiwisolver lxml markupsafe matplotlib more_itertools mpl_toolkits mpmath narwhals networkx numpy openpyxl packaging
-    pandas patsy pyparsing pypdf regex reportlab scipy seaborn six sklearn soupsieve statsmodels sympy tabulate
-    threadpoolctl toolz tqdm typing_extensions tzdata wrapt xlrd xlsxwriter xmltodict yaml""".split()
+    """PIL attr attrs bs4 charset_normalizer cloudpickle contourpy cycler dateutil defusedxml fontTools formulaic html5lib
+    jinja2 joblib kiwisolver lxml markupsafe matplotlib more_itertools mpl_toolkits mpmath narwhals networkx numpy openpyxl
+    packaging pandas patsy pylab pyparsing pypdf regex reportlab scipy seaborn six sklearn soupsieve statsmodels sympy
+    tabulate threadpoolctl tomli_w toolz tqdm typing_extensions tzdata wrapt xlrd xlsxwriter xmltodict yaml""".split()
 )
 
 # Instructions for numbers of 32 bits.

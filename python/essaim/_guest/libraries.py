@@ -9,10 +9,11 @@ from typing import Any
 
 import numpy as np
 
-from . import longs
+from . import longs, plots
+from .notices import differs
 
 # Changes by the name of their module. Each gets the empty module, and the function that runs its code.
-_CHANGES: dict[str, Callable[[Any, Callable[[], None]], None]] = {}
+_CHANGES: dict[str, Callable[[Any, Callable[[], None]], None]] = {"matplotlib": plots.load}
 # numpy as it is before `integers.py` widens the indices that the user gets.
 _narrow_numpy = ModuleType("numpy")
 
@@ -90,6 +91,26 @@ def _widen_sparse_values(module: Any) -> None:
 def _narrow_samples(module: Any) -> None:
     # The C code asks for default integers, and takes them for `long`.
     module.np = SimpleNamespace(**vars(np) | {"empty": lambda shape, dtype: np.empty(shape, np.long)})
+
+
+@_after("PIL.Image")
+def _explain_codecs(image: Any) -> None:
+    def codec(original: Callable[..., Any], mode: str, name: str, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return original(mode, name, *args, **kwargs)
+        except OSError as error:
+            raise OSError(f"{error}: the sandbox's Pillow was built without it; use PNG, or send the pixels") from None
+
+    for name in ["_getdecoder", "_getencoder"]:
+        _around(image, name)(codec)
+
+
+@_after("PIL.ImageFont")
+def _explain_fonts(fonts: Any) -> None:
+    @_around(fonts, "load_default")
+    def load_default(original: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        differs("the sandbox's Pillow has no FreeType, so its default font is another one; draw text with matplotlib")
+        return original(*args, **kwargs)
 
 
 class _Loader:
