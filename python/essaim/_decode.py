@@ -24,14 +24,18 @@ import uuid
 import zoneinfo
 from collections.abc import Callable
 
-from ._guest import arrays, data, rebuild
+from ._guest import arrays, data, rebuild, records, sparse
 
 # Maximum size of an integer, except in the builders that only store their arguments. Division takes quadratic time.
 _OPERAND_BITS = 1 << 18
-_STORING = frozenset("list tuple dict counter ordered_dict default_dict deque namespace instance objects series frame".split())
+_STORING = frozenset(
+    "list tuple dict counter ordered_dict default_dict deque namespace instance objects series frame record".split()
+)
+# Builders whose values can be much harder to compare or to print than to read. Only storing builders may get them.
+_STORED = frozenset("record sparse keyed_sparse".split())
 # Maximum length of a range in the builders whose library may turn it into an array.
 _EXPANDED_ITEMS = 256
-_EXPANDING = frozenset("masked generator legacy_generator multi_index categorical".split())
+_EXPANDING = frozenset("masked generator legacy_generator multi_index categorical record".split())
 # Processor time for filling the sets and dictionaries of an output, in seconds: a fixed part, and a part per byte.
 _KEYS_SECONDS, _KEYS_SECONDS_PER_BYTE = 2, 1e-6
 # Number of plain keys that are inserted between two looks at the clock.
@@ -137,6 +141,10 @@ _BUILDERS: dict[str, tuple[Callable, str]] = {
     "timedelta": (arrays.timedelta, "timedelta64"),
     "period": (arrays.period, "int str"),
     "interval": (arrays.interval, f"{_POINT} {_POINT} str"),
+    "record": (records.record, "str tuple dict"),
+    "inverse_hessian": (records.inverse_hessian, "ndarray ndarray"),
+    "sparse": (sparse.sparse, "str [int] ndarray [ndarray]"),
+    "keyed_sparse": (sparse.keyed_sparse, "str [int] ndarray dict"),
 }
 
 
@@ -180,6 +188,8 @@ class Decoder:
         if type(tree) is not list:
             return tree
         name, parts = tree[0], tree[1:]
+        if is_operand and name in _STORED:
+            raise ValueError("an object of scipy is in a wrong place")
         computes, expands = is_operand or name not in _STORING, is_expanded or name in _EXPANDING
         for at, part in enumerate(parts):
             if type(part) in (list, dict):

@@ -9,6 +9,8 @@ import pickle
 import re
 import sys
 
+from . import records, sparse, trees
+
 # Minimum length of an array that is pickled without a copy, in bytes.
 _LARGE_BYTES = 4_096
 # Maximum number of rows of a table.
@@ -26,13 +28,17 @@ _BIT_GENERATORS = {"MT19937": 624, "PCG64": 0, "PCG64DXSM": 0, "Philox": 4, "SFC
 
 
 def reduce(value):
-    """Returns how pickle builds an object of numpy or pandas, or `NotImplemented` for other objects."""
+    """Returns how pickle builds an object of a scientific library, or `NotImplemented` for other objects."""
     package = str(type(value).__module__).partition(".")[0]
     if package == "numpy":
         return _reduce_numpy(value, sys.modules["numpy"])
     if package == "pandas":
         return _reduce_pandas(value, sys.modules["pandas"])
-    return NotImplemented
+    # The host sends scipy's own pickles. Their classes tell which modules the image needs.
+    for module in [records, sparse] if package == "scipy" and sys.platform == "wasi" else []:
+        if (reduced := module.reduce(value)) is not NotImplemented:
+            return reduced
+    return trees.reduce(value)
 
 
 def _reduce_numpy(value, np):

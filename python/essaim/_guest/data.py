@@ -15,7 +15,7 @@ import pickle
 import sys
 import types
 
-from . import arrays, rebuild
+from . import arrays, rebuild, trees
 
 PLAIN = frozenset([float, str, bool, type(None)])
 # Maximum size of an integer that is written in decimal digits. Python refuses to read many more.
@@ -105,7 +105,7 @@ def _other_fields(value):
     if kind is getattr(sys.modules.get("uuid"), "UUID", None):
         return "uuid", value.int
     reduced = arrays.reduce(value)
-    if reduced is NotImplemented or reduced[0] is arrays.global_generator:
+    if reduced is NotImplemented or reduced[0] in (arrays.global_generator, trees.tree):
         raise NotData(f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins."))
     return reduced[0].__name__, *reduced[1]
 
