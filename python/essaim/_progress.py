@@ -23,7 +23,7 @@ def _show(name: str, ended: threading.Event) -> None:
     if ended.wait(_SLOW_SECONDS):
         return
     expected = max(seconds // (os.cpu_count() or 1), _SLOW_SECONDS)
-    tell(f"compiling the {name} Python, once: about {seconds} s of processor time; `essaim install --python` does it ahead")
+    tell(f"preparing the {name} Python, once; compiling it takes about {seconds} s of processor time")
     if sys.stderr.isatty() or "ipykernel" in sys.modules:
         from tqdm.auto import tqdm
 

@@ -3,6 +3,7 @@
 import concurrent.futures
 import glob
 import os
+import warnings
 from pathlib import Path
 
 import joblib
@@ -47,6 +48,33 @@ def test_thumbnails_are_those_of_a_process_pool(scientific, tmp_path, monkeypatc
     assert len(expected[1]) == 12 and made(scientific.options(files=["photos"], outputs=["small"])) == expected
 
 
+def convert(name):
+    values = np.concatenate([np.load(f"in/{name}.npy"), np.fromfile(f"in/{name}.raw", offset=8), np.loadtxt(f"in/{name}.txt")])
+    np.save(f"out/{name}", values)
+    np.savez(f"out/{name}", values)
+    values.tofile(f"out/{name}.raw")
+    with open(f"out/{name}.raw", "ab") as file:
+        file.write(bytes(8))
+        values.tofile(file)
+        file.write(bytes(8))
+    pd.Series(values).to_csv(f"out/{name}.csv.gz", index=False)
+
+
+def test_arrays_and_tables_are_read_and_saved(scientific, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    os.mkdir("in")
+    for save in [
+        np.save,
+        lambda path, values: values.tofile(f"{path}.raw"),
+        lambda path, values: np.savetxt(f"{path}.txt", values),
+    ]:
+        save("in/a", np.arange(2.0))
+    scientific.options(files="in", outputs="out/").submit(convert, "a").result()
+    saved = [np.load("out/a.npy"), np.load("out/a.npz")["arr_0"], pd.read_csv("out/a.csv.gz")["0"]]
+    assert [values.tolist() for values in saved] == [[0, 1, 1, 0, 1]] * 3
+    assert np.fromfile("out/a.raw").tolist() == [0, 1, 1, 0, 1, 0] * 2
+
+
 def prime(_):
     import sympy
 
@@ -81,6 +109,12 @@ def test_generators_of_numpy_in_an_image_get_a_seed_for_each_call(scientific):
         assert len({number for numbers in swarm.map(draw, range(6), chunksize=1) for number in numbers}) == 30
         with pytest.warns(DifferenceWarning, match="SEEDED` has a random generator"):
             assert swarm.submit(lambda: SEEDED.random()).result() == np.random.default_rng(1).random()
+
+
+def test_filters_apply_to_a_warning_without_a_module(scientific):
+    with pytest.warns(UserWarning, match="again"):
+        warnings.filterwarnings("ignore", module="other")
+        scientific.submit(warnings.warn_explicit, "again", UserWarning, "/some/file.py", 1).result()
 
 
 def epoch():

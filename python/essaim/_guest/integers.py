@@ -17,7 +17,7 @@ import sys
 import numpy as np
 
 from . import libraries as changes
-from . import longs
+from . import longs, raw_files
 from .notices import differs
 
 # Functions of which all integer results are indices or counts.
@@ -171,6 +171,8 @@ def install(libraries):
     # `genfromtxt` tries these types in order.
     converter = np.lib._iotools.StringConverter
     converter._mapper = [entry for entry in converter._mapper if entry[0] is not np.intp]
+    _replace(np, "fromfile", raw_files.fromfile)
+    _replace(np.ndarray, "tofile", raw_files.tofile)
     _narrow(np.ndarray, "choose", 0, None)
     _narrow(np.ndarray, "repeat", 1, "repeats")
     _narrow(np.ndarray, "put", 1, "indices")

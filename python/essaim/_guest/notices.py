@@ -68,8 +68,8 @@ class _Pattern(NamedTuple):
     pattern: str
     flags: int
 
-    def match(self, text: str) -> re.Match[str] | None:
-        return re.match(self.pattern, text, self.flags)
+    def match(self, text: str, *span: int) -> re.Match[str] | None:
+        return re.compile(self.pattern, self.flags).match(text, *span)
 
 
 class _Namesake(type):
