@@ -139,3 +139,16 @@ def test_another_build_has_another_hash(tmp_path):
     other = tmp_path / "python.wasm"
     other.write_bytes(PLAIN.locate()[0].read_bytes() + b"\0\1\0")
     assert dataclasses.replace(PLAIN, locate=lambda: (other, {})).content_hash() != PLAIN.content_hash()
+
+
+def test_a_package_finds_its_own_files(swarm):
+    def read():
+        from pathlib import Path
+
+        Path("/tmp/hive").mkdir()
+        Path("/tmp/hive/note.txt").write_text("honey")
+        Path("/tmp/hive/__init__.py").write_text("import importlib.resources as r; note = (r.files() / 'note.txt').read_text()")
+        sys.path.append("/tmp")
+        return importlib.import_module("hive").note
+
+    assert swarm.submit(read).result() == "honey"
