@@ -22,7 +22,7 @@ from ._connection import Connection, JobRequest
 from ._errors import CallFailed, CannotSend, SwarmError
 from ._files import DataFile
 from ._guest import sections
-from ._interpreters import BOOT, GUEST, RUN, STATEMENTS
+from ._interpreters import GUEST, RUN, STATEMENTS
 from ._modules import Modules
 from ._notices import Notices
 from ._pack import Packed
@@ -138,8 +138,7 @@ class Images:
 
     def _snapshot(self, entry: str, data: list[DataFile], parts: list[bytes]) -> tuple[memoryview, dict]:
         """Runs the interpreter in a node without peers. Returns its memory, and its report."""
-        argv = ["-c", STATEMENTS[BOOT]] if entry == "boot" else []
-        job = JobRequest("python", str(self.program), data, self._memory, seconds=3_600, invoke=entry, argv=argv)
+        job = JobRequest("python", str(self.program), data, self._memory, seconds=3_600, invoke=entry)
         with tempfile.TemporaryDirectory(dir=_files.folder("objects")) as home:
             alone = ["--home", home, "--swarm", secrets.token_hex(8), "--listen", "127.0.0.1:0", "--no-mdns", "--quiet"]
             try:

@@ -70,8 +70,8 @@ class Interpreter:
     preload: tuple[str, ...]
     # Default limit on the memory of a chunk, in bytes.
     memory: int
-    # Rough processor time for compiling the code, in words.
-    compile_time: str
+    # Rough processor time for compiling the code, in seconds.
+    compile_seconds: int
 
     def content_hash(self) -> str:
         """Returns the SHA-256 of the module, on which the converted code and all images depend."""
@@ -148,7 +148,7 @@ PLAIN = Interpreter(
     packages=frozenset(),
     preload=tuple("cmath datetime decimal fractions heapq itertools math string struct textwrap threading".split()),
     memory=512 << 20,
-    compile_time="some seconds",
+    compile_seconds=15,
 )
 SCIENTIFIC = Interpreter(
     name="scientific",
@@ -159,6 +159,6 @@ SCIENTIFIC = Interpreter(
     packages=_scientific.PACKAGES,
     preload=(*PLAIN.preload, "numpy", "numpy.random"),
     memory=1 << 30,
-    compile_time="a minute or two",
+    compile_seconds=230,
 )
 INTERPRETERS = {one.name: one for one in [PLAIN, SCIENTIFIC]}

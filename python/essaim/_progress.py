@@ -14,12 +14,10 @@ from ._interpreters import Interpreter
 
 # Seconds after which a start counts as slow, and between two messages where no bar can be drawn.
 _SLOW_SECONDS, _LINE_SECONDS = 3, 30
-# Processor time for compiling each interpreter, in seconds; see docs/measurements.md.
-_COMPILE_SECONDS = {"plain": 15, "scientific": 230}
 
 
-def _show(name: str, ended: threading.Event) -> None:
-    began, seconds = time.monotonic(), _COMPILE_SECONDS[name]
+def _show(interpreter: Interpreter, ended: threading.Event) -> None:
+    began, name, seconds = time.monotonic(), interpreter.name, interpreter.compile_seconds
     if ended.wait(_SLOW_SECONDS):
         return
     expected = max(seconds // (os.cpu_count() or 1), _SLOW_SECONDS)
@@ -39,7 +37,7 @@ def _show(name: str, ended: threading.Event) -> None:
 def compiling(interpreter: Interpreter) -> Iterator[None]:
     """Shows the progress on standard error if the block takes long."""
     ended = threading.Event()
-    thread = threading.Thread(target=_show, args=[interpreter.name, ended], name="essaim progress", daemon=True)
+    thread = threading.Thread(target=_show, args=[interpreter, ended], name="essaim progress", daemon=True)
     thread.start()
     try:
         yield

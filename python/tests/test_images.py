@@ -6,8 +6,11 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from conftest import until
 
+from essaim import _progress
 from essaim._images import Images
+from essaim._interpreters import SCIENTIFIC
 
 
 def test_a_cached_image_serves_only_the_engine_that_has_made_it(swarm, monkeypatch):
@@ -41,3 +44,12 @@ def use_files():
 
 def test_relative_paths_and_links_work_as_here(swarm):
     assert swarm.submit(use_files).result() == use_files()
+
+
+def test_a_long_first_start_shows_its_progress(monkeypatch, capsys):
+    monkeypatch.setattr(_progress, "_SLOW_SECONDS", 0)
+    monkeypatch.setattr(_progress, "_LINE_SECONDS", 0.01)
+    told = []
+    with _progress.compiling(SCIENTIFIC):
+        until(lambda: told.append(capsys.readouterr().err) or "still compiling" in "".join(told))
+    assert "".join(told).startswith("essaim: preparing the scientific Python, once")

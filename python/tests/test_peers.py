@@ -192,6 +192,14 @@ def test_hosts_work_through_ssh(tmp_path, monkeypatch):
     assert (tmp_path / "host").read_text() == "ada@n1\n"
 
 
+def test_the_command_compiles_an_interpreter_ahead_of_time(start, tmp_path):
+    (tmp_path / "essaim.py").write_text("raise SystemExit('the working folder was searched')")
+    ready = start(command(), "install", "--python", "plain", cwd=tmp_path)
+    assert ready.communicate()[1].endswith("essaim: the plain Python is ready\n") and ready.returncode == 0
+    broken = start(command(), "install", "--python", env=os.environ | {"PYTHONPATH": str(tmp_path)})
+    assert "hint: " in broken.communicate()[1] and broken.returncode == 1
+
+
 def test_the_command_runs_scripts_with_the_interpreter_of_the_wheel(tmp_path, start, monkeypatch):
     monkeypatch.delenv("ESSAIM_PYTHON", raising=False)
     (tmp_path / "six.py").write_text("print(6 * int(input()))")

@@ -4,7 +4,7 @@ import pytest
 
 np = pytest.importorskip("numpy")
 pd = pytest.importorskip("pandas")
-pytest.importorskip("sklearn", reason="optional: ESSAIM_SCIENTIFIC=1 .ci/run installs scikit-learn")
+pytest.importorskip("sklearn", reason="optional: pip install scikit-learn")
 
 import joblib  # noqa: E402
 from sklearn import datasets, ensemble, linear_model, model_selection, pipeline, preprocessing, svm  # noqa: E402

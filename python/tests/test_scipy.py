@@ -3,7 +3,7 @@
 import pytest
 
 np = pytest.importorskip("numpy")
-pytest.importorskip("sklearn", reason="optional: ESSAIM_SCIENTIFIC=1 .ci/run installs scikit-learn and scipy")
+pytest.importorskip("sklearn", reason="optional: pip install scikit-learn")
 
 from scipy import integrate, optimize, signal, sparse, spatial, stats  # noqa: E402
 from sklearn import neighbors  # noqa: E402
