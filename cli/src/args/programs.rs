@@ -21,7 +21,7 @@ Examples:
   essaim install pkg.wasm --as oxipng  choose another name
   essaim install examples/primes       build a Rust program, and install it
   essaim run --per-file oxipng *.png   run an installed program
-  essaim install --python              compile the interpreters of the Python package")]
+  essaim install --python              compile the Python package's interpreters")]
 pub struct Install {
     /// Program to install: a WebAssembly file, or the folder of a Rust program
     ///

@@ -32,8 +32,8 @@ _pinned = set()
 _filled = set()
 # Global variables and attributes of classes that the pickles of the present call have set.
 _written = set()
-# Files of `essaim.open`.
-_files = weakref.WeakSet()
+# Weak references to the files of `essaim.open`.
+_files = set()
 # Not empty while an object of `put` is loaded. Its copies of global variables may be old.
 _loading_stored = []
 
@@ -363,14 +363,16 @@ class _Text(io.TextIOWrapper):
 def opened(name, encoding):
     """Returns an open data file of the job. Without an encoding, it yields bytes."""
     file = _Binary(io.FileIO(name))
-    _files.add(file := _Text(file, encoding) if encoding else file)
+    file = _Text(file, encoding) if encoding else file
+    _files.add(weakref.ref(file, _files.discard))
     return file
 
 
 def rewind():
     """Lets the next call read the open data files from their beginnings."""
-    for file in _files or ():
-        file.seek(0)
+    for reference in list(_files) if _files else ():
+        if file := reference():
+            file.seek(0)
 
 
 def sent_class(token):
