@@ -4,6 +4,7 @@ The sandbox gives each chunk the same random bytes in every run, and an image fr
 this module replaces the system's source, and seeds the global generators before each call.
 """
 
+import _random
 import hashlib
 import importlib.machinery
 import os
@@ -53,10 +54,12 @@ def begin(seed, number):
 
 def _seed_generators():
     state = hashlib.shake_128(b"%b %d" % (_Stream.seed, _Stream.number)).digest(32)
-    random.seed(int.from_bytes(state[:16], "little"))
+    # This is `random.seed` without its checks in Python.
+    _random.Random.seed(random._inst, int.from_bytes(state[:16], "little"))
+    random._inst.gauss_next = None
     # numpy imports `random` before it has its own functions.
     if hasattr(sys.modules.get("numpy.random"), "seed"):
-        sys.modules["numpy.random"].seed(memoryview(state[16:]).cast("I").tolist())
+        sys.modules["numpy.random"].seed(sys.modules["numpy"].frombuffer(state, "u4", 4, 16))
 
 
 class _FirstImport:
