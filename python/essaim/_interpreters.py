@@ -148,7 +148,7 @@ PLAIN = Interpreter(
     packages=frozenset(),
     preload=tuple("cmath datetime decimal fractions heapq itertools math string struct textwrap threading".split()),
     memory=512 << 20,
-    compile_seconds=15,
+    compile_seconds=20,
 )
 SCIENTIFIC = Interpreter(
     name="scientific",
@@ -159,6 +159,6 @@ SCIENTIFIC = Interpreter(
     packages=_scientific.PACKAGES,
     preload=(*PLAIN.preload, "numpy", "numpy.random"),
     memory=1 << 30,
-    compile_seconds=230,
+    compile_seconds=180,
 )
 INTERPRETERS = {one.name: one for one in [PLAIN, SCIENTIFIC]}

@@ -141,7 +141,7 @@ class Notices:
             self._registry.clear()
         # Python shows the line of the file, which a peer must not choose freely.
         source = getattr(sys.modules.get(module), "__dict__", {}).get("__file__") or ""
-        file = source if source and os.path.basename(source) == os.path.basename(file) else f"<{file}>"
+        file = source if source and os.path.basename(source) == file else f"<{file.strip('<>')}>"
         warnings.warn_explicit(warning, type(warning), file, line, module, self._registry)
 
     def _of_path(self, kind: str, path: str) -> None:

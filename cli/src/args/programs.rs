@@ -38,8 +38,8 @@ pub struct Install {
     pub force: bool,
     /// Compile an interpreter of the Python package now, and not when it is first used
     ///
-    /// Without a value, each one that is installed is compiled. The scientific one takes about four
-    /// minutes of processor time.
+    /// Without a value, each one that is installed is compiled. The scientific one takes two to
+    /// four minutes of processor time.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "all")]
     #[arg(value_parser = ["all", "plain", "scientific"])]
     #[arg(conflicts_with_all = ["program", "name", "force"])]
