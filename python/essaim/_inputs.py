@@ -58,5 +58,5 @@ class Inputs:
             return error
         try:
             return self._packed.get(future) or self._packed.setdefault(future, packer.pack(future.result()))
-        except CannotSend as refusal:
+        except (CannotSend, Warning) as refusal:
             return refusal

@@ -61,13 +61,13 @@ class Job(Generic[T]):
     """
 
     def __init__(
-        self, id: str, dispatcher: Dispatcher, calls: Mapped, reading: Reading, feed: Callable | None = None, buffer: int = 0
+        self, id: str, dispatcher: Dispatcher, calls: Mapped, reading: Reading, inputs: Callable | None = None, buffer: int = 0
     ) -> None:
         self.id = id
         self._dispatcher, self._calls, self._results, self._reading = dispatcher, calls, calls.results, reading
         self._deadline = None if reading.timeout is None else time.monotonic() + reading.timeout
         # Function that submits up to a number of further calls and returns their number, unless all are submitted.
-        self._feed = feed
+        self._feed = inputs
         # Maximum number of submitted calls without a read result.
         self._buffer = buffer
         # Numbers of the parts and of the outcomes that were loaded, and the loaded outcomes that were not read.

@@ -203,6 +203,13 @@ def test_a_failure_and_a_cancel_pass_on(swarm):
         next(job)
 
 
+def test_a_result_that_cannot_be_sent_fails_the_call(swarm):
+    generator = random.Random()
+    for value, kind in [(threading.Thread(), CannotSend), (lambda: generator, DifferenceWarning)]:
+        (done := concurrent.futures.Future()).set_result(value)
+        assert isinstance(swarm.submit(id, done).exception(), kind)
+
+
 def test_a_cancelled_call_does_not_hold_up_the_shutdown():
     with Swarm(cpus=1) as swarm:
         waiting = swarm.submit(abs, concurrent.futures.Future())

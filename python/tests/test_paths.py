@@ -146,8 +146,14 @@ def rotate(text):
     write("out/file", text)
 
 
+def append_and_rotate(text):
+    write("out/file", text, "a")
+    os.rename("out/file", "out/later")
+    write("out/file", text, "a")
+
+
 @pytest.mark.filterwarnings("ignore::essaim.DifferenceWarning")
-@pytest.mark.parametrize("function", [add_member, rotate, lambda text: write("out/file", text, "a+")])
+@pytest.mark.parametrize("function", [add_member, rotate, append_and_rotate, lambda text: write("out/file", text, "a+")])
 def test_a_file_that_a_call_has_not_found_is_not_replaced(swarm, function):
     write("out/file", "precious")
     assert "without seeing" in str(swarm.options(outputs="out").submit(function, "new").exception())

@@ -180,6 +180,8 @@ class Tree:
             earlier, first = self._touched[path]
             if type(earlier) is not int or way == "append":
                 return
+            # A log may be rotated, and the host's has more in it.
+            way = "update"
         else:
             is_listed = is_below(path, self._places.outputs) or not is_below(path, self._places.files)
             first = self._before.get(path) if is_listed else _identity(path)
