@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use essaim_test_support::{Worker, World, guest, run};
+use essaim_test_support::{Worker, World, guest, run, until};
 
 use crate::owner::tell;
 
@@ -42,9 +42,9 @@ fn twelve_workers_each_do_their_share_although_a_third_of_them_dies() {
         tell(&world, "pause", home);
     }
     job("first", COPIES);
-    let first = runs(&homes);
-    assert!(first[..awake.len()].iter().all(|runs| *runs >= CHUNKS), "{first:?}");
-    assert_eq!(first[awake.len()..], [0; WORKERS - COPIES]);
+    // A node publishes its counters a moment after it has sent its results.
+    until("each awake worker has run each chunk", || runs(awake).iter().all(|it| *it >= CHUNKS));
+    assert_eq!(runs(paused), [0; WORKERS - COPIES]);
 
     for home in paused {
         tell(&world, "resume", home);
@@ -55,7 +55,8 @@ fn twelve_workers_each_do_their_share_although_a_third_of_them_dies() {
     workers[..dead].iter_mut().for_each(Worker::kill);
     let before = runs(&homes[dead..]);
     job("last", COPIES);
-    let after = runs(&homes[dead..]);
-    let has_run_all = |(before, after): (&u64, &u64)| after - before >= CHUNKS;
-    assert!(before.iter().zip(&after).all(has_run_all), "from {before:?} to {after:?}");
+    let has_run_all = |(before, after): (&u64, u64)| after - before >= CHUNKS;
+    until("each living worker has run each chunk", || {
+        before.iter().zip(runs(&homes[dead..])).all(has_run_all)
+    });
 }
