@@ -205,7 +205,7 @@ def test_a_failure_and_a_cancel_pass_on(swarm):
 
 def test_a_result_that_cannot_be_sent_fails_the_call(swarm):
     generator = random.Random()
-    for value, kind in [(threading.Thread(), CannotSend), (lambda: generator, DifferenceWarning)]:
+    for value, kind in [((n for n in "ab"), CannotSend), (lambda: generator, DifferenceWarning)]:
         (done := concurrent.futures.Future()).set_result(value)
         assert isinstance(swarm.submit(id, done).exception(), kind)
 
