@@ -280,3 +280,14 @@ def test_an_attached_map_saves_each_file_once(script):
     with Swarm(cpus=1) as swarm:
         assert len(list(swarm.attach(id))) == 5
     assert sorted(Path("log").read_text().split()) == list("01234")
+
+
+def test_another_machine_reads_the_files_and_returns_the_outputs(worker, monkeypatch):
+    monkeypatch.setattr(_files, "BLOB_BYTES", 10_000_000)
+    for name in "xy":
+        write(f"in/{name}", name * 6_000_000)
+    helper, names = worker(), ["a.txt", "x", "y"]
+    with Swarm(cpus=0, files="in", outputs="out/", trust="own") as swarm:
+        job = swarm.map(lambda name: write(f"out/{name}", Path("in", name).read_text()[:2]), names)
+        assert list(job) == [None] * 3 and [peer[:8] for peer in job.machines()] == [helper.peer]
+    assert tree("out") == {"out/a.txt": "a", "out/x": "xx", "out/y": "yy"}
