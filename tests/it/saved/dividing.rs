@@ -128,6 +128,6 @@ fn a_program_that_starts_slowly_gets_few_chunks() {
             ran.event("dry-run")["chunks"].as_u64().unwrap()
         };
         // The plan rests on measured times. jobs/tests/chunk_sizer.rs shows which noise it bears.
-        assert!((0..4).map(chunks).any(|count| count <= 128), "{input}");
+        assert!((0..4).map(chunks).any(|count| count <= 64), "{input}");
     }
 }
