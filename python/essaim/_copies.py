@@ -6,7 +6,6 @@ them. Numbers and texts cannot change, so they need no copy.
 
 from __future__ import annotations
 
-import functools
 import io
 import pickle
 import types
@@ -19,10 +18,9 @@ from ._classes import Call
 from ._errors import CannotSend
 from ._files import DataFile, Reference
 from ._guest import copies
-from ._pack import Packed, Packer, Pickler
+from ._pack import CACHED_FUNCTION, Packed, Packer, Pickler
 
 _CONSTANT = frozenset([bool, bytes, complex, float, int, range, str, type(None)])
-_CACHED_FUNCTION = type(functools.cache(len))
 
 
 class Withheld(Exception):
@@ -78,7 +76,7 @@ def _is_constant(function: object) -> bool:
         return not (function.__closure__ or vars(function)) and _CONSTANT.issuperset(map(type, defaults))
     if isinstance(function, types.BuiltinFunctionType):
         return isinstance(function.__self__, (types.ModuleType, type, type(None)))
-    return isinstance(function, (type, Reference, _CACHED_FUNCTION))
+    return isinstance(function, (type, Reference, CACHED_FUNCTION))
 
 
 class _Copier(Pickler):
@@ -101,7 +99,7 @@ class _Copier(Pickler):
     def reducer_override(self, value: object) -> Any:
         if value is copies.shared:
             return NotImplemented
-        is_definition = issubclass(type(value), (type, types.ModuleType, types.FunctionType, _CACHED_FUNCTION))
+        is_definition = issubclass(type(value), (type, types.ModuleType, types.FunctionType, CACHED_FUNCTION))
         if is_definition and (isinstance(value, types.ModuleType) or _is_constant(value)):
             return self._share(id(value), value).__reduce__()
         return super().reducer_override(value)
@@ -139,6 +137,8 @@ class _Copier(Pickler):
 
     def finish(self) -> None:
         """Gives the copies the objects that they share."""
+        if not self._sharing:
+            return
         try:
             shared = self._shrink(self._packer.pack(self._shared))
         except CannotSend as error:

@@ -32,6 +32,8 @@ from ._wasm import PAGE_BYTES
 
 # Data files with the image, and with the packages that are sent as files.
 _IMAGE, _PACKAGES = "essaim/image", "essaim/packages.zip"
+# Options of a node that meets no peers, and prints only errors.
+ALONE = ("--listen=127.0.0.1:0", "--no-mdns", "--quiet")
 # Total length of the cached images from which on the least recently used ones are deleted, in bytes.
 _CACHE_BYTES = 2 << 30
 
@@ -140,7 +142,7 @@ class Images:
         """Runs the interpreter in a node without peers. Returns its memory, and its report."""
         job = JobRequest("python", str(self.program), data, self._memory, seconds=3_600, invoke=entry)
         with tempfile.TemporaryDirectory(dir=_files.folder("objects")) as home:
-            alone = ["--home", home, "--swarm", secrets.token_hex(8), "--listen", "127.0.0.1:0", "--no-mdns", "--quiet"]
+            alone = ["--home", home, "--swarm", secrets.token_hex(8), *ALONE]
             try:
                 output = memoryview(Connection.run_once(alone, job, [*parts, sections.trailer(parts)]))
             except CallFailed as error:

@@ -10,6 +10,7 @@ from typing import Any
 
 from . import _files
 from ._errors import SwarmError, tell
+from ._images import ALONE
 from ._swarm import Swarm
 
 
@@ -20,8 +21,7 @@ def main(wanted: str) -> None:
     try:
         for name in names:
             with tempfile.TemporaryDirectory(dir=_files.folder("objects")) as home:
-                alone = ["--listen=127.0.0.1:0", "--no-mdns", "--quiet"]
-                Swarm(secrets.token_hex(8), python=name, home=home, node_options=alone).shutdown()
+                Swarm(secrets.token_hex(8), python=name, home=home, node_options=ALONE).shutdown()
             tell(f"the {name} Python is ready")
     except SwarmError as error:
         tell(str(error))

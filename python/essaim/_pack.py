@@ -34,7 +34,7 @@ from ._modules import Modules, Way
 
 # Flag of the classes that were created while Python was running.
 _HEAP_TYPE = 1 << 9
-_CACHED_FUNCTION = type(functools.lru_cache(len))
+CACHED_FUNCTION = type(functools.lru_cache(len))
 _DISPATCHER_CODE = functools.singledispatch(len).__code__
 # Types that `pickle` cannot find by name, each with its name in the module `types`.
 _UNNAMED_TYPES = {kind: name for name, kind in vars(types).items() if isinstance(kind, type) and kind.__module__ == "builtins"}
@@ -153,7 +153,7 @@ class Pickler(pickle.Pickler):
                 raise CannotSend("a future can be sent only among the arguments of a call", "send its `result()`")
             self.futures.append(value)
             return copies.result, (len(self.futures) - 1,)
-        if kind is _CACHED_FUNCTION and not self._is_sent_by_name(value):
+        if kind is CACHED_FUNCTION and not self._is_sent_by_name(value):
             return rebuild.cached_function, (value.__wrapped__, value.cache_parameters())
         if rebuild.is_generator(value) and not _is_global_generator(value):
             self._generators.add(id(value))

@@ -6,7 +6,7 @@ import importlib.util
 from pathlib import Path
 
 from ._errors import SwarmError
-from ._wasm import Module, call, constant, unsigned
+from ._wasm import END, Module, call, constant, unsigned
 
 # Packages in the build, beside the standard library.
 PACKAGES = frozenset(
@@ -17,7 +17,7 @@ PACKAGES = frozenset(
 )
 
 # Instructions for numbers of 32 bits.
-_IF, _END, _RETURN, _SELECT = b"\x04\x40", b"\x0b", b"\x0f", b"\x1b"
+_IF, _RETURN, _SELECT = b"\x04\x40", b"\x0f", b"\x1b"
 _EQUALS, _EXCEEDS, _AND, _OR, _TO_FLOAT = b"\x46", b"\x4b", b"\x71", b"\x72", b"\xb6"
 
 
@@ -90,6 +90,6 @@ def _protect_longs(module: Module, memory: bytearray) -> None:
         is_scalar = argument + _field(4) + constant(26_435_440) + _EQUALS  # PyLongArrType_Type
         # The highest bit of the count is a flag.
         exists = count + constant(2**31 - 1) + _AND + constant(at) + _EXCEEDS
-        code += exists + _IF + is_array + is_scalar + _OR + _IF + divert + _END + _END
+        code += exists + _IF + is_array + is_scalar + _OR + _IF + divert + END + END
     has_hook = ufunc + _field(36) + constant(1 << 30) + _AND
-    module.patch(13_877, 1, b"", has_hook + _IF + code + _END)
+    module.patch(13_877, 1, b"", has_hook + _IF + code + END)

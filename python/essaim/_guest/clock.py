@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import datetime
-import gc
 import sys
 import time
 import types
 from collections.abc import Callable
 from typing import Any
 
-from . import notices
+from . import notices, patching
 
 _DATE = (
     "a call has read the date or the time, but the clock of the sandbox starts on 1 January 2020 and is not real\n"
@@ -62,7 +61,4 @@ def install() -> None:
     for name in _FUNCTIONS.keys() & vars(time).keys():
         setattr(time, name, _Watched(name))
     for kind, name in [(datetime.datetime, "now"), (datetime.datetime, "utcnow"), (datetime.date, "today")]:
-        # A type in C refuses `setattr`. The only object behind the view of its attributes is their dictionary.
-        attributes = gc.get_referents(vars(kind))[0]
-        attributes[name] = classmethod(_watched_method(attributes[name]))
-    vars(sys)["_clear_internal_caches"]()
+        patching.replace(kind, name, classmethod(_watched_method(vars(kind)[name])))

@@ -11,13 +11,12 @@ This module does the rest:
 """
 
 import functools
-import gc
 import sys
 
 import numpy as np
 
 from . import libraries as changes
-from . import longs, raw_files
+from . import longs, patching, raw_files
 from .notices import differs
 
 # Functions of which all integer results are indices or counts.
@@ -103,10 +102,7 @@ def _error_state(function, *args, **kwargs):
 def _replace(owner, name, wrapper):
     """Replaces a function of a module, or a method of a type in C."""
     functools.update_wrapper(wrapper, getattr(owner, name))
-    # A type in C refuses `setattr`. The only object behind the view of its attributes is their dictionary.
-    attributes = gc.get_referents(vars(owner))[0] if isinstance(owner, type) else vars(owner)
-    attributes[name] = wrapper
-    sys._clear_internal_caches()
+    patching.replace(owner, name, wrapper)
 
 
 def _widen(owner, name, call, libraries):

@@ -84,7 +84,6 @@ class _Output:
     def notices(self, tree):
         """Returns the parts of the report that tell of warnings, differences and files, and forgets them."""
         state = notices.State
-        state.call = -1
         files = tree.changes(self.buffers) if tree else []
         warned = [[call, _summary(one), self._exception(one), *place] for call, one, *place in state.warned]
         report = {"warnings": warned, "notes": state.notes, "files": files}
