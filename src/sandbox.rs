@@ -11,6 +11,7 @@ use essaim_jobs::{BlobId, Diagnostic};
 use essaim_os::confine::IS_CONFINED;
 use essaim_os::file::identify;
 use essaim_os::process::is_single_threaded;
+use essaim_worker::native;
 use essaim_worker::process::{self, ProcessConfig};
 use essaim_worker::{Engine, EngineConfig, EngineError, Program, ProgramError, ProgramId, Sandbox};
 
@@ -75,6 +76,24 @@ pub fn of(kind: Kind, home: &Home, terms: &Terms) -> Result<Sandbox, EngineError
             ..ProcessConfig::new(launch(), cache_of(home.dir()))
         })),
     }
+}
+
+/// Lets a sandbox run native programs under the conditions `terms`, if it has sandbox processes and
+/// its node's swarm is private. No program can read the folder `home`, or essaim's other keys and
+/// settings. Blocks.
+#[doc(hidden)]
+#[must_use]
+pub fn with_native(sandbox: Sandbox, mut terms: native::Terms, home: &Home) -> Sandbox {
+    let Sandbox::Processes(config) = sandbox else { return sandbox };
+    let own = [
+        Some(home.dir().to_owned()),
+        Home::root().ok(),
+        machine::cache_place(),
+        machine::loopback_place(),
+    ];
+    terms.secrets.extend(own.into_iter().flatten());
+    let native = Some(native::Host::new(terms, &config.launch).into());
+    Sandbox::Processes(ProcessConfig { native, ..config })
 }
 
 /// Returns the folder for the compiled programs of a node with the home folder `home`. Most nodes

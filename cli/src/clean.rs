@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use essaim::service::Service;
 use essaim::store::{CleanError, Cleaning, HomeError};
 use essaim_jobs::{Diagnostic, JobId};
+use essaim_worker::native::remove_layers;
 use serde_json::json;
 
 use crate::args::Clean;
@@ -34,6 +35,8 @@ pub async fn clean(console: Console, options: &NodeOptions, args: &Clean) -> Res
         results.push(clean_home(&mut cleaning, home, None).await);
     }
     results.push(cleaning.shared_cache());
+    let scratch = std::env::var_os("ESSAIM_SCRATCH").map(PathBuf::from);
+    cleaning.compiled.freed += remove_layers(scratch.as_deref(), cleaning.is_dry);
     report(console, &cleaning, usize::MAX)?;
     let mut done = Ok(());
     for error in results.into_iter().filter_map(Result::err) {

@@ -16,7 +16,7 @@ use crate::resident::{Resident, Until};
 use crate::slurm::{Allocation, Submitted};
 
 /// Options that apply to the workers on other machines, if they are typed.
-const FOR_WORKERS: [&str; 14] = [
+const FOR_WORKERS: [&str; 15] = [
     "cpus",
     "when",
     "nice",
@@ -31,6 +31,7 @@ const FOR_WORKERS: [&str; 14] = [
     "disk",
     "upload",
     "shared-files",
+    "tag",
 ];
 
 /// Lends cores until `essaim stop`, Ctrl-C, SIGTERM, the end of the terminal, or a time limit.
@@ -38,6 +39,7 @@ const FOR_WORKERS: [&str; 14] = [
 /// # Errors
 /// Returns an error if the node cannot start, or if Slurm refuses the workers.
 pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Result<(), Fail> {
+    let options = &options.with_native(join.native());
     let (hosts, slurm) = (join.cluster.ssh().hosts()?, join.cluster.slurm);
     let (terms, until) = match slurm {
         Some(_) => {
@@ -59,7 +61,8 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
         );
         console.report(message, "occasion", json!({ "file": file }));
     }
-    let words = join.typed.words(|name| FOR_WORKERS.contains(&name));
+    let mut words = join.typed.words(|name| FOR_WORKERS.contains(&name));
+    words.extend(crate::native::words(options.native.as_ref()));
     node::add_hosts(console, &resident.service, hosts, words.clone()).await?;
     let submitted = match slurm {
         Some(count) => {

@@ -21,6 +21,7 @@ mod join;
 mod lending;
 #[cfg(test)]
 mod module_graph;
+mod native;
 mod new;
 mod node;
 mod node_failure;
@@ -182,8 +183,12 @@ async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Res
     let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
     let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
     let hosts = run.machine.ssh.hosts()?;
+    let terms = run.machine.native.terms();
     let mut run = run.options(&options.swarm_with(&hosts))?;
-    run.program = programs::locate(console, options, run.program)?;
+    let options = &options.with_native(run.is_native.then_some(terms));
+    if !run.is_native {
+        run.program = programs::locate(console, options, run.program)?;
+    }
     let show = async |service: &Service| {
         server = http::show(console, listener, service, options, Owner::Command).await?;
         Ok(())

@@ -8,17 +8,19 @@ use essaim::net::{
 };
 use essaim::node::{Config, Node, Terms, Whose, outdated_key};
 use essaim::remote::{Login, Ssh};
+use essaim::run::Settings;
 use essaim::sandbox;
 use essaim::service::{Service, Storage};
 use essaim::store::{Home, SavedJob};
 use essaim_jobs::Diagnostic;
 use essaim_os::process::this_executable;
+use essaim_worker::native::Terms as NativeTerms;
 use serde_json::json;
 
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::{count, size};
-use crate::{node_failure, peer_label, ulimits};
+use crate::{native, node_failure, peer_label, ulimits};
 
 /// Name of a private swarm that is made for one occasion.
 const OCCASION: &str = "occasion";
@@ -48,6 +50,10 @@ pub struct NodeOptions {
     pub upload: Option<u64>,
     /// Maximum disk space for data from other users' jobs, in bytes.
     pub disk_bytes: u64,
+    /// File with the key of the swarm, if one is named.
+    pub swarm_file: Option<PathBuf>,
+    /// Conditions for native programs; `None` allows none.
+    pub native: Option<NativeTerms>,
 }
 
 /// Part of this machine that works on the jobs of a command.
@@ -97,9 +103,27 @@ impl NodeOptions {
         })
     }
 
-    /// Returns the options for a node in `home` that starts workers on other machines. A public
-    /// swarm is replaced by a private one for the occasion. That stays the same while the home has
-    /// unfinished jobs in it.
+    /// Returns the options for a node with the conditions `native` for native programs.
+    pub fn with_native(&self, native: Option<NativeTerms>) -> NodeOptions {
+        NodeOptions { native, ..self.clone() }
+    }
+
+    /// Returns the options for the node of a command that submits jobs, perhaps to `hosts`. Those
+    /// and native programs need a private swarm.
+    ///
+    /// # Errors
+    /// Returns the errors of [`NodeOptions::private`].
+    pub fn for_jobs(&self, home: &Home, hosts: &[Login]) -> Result<NodeOptions, Fail> {
+        if hosts.is_empty() && self.native.is_none() {
+            Ok(self.clone())
+        } else {
+            self.private(home)
+        }
+    }
+
+    /// Returns the options for a node in `home` that needs a private swarm. A public one is
+    /// replaced by one for the occasion. That stays the same while the home has unfinished jobs in
+    /// it.
     ///
     /// # Errors
     /// Returns an error if the key cannot be saved.
@@ -122,7 +146,8 @@ impl NodeOptions {
 
     /// Returns a swarm of the kind that a command with `hosts` uses, for the defaults of its jobs.
     pub fn swarm_with(&self, hosts: &[Login]) -> SwarmName {
-        if hosts.is_empty() { self.swarm.clone() } else { self.swarm.with_new_key() }
+        let is_kept = hosts.is_empty() && self.native.is_none();
+        if is_kept { self.swarm.clone() } else { self.swarm.with_new_key() }
     }
 
     /// Returns the options for a node that continues a job in `home` with the swarm `id`, which may
@@ -145,6 +170,7 @@ impl NodeOptions {
         words.extend(shared.chain(self.name.iter().map(|name| format!("name {name}"))));
         words.extend(self.listen.iter().map(|address| format!("listen {address}")));
         words.extend(self.peers.iter().map(|peer| format!("peer {peer}")));
+        words.extend(native::words(self.native.as_ref()));
         words
     }
 
@@ -233,7 +259,16 @@ impl NodeOptions {
     /// # Errors
     /// Returns an error if the node cannot listen or the home cannot be used.
     pub async fn start(&self, home: Home, kind: sandbox::Kind, terms: Terms) -> Result<Node, Fail> {
-        let sandbox = sandbox::of(kind, &home, &terms).map_err(|e| Fail::of(&e, e.hint()))?;
+        let mut sandbox = sandbox::of(kind, &home, &terms).map_err(|e| Fail::of(&e, e.hint()))?;
+        if let Some(native) = self.native.clone() {
+            if !self.swarm.is_private() {
+                return Err(native::public_swarm());
+            }
+            // The settings may contain a key, too.
+            let secrets = self.swarm_file.iter().cloned().chain(Settings::read()?.path).collect();
+            let native = NativeTerms { secrets, disk_bytes: self.disk_bytes, ..native };
+            sandbox = sandbox::with_native(sandbox, native, &home);
+        }
         let config = Config {
             home,
             name: self.name.clone(),
@@ -260,7 +295,8 @@ impl NodeOptions {
     }
 }
 
-/// Starts a worker with the given options of `essaim join` on each host.
+/// Starts a worker with the given options of `essaim join` on each host. Without any, the workers
+/// allow the same native programs as the node.
 ///
 /// # Errors
 /// Returns the errors of [`Service::add_hosts`].
@@ -270,7 +306,9 @@ pub async fn add_hosts(
     logins: Vec<Login>,
     options: Vec<String>,
 ) -> Result<(), Fail> {
-    let mut ssh = Ssh::default();
+    let (mut ssh, host) = (Ssh::default(), service.node().and_then(Node::native));
+    let options =
+        if options.is_empty() { native::words(host.map(|it| &it.terms)) } else { options };
     (ssh.logins, ssh.options, ssh.command) = (logins, options, this_executable().ok());
     service.add_hosts(ssh, console.reporter()).await
 }
@@ -294,6 +332,7 @@ pub fn report_gaps(console: Console, node: &Node) {
     for gap in node.protection().map(sandbox::gaps).unwrap_or_default() {
         console.warn(&gap, "weak-sandbox");
     }
+    native::report_consent(console, node);
     if let Some(replaced) = replaced(node.home()) {
         console.warn(&replaced, "temporary-home");
     }

@@ -80,6 +80,7 @@ pub async fn work(
         peers: if join.typed.has("peer") { settings.peers.clone() } else { Vec::new() },
         mdns: false,
         internet: None,
+        native: join.native(),
         ..settings.clone()
     };
     let (terms, until) = join::terms(console, join).await;

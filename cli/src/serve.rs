@@ -15,6 +15,7 @@ use crate::resident::{Resident, Until};
 /// # Errors
 /// Returns an error if the node or the server cannot start.
 pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
+    let options = &options.with_native(serve.machine.native.given());
     let machine = serve.machine.resolved(console);
     let hosts = serve.machine.ssh.hosts()?;
     if hosts.is_empty()
@@ -32,7 +33,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     }
     let listener = Listener::bind(&serve.http).await?;
     let home = options.open_home()?;
-    let options = &if hosts.is_empty() { options.clone() } else { options.private(&home)? };
+    let options = &options.for_jobs(&home, &hosts)?;
     let resident =
         Resident::start(console, options, home, machine.sandbox, machine.terms()).await?;
     node::add_hosts(console, &resident.service, hosts, Vec::new()).await?;

@@ -161,7 +161,11 @@ pub struct Tuning {
     /// Maximum interval between reports to the author by a member outside the author's group.
     pub tell_gap: Duration,
     /// Maximum number of other members running copies of the same chunk (speculative execution).
+    /// With 0, a member that is running a chunk keeps it for as long as it takes.
     pub duplicators: u8,
+    /// True if a chunk's result is the same on every machine. Otherwise a failure at the author's
+    /// node is retried like any other.
+    pub is_reproducible: bool,
 }
 
 impl Config {
@@ -207,6 +211,7 @@ impl Default for Tuning {
             group: GroupSize { least: 8, full: 24, most: 36 },
             tell_gap: ms(5_000),
             duplicators: 2,
+            is_reproducible: true,
         }
     }
 }

@@ -193,7 +193,9 @@ impl FailureDetector {
                 continue;
             }
             let record = ledger.record(node).or_else(|| Some(&directory.records().get(node)?.body));
-            if record.is_some_and(open) {
+            // The time limit of a chunk ends its run in any case.
+            let is_running = peer.load.threads > 0 && peer.load.running > 0;
+            if record.is_some_and(open) && !(is_running && config.tuning.duplicators == 0) {
                 liveness.set_stalled(true);
                 found = true;
             } else {

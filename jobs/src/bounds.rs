@@ -17,6 +17,10 @@ pub const ARG_BYTES: usize = 8_192;
 pub const ENV: usize = 128;
 /// Maximum number of blobs with data files of a job. Each is a data file, or an archive of several.
 pub const MOUNTS: usize = 16;
+/// Maximum number of further blobs with the environment of a native program.
+pub const ENVIRONMENT_PARTS: usize = 200;
+/// Maximum number of tags that a native job needs, and of commands that it requires.
+pub const TAGS: usize = 16;
 /// Maximum number of data files of a job, including those in archives, and of their folders.
 pub const DATA_FILES: usize = 1 << 16;
 /// Maximum number of output files and folders that a job can name.
@@ -43,6 +47,8 @@ pub const INLINE_OUTPUT: usize = 1_024;
 pub const COPIES: u8 = 8;
 /// Maximum memory limit of a chunk, in bytes. A 32-bit WebAssembly program cannot have more.
 pub const CHUNK_MEMORY_BYTES: u64 = 4 << 30;
+/// Maximum memory limit of a chunk of a native program, in bytes.
+pub const NATIVE_MEMORY_BYTES: u64 = 16 << 40;
 /// Maximum time limit of a chunk: 7 days, in milliseconds.
 pub const CHUNK_MILLIS: u64 = 7 * 24 * 3_600_000;
 /// Maximum time that peers keep a job while its author is away: 30 days, in seconds.

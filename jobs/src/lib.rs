@@ -23,6 +23,7 @@ pub mod id;
 pub mod interval;
 pub mod legacy;
 pub mod manifest;
+pub mod native;
 pub mod options;
 pub mod output;
 pub mod placeholder;

@@ -8,6 +8,7 @@ use crate::bounds::{self, Text, TooLong};
 use crate::chunk::Page;
 use crate::id::{AuthorId, BlobRef, JobId};
 use crate::legacy::manifest_2;
+use crate::native::{self, Native};
 use crate::options::JobOptions;
 use crate::output::OutFile;
 use crate::role::Role;
@@ -47,7 +48,7 @@ pub struct Manifest {
     pub version: u16,
     /// Name of the program, for display and as the program's `argv[0]`.
     pub name: Name,
-    /// WebAssembly program of the job.
+    /// WebAssembly program of the job, unless the job is native ([`Manifest::native`]).
     pub program: BlobRef,
     /// Role of the program in this job, such as map. It is [`Role::Map`], or [`Role::Combine`] if
     /// each chunk is a sequence of another job's outputs.
@@ -66,7 +67,9 @@ pub struct Manifest {
     #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::ENV }>")]
     pub env: Vec<(Arg, Arg)>,
     /// Read-only data files that the program can open.
-    #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::MOUNTS }>")]
+    #[serde(
+        deserialize_with = "bounds::seq::<_, _, { bounds::MOUNTS + bounds::ENVIRONMENT_PARTS }>"
+    )]
     pub data: Vec<Mount>,
     /// Files written by the program that are part of each chunk's output.
     #[serde(deserialize_with = "bounds::seq::<_, _, { bounds::OUT_FILES }>")]
@@ -170,6 +173,20 @@ impl Manifest {
         }
     }
 
+    /// True if the job has a native program.
+    #[must_use]
+    pub fn is_native(&self) -> bool {
+        self.listed_needs().is_some_and(|all| all.split(',').any(|need| need == ability::NATIVE))
+    }
+
+    /// Returns the description of the job's native program, if it has one.
+    #[must_use]
+    pub fn native(&self) -> Option<Native> {
+        let mut variables = self.variables().iter().filter(|_| self.is_native());
+        let (_, value) = variables.find(|(name, _)| name.as_str() == native::VARIABLE)?;
+        Native::parse(value.as_str())
+    }
+
     fn listed_needs(&self) -> Option<&str> {
         let (name, value) = self.env.first()?;
         (self.version == VERSION_WITH_NEEDS && name.as_str() == NEEDS).then(|| value.as_str())
@@ -212,14 +229,18 @@ impl Manifest {
         let pages = (self.chunks as usize).div_ceil(bounds::PAGE_CHUNKS);
         let names =
             self.data.iter().map(|mount| mount.name.as_str()).filter(|name| !name.is_empty());
+        let is_native = self.is_native();
+        let is_part = |name: &&str| is_native && native::layer_of(name).is_some();
+        let parts = names.clone().filter(is_part).count().min(bounds::ENVIRONMENT_PARTS);
         let fits = [
+            ("native program", !is_native || self.native().is_some()),
             ("number of chunks", self.chunks > 0 && pages <= bounds::PAGES),
             ("first chunk's number", self.first_chunk.checked_add(self.chunks).is_some()),
             ("number of pages", self.pages.len() == pages),
             ("role", matches!(self.role, Role::Map | Role::Combine)),
             ("number of arguments", self.argv.len() <= bounds::ARGV),
             ("number of environment variables", self.env.len() <= bounds::ENV),
-            ("number of data files", self.data.len() <= bounds::MOUNTS),
+            ("number of data files", self.data.len() - parts <= bounds::MOUNTS),
             ("number of output files", self.out_files.len() <= bounds::OUT_FILES),
             ("program's length", self.program.len <= bounds::PROGRAM_BYTES),
             ("length of a page", self.pages.iter().all(|page| page.len <= Page::MAX_BYTES as u64)),
@@ -228,7 +249,7 @@ impl Manifest {
         ];
         let wrong = fits.iter().find(|(_, fits)| !fits).map(|(field, _)| *field);
         wrong
-            .or_else(|| self.options.out_of_bounds())
+            .or_else(|| self.options.out_of_bounds(is_native))
             .map_or(Ok(()), |field| Err(ManifestError::OutOfBounds(field)))
     }
 }

@@ -152,13 +152,16 @@ impl JobOptions {
         }
     }
 
-    /// Returns the name of the first out-of-range option.
-    pub(crate) fn out_of_bounds(&self) -> Option<&'static str> {
+    /// Returns the name of the first out-of-range option. `is_native` is true if the job has a
+    /// native program, whose results cannot be compared.
+    pub(crate) fn out_of_bounds(&self, is_native: bool) -> Option<&'static str> {
         let Limits { memory_bytes, output_bytes, millis, fuel: _ } = self.limits;
+        let most = if is_native { bounds::NATIVE_MEMORY_BYTES } else { bounds::CHUNK_MEMORY_BYTES };
         let checks = [
+            ("trust", !is_native || !self.are_results_checked()),
             ("copies", (1..=bounds::COPIES).contains(&self.copies)),
             ("keep time", self.keep_seconds <= bounds::KEEP_SECONDS),
-            ("memory limit", memory_bytes <= bounds::CHUNK_MEMORY_BYTES),
+            ("memory limit", memory_bytes <= most),
             ("output limit", output_bytes <= bounds::BLOB_BYTES),
             ("time limit", (1..=bounds::CHUNK_MILLIS).contains(&millis)),
         ];

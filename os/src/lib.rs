@@ -170,6 +170,65 @@ pub mod confine {
     }
 }
 
+/// Native programs: their confinement, their processes and their files. Only Linux has them.
+///
+/// A node starts a *keeper* ([`keep`](native::keep)). The keeper's child confines itself
+/// ([`Confined`](native::Confined)), and then starts programs, one at a time.
+pub mod native {
+    use std::path::PathBuf;
+    use std::time::Duration;
+
+    pub use crate::system::native::{
+        Confined, Running, create_file, dismiss, end_descendants, keep, open_scratch, reaped_cpu,
+        remove_all, scratch_path, share_new_files, stamp, support, suspend_descendants, usage,
+    };
+
+    /// Protection that a system has beyond the minimum.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Support {
+        /// True if programs get their own lists of processes and mounts.
+        pub has_namespaces: bool,
+        /// True if programs cannot send signals to other processes of their user.
+        pub guards_signals: bool,
+    }
+
+    /// Rights of native programs. All paths are absolute, and lead through no links.
+    #[derive(Clone, Debug)]
+    pub struct Rules {
+        /// Folder of the keeper, which programs may read.
+        pub folder: PathBuf,
+        /// Working folder of programs. Its parent is in `folder`, and contains `temporary`, too.
+        pub work: PathBuf,
+        /// Folder for the temporary files of programs.
+        pub temporary: PathBuf,
+        /// Further files and folders that programs may read and run.
+        pub read: Vec<PathBuf>,
+        /// Further files and folders that programs may change.
+        pub write: Vec<PathBuf>,
+        /// Files and folders that `read` and `write` do not include.
+        pub hidden: Vec<PathBuf>,
+        /// True if programs may use the network.
+        pub has_network: bool,
+        /// Maximum length of a file, in bytes.
+        pub file_bytes: u64,
+        /// Number of further processes and threads after which the system refuses more.
+        pub threads: u64,
+    }
+
+    /// Resources that a tree of processes uses.
+    #[derive(Clone, Copy, Debug, Default)]
+    pub struct Usage {
+        /// CPU time of the processes, and of the children that they have waited for.
+        pub cpu: Duration,
+        /// Memory of the processes, in bytes.
+        pub memory_bytes: u64,
+        /// Number of threads in all processes.
+        pub threads: u64,
+        /// True if a thread runs, or waits for a core or the disk.
+        pub is_busy: bool,
+    }
+}
+
 /// Pages of this process's memory.
 pub mod memory {
     pub use crate::system::memory::{prefer_large_pages, replace_pages, return_free};

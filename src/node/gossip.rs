@@ -21,6 +21,8 @@ const MAX_JOBS: usize = 4_096;
 pub struct GossipFilter {
     /// Identifier of the swarm.
     swarm: [u8; 32],
+    /// True if the swarm is private. Only then are native jobs forwarded.
+    is_private: bool,
     /// Latest forwarded announcement of each job, for at most [`MAX_JOBS`] jobs.
     forwarded: Mutex<HashMap<JobId, Forwarded>>,
     /// Number of forwarded announcements.
@@ -39,8 +41,8 @@ struct Forwarded {
 
 impl GossipFilter {
     /// Creates the filter of a node in the swarm with the identifier `swarm`.
-    pub fn new(swarm: [u8; 32]) -> GossipFilter {
-        GossipFilter { swarm, forwarded: Mutex::default(), count: AtomicU64::new(0) }
+    pub fn new(swarm: [u8; 32], is_private: bool) -> GossipFilter {
+        GossipFilter { swarm, is_private, forwarded: Mutex::default(), count: AtomicU64::new(0) }
     }
 
     /// Checks the form, size and signature of a message, and whether it is a repetition. `now` is
@@ -65,7 +67,9 @@ impl GossipFilter {
             return unread;
         };
         // This check comes first, because it is much cheaper than those of the signatures.
-        if self.is_repeated(now, &announcement.location.body) {
+        if announcement.manifest.body.is_native() && !self.is_private {
+            return Verdict::Reject;
+        } else if self.is_repeated(now, &announcement.location.body) {
             return Verdict::Ignore;
         }
         match announcement.verify(&self.swarm, now) {
@@ -130,7 +134,8 @@ mod tests {
 
     #[test]
     fn only_gossip_that_no_honest_peer_forwards_counts_against_its_sender() {
-        let verdict = |swarm, now| GossipFilter::new(swarm).judge(now, &Topic::Jobs, &bytes(1));
+        let verdict =
+            |swarm, now| GossipFilter::new(swarm, false).judge(now, &Topic::Jobs, &bytes(1));
         assert_eq!(verdict(SWARM, END), Verdict::Accept);
         assert_eq!(verdict(SWARM, END + 2 * DAY), Verdict::Ignore, "clocks differ");
         assert_eq!(verdict([9; 32], END), Verdict::Reject);
@@ -138,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_recorded_announcement_is_not_forwarded_again_and_again() {
-        let filter = GossipFilter::new(SWARM);
+        let filter = GossipFilter::new(SWARM, false);
         let judge = |now, seq| filter.judge(now, &Topic::Jobs, &bytes(seq));
         assert_eq!(judge(END, 2), Verdict::Accept);
         assert_eq!(judge(END, 2), Verdict::Ignore);
@@ -155,7 +160,7 @@ mod tests {
 
     #[test]
     fn nobody_else_can_silence_an_author() {
-        let filter = GossipFilter::new(SWARM);
+        let filter = GossipFilter::new(SWARM, false);
         let mut forged = announced(&Keypair::from_seed(&[7; 32]), 1);
         forged.location.body.seq = u64::MAX;
         assert_eq!(filter.judge(END, &Topic::Jobs, &encode(&forged)), Verdict::Reject);
@@ -164,7 +169,7 @@ mod tests {
 
     #[test]
     fn the_number_of_remembered_announcements_is_bounded() {
-        let filter = GossipFilter::new(SWARM);
+        let filter = GossipFilter::new(SWARM, false);
         let location = announced(&Keypair::from_seed(&[7; 32]), 1).location.body;
         let forwarded = |number: u64| {
             let mut job = JobId([0; 32]);

@@ -63,6 +63,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use essaim_jobs::{AuthorId, JobId, Keypair, NodeId, Signed};
 use essaim_worker::EngineError;
+use essaim_worker::native::Host;
 use essaim_worker::process::Protection;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
@@ -106,6 +107,7 @@ pub struct Node {
     alarm: Alarm,
     /// Protection of the sandbox processes; `None` if the node runs no programs of other people.
     protection: Option<Protection>,
+    native: Option<Arc<Host>>,
 }
 
 impl Node {
@@ -119,6 +121,7 @@ impl Node {
             .map_err(|error| EngineError::Thread { message: error.to_string() })?;
         let protection = config.check_sandbox().await?;
         let sandbox = config.bounded_sandbox();
+        let native = sandbox.native();
         let seed = config.home.seed("node")?;
         let keypair = Keypair::from_seed(&seed);
         let me = NodeId(keypair.public());
@@ -130,7 +133,7 @@ impl Node {
         let shared_files = config.shared_files(&blobs)?;
         let peers_dir = Some(config.home.peers_dir());
         let swarm = config.swarm.id();
-        let filter = GossipFilter::new(swarm);
+        let filter = GossipFilter::new(swarm, config.swarm.is_private());
         let search = format!("{:?}", (config.mdns, config.internet.is_some(), &config.peers));
         let seeks_peers = config.mdns || config.internet.is_some() || !config.peers.is_empty();
         let keys = KeyFolder::new(Home::key_places(Some(config.home.dir())));
@@ -205,7 +208,16 @@ impl Node {
             event_loop,
             alarm,
             protection,
+            native,
         })
+    }
+
+    /// Returns the owner's consent to native programs. Without it, the node neither runs nor
+    /// submits any.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn native(&self) -> Option<&Host> {
+        self.native.as_deref()
     }
 
     /// Returns the protection by the operating system that other people's programs find here.

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use essaim_jobs::bounds;
+use essaim_jobs::native::{Native, Origin, VARIABLE};
 use essaim_jobs::placeholder::{has_placeholder, without_values};
 use essaim_jobs::split::{List, Source, parameter_lists};
 use essaim_os::file::name_of_bytes;
 
 use super::files::{check, metadata};
 use super::input::{Method, file_names};
-use super::{program, writes};
+use super::{native, program, writes};
 use crate::build;
 use crate::report::format::is_command_line;
 use crate::report::{Error, Reporter};
@@ -36,6 +37,8 @@ const NO_DATA: &str = "--data takes a file or folder on this machine, as FILE or
 pub struct Invocation {
     /// Program to run: a WebAssembly file, or the folder of a Rust program.
     pub program: PathBuf,
+    /// Description of the program, if it is a native one.
+    pub native: Option<Native>,
     /// Name of the Python script, if the program is a Python interpreter.
     pub script: Option<String>,
     /// Arguments of the program.
@@ -67,8 +70,12 @@ impl Invocation {
     /// would replace a file that the run uses, or cannot be written.
     pub fn new(mut options: RunOptions, reporter: Reporter) -> Result<Invocation, Error> {
         let began = Instant::now();
-        check_program(&options.program)?;
         check_words(&options)?;
+        let native = options.is_native.then(|| native::describe(&options)).transpose()?;
+        match &native {
+            Some(native) => options.env.push(native.variable()),
+            None => check_program(&options.program)?,
+        }
         check_destination(&options.output)?;
         let method = Method::of(&mut options, &reporter)?;
         if method.reads_files() {
@@ -84,6 +91,7 @@ impl Invocation {
         }
         let mut invocation = Invocation {
             program: options.program.clone(),
+            native,
             script: None,
             args: arguments(&options.args, &method)?,
             data: options.data.clone(),
@@ -95,7 +103,10 @@ impl Invocation {
             sources: Vec::new(),
             used: UsedFiles::default(),
         };
-        if is_script(&options.program) && !program::is_folder(&options.program)? {
+        if !options.is_native
+            && is_script(&options.program)
+            && !program::is_folder(&options.program)?
+        {
             invocation.interpret(options.python.as_deref())?;
         }
         let sources = invocation.list_sources(&options);
@@ -112,7 +123,9 @@ impl Invocation {
     /// Lists the files and folders that the run reads.
     fn list_sources(&self, options: &RunOptions) -> Vec<(Purpose, PathBuf)> {
         let mut sources = Vec::new();
-        if self.program.is_dir() {
+        if self.native.as_ref().is_some_and(|native| native.origin == Origin::Worker) {
+            // The program is no file of the run.
+        } else if self.program.is_dir() {
             sources.extend(CRATE.map(|name| (Purpose::Program, self.program.join(name))));
         } else {
             sources.push((Purpose::Program, self.program.clone()));
@@ -140,7 +153,9 @@ impl Invocation {
     /// # Errors
     /// Returns an error if the program does not exist, or does not build.
     pub async fn build(mut self) -> Result<Invocation, Error> {
-        self.program = program::find(&self.reporter, &self.program, self.options.simd).await?;
+        if self.native.is_none() {
+            self.program = program::find(&self.reporter, &self.program, self.options.simd).await?;
+        }
         self.began.1 = Instant::now();
         Ok(self)
     }
@@ -189,6 +204,12 @@ fn check_words(options: &RunOptions) -> Result<(), Error> {
             "an argument or environment variable has {len} bytes, and at most {most} are allowed"
         );
         return wrong(message, "put it into a file, and name the file with --data");
+    }
+    if env.iter().any(|(name, _)| name == VARIABLE) {
+        return wrong(
+            format!("the environment variable {VARIABLE} is essaim's own"),
+            "choose another name",
+        );
     }
     let mut names = BTreeSet::new();
     match env.iter().map(|(name, _)| name).find(|name| !names.insert(*name)) {

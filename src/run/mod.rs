@@ -34,6 +34,7 @@ mod follow;
 mod handle;
 mod input;
 mod invocation;
+mod native;
 mod options;
 mod output;
 mod plan;
@@ -65,6 +66,7 @@ pub use self::{
     delays::{Delays, summary},
     follow::{Ended, Orders, Reader},
     invocation::Invocation,
+    native::NativeOptions,
     options::{DataOption, InputOptions, OutputOptions, ReducePlace, RunOptions},
     output::{OutputError, fold_failure, not_folded},
     plan::Plan,

@@ -11,6 +11,7 @@ use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust, split}
 use essaim_os::file::{bytes_of_name, name_of_bytes};
 use regex::bytes::Regex;
 
+use super::native::NativeOptions;
 use crate::saved::format::Format;
 
 /// Default maximum time that other machines keep a job while its author is offline.
@@ -21,6 +22,10 @@ const DEFAULT_KEEP: Duration = Duration::from_secs(7 * 86_400);
 pub struct RunOptions {
     /// Program to run: a WebAssembly file, a Python script, or the folder of a Rust program.
     pub program: PathBuf,
+    /// True if the program is a command of the operating system, or the path of an executable.
+    pub is_native: bool,
+    /// Options that only a native program has.
+    pub native: NativeOptions,
     /// Python interpreter for running a Python script: CPython compiled to WebAssembly. `None`
     /// selects `python.wasm` in essaim's data folder.
     pub python: Option<PathBuf>,
@@ -90,6 +95,8 @@ impl RunOptions {
     pub fn new(program: PathBuf) -> RunOptions {
         RunOptions {
             program,
+            is_native: false,
+            native: NativeOptions::default(),
             python: None,
             simd: true,
             arg0: None,

@@ -66,11 +66,15 @@ impl Plan {
         let Invocation { program, script, args, data, files, method, sources, mut used, .. } =
             invocation;
         let (options, reporter) = (&invocation.options, &invocation.reporter);
-        let mode = Mode { metered: false, strict: options.strict };
-        let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
-        let engine = Engine::new(config).map_err(|e| Error::of(&e, e.hint()))?;
-        let invoke = options.invoke.as_deref();
-        let mut program = CheckedProgram::read(reporter, engine, program, invoke)?;
+        let mut program = match &invocation.native {
+            Some(native) => CheckedProgram::native(reporter, program, native)?,
+            None => {
+                let mode = Mode { metered: false, strict: options.strict };
+                let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
+                let engine = Engine::new(config).map_err(|e| Error::of(&e, e.hint()))?;
+                CheckedProgram::read(reporter, engine, program, options.invoke.as_deref())?
+            }
+        };
         program.name = options.arg0.clone().or(script).unwrap_or(program.name);
         let limits = options.limits;
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use essaim_jobs::native::{Native, Origin};
 use essaim_worker::{Engine, Program, ProgramInfo};
 use serde_json::json;
 
@@ -30,7 +31,8 @@ pub struct CheckedProgram {
     pub bytes: Bytes,
     /// Functions provided by the program, such as `split` and `reduce`.
     pub outline: ProgramInfo,
-    engine: Engine,
+    /// Engine that runs the program in this process. A native program never runs here.
+    engine: Option<Engine>,
     compiled: OnceLock<Program>,
 }
 
@@ -56,9 +58,26 @@ impl CheckedProgram {
             path,
             bytes,
             outline,
-            engine,
+            engine: Some(engine),
             compiled: OnceLock::new(),
         })
+    }
+
+    /// Reads the file `path` of a native program. A command of the workers has only its name.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    pub fn native(
+        reporter: &Reporter,
+        path: PathBuf,
+        native: &Native,
+    ) -> Result<CheckedProgram, Error> {
+        let name = native.command.clone();
+        let bytes = if native.origin == Origin::Job { read(&path)? } else { name.clone().into() };
+        let (roles, functions, imports) = Default::default();
+        let outline = ProgramInfo { roles, functions, imports };
+        let (reporter, compiled) = (reporter.clone(), OnceLock::new());
+        Ok(CheckedProgram { reporter, name, path, bytes, outline, engine: None, compiled })
     }
 
     /// Returns the compiled program before the job starts. If the compilation takes long, a message
@@ -91,7 +110,8 @@ impl CheckedProgram {
         if let Some(compiled) = self.compiled.get() {
             return Ok(compiled);
         }
-        let compiled = sandbox::load(&self.engine, &self.bytes, on_compile)
+        let engine = self.engine.as_ref().ok_or_else(|| Error::new("the program is native", ""))?;
+        let compiled = sandbox::load(engine, &self.bytes, on_compile)
             .map_err(|e| Error::new(format!("{}: {e}", self.path.display()), e.hint()))?;
         Ok(self.compiled.get_or_init(|| compiled))
     }
@@ -113,7 +133,7 @@ pub fn read(path: &Path) -> Result<Bytes, Error> {
 pub fn is_folder(path: &Path) -> Result<bool, Error> {
     fs::metadata(path).map(|found| found.is_dir()).map_err(|error| {
         let hint = "PROGRAM is a .wasm, .wat or .py file, a folder with a Cargo.toml, or an \
-                    installed program (`essaim programs` lists them)";
+                    installed program (`essaim programs` lists them); --native runs a command";
         Error::new(format!("no program at {}: {error}", path.display()), hint)
     })
 }

@@ -12,13 +12,16 @@ use toml::{Table, Value};
 
 use super::options::{DataOption, InputOptions, RunOptions};
 use super::spec::{JobSpec, OPTIONS, OptionKind, Options, current};
-use super::values;
+use super::{native, values};
 use crate::net::SwarmName;
 use crate::report::Error;
 use crate::saved::text::decode_string;
 
 /// Settings whose values are paths, or end with one behind `=`.
-const PATHS: [&str; 12] = [
+const PATHS: [&str; 15] = [
+    "allow-read",
+    "allow-write",
+    "scratch",
     "home",
     "swarm",
     "python",
@@ -122,7 +125,9 @@ impl Settings {
             let message = format!("a job has no option `{}`", printable_line(key));
             return Err(Error::new(message, hint).wrong_use());
         }
-        let defaults = self.fitting(&input, &options)?;
+        let mut defaults = self.fitting(&input, &options)?;
+        let is_native = self.is_native(&options);
+        defaults.retain(|name| native::fits(name, is_native));
         let mut run = RunOptions { args, input, ..RunOptions::new(program) };
         if swarm.is_private() {
             run.trust = Trust::Own;
@@ -143,12 +148,20 @@ impl Settings {
                 set(&mut run, name, word).map_err(|error| wrong(word, error))?;
             }
         }
+        native::check(&run)?;
         let python = || self.of_run("python")?.as_str().map(Into::into);
         run.python = variable("ESSAIM_PYTHON").or_else(python).map(Into::into);
         let named = |(name, file)| DataOption { name: Some(name), file };
         run.data = data.into_iter().map(named).collect();
         (run.output.file, run.output.folder) = (out, results);
         Ok(run)
+    }
+
+    /// True if a job with the options `given` has a native program.
+    #[must_use]
+    pub fn is_native(&self, given: &Options) -> bool {
+        let is_set = || self.of_run("native").and_then(Value::as_bool) == Some(true);
+        if given.0.contains_key("native") { given.is_on("native") } else { is_set() }
     }
 
     /// Returns the options whose settings fit the input of a job, and the options that it has.
@@ -254,6 +267,15 @@ fn invalid(name: &str, word: &str, file: Option<&Path>, error: &Error) -> Error 
 fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
     let switch = || word.parse::<bool>().map_err(|_| Error::new("write true or false", ""));
     match name {
+        "native" if switch()? => native::set_defaults(run),
+        "native" => {}
+        "cores" => {
+            run.native.cores = values::number(word, 1..=u8::MAX)?.into();
+            run.limits.memory_bytes *= u64::from(run.native.cores);
+        }
+        "needs" => run.native.tags.extend(values::tags(word)?),
+        "speculate" => run.native.speculates = switch()?,
+        "cache" => run.cache |= switch()?,
         "per-file" => run.input.per_file = switch()?,
         "colsep" => run.input.column_separator = Some(values::column_separator(word)?),
         "max-args" => run.input.values_per_chunk = Some(values::positive(word)?),
@@ -287,7 +309,7 @@ fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
         "collect" => run.out_files.push(values::out_folder(word)?),
         "no-reduce" => run.no_reduce = switch()?,
         "keep" => run.keep = values::keep(word)?,
-        "no-cache" => run.cache = !switch()?,
+        "no-cache" => run.cache &= !switch()?,
         _ => unreachable!("{name} is not among the options"),
     }
     Ok(())

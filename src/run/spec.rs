@@ -16,7 +16,8 @@ use toml::{Table, Value};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct JobSpec {
-    /// WebAssembly file, Python script, or folder of a Rust program.
+    /// WebAssembly file, Python script, or folder of a Rust program. With the option `native`, it is
+    /// the name of a command, or the path of an executable.
     pub program: PathBuf,
     /// Arguments of the program. Placeholders such as `{}` stand for the values of a chunk.
     pub args: Vec<String>,
@@ -98,11 +99,12 @@ impl JobSpec {
 /// | --- | --- |
 /// | `timeout`, `wall`, `keep` | time, such as `90s` |
 /// | `memory`, `max-output`, `block`, `records` | bytes, such as `65536` or `64KiB` |
-/// | `lines`, `max-args`, `fuel`, `retries`, `copies` | whole number |
+/// | `lines`, `max-args`, `fuel`, `retries`, `copies`, `cores` | whole number |
 /// | `per-file`, `csv`, `no-run-if-empty`, `strict`, `no-reduce`, `no-cache` | `true` or `false` |
+/// | `native`, `speculate`, `cache` | `true` or `false` |
 /// | `trust`, `halt`, `ok`, `invoke`, `arg0`, `delimiter`, `colsep` | text |
 /// | `format`, `header`, `recstart`, `recend`, `encoding`, `trim` | text |
-/// | `env`, `out-file`, `collect` | any number of texts |
+/// | `env`, `out-file`, `collect`, `needs` | any number of texts |
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Options(pub(super) Table);
@@ -120,6 +122,21 @@ impl Options {
     #[must_use]
     pub fn has(name: &str) -> bool {
         OPTIONS.iter().any(|(known, _)| *known == current(name))
+    }
+
+    /// True if the last value of a switch is `true`.
+    #[must_use]
+    pub fn is_on(&self, name: &str) -> bool {
+        fn is_true(value: &Value) -> bool {
+            let last = value.as_array().and_then(|all| all.last());
+            last.map_or(value.as_bool() == Some(true) || value.as_str() == Some("true"), is_true)
+        }
+        self.0.get(name).is_some_and(is_true)
+    }
+
+    /// Removes an option.
+    pub fn remove(&mut self, name: &str) {
+        self.0.remove(name);
     }
 
     /// Adds the options of `other`, which replace those with the same names.
@@ -145,9 +162,14 @@ pub enum OptionKind {
 }
 
 /// Names of all [`Options`].
-pub const OPTIONS: [(&str, OptionKind); 34] = {
+pub const OPTIONS: [(&str, OptionKind); 39] = {
     use OptionKind::{Number, Size, Switch, Text, Texts};
     [
+        // These two change the defaults of later ones.
+        ("native", Switch),
+        ("cores", Number),
+        ("needs", Texts),
+        ("speculate", Switch),
         ("per-file", Switch),
         ("colsep", Text),
         ("csv", Switch),
@@ -181,6 +203,7 @@ pub const OPTIONS: [(&str, OptionKind); 34] = {
         ("collect", Texts),
         ("no-reduce", Switch),
         ("keep", Text),
+        ("cache", Switch),
         ("no-cache", Switch),
     ]
 };

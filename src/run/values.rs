@@ -58,7 +58,7 @@ fn limited_bytes(text: &str, bounds: RangeInclusive<u64>) -> Result<u64, Error> 
 
 /// Parses the limit on the memory of a chunk.
 pub fn chunk_memory(text: &str) -> Result<u64, Error> {
-    limited_bytes(text, PAGE_BYTES..=bounds::CHUNK_MEMORY_BYTES)
+    limited_bytes(text, PAGE_BYTES..=bounds::NATIVE_MEMORY_BYTES)
 }
 
 /// Parses the limit on the length of a chunk's output.
@@ -235,6 +235,22 @@ pub(super) fn trust(text: &str) -> Result<Trust, Error> {
 
 fn wrong(reason: impl Display) -> Error {
     Error::new(reason, "")
+}
+
+/// Parses tags of machines, which are separated by commas.
+///
+/// # Errors
+/// Returns an error if a tag is no short word.
+pub fn tags(text: &str) -> Result<Vec<String>, Error> {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+    let is_word = |tag: &str| (1..=32).contains(&tag.len()) && tag.chars().all(is_plain);
+    if !text.split(',').all(is_word) {
+        return Err(Error::new(
+            "a tag has 1 to 32 letters, digits, `-`, `_` or `.`, such as gpu",
+            "",
+        ));
+    }
+    Ok(text.split(',').map(str::to_owned).collect())
 }
 
 #[cfg(test)]

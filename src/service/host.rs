@@ -182,6 +182,12 @@ impl Host {
         rule: Continuing,
         cores: u16,
     ) -> Result<Opened, Error> {
+        if work.is_native() && self.node.native().is_none() {
+            let hint = "start it with --native, in a private swarm (`essaim pair`)";
+            return Err(
+                Error::new("this node was not started for native programs", hint).wrong_use()
+            );
+        }
         let (options, files, reuse) = (work.options, work.draft.files(), work.reuse);
         let is_same = |saved: &SavedJob| {
             saved.row().manifest.body.options == options

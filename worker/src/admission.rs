@@ -182,6 +182,11 @@ impl<K: Copy + PartialEq, T> Lanes<K, T> {
 }
 
 impl<K, T> Lane<K, T> {
+    /// Returns the chunk that has waited longest.
+    pub(crate) fn front(&self) -> Option<&T> {
+        self.items.front().map(|(_, item)| item)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.items.len()
     }

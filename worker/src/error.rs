@@ -149,6 +149,11 @@ impl ProgramError {
     #[must_use]
     pub fn hint(&self) -> &'static str {
         match self {
+            ProgramError::NotWasm { start, .. }
+                if start.starts_with("#!") || start.contains("ELF") =>
+            {
+                "in a private swarm, --native runs such a program"
+            }
             ProgramError::NotWasm { .. } => {
                 "give a .wasm or .wat file; for Rust: `cargo build --release --target wasm32-wasip1`"
             }
@@ -253,6 +258,18 @@ pub enum Failure {
         /// End of the program's standard error output.
         stderr: String,
     },
+    /// A native program has failed, and there is more to say than its exit status.
+    #[error("{message}")]
+    Native {
+        /// Description of the failure.
+        message: String,
+        /// Advice that fits this failure. It may be empty.
+        hint: String,
+        /// Exit status of the program, if it has ended with one.
+        code: Option<i32>,
+        /// End of the program's standard error output.
+        stderr: String,
+    },
     /// The chunk was stopped before it finished.
     #[error("the chunk was stopped")]
     Stopped,
@@ -299,6 +316,7 @@ impl Failure {
         match self {
             Failure::Trap { .. }
             | Failure::Exit { .. }
+            | Failure::Native { .. }
             | Failure::OutOfFuel { .. }
             | Failure::OutOfMemory { .. }
             | Failure::OutputTooLarge { .. }
@@ -323,6 +341,7 @@ impl Failure {
         match self {
             Failure::Trap { stderr, .. }
             | Failure::Exit { stderr, .. }
+            | Failure::Native { stderr, .. }
             | Failure::TimedOut { stderr, .. }
             | Failure::OutOfFuel { stderr, .. }
             | Failure::OutOfMemory { stderr, .. }
@@ -349,7 +368,7 @@ impl Failure {
             Failure::Trap { .. } | Failure::Exit { .. } if self.stderr().is_empty() => {
                 "it wrote nothing to stderr: run it alone on this chunk's input to see why"
             }
-            Failure::Trap { .. } | Failure::Exit { .. } => "",
+            Failure::Trap { .. } | Failure::Exit { .. } | Failure::Native { .. } => "",
             Failure::TimedOut { .. } => {
                 "allow more time (--timeout), or make the chunks smaller (--block)"
             }
@@ -407,10 +426,11 @@ impl Failure {
             message.truncate(message.trim_end().len());
         }
         let (kind, limit) = self.kind();
+        let hint = if let Failure::Native { hint, .. } = self { hint } else { self.hint() };
         FailureNote {
             deterministic: self.is_deterministic(),
             limit,
-            ..FailureNote::new(kind, message, self.hint())
+            ..FailureNote::new(kind, message, hint)
         }
     }
 
@@ -420,6 +440,7 @@ impl Failure {
         match *self {
             Failure::Trap { .. } | Failure::NoFunction { .. } => (FailureKind::Trap, None),
             Failure::Exit { code, .. } => (FailureKind::Exit, Some(Limit::of_exit(code))),
+            Failure::Native { code, .. } => (FailureKind::Exit, code.map(Limit::of_exit)),
             Failure::StackOverflow { .. } => (FailureKind::StackOverflow, None),
             Failure::Arguments { .. } => (FailureKind::Arguments, None),
             Failure::OutFile { .. } => (FailureKind::OutFile, None),

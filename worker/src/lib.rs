@@ -22,6 +22,7 @@ mod limits;
 mod message;
 mod meter;
 mod module;
+pub mod native;
 mod pool;
 pub mod process;
 mod program;

@@ -1,12 +1,14 @@
 //! Workers that run chunks: threads of this process, or sandbox processes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use essaim_jobs::AuthorId;
 
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::message::{Compilation, ProgramId, Report, Request};
+use crate::native::Host;
 use crate::pool::Pool;
 use crate::process::{ProcessConfig, Processes};
 
@@ -17,6 +19,17 @@ pub enum Sandbox {
     Threads(Engine, usize),
     /// Chunks run in separate sandbox processes.
     Processes(ProcessConfig),
+}
+
+impl Sandbox {
+    /// Returns the consent to native programs, if there is one.
+    #[must_use]
+    pub fn native(&self) -> Option<Arc<Host>> {
+        match self {
+            Sandbox::Threads(..) => None,
+            Sandbox::Processes(config) => config.native.clone(),
+        }
+    }
 }
 
 /// Workers that run chunks on request and report the results.
@@ -86,6 +99,16 @@ impl Workers {
         match self {
             Workers::Threads(_) => Vec::new(),
             Workers::Processes(processes) => processes.processes(),
+        }
+    }
+
+    /// Returns the process ID of each sandbox process for native programs, with the CPU time of all
+    /// processes that it has started.
+    #[must_use]
+    pub fn native_cpu(&self) -> Vec<(u32, std::time::Duration)> {
+        match self {
+            Workers::Threads(_) => Vec::new(),
+            Workers::Processes(processes) => processes.native_cpu(),
         }
     }
 

@@ -15,6 +15,7 @@ use essaim::run::{
 };
 use essaim::sandbox::Kind as Sandbox;
 use essaim_os::file::{bytes_of_name, name_of_bytes};
+use essaim_worker::native::Terms as NativeTerms;
 use std::ffi::{OsStr, OsString};
 
 impl Global {
@@ -40,6 +41,8 @@ impl Global {
             shared_files: self.shared_files.clone(),
             upload: self.upload,
             disk_bytes: self.disk,
+            swarm_file: self.swarm_file.clone(),
+            native: None,
         }
     }
 }
@@ -107,6 +110,12 @@ impl Join {
             },
         }
     }
+
+    /// Returns the conditions for the native programs of the swarm's members, if they may run.
+    pub fn native(&self) -> Option<NativeTerms> {
+        let tags = self.tags.iter().flat_map(|tags| tags.0.clone()).collect();
+        Some(NativeTerms { lends: true, tags, ..self.native.given()? })
+    }
 }
 
 impl Run {
@@ -147,6 +156,10 @@ impl Run {
     pub fn prefer_typed(&mut self, matches: &ArgMatches) {
         let typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
         let yields = |id: &str, rivals: &[&str]| !typed(id) && rivals.iter().any(|it| typed(it));
+        if !self.machine.native.native && typed("cores") {
+            self.machine.cpus = self.native.cores;
+            self.given.remove("cores");
+        }
         let Run { input, out, combine, parameters, .. } = self;
         let has_values = parameters.is_some();
         let cutting = ["inputs", "files_from", "per_file", "lines", "records", "delimiter"];

@@ -56,6 +56,9 @@ pub struct Global {
     /// True if `peers` was given on the command line, and not in the settings file.
     #[arg(skip)]
     pub are_peers_typed: bool,
+    /// File with the key of the swarm, if one is named.
+    #[arg(skip)]
+    pub swarm_file: Option<PathBuf>,
     /// Find machines all over the internet, without an address
     ///
     /// The machines meet on BitTorrent's DHT, a public directory that belongs to nobody. All of

@@ -180,7 +180,7 @@ fn unknown_option(
 
 /// Returns a message if two options contradict one another because of their values.
 pub fn contradiction(command: &Command) -> Option<Diagnostic> {
-    let ThisMachine { cpus, lend, .. } = match command {
+    let ThisMachine { cpus, lend, sandbox, native, .. } = match command {
         Command::Run(run) if run.job.detach && !run.machine.ssh.is_empty() => {
             let message = "the workers of -S end with the command, so they cannot take a job over";
             let hint = "leave out --detach, or keep the workers with `essaim join --ssh HOSTS`";
@@ -210,12 +210,22 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
                     "start them with `essaim join --ssh HOSTS`, and use `essaim bench --peers`";
                 return Some(Diagnostic::new("`essaim bench` starts no workers on hosts", hint));
             }
+            if run.machine.native.native {
+                let hint = "time `essaim run --native` with and without other machines";
+                return Some(Diagnostic::new("`essaim bench` runs no native programs", hint));
+            }
             let message = "`essaim bench` runs its jobs to their end";
             let hint = "leave out --dry-run and --detach, or use them with `essaim run`";
             return (run.job.dry_run || run.job.detach).then(|| Diagnostic::new(message, hint));
         }
         _ => return None,
     };
+    if native.native && *sandbox == SandboxArg::None {
+        return Some(Diagnostic::new(
+            "native programs are always confined",
+            "leave out `--sandbox none`",
+        ));
+    }
     (*lend && *cpus == Some(0)).then(|| {
         let hint = "with --cpus 0, this machine has no cores to lend: leave out one of them";
         Diagnostic::new("there are both --lend and --cpus 0", hint)

@@ -7,6 +7,7 @@ mod help;
 mod hosts;
 pub mod http;
 mod mistakes;
+mod native;
 mod parsing;
 pub mod programs;
 mod run;
@@ -27,6 +28,7 @@ use self::global::GENERAL;
 pub use self::global::Global;
 pub use self::hosts::{ClusterArgs, SshArgs};
 use self::http::{HttpArgs, Open};
+use self::native::{NATIVE, NativeArgs, Tags, tags};
 pub use self::parsing::{Parsed, parse};
 use self::programs::{Install, ListPrograms, Uninstall};
 pub use self::run::{Reduce, Run};
@@ -36,6 +38,12 @@ use self::values::{author, chunk_time, hours, keep, memory, search_time};
 use crate::shell;
 use essaim::node::{HourRange, JOBS_PER_AUTHOR};
 
+/// Short and long help of the option `--native` of `essaim join`.
+const JOIN_NATIVE: (&str, &str) = (
+    "Let everybody with the swarm's key run any program here, not only WebAssembly",
+    "Let everybody with the swarm's key run any program here, not only WebAssembly\n\nThe swarm must \
+     be private. The programs are confined, but less safely than WebAssembly: see docs/sandbox.md.",
+);
 /// Heading of the conditions for jobs of other people.
 const GUESTS: &str = "Jobs of other people";
 
@@ -188,6 +196,7 @@ pub struct Setup {
 /// read your files, use the network or start other programs, and their memory and running time are
 /// limited.
 #[derive(Debug, Args)]
+#[command(mut_arg("native", |it| it.help(JOIN_NATIVE.0).long_help(JOIN_NATIVE.1)))]
 pub struct Join {
     /// Lend at most N processor cores [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -244,6 +253,12 @@ pub struct Join {
     #[arg(long, value_name = "KIND", hide = true)]
     pub sandbox: Option<SandboxArg>,
     #[command(flatten)]
+    pub native: NativeArgs,
+    /// Offer this machine to native jobs that have `--needs TAG`, such as gpu (can be repeated)
+    #[arg(long = "tag", value_name = "TAG", value_parser = tags, help_heading = NATIVE)]
+    #[arg(hide_short_help = true)]
+    pub tags: Vec<Tags>,
+    #[command(flatten)]
     pub cluster: ClusterArgs,
     #[command(flatten)]
     pub http: HttpArgs,
@@ -290,6 +305,8 @@ pub struct ThisMachine {
     pub sandbox: SandboxArg,
     #[command(flatten)]
     pub ssh: SshArgs,
+    #[command(flatten)]
+    pub native: NativeArgs,
 }
 
 /// Options that decide where a job's outputs are written.

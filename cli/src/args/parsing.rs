@@ -98,7 +98,10 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let is_join = matches!(matches.subcommand_name(), Some("join" | "service"));
     let of_join = if is_join { Typed::of(&command, &matches) } else { Typed::default() };
     let peers_from = matches.value_source("peers");
+    let swarm_file =
+        matches.get_raw("swarm").and_then(|mut words| words.next_back()).map(PathBuf::from);
     let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
+    cli.global.swarm_file = swarm_file.filter(|file| file.is_file());
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
     if let Some(contradiction) = mistakes::contradiction(&cli.command) {
         return Err(mistakes::of_verb(

@@ -12,6 +12,7 @@ use essaim_jobs::{ExitStatuses, Halt, OutFile};
 use regex::bytes::Regex;
 
 use super::http::HttpArgs;
+use super::native::NativeJobArgs;
 use super::values::{
     Delimiter, block, chunk_memory, chunk_output, chunk_time, column_separator, data, delimiter,
     halt, keep, out_file, out_folder, positive, program_name, range, record, statuses, variable,
@@ -31,6 +32,7 @@ Examples:
 const MORE_EXAMPLES: &str = "
   essaim run mandelbrot 0..1080 > mandelbrot.png
   essaim run -S n1,n2 primes 0..10_000_000_000 use two more machines, by ssh
+  essaim run --native xz big.log > big.log.xz  run a command of the system
   tail -f log | essaim run parse.wasm          process lines as they arrive
   essaim run --ok 0,1 grep.wasm text -- honey  pass arguments to the program
   essaim run tally.py sales.tsv -- 2           run a Python script
@@ -41,6 +43,19 @@ const MORE_EXAMPLES: &str = "
                                                run once per row of a table
   essaim run --per-file ocr.wasm *.jpg -- {.}  pass the name of each file
   find . -name '*.jpg' | essaim run --per-file ocr.wasm --files-from -";
+
+/// Help of the option `--native`.
+const NATIVE: &str =
+    "Run PROGRAM as a command of the system, such as ffmpeg, instead of WebAssembly";
+const MORE_NATIVE: &str = "\
+A name is looked up on each machine. A path to an executable or a script is sent to machines with \
+the same system and processor. No shell reads the arguments. The job uses this machine, the hosts \
+of -S, and those machines of a private swarm that run `essaim join --native`.
+
+Each chunk runs in a folder of its own, with its input file and the files of --data. Its standard \
+input is empty if an argument is exactly its value or its file's name. The default of --timeout is \
+1h, and time in which the program sleeps counts, too. Results are not checked, and not reused \
+without --cache. After a failure, a chunk may run twice.";
 
 /// End of the short help.
 const MORE: &str = "\
@@ -139,7 +154,10 @@ pub enum TrustArg {
     after_help = format!("{EXAMPLES}\n\n{MORE}"),
     after_long_help = format!("{EXAMPLES}{MORE_EXAMPLES}\n\n{TOPICS}"),
     // Otherwise, the program would be taken for the address.
-    mut_arg("http", |http| http.require_equals(true).conflicts_with_all(["detach", "dry_run"]))
+    mut_arg("http", |http| http.require_equals(true).conflicts_with_all(["detach", "dry_run"])),
+    // Here, `--cores` is an option of its own.
+    mut_arg("cpus", |cpus| cpus.alias(None)),
+    mut_arg("native", |native| native.help(NATIVE).long_help(format!("{NATIVE}\n\n{MORE_NATIVE}")))
 )]
 pub struct Run {
     /// WebAssembly file, Python script, folder of a Rust program, or installed program
@@ -149,7 +167,7 @@ pub struct Run {
     ///
     /// The examples `mandelbrot`, `primes` and `wordcount` are built in, and `essaim install`
     /// installs further programs. If the current folder contains a file or a Rust program with the
-    /// same name, essaim runs that one.
+    /// same name, essaim runs that one. With --native, PROGRAM is a command of the system.
     #[arg(value_name = "PROGRAM")]
     pub program: PathBuf,
     /// Input files, a range of integers such as 0..1000, or `-` for standard input [default: -]
@@ -178,6 +196,8 @@ pub struct Run {
     pub job: JobArgs,
     #[command(flatten)]
     pub machine: ThisMachine,
+    #[command(flatten)]
+    pub native: NativeJobArgs,
     #[command(flatten)]
     pub http: HttpArgs,
     /// Input values from the command line, in the syntax of GNU parallel (`::: 1 2 3`).

@@ -43,7 +43,11 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                 }
                 Access::Node(service) => service.with_cores(machine.cpus),
                 Access::Free(home) => {
-                    let options = &options.of_job(&home, job.row().manifest.body.swarm);
+                    let manifest = &job.row().manifest.body;
+                    let options = options.of_job(&home, manifest.swarm);
+                    let is_native = manifest.is_native() && options.swarm.is_private();
+                    let options =
+                        &options.with_native(is_native.then(|| attach.machine.native.terms()));
                     if let Ok(Some(saved)) = SavedJob::find(&home, job.id())
                         && let Some(kept) = kept_results(options, &home, &saved).await
                     {
@@ -58,6 +62,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         Err(Unavailable::HomeInUse(fail)) if key.is_none() => return Err(fail),
         Err(Unavailable::Unknown(_) | Unavailable::HomeInUse(_)) => {
             let (to, key) = (to(None)?, key.map(author_key).transpose()?);
+            let options = options.with_native(attach.machine.native.given());
             let service = options.embed(console, options.open_home()?, machine).await?;
             let job = adopt(console, &service, &attach.job, key).await?;
             (service, job, to)

@@ -11,10 +11,11 @@ use std::time::SystemTime;
 use essaim::node::Submission;
 use essaim::service::Storage;
 use essaim::store::{Code, Draft, StoreError};
+use essaim_jobs::native::{ENVIRONMENT, Native, Origin};
 use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, Role, bounds};
 use essaim_worker::{Engine, EngineConfig};
 
-use super::frames::JobRequest;
+use super::frames::{JobRequest, NativeRequest};
 use crate::fail::Fail;
 use crate::format::size;
 
@@ -50,23 +51,43 @@ impl KnownFiles {
         };
         let mut draft = home.draft().map_err(unwritten)?;
         inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
-        let data = job.data.into_iter().map(|(name, path)| self.mount(name, &path, &mut draft));
+        let (mut files, mut env) = (job.data, Vec::new());
+        let program = match job.native {
+            Some(NativeRequest {
+                command,
+                environment,
+                variables,
+                cores,
+                needs: tags,
+                speculate,
+            }) => {
+                for (layer, parts) in environment.into_iter().enumerate() {
+                    let name = |part| format!("{ENVIRONMENT}{layer}/{part}");
+                    files.extend((0..).map(name).zip(parts));
+                }
+                let usual = Native::new(Origin::Environment, command.clone());
+                env.push(Native { cores, tags, speculates: speculate, ..usual }.variable());
+                env.extend(variables);
+                Code::Bytes(command.into())
+            }
+            None => Code::File(job.program.clone(), self.program(&job.program)?),
+        };
+        let data = files.into_iter().map(|(name, path)| self.mount(name, &path, &mut draft));
         let data = data.collect::<Result<_, _>>()?;
         let JobRequest { memory, millis, retries, copies, trust, .. } = job;
         let output_bytes = bounds::BLOB_BYTES;
         let limits = Limits { memory_bytes: memory, millis, output_bytes, fuel: None };
         let usual = JobOptions { halt: Halt::Never, ..JobOptions::default() };
         let keep_seconds = if job.keep { usual.keep_seconds } else { UNKEPT_SECONDS };
-        let blob = self.program(&job.program)?;
         Ok(Submission {
             name: job.name,
-            program: Code::File(job.program, blob),
+            program,
             role: Role::Map,
             first_chunk: 0,
             argv: job.argv,
             values: 0,
             invoke: job.invoke,
-            env: Vec::new(),
+            env,
             draft,
             data,
             out_files: Vec::new(),

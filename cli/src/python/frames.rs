@@ -44,7 +44,10 @@ pub enum Request {
 #[serde(deny_unknown_fields)]
 pub struct JobRequest {
     pub name: String,
+    /// WebAssembly program, unless the job is `native`.
+    #[serde(default)]
     pub program: PathBuf,
+    pub native: Option<NativeRequest>,
     pub invoke: Option<String>,
     pub argv: Vec<String>,
     /// Data files: the name that the program sees, and the path on this machine.
@@ -62,6 +65,20 @@ pub struct JobRequest {
     pub cache: bool,
     /// True if peers continue the job after the end of the client. Otherwise it is cancelled then.
     pub keep: bool,
+}
+
+/// Native program that serves many chunks ([`essaim_jobs::native::Origin::Environment`]).
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NativeRequest {
+    /// Path of the program in the environment.
+    pub command: String,
+    /// Layers of the environment, each as the paths of its parts on this machine.
+    pub environment: Vec<Vec<PathBuf>>,
+    pub variables: Vec<(String, String)>,
+    pub cores: u16,
+    pub needs: Vec<String>,
+    pub speculate: bool,
 }
 
 /// Request, with the inputs that have followed its object.

@@ -41,18 +41,19 @@ use crate::stdio;
 /// # Errors
 /// Returns an error if the node cannot start, or if standard input contains no valid request.
 pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Result<(), Fail> {
+    let options = &options.with_native(serve.machine.native.given());
     let client = Client::new(stdio::stdout().map_err(stdio::unwritten)?);
     let (machine, hosts) = (serve.machine.resolved(console), serve.machine.ssh.hosts()?);
     let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
+    let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();
     let may_share = listener.is_none() && hosts.is_empty();
     let (service, options) = match if may_share { options.running(machine, 0).await } else { None }
     {
         Some(service) => (service, options.clone()),
         None => {
             let home = options.open_home()?;
-            let options =
-                if hosts.is_empty() { options.clone() } else { options.private(&home)? };
+            let options = options.for_jobs(&home, &hosts)?;
             (options.embed(console, home, machine).await?, options)
         }
     };
@@ -67,6 +68,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         "home": service.about().home.to_string_lossy(),
         "swarm": options.swarm.to_string(),
         "private": options.swarm.is_private(),
+        "alone": is_alone,
         "cores": service.cores(),
         "options": settings,
     });
@@ -98,7 +100,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
 /// decide. For the others, the package has defaults of its own.
 fn settings(swarm: &SwarmName) -> Result<Map<String, Value>, Fail> {
     let settings = Settings::read()?;
-    let run = settings.complete(JobSpec::default(), swarm)?;
+    let run = settings.complete(JobSpec::default().option("native", false), swarm)?;
     let all = [
         ("trust", json!(format!("{:?}", run.trust).to_lowercase())),
         ("copies", json!(run.copies)),

@@ -54,11 +54,18 @@ pub async fn run(
                 let plan = tokio::task::block_in_place(|| Plan::new(invocation, &home, &|| cpus));
                 return plan.map(|plan| plan.report());
             }
-            let (options, kept) = match hosts.is_empty() {
-                true => (options.clone(), earlier::kept_results(options, &home, &command).await),
-                false => (options.private(&home)?, None),
+            let is_alone = hosts.is_empty() && !options.swarm.is_private();
+            let options = options.for_jobs(&home, &hosts)?;
+            let kept = match hosts.is_empty() {
+                true => earlier::kept_results(&options, &home, &command).await,
+                false => None,
             };
-            (options.embed(console, home, machine).await?, kept)
+            let service = options.embed(console, home, machine).await?;
+            if let (true, Some(node), Some(native)) = (is_alone, service.node(), &invocation.native)
+            {
+                crate::native::report_alone(console, node, native)?;
+            }
+            (service, kept)
         }
     };
     node::add_hosts(console, &service, hosts, Vec::new()).await?;

@@ -22,6 +22,8 @@ use crate::stdio;
 pub const COPY: &str = "/usr/local/lib/essaim/essaim";
 /// Options that concern this command, or that the unit gets in another form.
 const NOT_PASSED: [&str; 7] = ["system", "print", "home", "swarm", "json", "quiet", "help"];
+/// Options whose values are paths.
+const PATHS: [&str; 5] = ["shared-files", "sshloginfile", "allow-read", "allow-write", "scratch"];
 /// Environment variables that decide where a user's files are.
 const PLACES: [&str; 4] = ["XDG_DATA_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "ESSAIM_CONFIG"];
 /// Time in which the node of a new service has to answer.
@@ -44,6 +46,8 @@ pub async fn install(
         return Err(
             Fail::new("the service of the system needs its swarm by name", hint).wrong_use()
         );
+    } else if join.native.native && !options.swarm.is_private() {
+        return Err(crate::native::public_swarm());
     } else if is_system && join.typed.has("home") {
         let message = "the service of the system has its home in /var/lib/essaim";
         return Err(Fail::new(message, "leave out --home and ESSAIM_HOME").wrong_use());
@@ -110,7 +114,7 @@ fn unit_text(
     };
     let mut typed = typed.clone();
     for (name, value) in &mut typed.0 {
-        if let ("shared-files" | "sshloginfile", Some(path)) = (name.as_str(), value) {
+        if let Some(path) = value.as_mut().filter(|_| PATHS.contains(&name.as_str())) {
             *path = text(path)?.into();
         }
     }

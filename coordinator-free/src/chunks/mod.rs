@@ -56,6 +56,8 @@ pub(crate) struct Chunks {
     fetch: Duration,
     /// Amount of work sent to the worker in advance, measured as running time.
     window_time: Duration,
+    /// True if two members may run the same chunk at the same time.
+    may_copy: bool,
     window_chunks: u32,
 }
 
@@ -80,6 +82,7 @@ impl Chunks {
             pace: Pace::default(),
             fetch: Duration::ZERO,
             window_time: config.tuning.window_time,
+            may_copy: config.tuning.duplicators > 0,
             window_chunks: config.tuning.window_chunks,
         }
     }

@@ -8,6 +8,9 @@ use essaim_jobs::{ChunkIndex, ChunkSet};
 use super::Chunks;
 use crate::intervals;
 
+/// Running time below which a chunk that must not be copied stays at its worker, in microseconds.
+const SHORT_MICROS: u32 = 100_000;
+
 /// Maximum number of chunk ranges given to another member at once.
 const GRANT_SPANS: usize = 4_096;
 
@@ -49,7 +52,9 @@ impl Chunks {
         let given = intervals::last_spans(&given, GRANT_SPANS);
         self.queue = self.queue.difference(&given);
         let (mut given, mut stop) = (given, Vec::new());
-        if given.len() < wanted && self.waiting_owned > 0 {
+        // The worker may be just starting a chunk, and would finish a short one before it is stopped.
+        let may_recall = self.may_copy || !(1..SHORT_MICROS).contains(&self.chunk_micros());
+        if given.len() < wanted && self.waiting_owned > 0 && may_recall {
             for (chunk, flight) in self.flight.iter().rev() {
                 if given.len() == wanted || given.spans().len() == GRANT_SPANS {
                     break;

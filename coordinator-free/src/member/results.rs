@@ -184,7 +184,8 @@ impl Member {
         // A copy is no retry: the first run may still succeed.
         let is_try = |node: &NodeId| counts(node) && !author.endgame.is_copy(node, chunk);
         let tries = author.failures.count(chunk, is_try);
-        let is_final = tries > most as usize || hopeless || (is_own && note.deterministic);
+        let is_proved = is_own && note.deterministic && config.tuning.is_reproducible;
+        let is_final = tries > most as usize || hopeless || is_proved;
         // Parts run sooner than a retry. A stranger's word counts only if nobody else could try.
         let is_divided = author.failures.is_free(note)
             && (!is_checked

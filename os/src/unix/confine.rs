@@ -3,6 +3,8 @@
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 
 use crate::confine::Purpose;
+#[cfg(target_os = "linux")]
+pub(super) use linux::{NEWEST as NEWEST_LANDLOCK, give_up_root, unprivileged};
 
 /// Maximum memory of a sandbox process that compiles a program, in bytes.
 const COMPILE_BYTES: u64 = 4 << 30;
@@ -40,6 +42,14 @@ pub fn lower_priority(nice: u8) -> Result<(), String> {
         .map_err(|error| format!("cannot lower its priority: {error}"))
 }
 
+/// Limits this process's use of a resource for good.
+pub(super) fn limit(resource: Resource, most: u64) -> Result<(), String> {
+    // The process may have inherited a lower limit (`ulimit`), which only root can raise.
+    let most = getrlimit(resource).current.map_or(most, |inherited| inherited.min(most));
+    setrlimit(resource, Rlimit { current: Some(most), maximum: Some(most) })
+        .map_err(|error| format!("cannot limit {resource:?}: {error}"))
+}
+
 /// Drops most privileges of the calling sandbox process. This is the first of two steps. Sets
 /// resource limits, and on Linux removes access to files, sockets and signals beyond this process.
 /// On Linux, a process of root becomes one of an unprivileged user, if the container allows it.
@@ -51,12 +61,6 @@ pub fn lower_priority(nice: u8) -> Result<(), String> {
 /// # Errors
 /// Returns a description of what the system refused.
 pub fn give_up_rights(purpose: Purpose) -> Result<Option<i32>, String> {
-    let limit = |resource, most: u64| {
-        // The process may have inherited a lower limit (`ulimit`), which only root can raise.
-        let most = getrlimit(resource).current.map_or(most, |inherited| inherited.min(most));
-        setrlimit(resource, Rlimit { current: Some(most), maximum: Some(most) })
-            .map_err(|error| format!("cannot limit {resource:?}: {error}"))
-    };
     limit(Resource::Core, 0)?;
     limit(Resource::Memlock, 0)?;
     match purpose {
@@ -131,7 +135,7 @@ mod linux {
 
     /// Newest Landlock (Linux sandboxing) version supported by this code. An older kernel enforces
     /// a subset.
-    const NEWEST: ABI = ABI::V6;
+    pub const NEWEST: ABI = ABI::V6;
     /// Number of the `ioctl` that lists written memory pages (linux/fs.h). The allocator of
     /// instances uses it.
     const PAGEMAP_SCAN: u64 = 0xc060_6610;
@@ -152,28 +156,27 @@ mod linux {
 
     /// Makes a process of root one of an unprivileged user without further groups. The process must
     /// have one thread only. If the container does not allow the change, the process stays root's.
-    pub(super) fn give_up_root() {
-        // Without this capability, the node could not stop a process of another user.
-        let may_signal =
-            capabilities(None).is_ok_and(|own| own.effective.contains(CapabilitySet::KILL));
-        if !geteuid().is_root() || !may_signal {
-            return;
-        }
-        let id = |map: &str| match std::fs::read_to_string(map) {
-            Ok(map) => unprivileged_id(&map),
-            // The kernel has no user namespaces, so every ID exists.
-            Err(_) => Some(NOBODY),
-        };
-        let (Some(user), Some(group)) = (id("/proc/self/uid_map"), id("/proc/self/gid_map")) else {
-            return;
-        };
-        let (user, group) = (Uid::from_raw(user), Gid::from_raw(group));
+    pub fn give_up_root() {
+        let Some((user, group)) = unprivileged().filter(|_| geteuid().is_root()) else { return };
         // Only root may change groups. A container can forbid to drop them.
         let _ = set_thread_groups(&[]);
         if set_thread_res_gid(group, group, group).is_ok() {
             // `Protection` reports a process that stays root's.
             let _ = set_thread_res_uid(user, user, user);
         }
+    }
+
+    /// Returns the user and the group to which a process of root can change.
+    pub fn unprivileged() -> Option<(Uid, Gid)> {
+        // Without the first capability, the node could not stop a process of another user.
+        let needed = CapabilitySet::KILL | CapabilitySet::SETUID | CapabilitySet::SETGID;
+        capabilities(None).ok().filter(|own| own.effective.contains(needed))?;
+        let id = |map: &str| match std::fs::read_to_string(map) {
+            Ok(map) => unprivileged_id(&map),
+            // The kernel has no user namespaces, so every ID exists.
+            Err(_) => Some(NOBODY),
+        };
+        Some((Uid::from_raw(id("/proc/self/uid_map")?), Gid::from_raw(id("/proc/self/gid_map")?)))
     }
 
     /// Returns the ID of an unprivileged user or group: `nobody`, or else the highest ID below it.

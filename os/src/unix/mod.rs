@@ -7,6 +7,8 @@ pub mod error;
 pub mod file;
 pub mod machine;
 pub mod memory;
+#[cfg(target_os = "linux")]
+pub mod native;
 pub mod private;
 pub mod process;
 pub mod signal;

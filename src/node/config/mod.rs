@@ -60,12 +60,14 @@ impl Config {
     }
 
     /// Returns the sandbox in which the node runs programs. Its cache of compiled programs is not
-    /// larger than the disk space for other people's jobs.
+    /// larger than the disk space for other people's jobs. In a public swarm, it runs no native
+    /// programs.
     pub(super) fn bounded_sandbox(&self) -> Sandbox {
         match self.sandbox.clone() {
             Sandbox::Processes(config) => {
                 let cache_bytes = config.cache_bytes.min(self.disk_bytes);
-                Sandbox::Processes(ProcessConfig { cache_bytes, ..config })
+                let native = config.native.filter(|_| self.swarm.is_private());
+                Sandbox::Processes(ProcessConfig { cache_bytes, native, ..config })
             }
             threads @ Sandbox::Threads(..) => threads,
         }

@@ -22,7 +22,7 @@ struct Need {
     author: Option<AuthorId>,
     /// Number of chunks that are running or waiting to run.
     chunks: u32,
-    /// Maximum number of chunks that fit into memory at the same time.
+    /// Maximum number of chunks for which there are memory and cores at the same time.
     fitting: u16,
     /// True if the members have all results, and wait for the author to collect them.
     is_over: bool,
@@ -85,7 +85,8 @@ impl Cores {
         self.weigh_authors(ctx, accounts);
         let is_ready = |state: &&JobState| state.ready && !state.is_full && !is_left(state);
         let ready: Vec<&JobState> = ctx.jobs.states().filter(is_ready).collect();
-        let needs: Vec<Need> = ready.iter().map(|state| need(ctx, state)).collect();
+        let needs: Vec<Need> =
+            ready.iter().map(|state| need(ctx, state, self.lent().cores, self.claimed)).collect();
         let threads = shares(self.lent().cores, self.claimed, &needs, &self.weights);
         let changed: Vec<(JobId, u16)> = ready
             .iter()
@@ -107,13 +108,15 @@ impl Cores {
     }
 }
 
-fn need(ctx: &Context, state: &JobState) -> Need {
+fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {
+    let cores = if state.author.is_some() { lent.max(claimed) } else { lent };
+    let at_once = state.manifest.native().map_or(u16::MAX, |native| (cores / native.cores).max(1));
     let load = state.member.load();
     let limit = state.manifest.options.limits.memory_bytes;
     Need {
         author: state.payer(),
         chunks: load.running + load.queued.saturating_sub(load.blocked),
-        fitting: fitting_chunks(ctx.node.memory_bytes, limit),
+        fitting: fitting_chunks(ctx.node.memory_bytes, limit).min(at_once),
         is_over: state.is_author_absent() && state.member.has_all_results(),
     }
 }

@@ -181,25 +181,26 @@ impl EventLoop {
         warn!(%error, "a job's program was refused");
         let text = Diagnostic::new(error, error.hint());
         let notice = StandbyNotice::new(Cause::ProgramRefused, text);
-        let mut others = Vec::new();
-        for state in self.ctx.jobs.states_mut() {
-            if program_of(&state.manifest) != program {
-                continue;
-            }
-            match &mut state.author {
-                Some(author) => {
-                    let me = self.ctx.node.me;
-                    author.evidence.on_standby(me, Some(notice.clone()), Instant::now());
-                }
-                None => others.push((state.location.job, state.author_node)),
-            }
+        let states = self.ctx.jobs.states().filter(|state| program_of(&state.manifest) == program);
+        for job in states.map(|state| state.location.job).collect::<Vec<_>>() {
+            self.refuse(job, &notice);
         }
-        for (job, author) in others {
-            if let Some(author) = author {
-                self.standby.send(&self.ctx, author, Some(job), Some(&notice));
-            }
-            self.ctx.input(job, Input::Leave);
+    }
+
+    /// Tells the author of a job that this node cannot run its program. The node leaves the job,
+    /// unless it is the author's.
+    pub(super) fn refuse(&mut self, job: JobId, notice: &StandbyNotice) {
+        let Some(state) = self.ctx.jobs.get_mut(&job) else { return };
+        if let Some(author) = &mut state.author {
+            return author.evidence.on_standby(
+                self.ctx.node.me,
+                Some(notice.clone()),
+                Instant::now(),
+            );
+        } else if let Some(author) = state.author_node {
+            self.standby.send(&self.ctx, author, Some(job), Some(notice));
         }
+        self.ctx.input(job, Input::Leave);
     }
 
     pub(super) async fn on_task_event(&mut self, event: TaskEvent) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use coordinator_free::invitation::{Candidate, joining_time, lot};
-use essaim_jobs::{AuthorId, Diagnostic, JobId, ManifestError, NodeId};
+use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, ManifestError, NodeId};
 use libp2p::Multiaddr;
 use tracing::{debug, info, warn};
 
@@ -12,7 +12,7 @@ use super::context::{Context, TaskEvent};
 use super::programs::Programs;
 use super::status::printable;
 use super::{EventLoop, absent_author};
-use crate::node::lending::admission::lacking_ability;
+use crate::node::lending::admission::{lacking_ability, native_refusal};
 use crate::node::observing::diagnosis::Cause;
 use crate::node::observing::diagnosis::standby::StandbyNotice;
 use crate::node::running::assets::{Assets, program_of};
@@ -42,7 +42,9 @@ impl EventLoop {
             }
             Err(error) => return debug!(%error, "announcement refused"),
         };
-        if self.search.answer(&announcement) {
+        if announcement.manifest().is_native() && !self.ctx.node.net.swarm().is_private() {
+            return debug!("announcement refused: a public swarm has no native jobs");
+        } else if self.search.answer(&announcement) {
             return;
         }
         // Peers would take this node for the author's if it passed such an announcement on.
@@ -56,15 +58,19 @@ impl EventLoop {
         if self.ctx.jobs.contains(&job) {
             return absent_author::on_author_location(&mut self.ctx, announcement);
         }
-        if self.ends.contradict(&mut self.ctx, from, &announcement)
-            || !self.may_join(&job)
-            || !is_invited(&self.ctx, &announcement).await
-        {
+        if self.ends.contradict(&mut self.ctx, from, &announcement) || !self.may_join(&job) {
             return;
         }
         let manifest = announcement.manifest();
+        // The author learns at once which of its machines lack something.
+        let native =
+            native_refusal(self.ctx.node.native.as_deref(), manifest, self.ctx.node.cpus, false);
+        if native.is_none() && !is_invited(&self.ctx, &announcement).await {
+            return;
+        }
         let jobs = self.ctx.jobs.count_of(&manifest.author);
         let refusal = lacking_ability(manifest)
+            .or(native)
             .or_else(|| self.ctx.node.admission.refusal(&manifest.author, &manifest.options, jobs));
         if let Some(notice) = refusal {
             let author = announcement.location().node;
@@ -199,7 +205,11 @@ async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool 
     let invitation = if is_absent { invitation.without_author() } else { invitation };
     let data = manifest.data.iter().map(|mount| mount.blob.len);
     let (program, data) = (manifest.program.len, data.fold(0, u64::saturating_add));
-    let joining = if ctx.node.pool.is_compiled(program_of(manifest)) {
+    let joining = if manifest.is_native() {
+        let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().find(**blob).is_some();
+        let all = manifest.data.iter().map(|mount| &mount.blob).chain([&manifest.program]);
+        joining_time(0, all.filter(|blob| !is_here(blob)).map(|blob| blob.len).sum())
+    } else if ctx.node.pool.is_compiled(program_of(manifest)) {
         // The earlier job has probably had the same data.
         joining_time(0, 0)
     } else {

@@ -196,6 +196,7 @@ impl EventLoop {
         let payers = Payers::default();
         let (reporter, reports, disk) =
             Reporter::new(Arc::clone(&blobs), payers.clone(), gauges.clone());
+        let native = sandbox.native();
         let pool = Arc::new(Workers::new(sandbox, move |reports| reporter.take(reports))?);
         let is_crowded = Arc::new(AtomicBool::new(false));
         let lent = if cpus == 0 {
@@ -230,6 +231,7 @@ impl EventLoop {
                 memory_bytes,
                 lends,
                 admission,
+                native,
                 started: Instant::now(),
                 incarnation,
                 announcements: AtomicU64::new(incarnation),

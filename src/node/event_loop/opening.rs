@@ -18,6 +18,7 @@ use super::restoring::{self, Dormant};
 use super::{EventLoop, outputs, spans};
 use crate::node::failure::NodeFailure;
 use crate::node::job::{AuthorSide, JobState, OwnJob};
+use crate::node::lending::admission::native_refusal;
 use crate::node::lending::safekeeping::Safekeeping;
 use crate::node::lending::weights::Place;
 use crate::node::observing::outcome;
@@ -139,7 +140,11 @@ impl EventLoop {
         let mut dormant = self.dormant.take(job);
         let safekeeping =
             author.is_none().then(|| safekeeping(&self.ctx, &manifest, &assets, dormant.as_ref()));
-        if self.ctx.node.cpus > 0 {
+        let cores = self.cores.own(&self.ctx).max(self.ctx.node.cpus);
+        let refusal =
+            native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
+        let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
+        if will_run {
             let program = program_of(&manifest);
             self.programs.retain(program);
             let mut spec = spec(&manifest, assets.data);
@@ -153,7 +158,8 @@ impl EventLoop {
         let keep = self.ctx.node.admission.keep(&manifest.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
         let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
-        let member = new_member(&self.ctx, &manifest, node, keep, author.as_ref(), copies);
+        let member =
+            new_member(&self.ctx, &manifest, node, keep, author.as_ref(), copies, will_run);
         let author_node =
             Some(location.node).filter(|node| *node != self.ctx.node.me || author.is_some());
         let (holders, watching) = watch::channel(Holders {
@@ -200,6 +206,9 @@ impl EventLoop {
             self.ctx.input(job, self.ctx.peers.origin(peer));
             self.ctx.input(job, Input::Up(peer));
         }
+        if let Some(notice) = refusal.filter(|_| self.ctx.node.cpus > 0) {
+            self.refuse(job, &notice);
+        }
     }
 }
 
@@ -231,12 +240,18 @@ fn new_member(
     author_silence: Duration,
     author: Option<&AuthorSide>,
     copies: Vec<(ChunkIndex, Leaf)>,
+    will_run: bool,
 ) -> Member {
     let chunks = manifest.chunks;
     let longest_chunk = Duration::from_millis(manifest.options.limits.millis);
     // This node may have dropped the job before. Its peers ignore numbers that they have seen,
     // and get less than one message per millisecond from it.
     let uptime_ms = ctx.node.now().as_millis().min(u32::MAX.into()) as u64;
+    let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::default() };
+    if let Some(native) = manifest.native() {
+        tuning.is_reproducible = false;
+        tuning.duplicators *= u8::from(native.speculates);
+    }
     let config = MemberConfig {
         job: manifest.id(),
         chunks,
@@ -250,7 +265,7 @@ fn new_member(
         copies: manifest.options.copies,
         // The member gets threads once the program is compiled.
         threads: 0,
-        will_run: ctx.node.cpus > 0,
+        will_run,
         seed: rand::random(),
         incarnation: ctx.node.incarnation + uptime_ms,
         retries: manifest.options.retries,
@@ -258,7 +273,7 @@ fn new_member(
         resume: author.map_or(Resume { results: copies, ..Resume::default() }, AuthorSide::resume),
         distrusted: author.map_or_else(Vec::new, |author| author.distrusted.clone()),
         credible: author.map_or_else(Vec::new, |author| author.credible.clone()),
-        tuning: Tuning { author_silence, longest_chunk, ..Tuning::default() },
+        tuning,
     };
     let mut member = Member::new(config, ctx.node.now());
     member.set_input_bytes(author.map_or(0, |author| author.inputs.mean_bytes()));

@@ -84,6 +84,13 @@ impl Standby {
             && state.opened.elapsed() >= TUNING.preparing_after
             && let Some(compilation) = ctx.node.pool.compilation(program)
         {
+            if state.manifest.is_native() {
+                let text = Diagnostic::new(
+                    "unpacking the program",
+                    "wait: it is unpacked once per machine",
+                );
+                return Some(StandbyNotice::new(Cause::Preparing, text));
+            }
             let bytes = state.manifest.program.len;
             return Some(StandbyNotice::compiling(bytes, compilation, is_crowded));
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use essaim_jobs::{AuthorId, Diagnostic, JobOptions, Manifest, ability};
+use essaim_worker::native::Host;
 
 use crate::node::observing::diagnosis::Cause;
 use crate::node::observing::diagnosis::standby::StandbyNotice;
@@ -74,6 +75,25 @@ impl Admission {
         let wanted = keep_time(options);
         self.max_keep.map_or(wanted, |most| most.min(wanted)).max(LEAST_KEPT)
     }
+}
+
+/// Returns the reason why a node with `cores` cores does not run the native program of a job.
+/// `is_own` is true for a job of the node's user.
+pub(crate) fn native_refusal(
+    host: Option<&Host>,
+    manifest: &Manifest,
+    cores: u16,
+    is_own: bool,
+) -> Option<StandbyNotice> {
+    let native = manifest.native()?;
+    let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
+        let hint = "its owner can allow them with `essaim join --native`";
+        return Some(StandbyNotice::new(
+            Cause::Refuses,
+            Diagnostic::new("it runs no native programs", hint),
+        ));
+    };
+    host.refusal(&native, cores).map(|text| StandbyNotice::new(Cause::ProgramRefused, text))
 }
 
 /// Returns the reason why a node refuses a job that needs an ability of a later version.

@@ -56,7 +56,9 @@ impl LoadMeter {
         let kind = ProcessRefreshKind::nothing().without_tasks().with_cpu();
         self.system.refresh_processes_specifics(ProcessesToUpdate::Some(&ours), true, kind);
         let used = |pid: &Pid| Some((*pid, self.system.process(*pid)?.accumulated_cpu_time()));
-        let used: HashMap<Pid, u64> = ours.iter().filter_map(used).collect();
+        let mut used: HashMap<Pid, u64> = ours.iter().filter_map(used).collect();
+        let trees = self.workers.native_cpu().into_iter();
+        used.extend(trees.map(|(pid, cpu)| (Pid::from_u32(pid), cpu.as_millis() as u64)));
         // A new process has used all of its time since the last measurement.
         let since =
             |(pid, millis): (&Pid, &u64)| millis.saturating_sub(*self.used.get(pid).unwrap_or(&0));

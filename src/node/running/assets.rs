@@ -4,7 +4,9 @@ use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_jobs::{Manifest, bounds};
+use essaim_jobs::native::layer_of;
+use essaim_jobs::{BlobId, BlobRef, Manifest, bounds, encode};
+use essaim_worker::native::Layer;
 use essaim_worker::{Author, DataFile, Input, JobSpec, Mode, PROGRAM_BYTES, ProgramId, Stretch};
 
 use super::source::{Lack, Source};
@@ -75,12 +77,46 @@ impl Assets {
 pub fn program_of(manifest: &Manifest) -> ProgramId {
     let mode =
         Mode { metered: manifest.options.limits.fuel.is_some(), strict: manifest.options.strict };
-    ProgramId { hash: manifest.program.id.0, mode }
+    let Some(native) = manifest.native() else {
+        return ProgramId { hash: manifest.program.id.0, mode };
+    };
+    let parts: Vec<_> =
+        manifest.data.iter().filter(|it| layer_of(it.name.as_str()).is_some()).collect();
+    // No WebAssembly program can have this hash.
+    let hash = blake3::derive_key(
+        "essaim 2026 native program v1",
+        &encode(&(manifest.program, native, parts)),
+    );
+    ProgramId::plain(hash)
+}
+
+/// Returns the layers of a native job's environment. `data` are all data files of the job.
+fn environment(manifest: &Manifest, data: &[DataFile]) -> Arc<[Layer]> {
+    let all = manifest.data.iter().map(|mount| mount.blob).zip(data);
+    let parts: Vec<_> = all.filter(|(_, file)| layer_of(&file.name).is_some()).collect();
+    let layers =
+        parts.chunk_by(|(_, one), (_, other)| layer_of(&one.name) == layer_of(&other.name));
+    let layer = |parts: &[(BlobRef, &DataFile)]| {
+        let (blobs, parts): (Vec<_>, _) =
+            parts.iter().map(|(blob, it)| (*blob, (*it).clone())).unzip();
+        Layer { id: BlobId::of(&encode(&blobs)), parts }
+    };
+    layers.map(layer).collect()
 }
 
 /// Returns the part of a job's manifest needed by the worker pool. The author counts as a stranger.
 pub fn spec(manifest: &Manifest, data: Arc<[DataFile]>) -> JobSpec {
+    let native = manifest.native();
+    let (environment, data) = match native {
+        Some(_) => {
+            let others = data.iter().filter(|file| layer_of(&file.name).is_none());
+            (environment(manifest, &data), others.cloned().collect())
+        }
+        None => (Arc::default(), data),
+    };
     JobSpec {
+        native,
+        environment,
         name: manifest.program_name().to_owned(),
         argv: manifest.arguments(),
         values: manifest.values,

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::manifest::VERSION;
-use essaim_jobs::{AuthorId, Keypair, Limits, Manifest, Mount, Role, Signed, ability, encode};
+use essaim_jobs::{
+    AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Role, Signed, ability, encode,
+};
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -25,6 +27,8 @@ use crate::store::{CacheKey, Code, Draft, Inputs, JobRow, SavedJob, StoreError};
 
 /// Maximum number of queued notices to the user about one job.
 pub(crate) const NOTICES: usize = 1_024;
+/// Error for a native job at a node that may have none.
+const NO_NATIVE: ManifestError = ManifestError::OutOfBounds("native program");
 
 impl Node {
     /// Creates an empty draft of a job.
@@ -66,6 +70,10 @@ impl Node {
         work: Submission,
         is_wanted: impl Fn(&SavedJob) -> bool,
     ) -> Result<Either<Job, SavedJob>, SubmitError> {
+        let is_native = work.is_native();
+        if is_native && self.native.is_none() {
+            return Err(NO_NATIVE.into());
+        }
         let Submission { mut draft, program, .. } = work;
         let author = self.home.keypair("author")?;
         let chunks = draft.chunks() as u32;
@@ -96,7 +104,8 @@ impl Node {
         };
         let long_values = (manifest.values > 0 && manifest.role == Role::Map && draft.has_blobs())
             .then_some(ability::LONG_VALUES);
-        let manifest = manifest.needing(&[needs(&program), long_values.as_slice()].concat())?;
+        let needs = if is_native { &[ability::NATIVE] } else { needs(&program) };
+        let manifest = manifest.needing(&[needs, long_values.as_slice()].concat())?;
         manifest.check()?;
         let bytes = encode(&manifest).len();
         if bytes > bounds::MANIFEST_BYTES {
@@ -169,6 +178,8 @@ impl Node {
         let manifest = &saved.row().manifest.body;
         if manifest.swarm != self.swarm && !manifest.is_converted() {
             return Err(SubmitError::OtherSwarm);
+        } else if manifest.is_native() && !self.net.swarm().is_private() {
+            return Err(NO_NATIVE.into());
         }
         let author = self.author(saved.author_key()?)?;
         if manifest.author.0 != author.public() {

@@ -43,6 +43,13 @@ pub struct Submission {
     pub reuse: bool,
 }
 
+impl Submission {
+    /// True if an environment variable describes a native program ([`essaim_jobs::native`]).
+    pub(crate) fn is_native(&self) -> bool {
+        self.env.iter().any(|(name, _)| name == essaim_jobs::native::VARIABLE)
+    }
+}
+
 /// Error that can occur when a job is submitted, continued or ended.
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {

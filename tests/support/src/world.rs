@@ -96,6 +96,7 @@ impl World {
             .env("XDG_DATA_HOME", self.dir.path().join("data"))
             .env("XDG_CONFIG_HOME", self.dir.path().join("config"))
             .env("XDG_CACHE_HOME", self.dir.path().join("cache"))
+            .env("ESSAIM_SCRATCH", self.dir.path())
             .env("NO_COLOR", "1");
         for name in ["ESSAIM_HOME", "ESSAIM_SWARM", "ESSAIM_PYTHON"] {
             command.env_remove(name);

@@ -23,6 +23,7 @@ use crate::input::{Handle, Input};
 use crate::message::{Chunk, ProgramId, Report, Request};
 use crate::meter::Meter;
 use crate::module::PROGRAM_BYTES;
+use crate::native::{self, runner};
 use crate::pool::Pool;
 use crate::program::Program;
 use crate::sandbox::{Data, DataFile};
@@ -43,11 +44,11 @@ const FRAME_REPORTS: usize = 512;
 
 /// Reason why a sandbox process cannot run chunks.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Broken {
+pub(crate) struct Broken {
     /// True if the compiled program is unusable, and must be compiled again.
-    pub(super) unreadable: bool,
+    pub(crate) unreadable: bool,
     /// Reason why the sandbox process cannot run chunks.
-    pub(super) message: String,
+    pub(crate) message: String,
 }
 
 impl From<String> for Broken {
@@ -58,7 +59,7 @@ impl From<String> for Broken {
 
 /// Message from a sandbox process to the node.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Message {
+pub(crate) enum Message {
     /// The sandbox process has dropped its privileges and is ready to run chunks.
     Ready,
     /// The sandbox process cannot run chunks.
@@ -86,25 +87,16 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mode = words.get(1).and_then(|word| Mode::of_word(word)).unwrap_or_default();
     let nice = number(2).map_or(19, |nice| nice.min(19) as u8);
     match (words.first().map(String::as_str), number(3), number(4), number(5)) {
-        (Some(RUN), Some(memory_bytes), ..) => match run(mode, nice, memory_bytes) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(broken) => {
-                // If the node is gone, the message has no reader.
-                let _ = to_parent().and_then(|node| frame::write(node, &Message::Broken(broken)));
-                ExitCode::FAILURE
-            }
-        },
+        (Some(RUN), Some(memory_bytes), ..) => end(run(mode, nice, memory_bytes)),
+        (Some(runner::RUN), Some(memory_bytes), ..) => end(runner::run(nice, memory_bytes)),
         (Some(COMPILE), Some(threads), Some(seconds), Some(memory_bytes)) => {
             let done = compile(mode, nice, threads as usize, seconds, memory_bytes);
             let said = postcard::to_allocvec(&done).unwrap_or_default();
             let _ = io::stderr().write_all(&said);
             if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
-        (Some(CHECK), ..) => {
-            let said = postcard::to_allocvec(&Protection::of_this_process()).unwrap_or_default();
-            let _ = io::stderr().write_all(&said);
-            ExitCode::SUCCESS
-        }
+        (Some(CHECK), ..) => say(&Protection::of_this_process()),
+        (Some(runner::CHECK), ..) => say(&native::Protection::of_this_process()),
         _ => {
             let _ = writeln!(
                 io::stderr(),
@@ -113,6 +105,20 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// Returns the exit code of a process that has run chunks, and tells the node if it could not.
+fn end(ran: Result<(), Broken>) -> ExitCode {
+    let Err(broken) = ran else { return ExitCode::SUCCESS };
+    // If the node is gone, the message has no reader.
+    let _ = to_parent().and_then(|node| frame::write(node, &Message::Broken(broken)));
+    ExitCode::FAILURE
+}
+
+/// Writes the result of a check to standard error.
+fn say(result: &impl Serialize) -> ExitCode {
+    let _ = io::stderr().write_all(&postcard::to_allocvec(result).unwrap_or_default());
+    ExitCode::SUCCESS
 }
 
 /// Returns the engine configuration of a sandbox process. It is the same for compiling and for
@@ -164,22 +170,26 @@ fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken> {
     Meter::start();
     confine::forbid_calls(purpose)?;
     say(&Message::Ready).map_err(|error| words(&error))?;
-    loop {
-        match requests.next::<Request>() {
-            Ok(mut request) => {
-                match &mut request {
-                    Request::Job { spec, .. } => {
-                        spec.data = with_files(spec.data.files(), requests.get_mut())?;
-                    }
-                    Request::Run { chunks, .. } => with_inputs(chunks, requests.get_mut())?,
-                    _ => {}
-                }
-                pool.submit(request);
-            }
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(()),
-            Err(error) => return Err(words(&error).into()),
-        }
+    while let Some(request) = next_request(&mut requests)? {
+        pool.submit(request);
     }
+    Ok(())
+}
+
+/// Returns the node's next request, with its open files. Returns `None` if the node is gone.
+pub(crate) fn next_request(
+    from: &mut frame::Reader<FromParent>,
+) -> Result<Option<Request>, String> {
+    let mut request = match from.next::<Request>() {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
+        request => request.map_err(|error| error.to_string())?,
+    };
+    match &mut request {
+        Request::Job { spec, .. } => spec.data = with_files(spec.data.files(), from.get_mut())?,
+        Request::Run { chunks, .. } => with_inputs(chunks, from.get_mut())?,
+        _ => {}
+    }
+    Ok(Some(request))
 }
 
 /// Loads a compiled program from its file in the cache. All processes that run a program share the
@@ -222,7 +232,7 @@ fn with_files(data: &[DataFile], from: &mut FromParent) -> Result<Data, String> 
 
 /// Splits reports into messages of at most [`frame::REPORTS_BYTES`]. Thus the node needs no memory
 /// for a whole output.
-fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
+pub(crate) fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
     let mut frames = vec![Vec::new()];
     let mut room = FRAME_OUTPUTS;
     let mut add = |report, output: usize| {

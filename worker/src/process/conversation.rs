@@ -7,10 +7,10 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use essaim_os::channel::{FILES, ToChild};
-use essaim_os::process::cpu_time;
 
 use super::child;
 use super::frame::{self, Reader};
+use super::handle::Clock;
 use super::queue::{Batch, Item, Service, WorkerState};
 use super::shared::failed;
 use crate::error::Failure;
@@ -27,7 +27,7 @@ const _: () = assert!(essaim_jobs::bounds::MOUNTS <= FILES);
 
 /// A running sandbox process.
 pub(super) struct Process {
-    pub(super) pid: u32,
+    pub(super) clock: Clock,
     pub(super) service: Service,
     pub(super) node: Reader<ToChild>,
     /// Jobs that the process has, by number. A later job may take the number of an earlier one.
@@ -66,14 +66,14 @@ impl Process {
     /// Describes a process that has just become ready. `charged` is the CPU time that is not to be
     /// charged to its author.
     pub(super) fn new(
-        pid: u32,
+        clock: Clock,
         service: Service,
         node: Reader<ToChild>,
         charged: Duration,
     ) -> Process {
-        let used = Used { cpu: cpu_time(pid), at: Instant::now(), heard: None };
+        let used = Used { cpu: clock.read(), at: Instant::now(), heard: None };
         Process {
-            pid,
+            clock,
             service,
             node,
             jobs: HashMap::new(),
@@ -148,7 +148,7 @@ pub(super) fn sort(
     match report {
         Report::Started { .. } => {
             let limit = Duration::from_millis(state.window[at].spec.limits.millis);
-            let base = cpu_time(process.pid).saturating_sub(BEFORE_SAID);
+            let base = process.clock.read().saturating_sub(BEFORE_SAID);
             process.started = Some((ticket, base, limit));
             state.started = Some(ticket);
             if state.abandoned.contains(&ticket) {
@@ -232,7 +232,8 @@ fn validated(process: &mut Process, item: &Item, report: Report) -> Report {
             let message = format!("it gave {} bytes, not what it could", has + output.len() as u64);
             failed(ticket, Failure::Internal { message })
         }
-        Report::Finished { wall_micros, .. } => {
+        // A process for native programs cannot give chunks back, so it gets them one by one.
+        Report::Finished { wall_micros, .. } if item.spec.native.is_none() => {
             process.micros = if process.micros == 0 {
                 wall_micros
             } else {

@@ -7,10 +7,11 @@
 //! contains no interruption checks, and runs at full speed.
 
 mod cache;
-mod child;
+pub(crate) mod child;
 mod compile;
 mod conversation;
-mod frame;
+pub(crate) mod frame;
+mod handle;
 mod local;
 mod protection;
 mod queue;
@@ -22,8 +23,10 @@ mod worker;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::native::Host;
 use crate::sandbox::Author;
 
 pub use cache::is_compiled;
@@ -46,7 +49,7 @@ pub struct Launch {
 impl Launch {
     /// Returns a command that starts a sandbox process with the additional arguments `words`. The
     /// process inherits no environment and no open files.
-    fn command(&self, words: &[String]) -> Command {
+    pub(crate) fn command(&self, words: &[String]) -> Command {
         let mut command = essaim_os::process::bare_command(&self.program, "essaim");
         command.args(&self.words).args(words);
         command
@@ -77,6 +80,8 @@ pub struct ProcessConfig {
     /// Nice value of the programs of other people, from 0 (the priority of this node) to 19 (the
     /// lowest).
     pub nice: u8,
+    /// Consent to native programs. Without it, none run.
+    pub native: Option<Arc<Host>>,
 }
 
 impl ProcessConfig {
@@ -100,6 +105,7 @@ impl ProcessConfig {
             compile_within: Duration::from_secs(600),
             linger: Duration::from_secs(1),
             nice: 19,
+            native: None,
         }
     }
 }

@@ -9,14 +9,13 @@ mod cores;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::File;
-use std::process::Child;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Role;
-use essaim_os::process::set_suspended;
 
 use super::compile::Cancel;
+use super::handle::Handle;
 use super::shares::{Shares, TURN};
 use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
@@ -93,6 +92,8 @@ pub(super) struct Uncompiled {
     pub(super) program: ProgramId,
     pub(super) bytes: Input,
     pub(super) cancel: Cancel,
+    /// Job of a native program, whose environment is unpacked instead.
+    pub(super) native: Option<Arc<JobSpec>>,
 }
 
 /// Chunk with all data that a sandbox process needs to run it.
@@ -112,9 +113,14 @@ pub(super) struct Item {
 
 impl Item {
     /// Returns the memory limit of the chunk, in bytes. It is at most `most`, the maximum that this
-    /// machine gives one chunk.
+    /// machine gives one chunk of WebAssembly.
     fn bytes(&self, most: u64) -> u64 {
-        self.spec.limits.memory_bytes.min(most)
+        self.spec.limits.memory_bytes.min(if self.spec.native.is_some() { u64::MAX } else { most })
+    }
+
+    /// Returns the number of cores that the chunk uses.
+    fn cores(&self) -> usize {
+        self.spec.native.as_ref().map_or(1, |native| native.cores.into())
     }
 }
 
@@ -123,7 +129,7 @@ impl Item {
 pub(super) struct WorkerState {
     /// Core of the sandbox process. Without one, the process is suspended.
     pub(super) core: Option<Core>,
-    pub(super) child: Option<Child>,
+    pub(super) child: Option<Handle>,
     /// Author and program of the latest chunks of the sandbox process.
     pub(super) service: Option<Service>,
     /// Unfinished chunks received by the sandbox process, oldest first.
@@ -204,8 +210,7 @@ impl WorkerState {
             && let Some(child) = &mut self.child
         {
             self.killed = Some((ticket, failure));
-            // A process that has ended by itself needs no signal.
-            let _ = child.kill();
+            child.kill();
         }
     }
 
@@ -220,12 +225,12 @@ impl WorkerState {
         self.core = core;
         let may_run = self.may_run();
         if let Some(child) = &mut self.child {
-            set_suspended(child, !may_run);
+            child.set_suspended(!may_run);
         }
     }
 
     /// Records a new sandbox process. The end of the previous one must not affect it.
-    pub(super) fn attach(&mut self, child: Child) {
+    pub(super) fn attach(&mut self, child: Handle) {
         (self.started, self.killed, self.evicted) = (None, None, false);
         self.child = Some(child);
         if !self.may_run() {
@@ -369,7 +374,7 @@ impl Queue {
             .filter(|(other, state)| *other != worker && core.serves(state.author()))
             .map(|(_, other)| other.taken());
         let open = self.ready.open(others, self.workers[worker].taken(), now, self.has_turn());
-        let open: Vec<_> = open.collect();
+        let open: Vec<_> = open.filter(|lane| self.has_cores_for(worker, lane)).collect();
         let authors = || {
             let suspended = self.suspended().map(|(_, author)| author);
             let all = open.iter().map(|lane| lane.kind.author).chain(suspended);
@@ -468,10 +473,7 @@ impl Queue {
         let state = &mut self.workers[worker];
         if is_due {
             state.evicted = true;
-            if let Some(child) = &mut state.child {
-                // A process that has ended by itself needs no signal.
-                let _ = child.kill();
-            }
+            state.child.iter_mut().for_each(Handle::kill);
         }
     }
 

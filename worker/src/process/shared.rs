@@ -9,6 +9,7 @@ use essaim_jobs::Role;
 
 use super::ProcessConfig;
 use super::cache::{self, Cache};
+use super::child::cannot_compile;
 use super::compile::{self, Terms};
 use super::queue::{Batch, Item, Loading, Next, Queue, Service, Uncompiled, Work};
 use crate::error::Failure;
@@ -101,7 +102,9 @@ impl Shared {
             for ticket in given {
                 // If the process has just died, the chunk must not run again.
                 worker.abandoned.insert(ticket);
-                if worker.started == Some(ticket) {
+                // A native chunk may act on the world, so it ends at once.
+                let is_native = worker.child.as_ref().is_some_and(|child| child.is_native);
+                if is_native || worker.started == Some(ticket) {
                     worker.kill(ticket, Failure::Stopped);
                 }
             }
@@ -144,9 +147,13 @@ impl Shared {
     }
 
     fn compile(&self, next: &Uncompiled, terms: Terms) {
-        let Uncompiled { program, bytes, cancel } = next;
+        let Uncompiled { program, bytes, cancel, native } = next;
         let (program, stops) = (*program, cancel.stops());
-        let compiled = compile::compile(&self.config, &self.cache, terms, program, bytes, cancel);
+        let compiled = match (native, &self.config.native) {
+            (Some(job), Some(host)) => host.prepare(job, bytes),
+            (Some(_), None) => Err(cannot_compile("native programs are not allowed")),
+            (None, _) => compile::compile(&self.config, &self.cache, terms, program, bytes, cancel),
+        };
         let mut queue = self.queue();
         queue.end_compiling(cancel);
         let most = self.config.cache_bytes;
@@ -203,7 +210,8 @@ impl Shared {
         self.report(stopped(&abandoned));
         if let Some((bytes, cancel)) = source {
             self.cache.remove(&cache::name(program));
-            self.queue().uncompiled.push(Uncompiled { program, bytes, cancel });
+            let native = damaged.spec.native.is_some().then(|| Arc::clone(&damaged.spec));
+            self.queue().uncompiled.push(Uncompiled { program, bytes, cancel, native });
             self.cores.notify_all();
         }
         true

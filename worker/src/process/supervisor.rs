@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Duration;
 use std::{fmt, thread};
 
 use essaim_jobs::AuthorId;
 
 use super::cache::{Cache, is_compiled};
 use super::compile::Cancel;
+use super::handle::Handle;
 use super::queue::{Core, Loading, Queue, Uncompiled};
 use super::shared::Shared;
 use super::{ProcessConfig, worker};
@@ -17,6 +19,7 @@ use crate::error::{EngineError, ProgramError, bounded};
 use crate::input::Input;
 use crate::message::{Compilation, ProgramId, Report, Request};
 use crate::pool::{JOBS, PROGRAMS};
+use crate::sandbox::JobSpec;
 
 /// Maximum number of programs compiled at the same time. One compiler is for this node's user, who
 /// never waits for others, and two are for everybody else.
@@ -128,8 +131,21 @@ impl Processes {
     pub fn processes(&self) -> Vec<u32> {
         let queue = self.shared.queue();
         let compilers = queue.programs.values().filter_map(|loading| loading.cancel.process());
-        let running = queue.workers.iter().filter_map(|worker| Some(worker.child.as_ref()?.id()));
+        let running =
+            queue.workers.iter().filter_map(|worker| Some(worker.child.as_ref()?.child.id()));
         running.chain(compilers).collect()
+    }
+
+    /// Returns the process ID of each sandbox process for native programs, with the CPU time of all
+    /// processes that it has started.
+    #[must_use]
+    pub fn native_cpu(&self) -> Vec<(u32, Duration)> {
+        let queue = self.shared.queue();
+        let native =
+            queue.workers.iter().filter_map(|it| it.child.as_ref().filter(|it| it.is_native));
+        let clocks: Vec<_> = native.map(|it| (it.child.id(), it.clock())).collect();
+        drop(queue);
+        clocks.into_iter().map(|(pid, clock)| (pid, clock.read())).collect()
     }
 
     /// Returns the progress of compiling a program. Returns `None` if the program is unknown or
@@ -161,7 +177,10 @@ impl Processes {
                     held: Vec::new(),
                 };
                 queue.programs.insert(program, loading);
-                queue.uncompiled.push(Uncompiled { program, bytes, cancel });
+                let is_native =
+                    |(of, job): &&(_, Arc<JobSpec>)| *of == program && job.native.is_some();
+                let native = queue.jobs.values().find(is_native).map(|(_, job)| Arc::clone(job));
+                queue.uncompiled.push(Uncompiled { program, bytes, cancel, native });
                 drop(queue);
                 return self.shared.cores.notify_all();
             }
@@ -180,12 +199,7 @@ impl Drop for Processes {
         queue.quit = true;
         queue.ready.clear();
         queue.programs.drain().for_each(|(_, loading)| loading.cancel.cancel());
-        for worker in &mut queue.workers {
-            if let Some(child) = &mut worker.child {
-                // A process that has ended by itself needs no signal.
-                let _ = child.kill();
-            }
-        }
+        queue.workers.iter_mut().filter_map(|worker| worker.child.as_mut()).for_each(Handle::kill);
         drop(queue);
         self.shared.wake_all();
     }

@@ -1,22 +1,24 @@
 //! Thread that manages one sandbox process. It starts the process, sends it chunks, receives its
 //! reports, ends it when a chunk exceeds its time, and starts it again when it has died.
 
-use std::process::{Child, ExitStatus};
+use std::process::ExitStatus;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use essaim_os::channel::ToChild;
-use essaim_os::process::{Death, HAS_CPU_TIME, Resource, cpu_time, death, describe_end, limit};
+use essaim_os::process::{Death, HAS_CPU_TIME, Resource, death, describe_end, limit};
 
 use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, now_under_way, send, sort};
 use super::frame::{self, Reader};
+use super::handle::Handle;
 use super::queue::{Batch, Core, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
 use super::shared::{Shared, failed, stopped};
 use super::shares::TURN;
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
+use crate::native::runner;
 
 /// Timeout for the start of a sandbox process.
 const START_WITHIN: Duration = Duration::from_secs(30);
@@ -110,23 +112,29 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
     let service = batch.service;
     let mode = service.program.mode.word().to_owned();
     let nice = shared.config.nice_for(Some(service.author)).to_string();
-    let words = [child::RUN.to_owned(), mode, nice, shared.config.memory_bytes.to_string()];
+    let is_native = batch.spec.native.is_some();
+    let (purpose, memory_bytes) = match is_native {
+        true => (runner::RUN, shared.config.total_bytes),
+        false => (child::RUN, shared.config.memory_bytes),
+    };
+    let words = [purpose.to_owned(), mode, nice, memory_bytes.to_string()];
     let mut command = shared.config.launch.command(&words);
     let compiled = batch.compiled.try_clone().map_err(cannot)?;
     let child = command.stdin(theirs).stdout(compiled).spawn().map_err(cannot)?;
     // The command holds the process's end of the socket: once the command is dropped, the stream
     // ends with the process.
     drop(command);
-    let pid = child.id();
+    let child = Handle { child, is_native };
+    let clock = child.clock();
     // The start counts for the author, whose chunks may need a new process each.
-    let charged = cpu_time(pid);
+    let charged = clock.read();
     let mut node = Reader::new(ours, frame::REPORTS_BYTES);
     node.get_ref().set_read_timeout(START_WITHIN).map_err(cannot)?;
     let first = node.next::<Message>();
     match first {
         Ok(Message::Ready) => {}
         other => {
-            let status = end(child);
+            let status = child.end();
             return Err(match other {
                 Ok(Message::Broken(Broken { unreadable, message })) => {
                     Broken { unreadable, ..failed(&message) }
@@ -136,7 +144,7 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
         }
     }
     shared.queue().workers[worker].attach(child);
-    Ok(Process::new(pid, service, node, charged))
+    Ok(Process::new(clock, service, node, charged))
 }
 
 /// Sends a batch of chunks to an idle sandbox process.
@@ -169,6 +177,7 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
                 }
             }
             Ok(Message::Worn) => process.is_worn = true,
+            Ok(Message::Broken(broken)) => return Err(io::Error::other(broken.message)),
             Ok(_) => return Err(io::Error::new(io::ErrorKind::InvalidData, "out of turn")),
             Err(error) if frame::is_timeout(&error) => {}
             Err(error) => return Err(error),
@@ -188,7 +197,7 @@ fn handle_reports(
     reports: Vec<Report>,
 ) -> io::Result<bool> {
     let mut sorted = Sorted::default();
-    let cpu = cpu_time(process.pid);
+    let cpu = process.clock.read();
     let mut queue = shared.queue();
     charge(&mut queue, worker, process, cpu);
     let state = &mut queue.workers[worker];
@@ -242,7 +251,7 @@ fn charge(queue: &mut Queue, worker: usize, process: &mut Process, cpu: Duration
 /// Kills a sandbox process that exceeds a chunk's time limit or does not answer, and suspends it if
 /// it is another author's turn. Returns the time until the next check.
 fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration {
-    let cpu = cpu_time(process.pid);
+    let cpu = process.clock.read();
     let mut queue = shared.queue();
     charge(&mut queue, worker, process, cpu);
     let state = &mut queue.workers[worker];
@@ -361,17 +370,11 @@ fn refuse(shared: &Shared, worker: usize, why: &str) {
 fn end_process(shared: &Shared, worker: usize, process: Option<&Process>) -> Option<ExitStatus> {
     // The clocks of other systems go on while a process has no chunks.
     if let Some(process) = process.filter(|_| HAS_CPU_TIME) {
-        let rest = cpu_time(process.pid).saturating_sub(process.charged);
+        let rest = process.clock.read().saturating_sub(process.charged);
         shared.queue().charge_chunk(worker, process.service.author, rest);
     }
     let child = shared.queue().workers[worker].child.take();
-    child.and_then(end)
-}
-
-fn end(mut child: Child) -> Option<ExitStatus> {
-    // The process may have ended by itself.
-    let _ = child.kill();
-    child.wait().ok()
+    child.and_then(Handle::end)
 }
 
 /// Describes in words how a sandbox process ended.

@@ -26,12 +26,16 @@ mod stdio;
 mod surroundings;
 mod tree;
 
+use std::sync::Arc;
+
+use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, ExitStatuses, Limits, Role};
 use serde::{Deserialize, Serialize};
 
+use crate::native::Layer;
 pub use data::{Data, DataFile};
 pub(crate) use memory::in_large_pages;
-pub(crate) use stdio::{Sink, Source, Stdio};
+pub(crate) use stdio::{Sink, Source, Stdio, Tail};
 
 /// Name of the WebAssembly module with the functions available to programs.
 pub(crate) const WASI: &str = "wasi_snapshot_preview1";
@@ -76,6 +80,11 @@ pub struct JobSpec {
     pub limits: Limits,
     /// Author of the job.
     pub author: Author,
+    /// Native program that runs the chunks, instead of WebAssembly.
+    pub native: Option<Native>,
+    /// Environment of the native program. Only the node needs it.
+    #[serde(skip)]
+    pub environment: Arc<[Layer]>,
 }
 
 /// Number and role (such as map or reduce) of a chunk.

@@ -52,16 +52,18 @@ impl Output {
                 Failure::OutFile { message, stderr }
             })?
         };
-        let (start, most) = (printed.len(), job.limits.output_bytes);
-        let lost_files = start == 0 && files.is_empty() && guest.files.has_written();
-        let has_more = !files.is_empty() || !guest.stdio.stderr_bytes().is_empty();
-        let mut met_limit = guest.memory.refused();
-        let bytes = if has_more || is_ambiguous(&printed) {
-            with_archive(printed, guest, files, most, &mut met_limit)?
-        } else {
-            printed
+        let lost_files = printed.is_empty() && files.is_empty() && guest.files.has_written();
+        let tree = (!files.is_empty()).then(|| &*guest.files.tree());
+        let len = |inode| tree.and_then(|tree| tree.status(inode).ok()).map_or(0, |it| it.len);
+        let lengths = files.iter().map(|(path, inode)| (path.clone(), len(*inode))).collect();
+        let read = |path: &str, into: &mut [u8]| {
+            let read = tree.and_then(|tree| tree.read(*files.get(path)?, into, 0).ok());
+            let message = || "this machine cannot read a data file".to_owned();
+            read.map(drop).ok_or_else(|| Failure::Internal { message: message() })
         };
-        Ok(Output { bytes: bytes.into(), printed: start, lost_files, met_limit })
+        let (errors, most) = (guest.stdio.stderr_bytes(), job.limits.output_bytes);
+        let output = with_archive(printed, lengths, read, errors, most)?;
+        Ok(Output { lost_files, met_limit: output.met_limit || guest.memory.refused(), ..output })
     }
 }
 
@@ -156,61 +158,53 @@ fn missing(tree: &Tree, path: &str) -> String {
     format!("the program has not written the file `{path}`{but}{}", others.join(", "))
 }
 
-/// Appends an archive with files and the end of standard error to an output of at most `most`
-/// bytes. Standard error is left out if it does not fit, which sets `met_limit`.
-fn with_archive(
+/// Appends an archive to what a program has printed, if there are files or `errors`, the end of
+/// standard error. `files` are paths with lengths, and `read` fills a buffer with a file's content.
+/// The output has at most `most` bytes; standard error is left out if it does not fit.
+pub(crate) fn with_archive(
     mut output: Vec<u8>,
-    guest: &mut Guest,
-    files: BTreeMap<String, Inode>,
+    files: Vec<(String, u64)>,
+    read: impl Fn(&str, &mut [u8]) -> Result<(), Failure>,
+    mut errors: &[u8],
     most: u64,
-    met_limit: &mut bool,
-) -> Result<Vec<u8>, Failure> {
-    let stderr = guest.stdio.stderr();
-    let entry = |path: &str, len| match ArchivePath::try_from(path.to_owned()) {
+) -> Result<Output, Failure> {
+    let (printed, count, all_errors) = (output.len(), files.len(), errors);
+    let stderr = || String::from_utf8_lossy(all_errors).into_owned();
+    let entry = |(path, len): (String, u64)| match ArchivePath::try_from(path) {
         Ok(path) => Ok(Entry { path, len }),
         Err(_) => {
             let message = "the path of a file is too long to be kept".to_owned();
-            Err(Failure::OutFile { message, stderr: stderr.clone() })
+            Err(Failure::OutFile { message, stderr: stderr() })
         }
     };
-    let (tree, start) = (guest.files.tree(), output.len() as u64);
-    let mut index = Index::default();
-    for (path, inode) in &files {
-        let len = tree.status(*inode).map_or(0, |status| status.len);
-        index.0.push(entry(path, len)?);
-    }
+    let mut index = Index(files.into_iter().map(entry).collect::<Result<_, _>>()?);
     let total = |index: &Index| {
-        let files = index.0.iter().fold(start, |sum, entry| sum.saturating_add(entry.len));
+        let files = index.0.iter().fold(printed as u64, |sum, it| sum.saturating_add(it.len));
         files.saturating_add(index.to_end().len() as u64 + TAIL_BYTES)
     };
-    let mut errors = guest.stdio.stderr_bytes();
     if !errors.is_empty() {
-        index.0.push(entry(STDERR, errors.len() as u64)?);
+        index.0.push(entry((STDERR.to_owned(), errors.len() as u64))?);
         if total(&index) > most {
             index.0.pop();
             errors = &[];
-            *met_limit = true;
         }
     }
-    if index.0.is_empty() && !is_ambiguous(&output) {
-        return Ok(output);
+    if !index.0.is_empty() || is_ambiguous(&output) {
+        if total(&index) > most {
+            return Err(Failure::OutputTooLarge { bytes: most, stderr: stderr() });
+        }
+        output.reserve_exact(total(&index) as usize - printed);
+        for entry in &index.0[..count] {
+            let at = output.len();
+            output.resize(at + entry.len as usize, 0);
+            read(entry.path.as_str(), &mut output[at..])?;
+        }
+        output.extend_from_slice(errors);
+        output.extend(index.to_end());
+        output.extend(to_tail(printed as u64));
     }
-    if total(&index) > most {
-        return Err(Failure::OutputTooLarge { bytes: most, stderr });
-    }
-    output.reserve_exact((total(&index) - start) as usize);
-    for (inode, entry) in files.values().zip(&index.0) {
-        let at = output.len();
-        output.resize(at + entry.len as usize, 0);
-        tree.read(*inode, &mut output[at..], 0).map_err(|_| {
-            let message = "this machine cannot read a data file".to_owned();
-            Failure::Internal { message }
-        })?;
-    }
-    output.extend_from_slice(errors);
-    output.extend(index.to_end());
-    output.extend(to_tail(start));
-    Ok(output)
+    let met_limit = errors.len() < all_errors.len();
+    Ok(Output { bytes: output.into(), printed, lost_files: false, met_limit })
 }
 
 #[cfg(test)]

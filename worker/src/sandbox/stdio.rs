@@ -93,21 +93,21 @@ impl Sink {
 
 /// Buffer that keeps only the last bytes of a stream.
 #[derive(Debug, Default)]
-struct Tail(Vec<u8>);
+pub(crate) struct Tail(Vec<u8>);
 
 impl Tail {
-    fn write(&mut self, new: &[u8]) {
+    pub(crate) fn write(&mut self, new: &[u8]) {
         self.0.extend_from_slice(&new[new.len().saturating_sub(STDERR_BYTES)..]);
         if self.0.len() > 2 * STDERR_BYTES {
             self.0.drain(..self.0.len() - STDERR_BYTES);
         }
     }
 
-    fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.0[self.0.len().saturating_sub(STDERR_BYTES)..]
     }
 
-    fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         String::from_utf8_lossy(self.bytes()).into_owned()
     }
 }

@@ -62,7 +62,8 @@ pub struct NewJob {
 #[serde(deny_unknown_fields)]
 pub struct Program {
     /// Name of the file, such as `count.wasm` or `count.py`. Without a hash, it is the name of an
-    /// installed program.
+    /// installed program, or with the option `native` that of a command. The node must have been
+    /// started with `--native` for that.
     name: String,
     /// Hash of the uploaded file.
     #[schema(pattern = "^[0-9a-f]{64}$")]
@@ -154,8 +155,19 @@ fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<JobSpec, Problem> {
     let kinds = [!job.inputs.is_empty(), job.range.is_some(), !job.values.is_empty()];
     let options = job_options(&job.options);
     let options = options.map_err(|fail| Problem::of(StatusCode::UNPROCESSABLE_ENTITY, &fail))?;
+    let mut all = job.settings;
+    all.extend(options);
+    let is_native = Settings::read().is_ok_and(|settings| settings.is_native(&all));
     let program = match &job.program.hash {
         Some(hash) => names.add(&job.program.name, hash)?,
+        // A path would name a file of this machine.
+        None if is_native && job.program.name.contains(['/', '\\']) => {
+            return Err(Problem::invalid(
+                "the name of a command has no slash",
+                "upload the program, and give its hash",
+            ));
+        }
+        None if is_native => job.program.name.clone().into(),
         None => installed(api, &job.program.name)?,
     };
     if kinds.into_iter().filter(|is_given| *is_given).count() != 1 {
@@ -163,8 +175,7 @@ fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<JobSpec, Problem> {
         return Err(Problem::invalid("the job has no input, or several kinds of input", hint));
     }
     let mut spec = JobSpec::new(program).args(job.args);
-    (spec.options, spec.values) = (job.settings, job.values);
-    spec.options.extend(options);
+    (spec.options, spec.values) = (all, job.values);
     for File { name, hash } in &job.data {
         spec.data.push((name.clone(), names.add(name, hash)?));
     }

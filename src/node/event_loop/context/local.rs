@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use essaim_jobs::{AuthorId, Keypair, NodeId, Signed, encode};
 use essaim_worker::Workers;
+use essaim_worker::native::Host;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -51,6 +52,8 @@ pub struct LocalNode {
     pub lends: bool,
     /// Limits for the jobs that this node accepts from other people.
     pub admission: Admission,
+    /// Consent of the owner to native programs.
+    pub native: Option<Arc<Host>>,
     /// Start time of the event loop. All jobs of this node count their time from this moment.
     pub started: Instant,
     /// Number that increases with each restart of the node.

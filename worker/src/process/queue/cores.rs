@@ -1,7 +1,8 @@
 //! Assignment of cores to sandbox processes. A lent core works for any author. If this node's user
 //! claims more cores than the node lends, the further ones work for the user alone.
 
-use super::{Queue, WorkerState};
+use super::{Item, Queue, Service, WorkerState};
+use crate::admission::Lane;
 use crate::sandbox::Author;
 
 /// Right of one sandbox process to run. Processes pass it on to each other.
@@ -25,6 +26,18 @@ impl Queue {
     pub(in crate::process) fn cores_for(&self, author: Option<Author>) -> usize {
         let cores = self.workers.iter().filter_map(|worker| worker.core);
         cores.filter(|core| core.serves(author)).count()
+    }
+
+    /// True if the running chunks of the other processes leave enough cores for a chunk of `lane`.
+    /// A chunk with several cores does not wait for those with one, which could follow each other
+    /// for ever. It also runs if fewer cores are lent at the moment, but then alone.
+    pub(super) fn has_cores_for(&self, worker: usize, lane: &Lane<Service, Item>) -> bool {
+        let wanted = lane.front().map_or(1, Item::cores);
+        let others =
+            self.workers.iter().enumerate().filter(|(other, it)| *other != worker && it.may_run());
+        let running = others.filter_map(|(_, other)| other.window.front().map(Item::cores));
+        let used: usize = running.filter(|cores| wanted == 1 || *cores > 1).sum();
+        used == 0 || used + wanted <= self.cores()
     }
 
     /// Gives the lent and the claimed cores to sandbox processes, and suspends all other processes.

@@ -426,9 +426,9 @@ fn a_kill_that_comes_too_late_does_not_protect_the_next_process() {
     let start = || Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
     let mut worker = WorkerState { core: Some(Core::Lent), ..WorkerState::default() };
     for ticket in [1, 2] {
-        worker.attach(start());
+        worker.attach(Handle { child: start(), is_native: false });
         worker.kill(ticket, Failure::Stopped);
-        let status = worker.child.take().unwrap().wait().unwrap();
+        let status = worker.child.take().unwrap().child.wait().unwrap();
         assert_eq!(status.signal(), Some(libc::SIGKILL), "process {ticket}");
         assert_eq!(worker.killed, Some((ticket, Failure::Stopped)));
     }
@@ -440,7 +440,7 @@ fn load(queue: &mut Queue, number: u8, author: Author) -> Cancel {
     let spec = Arc::new(JobSpec { author, ..JobSpec::default() });
     queue.jobs.insert(number.into(), (program, spec));
     let (bytes, cancel) = (String::new().into(), Cancel::default());
-    queue.uncompiled.push(Uncompiled { program, bytes, cancel: cancel.clone() });
+    queue.uncompiled.push(Uncompiled { program, bytes, cancel: cancel.clone(), native: None });
     cancel
 }
 

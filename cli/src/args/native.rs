@@ -1,0 +1,91 @@
+//! Options for native programs: those of a job, and what a machine allows them.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use essaim::run::values;
+use essaim_worker::native::{Allowance, Terms};
+
+/// Heading of the options in this file.
+pub const NATIVE: &str = "Native programs (Linux, private swarms)";
+
+/// Consent of a machine to native programs, and their rights.
+#[derive(Debug, Clone, Args)]
+pub struct NativeArgs {
+    /// Allow jobs with native programs: commands of the system, instead of WebAssembly
+    #[arg(long, help_heading = NATIVE)]
+    pub native: bool,
+    /// Let native programs read and run the files in PATH on this machine (can be repeated)
+    ///
+    /// Without it, they read only the system's folders, such as /usr, and the files of their chunk.
+    /// They can never read essaim's keys.
+    #[arg(long, value_name = "PATH", value_parser = real_path(), help_heading = NATIVE)]
+    #[arg(hide_short_help = true)]
+    pub allow_read: Vec<PathBuf>,
+    /// Let native programs change the files in PATH, or use the device PATH (can be repeated)
+    #[arg(long, value_name = "PATH", value_parser = real_path(), help_heading = NATIVE)]
+    #[arg(hide_short_help = true)]
+    pub allow_write: Vec<PathBuf>,
+    /// Let native programs use the network, also the ports of this machine
+    #[arg(long, help_heading = NATIVE, hide_short_help = true)]
+    pub allow_network: bool,
+    /// Keep the files of native programs in DIR, within the limit of --disk [default: /var/tmp]
+    #[arg(long, value_name = "DIR", env = "ESSAIM_SCRATCH", help_heading = NATIVE)]
+    #[arg(hide_short_help = true)]
+    pub scratch: Option<PathBuf>,
+}
+
+/// Options of a job with a native program.
+#[derive(Debug, Clone, Args)]
+#[command(next_help_heading = NATIVE)]
+#[allow(dead_code, reason = "clap checks and explains the options of a job; see `Run::given`")]
+pub struct NativeJobArgs {
+    /// Give each chunk N cores, for a program with threads [default: 1]
+    ///
+    /// The program finds N in the variables ESSAIM_CORES and OMP_NUM_THREADS. The default of
+    /// --memory grows with N. Without --native, this option means the same as --cpus.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=1024))]
+    pub cores: Option<u16>,
+    /// Use only machines that have joined with `--tag TAG` (can be repeated)
+    #[arg(long, value_name = "TAG", value_parser = tags, hide_short_help = true)]
+    pub needs: Vec<Tags>,
+    /// Let an idle machine run a copy of a slow chunk, and take the first result
+    ///
+    /// Without this option, a chunk runs again only after it has failed, or its machine has.
+    #[arg(long, hide_short_help = true)]
+    pub speculate: bool,
+    /// Reuse the results of earlier jobs that had this option, as is the default for WebAssembly
+    ///
+    /// essaim does not notice if a command or the files of a machine have changed since.
+    #[arg(long, conflicts_with = "no_cache", hide_short_help = true)]
+    pub cache: bool,
+}
+
+/// Tags of machines.
+#[derive(Debug, Clone)]
+pub struct Tags(pub Vec<String>);
+
+/// Parses tags that are separated by commas.
+pub fn tags(text: &str) -> Result<Tags, essaim::run::Error> {
+    values::tags(text).map(Tags)
+}
+
+/// Returns a parser for the path of an existing file, which it makes absolute and frees of links.
+fn real_path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| path.canonicalize())
+}
+
+impl NativeArgs {
+    /// Returns the conditions for the native programs of this machine's user.
+    pub fn terms(&self) -> Terms {
+        let (read, write) = (self.allow_read.clone(), self.allow_write.clone());
+        let allowance = Allowance { read, write, has_network: self.allow_network };
+        Terms { allowance, scratch: self.scratch.clone(), ..Terms::default() }
+    }
+
+    /// Returns the conditions for native programs, if the option `--native` allows any.
+    pub fn given(&self) -> Option<Terms> {
+        self.native.then(|| self.terms())
+    }
+}

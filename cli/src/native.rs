@@ -1,0 +1,86 @@
+//! Consent of a command's node to native programs, and the messages about it.
+
+use essaim::node::Node;
+use essaim_jobs::Diagnostic;
+use essaim_jobs::native::Native;
+use essaim_worker::native::{Allowance, Protection, Terms};
+use serde_json::json;
+
+use crate::console::Console;
+use crate::fail::Fail;
+
+/// Returns the error for a node that would allow native programs in a public swarm.
+pub fn public_swarm() -> Fail {
+    let hint = "create one with `essaim pair` or `essaim swarm new`, or leave out --native";
+    Fail::new("native programs run only in a private swarm", hint).wrong_use()
+}
+
+/// Returns the options of `essaim join` that allow the same as `terms`.
+pub fn words(terms: Option<&Terms>) -> Vec<String> {
+    let Some(Terms { allowance, scratch, .. }) = terms else { return Vec::new() };
+    let Allowance { read, write, has_network } = allowance;
+    let paths =
+        [("allow-read", &read[..]), ("allow-write", write), ("scratch", scratch.as_slice())];
+    let paths = paths
+        .into_iter()
+        .flat_map(|(name, all)| all.iter().map(move |path| format!("--{name}={}", path.display())));
+    let switches = ["--native"].into_iter().chain(has_network.then_some("--allow-network"));
+    switches.map(str::to_owned).chain(paths).collect()
+}
+
+/// Says what the holders of the swarm's key can do on this machine, and which protection it lacks.
+pub fn report_consent(console: Console, node: &Node) {
+    let Some(host) = node.native().filter(|_| node.terms().cpus > 0) else { return };
+    let Protection { has_namespaces, guards_signals } = match host.protection() {
+        Ok(protection) => protection,
+        Err(Diagnostic { message, hint }) => {
+            let message = format!("this machine stands by in native jobs: {message}");
+            return console.warn(&Diagnostic::new(message, hint), "no-native");
+        }
+    };
+    if !host.terms.lends {
+        return;
+    }
+    let Allowance { read, write, has_network } = &host.terms.allowance;
+    let and = |paths: &[std::path::PathBuf]| -> String {
+        paths.iter().map(|path| format!(" and {}", path.display())).collect()
+    };
+    let message = format!(
+        "essaim: everybody with this swarm's key can now run any program here, which reads the \
+         system's folders{}, writes its own folder{}, and {} the network",
+        and(read),
+        and(write),
+        if *has_network { "uses" } else { "cannot use" }
+    );
+    let fields =
+        json!({ "tags": host.terms.tags, "namespaces": has_namespaces, "network": has_network });
+    console.report(message, "native", fields);
+    if !has_namespaces {
+        let signals = if guards_signals { "" } else { ", and can end those of their user" };
+        let message = format!(
+            "this system allows no namespaces: native programs have no /tmp and /dev/shm, and see \
+             the list of all processes{signals}"
+        );
+        console.warn(&Diagnostic::new(message, "docs/sandbox.md has the details"), "weak-sandbox");
+    }
+}
+
+/// Tells the user that a native job stays on this machine, because the swarm is public.
+///
+/// # Errors
+/// Returns an error if this machine cannot run the job, either.
+pub fn report_alone(console: Console, node: &Node, native: &Native) -> Result<(), Fail> {
+    let pair = "`essaim pair` makes a private swarm, and -S uses machines by ssh";
+    let refusal = match (node.native(), node.terms().cpus) {
+        (Some(host), cpus @ 1..) => host.refusal(native, cpus),
+        _ => Some(Diagnostic::new("it offers no cores", "leave out --cpus 0")),
+    };
+    if let Some(Diagnostic { message, hint }) = refusal {
+        let message = format!("only this machine could run the native program, but {message}");
+        return Err(Fail::new(message, format!("{}; {pair}", hint.replace(" there", " here"))));
+    }
+    let message =
+        format!("essaim: a native program uses no public swarm, so it runs only here; {pair}");
+    console.report(message, "native-alone", json!({}));
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! Files and folders that native programs use.
+
+use std::fs::{self, DirBuilder, File, Metadata, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use crate::confine::is_root;
+use crate::private::{can_create_in, is_own_folder, user_name};
+
+/// Returns the path of this user's folder for native programs in `parent`, or else where the system
+/// has large temporary files.
+pub fn scratch_path(parent: Option<&Path>) -> io::Result<PathBuf> {
+    let usual = Some(PathBuf::from("/var/tmp")).filter(|it| can_create_in(it));
+    let parent = parent.map(Path::to_owned).or(usual).unwrap_or_else(std::env::temp_dir);
+    Ok(parent.canonicalize()?.join(format!("essaim-native-{}", user_name())))
+}
+
+/// Creates the folder of [`scratch_path`]. Others may pass through it, because the programs of root
+/// run as another user.
+pub fn open_scratch(folder: &Path) -> io::Result<()> {
+    let is_closed = |it: &&Path| fs::metadata(it).is_ok_and(|about| about.mode() & 0o001 == 0);
+    if let Some(closed) = folder.ancestors().skip(1).find(is_closed).filter(|_| is_root()) {
+        return Err(io::Error::other(format!(
+            "the user `nobody` cannot enter {}",
+            closed.display()
+        )));
+    }
+    match DirBuilder::new().mode(0o711).create(folder) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+        _ if is_own_folder(folder) => fs::set_permissions(folder, Permissions::from_mode(0o711)),
+        _ => Err(io::Error::other(format!("{} belongs to another user", folder.display()))),
+    }
+}
+
+/// Lets everybody who reaches them read the files and folders that this process creates from now on.
+pub fn share_new_files() {
+    rustix::process::umask(0o022.into());
+}
+
+/// Creates a file that everybody may read who reaches its folder.
+pub fn create_file(path: &Path, is_executable: bool) -> io::Result<File> {
+    let mode = if is_executable { 0o755 } else { 0o644 };
+    let file = File::options().write(true).create_new(true).mode(mode).open(path)?;
+    file.set_permissions(Permissions::from_mode(mode))?;
+    Ok(file)
+}
+
+/// Returns numbers that change whenever a file is replaced or changed.
+pub fn stamp(about: &Metadata) -> [i128; 5] {
+    let time = |seconds: i64, nanos: i64| i128::from(seconds) * 1_000_000_000 + i128::from(nanos);
+    let (written, changed) =
+        (time(about.mtime(), about.mtime_nsec()), time(about.ctime(), about.ctime_nsec()));
+    [about.ino().into(), about.len().into(), about.mode().into(), written, changed]
+}
+
+/// Removes a folder, even if a program has withdrawn the rights to folders in it.
+pub fn remove_all(folder: &Path) -> io::Result<()> {
+    fs::remove_dir_all(folder).or_else(|_| {
+        let mut left = vec![folder.to_owned()];
+        while let Some(folder) = left.pop() {
+            fs::set_permissions(&folder, Permissions::from_mode(0o700))?;
+            let entries = fs::read_dir(folder)?.flatten();
+            let folders = entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()));
+            left.extend(folders.map(|it| it.path()));
+        }
+        fs::remove_dir_all(folder)
+    })
+}

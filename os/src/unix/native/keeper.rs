@@ -1,0 +1,95 @@
+//! Keeper: the process between a node and the confined process that runs native programs. It is
+//! never suspended, and outlives the node, so that it can always remove what the programs have left.
+
+use std::io;
+use std::path::Path;
+use std::process::Child;
+
+use rustix::process::{self as system, Pid, Signal, WaitOptions, getpid};
+
+use super::{confinement, namespaces, remove_all, tree};
+use crate::native::Support;
+
+/// Signal that tells a keeper to end. A shutdown and Slurm send SIGTERM to all processes at once.
+const END: Signal = Signal::USR1;
+
+/// Finds out how this system can confine native programs. The process must have one thread only.
+///
+/// # Errors
+/// Returns the reason why it cannot confine them.
+pub fn support() -> Result<Support, &'static str> {
+    let landlock = confinement::landlock_version();
+    if landlock < 1 {
+        return Err("its kernel has no Landlock, which came with Linux 5.13");
+    } else if !Path::new("/proc/thread-self/children").exists() {
+        return Err("its /proc does not list the children of a process");
+    } else if crate::confine::is_root() && super::super::confine::unprivileged().is_none() {
+        return Err("it runs as root, and cannot change to another user");
+    }
+    let trial = || in_child(|| namespaces::enter().is_ok() && in_child(namespaces::can_mount));
+    let has_namespaces = trial();
+    Ok(Support { has_namespaces, guards_signals: has_namespaces || landlock >= 6 })
+}
+
+/// Calls a function in a copy of this process, and returns its result.
+fn in_child(function: impl FnOnce() -> bool) -> bool {
+    match fork() {
+        Ok(None) => std::process::exit(i32::from(!function())),
+        Ok(child) => system::waitpid(child, WaitOptions::empty())
+            .is_ok_and(|ended| ended.is_some_and(|(_, status)| status.exit_status() == Some(0))),
+        Err(_) => false,
+    }
+}
+
+/// Copies this process. Returns the copy, or `None` in the copy.
+#[allow(unsafe_code, reason = "only a child can be the first process of a namespace")]
+fn fork() -> io::Result<Option<Pid>> {
+    // SAFETY: the process has one thread only, so the copy has all that it needs.
+    match unsafe { libc::fork() } {
+        -1 => Err(io::Error::last_os_error()),
+        pid => Ok(Pid::from_raw(pid)),
+    }
+}
+
+/// Makes this process a keeper, and returns in its child. When the child or the parent ends, or
+/// after [`dismiss`], the keeper kills all its descendants, removes `folder`, and exits. The process
+/// must have one thread only.
+#[allow(unsafe_code, reason = "there is no safe way to wait for signals without a thread")]
+pub fn keep(folder: &Path, support: Support) -> io::Result<()> {
+    // The terminal's signals go to the node alone. A leader of a session stays one.
+    let _ = system::setsid();
+    if support.has_namespaces {
+        namespaces::enter()?;
+    }
+    // SAFETY: the calls write only to the set, and install no handler.
+    let mask = |how| unsafe {
+        let mut signals: libc::sigset_t = std::mem::zeroed();
+        libc::sigaddset(&raw mut signals, libc::SIGCHLD);
+        libc::sigaddset(&raw mut signals, END.as_raw());
+        libc::sigprocmask(how, &raw const signals, std::ptr::null_mut());
+        libc::signal(libc::SIGTERM, libc::SIG_IGN);
+        signals
+    };
+    let signals = mask(libc::SIG_BLOCK);
+    system::set_parent_process_death_signal(Some(END))?;
+    system::set_child_subreaper(Some(getpid()))?;
+    let Some(child) = fork()? else {
+        mask(libc::SIG_UNBLOCK);
+        return Ok(system::set_child_subreaper(Some(getpid()))?);
+    };
+    // A child that is suspended sends SIGCHLD, too.
+    // SAFETY: the call only reads the set.
+    while unsafe { libc::sigwaitinfo(&raw const signals, std::ptr::null_mut()) } != END.as_raw()
+        && matches!(system::waitpid(Some(child), WaitOptions::NOHANG), Ok(None))
+    {}
+    tree::end_descendants();
+    std::process::exit(i32::from(remove_all(folder).is_err()))
+}
+
+/// Tells a keeper to end. Does nothing if it has ended.
+pub fn dismiss(keeper: &mut Child) {
+    if matches!(keeper.try_wait(), Ok(None)) {
+        // The process was not waited for yet, so its number is still its own.
+        let _ = system::kill_process(Pid::from_child(keeper), END);
+    }
+}

@@ -1,0 +1,14 @@
+//! Native programs on Linux.
+
+mod confinement;
+mod files;
+mod keeper;
+mod namespaces;
+mod running;
+mod tree;
+
+pub use confinement::Confined;
+pub use files::{create_file, open_scratch, remove_all, scratch_path, share_new_files, stamp};
+pub use keeper::{dismiss, keep, support};
+pub use running::Running;
+pub use tree::{end_descendants, reaped_cpu, suspend_descendants, usage};

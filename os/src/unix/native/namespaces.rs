@@ -1,0 +1,84 @@
+//! Namespaces for native programs, where the system allows them. The programs then see no other
+//! processes, die with the first one, and have a `/tmp` of their own. Landlock does not protect the
+//! permissions and times of files, but the read-only mounts here do.
+
+use std::ffi::CString;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind_recursive, mount_change};
+use rustix::process::{getegid, geteuid};
+use rustix::thread::UnshareFlags;
+
+use crate::native::Rules;
+
+/// Folders in which programs expect to create temporary files.
+const TEMPORARY: [&str; 2] = ["/tmp", "/dev/shm"];
+
+#[allow(unsafe_code, reason = "the function is unsafe for flags that are not used here")]
+fn unshare(flags: UnshareFlags) -> io::Result<()> {
+    // SAFETY: the table of open files stays shared.
+    Ok(unsafe { rustix::thread::unshare_unsafe(flags) }?)
+}
+
+/// Makes the next child of this process the first process of a namespace, with the right to mount.
+pub(super) fn enter() -> io::Result<()> {
+    let (user, group) = (geteuid(), getegid().as_raw());
+    if !user.is_root() {
+        unshare(UnshareFlags::NEWUSER)?;
+        fs::write("/proc/self/setgroups", "deny")?;
+        fs::write("/proc/self/uid_map", format!("{0} {0} 1", user.as_raw()))?;
+        fs::write("/proc/self/gid_map", format!("{group} {group} 1"))?;
+    }
+    unshare(UnshareFlags::NEWPID)
+}
+
+/// True if this process can make all mounts read-only, and have its own `/proc`.
+pub(super) fn can_mount() -> bool {
+    seal(&[]).is_ok()
+}
+
+/// Gives this process mounts of its own, in which only what `rules` allow can be changed.
+pub(super) fn isolate(rules: &Rules) -> io::Result<()> {
+    let own = rules.work.parent().unwrap_or(&rules.work).to_owned();
+    let writable: Vec<PathBuf> = rules.write.iter().cloned().chain([own]).collect();
+    seal(&writable)?;
+    for folder in TEMPORARY.iter().filter_map(|folder| fs::canonicalize(folder).ok()) {
+        // The mount would hide what the programs need there.
+        if !rules.read.iter().chain(&writable).any(|path| path.starts_with(&folder)) {
+            mount_bind_recursive(&rules.temporary, folder)?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes all mounts read-only, except at the paths `writable`.
+fn seal(writable: &[PathBuf]) -> io::Result<()> {
+    unshare(UnshareFlags::NEWNS)?;
+    mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
+    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    mount("proc", "/proc", "proc", flags, None)?;
+    let writable = writable.iter().filter(|path| path.exists());
+    writable.clone().try_for_each(|path| mount_bind_recursive(path, path))?;
+    set_read_only(Path::new("/"), true, libc::AT_RECURSIVE)?;
+    for path in writable {
+        // A mount that was read-only before stays so.
+        let _ = set_read_only(path, false, libc::AT_RECURSIVE)
+            .or_else(|_| set_read_only(path, false, 0));
+    }
+    Ok(())
+}
+
+#[allow(unsafe_code, reason = "no crate in use has mount_setattr(2)")]
+fn set_read_only(path: &Path, is_read_only: bool, flags: i32) -> io::Result<()> {
+    let path = CString::new(path.as_os_str().as_bytes())?;
+    // The fields of `mount_attr` begin with the flags to set and to clear; 1 is `MOUNT_ATTR_RDONLY`.
+    let change: [u64; 4] = [is_read_only.into(), (!is_read_only).into(), 0, 0];
+    let (change, len) = (change.as_ptr(), size_of_val(&change));
+    // SAFETY: the call only reads the path and `len` bytes of the change.
+    let result = unsafe {
+        libc::syscall(libc::SYS_mount_setattr, libc::AT_FDCWD, path.as_ptr(), flags, change, len)
+    };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}

@@ -1,0 +1,129 @@
+//! Descendants of a process, as `/proc` lists them. The process adopts orphans, so none can leave
+//! its tree, whatever group or session it begins.
+
+use std::collections::HashSet;
+use std::fs;
+use std::time::Duration;
+
+use rustix::param::{clock_ticks_per_second, page_size};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
+
+use crate::native::Usage;
+use crate::process::cpu_time;
+
+/// Maximum number of searches for processes that were born while their parents were being stopped.
+const ROUNDS: usize = 64;
+
+/// Returns the folders of a process's threads. There are none if the process is gone.
+fn threads(pid: u32) -> impl Iterator<Item = std::path::PathBuf> {
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().map(|it| it.path())
+}
+
+/// Calls `visit` for each descendant of a process, before its children are listed.
+fn walk(root: u32, mut visit: impl FnMut(u32)) {
+    let mut left = vec![root];
+    while let Some(parent) = left.pop() {
+        for thread in threads(parent) {
+            let children = fs::read_to_string(thread.join("children")).unwrap_or_default();
+            for child in children.split_ascii_whitespace().filter_map(|word| word.parse().ok()) {
+                visit(child);
+                left.push(child);
+            }
+        }
+    }
+}
+
+fn signal(pid: u32, signal: Signal) {
+    // The process may have ended.
+    let _ = Pid::from_raw(pid.cast_signed()).map(|pid| kill_process(pid, signal));
+}
+
+/// Suspends all descendants of a process, or resumes them.
+pub fn suspend_descendants(root: u32, is_suspended: bool) {
+    if !is_suspended {
+        return walk(root, |pid| signal(pid, Signal::CONT));
+    }
+    let mut stopped = HashSet::new();
+    for _ in 0..ROUNDS {
+        let before = stopped.len();
+        walk(root, |pid| {
+            signal(pid, Signal::STOP);
+            stopped.insert(pid);
+        });
+        if stopped.len() == before {
+            return;
+        }
+    }
+}
+
+/// Kills all descendants of this process, and waits for their end.
+pub fn end_descendants() {
+    let me = std::process::id();
+    loop {
+        // Without `NOHANG`, a process that has escaped the search would be waited for.
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) => continue,
+            Ok(None) => {}
+            Err(_) => return,
+        }
+        // Stopped processes keep their places, so that the others cannot multiply for ever.
+        suspend_descendants(me, true);
+        let mut all = Vec::new();
+        walk(me, |pid| all.push(pid));
+        all.into_iter().for_each(|pid| signal(pid, Signal::KILL));
+        std::thread::sleep(Duration::from_micros(500));
+    }
+}
+
+/// Returns the CPU time of the descendants of this process that it has waited for.
+pub fn reaped_cpu() -> Duration {
+    #[allow(unsafe_code, reason = "there is no safe form of the call")]
+    // SAFETY: the structure consists of numbers, and the call writes only to it.
+    let used = unsafe {
+        let mut used: libc::rusage = std::mem::zeroed();
+        libc::getrusage(libc::RUSAGE_CHILDREN, &raw mut used);
+        used
+    };
+    let time = |it: libc::timeval| Duration::new(it.tv_sec as u64, it.tv_usec as u32 * 1_000);
+    time(used.ru_utime) + time(used.ru_stime)
+}
+
+/// Measures the descendants of a process. Above `memory_bytes`, pages that several of them share
+/// count only once, which takes longer to find out.
+pub fn usage(root: u32, memory_bytes: u64) -> Usage {
+    let (mut usage, mut sizes) = (Usage::default(), Vec::new());
+    let read = |path: String| fs::read_to_string(path).unwrap_or_default();
+    let number = |text: &str, at| -> u64 {
+        text.split_ascii_whitespace().nth(at).and_then(|it| it.parse().ok()).unwrap_or(0)
+    };
+    walk(root, |pid| {
+        let status = read(format!("/proc/{pid}/stat"));
+        // The fields of proc_pid_stat(5), from the state on. The name before them can be any text.
+        let fields = |status: &str| status.rsplit(") ").next().unwrap_or_default().to_owned();
+        let status = fields(&status);
+        let (reaped, count) = (number(&status, 13) + number(&status, 14), number(&status, 17));
+        usage.cpu +=
+            cpu_time(pid) + Duration::from_millis(reaped * 1_000 / clock_ticks_per_second());
+        usage.threads += count;
+        // A thread that waits for the disk does not sleep by its own wish.
+        let is_busy = |status: &str| status.starts_with(['R', 'D']);
+        let of_thread = |it: std::path::PathBuf| fs::read_to_string(it.join("stat")).ok();
+        usage.is_busy = usage.is_busy
+            || is_busy(&status)
+            || count > 1 && threads(pid).filter_map(of_thread).any(|it| is_busy(&fields(&it)));
+        sizes.push((pid, number(&status, 21) * page_size() as u64));
+    });
+    usage.memory_bytes = sizes.iter().map(|(_, resident)| resident).sum();
+    if usage.memory_bytes > memory_bytes {
+        // The system can drop the pages of files at any time, so they do not count.
+        let own = |(pid, resident): (u32, u64)| {
+            let sums = read(format!("/proc/{pid}/smaps_rollup"));
+            let is_own =
+                |line: &&str| line.starts_with("Pss_Anon") || line.starts_with("Pss_Shmem");
+            let kibibytes = sums.lines().filter(is_own).map(|line| number(line, 1));
+            kibibytes.reduce(u64::saturating_add).map_or(resident, |sum| sum << 10)
+        };
+        usage.memory_bytes = sizes.into_iter().map(own).sum();
+    }
+    usage
+}

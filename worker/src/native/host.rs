@@ -1,0 +1,253 @@
+//! This machine as a place for native programs: what its owner allows, and which jobs it can run.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use bytes::Bytes;
+use essaim_jobs::Diagnostic;
+use essaim_jobs::native::{Native, Origin, platform};
+use essaim_os::native as system;
+use serde::{Deserialize, Serialize};
+
+use super::layers;
+use crate::error::{ProgramError, bounded};
+use crate::input::Input;
+use crate::process::Launch;
+use crate::sandbox::{Author, JobSpec};
+
+/// First command-line argument of a sandbox process that only looks for its [`Protection`].
+pub(crate) const CHECK: &str = "check-native";
+/// Folders of the system, which every program may read.
+const SYSTEM: [&str; 17] = [
+    "/usr",
+    "/bin",
+    "/sbin",
+    "/lib",
+    "/lib32",
+    "/lib64",
+    "/etc",
+    "/opt",
+    "/proc",
+    "/sys",
+    "/nix/store",
+    "/gnu/store",
+    "/run/systemd/resolve",
+    "/var/cache/fontconfig",
+    "/var/lib/ghostscript",
+    "/var/lib/texmf",
+    "/var/lib/tex-common",
+];
+/// Folders with commands, if this process has no variable `PATH`.
+const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
+
+/// Rights of native programs, beyond the system's folders and their own. The paths are absolute,
+/// and lead through no links.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Allowance {
+    /// Files and folders that programs may read and run.
+    pub read: Vec<PathBuf>,
+    /// Files, folders and devices that programs may also change.
+    pub write: Vec<PathBuf>,
+    /// True if programs may use the network.
+    pub has_network: bool,
+}
+
+impl Allowance {
+    /// True if the allowance includes a path that leads through no links.
+    pub(super) fn can_read(&self, path: &Path) -> bool {
+        self.read.iter().chain(&self.write).any(|allowed| path.starts_with(allowed))
+    }
+}
+
+/// Conditions under which the owner of a machine lets native programs run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Terms {
+    /// True if the programs of the swarm's other members may run, too.
+    pub lends: bool,
+    /// Rights of the programs.
+    pub allowance: Allowance,
+    /// Words by which jobs choose this machine.
+    pub tags: Vec<String>,
+    /// Folder for the files of chunks, and for environments. `None` selects the system's.
+    pub scratch: Option<PathBuf>,
+    /// Files and folders that no program may access, whatever the allowance is.
+    pub secrets: Vec<PathBuf>,
+    /// Maximum size of all unpacked environments, and of the files of one chunk, in bytes.
+    pub disk_bytes: u64,
+}
+
+/// Protection that this system gives beyond Landlock and seccomp.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Protection {
+    /// True if programs get their own lists of processes and mounts.
+    pub has_namespaces: bool,
+    /// True if programs cannot send signals to other processes of their user.
+    pub guards_signals: bool,
+}
+
+impl Protection {
+    /// Returns the protection that this process, which has one thread only, could give.
+    pub(crate) fn of_this_process() -> Result<Protection, String> {
+        let system::Support { has_namespaces, guards_signals } = system::support()?;
+        Ok(Protection { has_namespaces, guards_signals })
+    }
+
+    fn find(launch: &Launch) -> Result<Protection, String> {
+        let done = launch.command(&[CHECK.to_owned()]).stderr(Stdio::piped()).output();
+        let done = done.map_err(|error| error.to_string())?;
+        postcard::from_bytes(&done.stderr)
+            .map_err(|_| format!("a check ended early ({})", done.status))?
+    }
+}
+
+/// Everything that a sandbox process needs to run one native program.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Order {
+    pub(super) native: Native,
+    /// Executable or script, if it has come with the job.
+    pub(super) executable: Bytes,
+    /// Folders of the unpacked layers of the environment.
+    pub(super) layers: Vec<PathBuf>,
+    pub(super) host: Place,
+}
+
+/// Folders and rights of native programs on this machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Place {
+    pub(super) scratch: PathBuf,
+    /// Rights of the programs, including those to the system's folders.
+    pub(super) allowance: Allowance,
+    pub(super) secrets: Vec<PathBuf>,
+    /// Folders in which commands are looked up.
+    pub(super) commands: Vec<PathBuf>,
+    pub(super) disk_bytes: u64,
+}
+
+impl Place {
+    /// Returns the file of a command that programs may run. `command` is a name or a path.
+    pub(super) fn find(&self, command: &str) -> Option<PathBuf> {
+        let may_run =
+            |file: &Path| file.canonicalize().is_ok_and(|it| self.allowance.can_read(&it));
+        let mut files = self.commands.iter().map(|folder| folder.join(command));
+        files.find(|file| file.is_file() && may_run(file))
+    }
+}
+
+/// This machine, with its owner's consent to native programs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Host {
+    /// Conditions of the machine's owner.
+    pub terms: Terms,
+    /// State of the machine, or the reason why it runs no native programs.
+    state: Result<(Place, Protection), Diagnostic>,
+}
+
+impl Host {
+    /// Checks that this machine can confine native programs, and creates their folder. Blocks.
+    #[must_use]
+    pub fn new(terms: Terms, launch: &Launch) -> Host {
+        let state = || {
+            let protection = Protection::find(launch).map_err(|reason| {
+                let hint = "docs/sandbox.md lists what native programs need";
+                Diagnostic::new(format!("it cannot confine native programs: {reason}"), hint)
+            })?;
+            let scratch = system::scratch_path(terms.scratch.as_deref());
+            let scratch =
+                scratch.and_then(|it| system::open_scratch(&it).map(|()| it)).map_err(|error| {
+                    let message = format!("it has no folder for native programs: {error}");
+                    Diagnostic::new(message, "name one there with --scratch DIR")
+                })?;
+            let mut allowance = terms.allowance.clone();
+            allowance.read.extend(SYSTEM.iter().filter_map(|it| Path::new(it).canonicalize().ok()));
+            let is_allowed =
+                |it: &PathBuf| it.canonicalize().is_ok_and(|it| allowance.can_read(&it));
+            let commands = search_path().into_iter().filter(is_allowed).collect();
+            let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
+            let secrets = terms.secrets.iter().chain([&scratch]).map(real).collect();
+            Ok((
+                Place { scratch, allowance, secrets, commands, disk_bytes: terms.disk_bytes },
+                protection,
+            ))
+        };
+        Host { state: state(), terms }
+    }
+
+    /// Returns the protection against native programs, or the reason why none run here.
+    pub fn protection(&self) -> Result<Protection, &Diagnostic> {
+        self.state.as_ref().map(|(_, protection)| *protection)
+    }
+
+    /// Returns the reason why this machine, which offers `cores` cores, cannot run a program.
+    #[must_use]
+    pub fn refusal(&self, native: &Native, cores: u16) -> Option<Diagnostic> {
+        let place = match &self.state {
+            Ok((place, _)) => place,
+            Err(reason) => return Some(reason.clone()),
+        };
+        let (message, hint);
+        if let Some(other) = native.platform.as_ref().filter(|other| **other != platform()) {
+            message = format!("it is a {} machine, and the program is for {other}", platform());
+            hint = "install the program on each machine, and give only its name".to_owned();
+        } else if let Some(tag) = native.tags.iter().find(|tag| !self.terms.tags.contains(tag)) {
+            message = format!("it lacks the tag `{tag}`");
+            hint = format!("if it is suitable, run `essaim join --native --tag {tag}` there");
+        } else if native.cores > cores {
+            message = format!("each chunk needs {} cores, and it offers {cores}", native.cores);
+            hint = "lower --cores, or raise --cpus there".to_owned();
+        } else {
+            let command = native.requires.iter().find(|command| place.find(command).is_none())?;
+            let real = |folder: PathBuf| folder.join(command).canonicalize().ok();
+            (message, hint) = match search_path()
+                .into_iter()
+                .filter_map(real)
+                .find(|it| it.is_file())
+            {
+                Some(file) => {
+                    let folder = file.parent().unwrap_or(&file);
+                    // A program needs the libraries beside its folder, too.
+                    let whole =
+                        folder.parent().filter(|_| folder.ends_with("bin")).unwrap_or(folder);
+                    (
+                        format!("chunks may not read its command `{command}`, {}", file.display()),
+                        format!("allow it there with --allow-read {}", whole.display()),
+                    )
+                }
+                None => (
+                    format!("it has no command `{command}`"),
+                    "install it there; a path such as ./program is sent with the job".to_owned(),
+                ),
+            };
+        }
+        Some(Diagnostic::new(message, hint))
+    }
+
+    /// Unpacks the environment of a job, and returns a file with the [`Order`] for its sandbox
+    /// processes. `program` is the job's program.
+    pub(crate) fn prepare(&self, job: &JobSpec, program: &Input) -> Result<File, ProgramError> {
+        let prepare = || {
+            let (host, _) = self.state.clone().map_err(|it| io::Error::other(it.message))?;
+            let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;
+            let executable =
+                if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
+            // A cleaner of temporary files may have removed the folder.
+            system::open_scratch(&host.scratch)?;
+            super::runner::sweep(&host.scratch);
+            let is_own = job.author == Author::Own;
+            let layers = layers::unpack(&host.scratch, &job.environment, host.disk_bytes, is_own)?;
+            let mut file = tempfile::tempfile_in(&host.scratch)?;
+            let order = postcard::to_allocvec(&Order { native, executable, layers, host });
+            file.write_all(&order.map_err(io::Error::other)?).map(|()| file)
+        };
+        prepare().map_err(|error| ProgramError::Host {
+            message: bounded(format!("cannot prepare the native program: {error}")),
+        })
+    }
+}
+
+/// Returns the folders in which this process would look for a command.
+fn search_path() -> Vec<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_else(|| PATH.into());
+    std::env::split_paths(&path).filter(|folder| folder.is_absolute()).collect()
+}

@@ -1,0 +1,164 @@
+//! Layers of environments: archives that a machine unpacks once, for all jobs of its user's nodes.
+//! Each sandbox process links their files into a tree of its own, so a layer can be removed at any
+//! time.
+
+use std::collections::HashSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use essaim_jobs::archive::{Index, malformed};
+use essaim_jobs::manifest::check_names;
+use essaim_jobs::{BlobId, decode, encode};
+use essaim_os::native::scratch_path;
+use essaim_os::private::{is_own_folder, new_folder, temporary_folder};
+
+use super::scratch::write_file;
+use crate::input::{Input, Stretch};
+use crate::sandbox::DataFile;
+
+/// Folder with the unpacked layers. In the folder of each, the files are named by their numbers.
+const LAYERS: &str = "layers";
+/// File that lists the files of a layer. Its time is that of the layer's latest use.
+const INDEX: &str = "index";
+
+/// Archive with a part of the environment of a native program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Layer {
+    /// Hash that identifies the content.
+    pub id: BlobId,
+    /// Files that are the archive if they are joined.
+    pub parts: Vec<DataFile>,
+}
+
+impl Layer {
+    /// Returns the pieces of the parts that have `len` bytes from offset `at` on.
+    fn pieces(&self, mut at: u64, mut len: u64) -> Vec<Input> {
+        let piece = |part: &DataFile| {
+            let piece = Input::File(Stretch::of(part.file.clone(), part.len)).part(at, len);
+            (at, len) = (at.saturating_sub(part.len), len - piece.len());
+            piece
+        };
+        self.parts.iter().map(piece).filter(|piece| !piece.is_empty()).collect()
+    }
+
+    fn len(&self) -> u64 {
+        self.parts.iter().map(|part| part.len).sum()
+    }
+
+    fn unpack(&self, layers: &Path, folder: &Path) -> io::Result<()> {
+        let index = Index::read(self.len(), |at, len| {
+            let mut bytes = Vec::new();
+            self.pieces(at, len).iter().try_for_each(|piece| piece.write_to(&mut bytes))?;
+            Ok(bytes.into())
+        })?;
+        let names = index.0.iter().map(|entry| entry.path.as_str().trim_end_matches('/'));
+        check_names(names).map_err(|_| malformed())?;
+        let (draft, mut at) = (temporary_folder(layers, "draft")?, 0);
+        for (number, entry) in index.0.iter().enumerate() {
+            write_file(&draft.path().join(number.to_string()), &self.pieces(at, entry.len), true)?;
+            at += entry.len;
+        }
+        fs::write(draft.path().join(INDEX), encode(&index))?;
+        // Another node may have been faster.
+        fs::rename(draft.path(), folder)
+            .or_else(|error| read_index(folder).map(drop).or(Err(error)))
+    }
+}
+
+fn read_index(folder: &Path) -> io::Result<Index> {
+    decode(&fs::read(folder.join(INDEX))?, usize::MAX).map_err(|_| malformed())
+}
+
+/// Unpacks the layers that `scratch` lacks, and returns the folders of all. Removes those that were
+/// used longest ago until the rest have at most `most` bytes. Only a job of this node's user
+/// (`is_own`) may need more.
+pub(super) fn unpack(
+    scratch: &Path,
+    wanted: &[Layer],
+    most: u64,
+    is_own: bool,
+) -> io::Result<Vec<PathBuf>> {
+    let (layers, bytes) = (scratch.join(LAYERS), wanted.iter().map(Layer::len).sum::<u64>());
+    if bytes > most && !is_own {
+        return Err(io::Error::other(format!("it has {bytes} bytes, and --disk allows {most}")));
+    }
+    let folders: Vec<PathBuf> = wanted.iter().map(|it| layers.join(it.id.to_string())).collect();
+    let is_there = |folder: &Path| {
+        let index = File::options().append(true).open(folder.join(INDEX));
+        index.and_then(|index| index.set_modified(SystemTime::now())).is_ok()
+    };
+    let missing: Vec<_> = wanted.iter().zip(&folders).filter(|(_, it)| !is_there(it)).collect();
+    if !missing.is_empty() {
+        new_folder(&layers)?;
+        evict(&layers, &folders, most.saturating_sub(bytes), false);
+    }
+    for (layer, folder) in missing {
+        // A cleaner of temporary files may have removed the index alone.
+        let _ = fs::remove_dir_all(folder);
+        layer.unpack(&layers, folder)?;
+    }
+    Ok(folders)
+}
+
+/// Removes layers other than `kept`, until the others have at most `most` bytes. Returns the number
+/// of bytes that are freed, or would be (`is_dry`).
+fn evict(layers: &Path, kept: &[PathBuf], mut most: u64, is_dry: bool) -> u64 {
+    let others = fs::read_dir(layers).into_iter().flatten().flatten().map(|entry| entry.path());
+    let used = |folder: &Path| fs::metadata(folder.join(INDEX)).and_then(|it| it.modified()).ok();
+    let mut others: Vec<_> =
+        others.filter(|it| !kept.contains(it)).map(|it| (used(&it), it)).collect();
+    others.sort_unstable();
+    let mut freed = 0;
+    for (used, folder) in others.into_iter().rev() {
+        let bytes = read_index(&folder).map_or(0, |index| index.0.iter().map(|it| it.len).sum());
+        // Another node may be writing a folder without an index.
+        let is_abandoned = used.is_none() && super::runner::is_old(&folder);
+        if is_abandoned || bytes > most {
+            let is_gone = is_dry || fs::remove_dir_all(&folder).is_ok();
+            freed += if is_gone { bytes } else { 0 };
+        }
+        most = most.saturating_sub(bytes);
+    }
+    freed
+}
+
+/// Removes all unpacked layers from the folder for native programs in `parent`. Returns the number
+/// of bytes that are freed, or would be (`is_dry`).
+#[must_use]
+pub fn remove_layers(parent: Option<&Path>, is_dry: bool) -> u64 {
+    let scratch = scratch_path(parent).ok().filter(|scratch| is_own_folder(scratch));
+    scratch.map_or(0, |scratch| evict(&scratch.join(LAYERS), &[], 0, is_dry))
+}
+
+/// Links the files of unpacked layers into the folder `tree`. Of two with one path, the first counts.
+///
+/// # Errors
+/// Returns [`ErrorKind::NotFound`] if a layer has to be unpacked again.
+pub(super) fn link(layers: &[PathBuf], tree: &Path) -> io::Result<()> {
+    let mut folders = HashSet::new();
+    for layer in layers {
+        let damaged = || {
+            let _ = fs::remove_dir_all(layer);
+            io::Error::new(ErrorKind::NotFound, "its environment is damaged")
+        };
+        for (number, entry) in read_index(layer).map_err(|_| damaged())?.0.iter().enumerate() {
+            let (folder, name) =
+                entry.path.as_str().rsplit_once('/').unwrap_or(("", entry.path.as_str()));
+            if folders.insert(folder.to_owned()) {
+                fs::create_dir_all(tree.join(folder))?;
+            }
+            let file = layer.join(number.to_string());
+            // After a loss of power, a file may be shorter.
+            if !fs::metadata(&file).is_ok_and(|about| about.len() == entry.len) {
+                return Err(damaged());
+            }
+            match fs::hard_link(&file, tree.join(folder).join(name)) {
+                Err(error) if name.is_empty() || error.kind() == ErrorKind::AlreadyExists => {}
+                linked => linked?,
+            }
+        }
+    }
+    Ok(())
+}

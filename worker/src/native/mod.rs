@@ -1,0 +1,15 @@
+//! Native programs ([`essaim_jobs::native`]). They use the queue of the sandbox processes, like
+//! WebAssembly. In place of a compiler, [`Host::prepare`] unpacks their environment; in place of
+//! an engine, a sandbox process is a [`runner`] of commands.
+
+mod advice;
+mod host;
+mod layers;
+mod outputs;
+pub(crate) mod runner;
+mod scratch;
+mod watch;
+
+pub use host::{Allowance, Host, Protection, Terms};
+pub use layers::{Layer, remove_layers};
+pub use scratch::is_executable;

@@ -1,0 +1,376 @@
+//! Sandbox process for one native program. It speaks with the node as one for WebAssembly does,
+//! and gets one chunk at a time. It is confined like the programs that it starts, so they gain
+//! nothing by misleading it.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
+use std::time::{Duration, Instant};
+
+use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin, VARIABLE};
+use essaim_jobs::output::archive_path;
+use essaim_jobs::{Role, manifest};
+use essaim_os::channel::{FromParent, to_parent};
+use essaim_os::file::AtOffset;
+use essaim_os::native::{self as system, Confined, Rules, Running};
+use essaim_os::process::{Death, death, describe_end};
+use essaim_os::{confine, private, stdio};
+
+use super::host::{Order, Place};
+use super::scratch::{self, Scratch};
+use super::watch::{self, Streams, THREADS, Watch};
+use super::{advice, layers, outputs};
+use crate::arguments::with_values;
+use crate::error::{Failure, bounded};
+use crate::input::Input;
+use crate::message::{Chunk, Report, Request};
+use crate::process::child::{Broken, Message, framed, next_request};
+use crate::process::frame;
+use crate::sandbox::JobSpec;
+use crate::sandbox::out_files::{Output, with_archive};
+
+pub(crate) use super::host::CHECK;
+
+/// First command-line argument of a sandbox process that runs a native program.
+pub(crate) const RUN: &str = "run-native";
+/// Beginning of the name of each sandbox process's folder.
+const FOLDER: &str = "run-";
+/// Variables that tell a program, and the usual libraries, how many threads to start.
+const CORES: [&str; 9] = [
+    "ESSAIM_CORES",
+    "OMP_NUM_THREADS",
+    "OPENBLAS_NUM_THREADS",
+    "MKL_NUM_THREADS",
+    "NUMBA_NUM_THREADS",
+    "RAYON_NUM_THREADS",
+    "POLARS_MAX_THREADS",
+    "LOKY_MAX_CPU_COUNT",
+    "PYTHON_CPU_COUNT",
+];
+
+/// True if nothing was added to a folder for ten minutes.
+pub(super) fn is_old(folder: &Path) -> bool {
+    let age = fs::metadata(folder).and_then(|about| about.modified()).map(|at| at.elapsed());
+    matches!(age, Ok(Ok(age)) if age > Duration::from_secs(600))
+}
+
+/// Removes the folders of sandbox processes that were killed together with their keepers.
+pub(super) fn sweep(scratch: &Path) {
+    for entry in fs::read_dir(scratch).into_iter().flatten().flatten() {
+        let is_free = |folder: &Path| File::open(folder).is_ok_and(|it| it.try_lock().is_ok());
+        let (is_ours, folder) =
+            (entry.file_name().to_string_lossy().starts_with(FOLDER), entry.path());
+        if is_ours && is_old(&folder) && is_free(&folder) {
+            // The next program tries again.
+            let _ = system::remove_all(&folder);
+        }
+    }
+}
+
+/// State of a sandbox process.
+struct Runner {
+    native: Native,
+    host: Place,
+    confined: Confined,
+    /// Folder with the environment, or with the executable that has come with the job.
+    tree: PathBuf,
+    temporary: PathBuf,
+    scratch: Scratch,
+    /// Maximum memory of one chunk on this machine, in bytes.
+    memory_bytes: u64,
+    /// Program that serves many chunks, and the description of its command. It is suspended between
+    /// them.
+    server: Option<(Running, String)>,
+    node: File,
+    /// Lock that keeps [`sweep`] from the folder.
+    _lock: File,
+}
+
+/// Runs chunks until the node closes the socket. Standard output is the file with the [`Order`].
+pub(crate) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken> {
+    confine::lower_priority(nice)?;
+    let mut runner = Runner::start(memory_bytes).map_err(|error| Broken {
+        unreadable: error.kind() == ErrorKind::NotFound,
+        message: bounded(error),
+    })?;
+    let words = |error: io::Error| error.to_string();
+    let mut requests = frame::Reader::new(FromParent::open().map_err(words)?, frame::FRAME_BYTES);
+    frame::write(&runner.node, &Message::Ready).map_err(words)?;
+    // The job's number and description, and the number of the job whose data files are there.
+    let (mut jobs, mut filled) = (std::collections::HashMap::new(), None);
+    while let Some(request) = next_request(&mut requests)? {
+        match request {
+            Request::Job { job, spec, .. } => {
+                jobs.insert(job, spec);
+                filled.take_if(|filled| *filled == job);
+            }
+            Request::ForgetJob { job } => drop(jobs.remove(&job)),
+            Request::Run { job, chunks, .. } => {
+                let spec = jobs.get(&job).ok_or("a job is unknown".to_owned())?;
+                if filled.replace(job) != Some(job) {
+                    runner.scratch.set_data(spec.data.files()).map_err(words)?;
+                }
+                chunks.iter().try_for_each(|chunk| runner.answer(spec, chunk)).map_err(words)?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+impl Runner {
+    /// Creates the folders, and confines a child of this process. Only the child returns.
+    fn start(memory_bytes: u64) -> io::Result<Runner> {
+        let file = stdio::stdout_file()?;
+        let mut order = vec![0; file.metadata()?.len() as usize];
+        // Several processes share the position in the file.
+        file.read_exact_at(&mut order, 0)?;
+        let Order { native, executable, layers, host } =
+            postcard::from_bytes(&order).map_err(io::Error::other)?;
+        let support = system::support().map_err(io::Error::other)?;
+        system::open_scratch(&host.scratch)?;
+        let folder = private::temporary_folder(&host.scratch, FOLDER)?;
+        let lock = File::open(folder.path())?;
+        lock.try_lock()?;
+        let [tree, work, temporary] =
+            ["program", "own/work", "own/tmp"].map(|it| folder.path().join(it));
+        system::share_new_files();
+        [&tree, &work, &temporary].into_iter().try_for_each(fs::create_dir_all)?;
+        layers::link(&layers, &tree)?;
+        if native.origin == Origin::Job {
+            scratch::write_file(&tree.join(&native.command), &[executable.into()], true)?;
+        }
+        let rules = Rules {
+            folder: folder.keep(),
+            work,
+            temporary,
+            read: host.allowance.read.clone(),
+            write: host.allowance.write.clone(),
+            hidden: host.secrets.clone(),
+            has_network: host.allowance.has_network,
+            file_bytes: host.disk_bytes,
+            // The watch ends a chunk earlier, with a better message.
+            threads: 4 * THREADS,
+        };
+        system::keep(&rules.folder, support)?;
+        let confined = Confined::new(&rules, support).map_err(io::Error::other)?;
+        let (scratch, temporary, node) = (Scratch::new(rules.work), rules.temporary, to_parent()?);
+        Ok(Runner {
+            native,
+            host,
+            confined,
+            tree,
+            temporary,
+            scratch,
+            memory_bytes,
+            server: None,
+            node,
+            _lock: lock,
+        })
+    }
+
+    /// Runs a chunk, removes what it has left, and reports its result.
+    fn answer(&mut self, job: &JobSpec, chunk: &Chunk) -> io::Result<()> {
+        let (ticket, at, began) = (chunk.ticket, Instant::now(), watch::cpu());
+        let file = chunk.file.as_deref().map(archive_path);
+        let result = self.run(job, chunk, file.as_deref(), began);
+        let mut is_clean = true;
+        if self.server.is_none() {
+            system::end_descendants();
+            is_clean = scratch::empty(&self.temporary).is_ok();
+        }
+        if !(is_clean && self.scratch.restore(file.as_deref()).is_ok()) {
+            // The keeper can remove more.
+            frame::write(&self.node, &Message::Worn)?;
+        }
+        let cpu_micros = watch::cpu().saturating_sub(began).as_micros() as u64;
+        let wall_micros = at.elapsed().as_micros() as u64;
+        let report = match result {
+            Ok(Output { bytes: output, lost_files, met_limit, .. }) => Report::Finished {
+                ticket,
+                output,
+                cpu_micros,
+                wall_micros,
+                fuel: None,
+                lost_files,
+                met_limit,
+            },
+            Err(failure) => Report::Failed { ticket, failure, cpu_micros, wall_micros },
+        };
+        framed(vec![report])
+            .into_iter()
+            .try_for_each(|it| frame::write(&self.node, &Message::Reports(it)))
+    }
+
+    /// Runs a chunk whose input is the file `file`, if it has a name.
+    fn run(
+        &mut self,
+        job: &JobSpec,
+        chunk: &Chunk,
+        file: Option<&str>,
+        began: Duration,
+    ) -> Result<Output, Failure> {
+        // A program would take a name that begins with a dash for an option.
+        let name = file
+            .map(|file| if file.starts_with('-') { format!("./{file}") } else { file.to_owned() });
+        let job = with_values(job, Role::Map, &Chunk { file: name.clone(), ..chunk.clone() })?;
+        self.fill(&job, file.zip(Some(&chunk.input)))?;
+        let serves = self.native.origin == Origin::Environment;
+        let mut command = self.command(&job)?;
+        let described = format!("{command:?}");
+        let mut program = match self.server.take() {
+            Some((server, same)) if same == described => {
+                system::suspend_descendants(std::process::id(), false);
+                server
+            }
+            _ => {
+                system::end_descendants();
+                command.envs((!serves).then(|| ("ESSAIM_CHUNK", chunk.chunk.to_string())));
+                let own = command.get_program().to_string_lossy().into_owned();
+                let name = if serves { &own } else { &job.name };
+                self.confined.start(command, name).map_err(|error| self.not_started(&error))?
+            }
+        };
+        // A program such as ffmpeg takes its standard input for keys that the user presses.
+        let input = if is_argument(&job, name.as_deref(), &chunk.input) {
+            &Input::from("")
+        } else {
+            &chunk.input
+        };
+        let started = || {
+            drop(frame::write(
+                &self.node,
+                &Message::Reports(vec![Report::Started { ticket: chunk.ticket }]),
+            ))
+        };
+        let own = self.temporary.parent().unwrap_or(&self.temporary);
+        let (limits, memory_bytes, disk) =
+            (job.limits, self.memory_bytes, (own, self.host.disk_bytes));
+        let mut streams = Streams::default();
+        let watch = Watch { limits, memory_bytes, disk, serves, on_started: &started };
+        let Some(status) = watch.follow(&mut program, input, began, &mut streams)? else {
+            system::suspend_descendants(std::process::id(), true);
+            self.server = Some((program, described));
+            return with_archive(
+                streams.stdout,
+                Vec::new(),
+                |_, _| Ok(()),
+                &[],
+                limits.output_bytes,
+            );
+        };
+        system::end_descendants();
+        if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
+            return Err(self.failure(status, streams.stderr.text()));
+        }
+        self.output(&job, streams)
+    }
+
+    /// Prepares the working folder for a chunk.
+    fn fill(&mut self, job: &JobSpec, input: Option<(&str, &Input)>) -> Result<(), Failure> {
+        let folder = |path: &String| archive_path(path.rsplit_once('/').unwrap_or_default().0);
+        let folders: Vec<String> =
+            job.out_files.iter().map(folder).filter(|it| !it.is_empty()).collect();
+        let folders: Vec<&str> = folders.iter().map(String::as_str).collect();
+        let mut paths = folders.iter().copied().chain(input.map(|(name, _)| name));
+        if let Some(path) = paths.find(|path| manifest::check_names([*path].into_iter()).is_err()) {
+            let message = bounded(format!("`{path}` is no path in the chunk's own folder"));
+            return Err(Failure::Arguments { message });
+        }
+        self.scratch.fill(input, &folders).map_err(|error| Failure::Internal {
+            message: bounded(format!("the chunk's files cannot be written: {error}")),
+        })
+    }
+
+    /// Returns the command for a chunk, whose values are among the arguments of `job`.
+    fn command(&self, job: &JobSpec) -> Result<Command, Failure> {
+        let Native { origin, command, cores, .. } = &self.native;
+        let file = match origin {
+            Origin::Worker => self.host.find(command),
+            Origin::Job | Origin::Environment => Some(self.tree.join(command)),
+        };
+        let mut command =
+            Command::new(file.ok_or_else(|| self.not_started(&ErrorKind::NotFound.into()))?);
+        let placed = |text: &String| match origin {
+            Origin::Environment => text.replace(ENVIRONMENT_FOLDER, &self.tree.to_string_lossy()),
+            Origin::Worker | Origin::Job => text.clone(),
+        };
+        let variables = job.env.iter().filter(|(name, _)| name != VARIABLE);
+        command
+            .args(job.argv.iter().map(placed))
+            .current_dir(&self.scratch.folder)
+            .env_clear()
+            .env("PATH", std::env::join_paths(&self.host.commands).unwrap_or_default())
+            .envs([("HOME", &self.temporary), ("TMPDIR", &self.temporary)])
+            .env("LANG", "C.UTF-8")
+            .envs(CORES.map(|name| (name, cores.to_string())))
+            .envs(variables.map(|(name, value)| (name, placed(value))));
+        Ok(command)
+    }
+
+    /// Returns the failure of a program that cannot be started. Another machine may start it.
+    fn not_started(&self, error: &io::Error) -> Failure {
+        let hint = match error.kind() {
+            ErrorKind::PermissionDenied => {
+                "it must be executable, for the user `nobody` if essaim runs as root; if the disk \
+                 of /var/tmp is mounted with `noexec`, name another folder there with --scratch"
+            }
+            _ => "check that this machine has the program's interpreter and libraries",
+        };
+        let message = bounded(format!("`{}` cannot be started: {error}", self.native.command));
+        Failure::Native { message, hint: hint.to_owned(), code: None, stderr: String::new() }
+    }
+
+    /// Returns the failure of a program that has ended with a status that is no success.
+    fn failure(&self, status: ExitStatus, stderr: String) -> Failure {
+        let (code, hint) = (status.code(), advice::advice(&stderr, &self.host.allowance));
+        let message = match (code, &hint) {
+            _ if death(status) == Some(Death::FileTooLong) => {
+                return watch::no_room(self.host.disk_bytes, stderr);
+            }
+            (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
+            (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
+            (None, _) => format!("the program {}", describe_end(status)),
+        };
+        Failure::Native { message, hint: bounded(hint.unwrap_or_default()), code, stderr }
+    }
+
+    /// Joins what a program has printed, its output files, and the end of its standard error.
+    fn output(&self, job: &JobSpec, streams: Streams) -> Result<Output, Failure> {
+        let Streams { stdout, stderr } = streams;
+        let files = outputs::find(&self.scratch, &job.out_files).map_err(|message| {
+            Failure::OutFile { message: bounded(message), stderr: stderr.text() }
+        })?;
+        let lost_files =
+            stdout.is_empty() && files.is_empty() && !outputs::written(&self.scratch).is_empty();
+        let read = |path: &str, into: &mut [u8]| {
+            let read = File::open(self.scratch.folder.join(path))
+                .and_then(|mut file| file.read_exact(into));
+            let message = |error| bounded(format!("the file `{path}` cannot be read: {error}"));
+            read.map_err(|error| Failure::OutFile {
+                message: message(error),
+                stderr: stderr.text(),
+            })
+        };
+        let output = with_archive(
+            stdout,
+            files.into_iter().collect(),
+            read,
+            stderr.bytes(),
+            job.limits.output_bytes,
+        )?;
+        Ok(Output { lost_files, ..output })
+    }
+}
+
+/// True if an argument of a chunk is exactly the name of its input file, or else one of its values.
+fn is_argument(job: &JobSpec, file: Option<&str>, input: &Input) -> bool {
+    if job.values == 0 {
+        return false;
+    }
+    let values =
+        file.map_or_else(|| input.bytes().unwrap_or_default(), |name| name.to_owned().into());
+    let mut values = values.split(|byte| file.is_none() && b"\t\n".contains(byte));
+    values.any(|value| job.argv.iter().any(|word| !value.is_empty() && word.as_bytes() == value))
+}

@@ -1,0 +1,176 @@
+//! Working folder of native chunks. Each chunk finds exactly its input and the job's data files
+//! there. Files that the previous chunk has not changed stay, so large data is copied only once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirEntry};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use essaim_jobs::archive::{Index, malformed};
+use essaim_jobs::manifest::check_names;
+use essaim_os::file::{FileId, bytes_on_disk, identify_open};
+use essaim_os::native::{create_file, stamp};
+
+use crate::input::{Input, Stretch};
+use crate::sandbox::DataFile;
+
+/// Time of the files that programs find: the beginning of 2020, as in WebAssembly.
+const WRITTEN: Duration = Duration::from_secs(1_577_836_800);
+
+/// Identity of the content of a data file: the file that contains it, the time of its last change,
+/// and the offset there.
+type Source = (FileId, SystemTime, u64);
+
+/// Working folder, and what is known of its files. All paths begin at the folder.
+#[derive(Debug, Default)]
+pub(super) struct Scratch {
+    pub(super) folder: PathBuf,
+    /// Data files of the job, and their sources.
+    data: BTreeMap<PathBuf, (Input, Source)>,
+    /// Folders with data files, and empty ones.
+    folders: BTreeSet<PathBuf>,
+    /// State in which each data file or input was written.
+    written: BTreeMap<PathBuf, [i128; 5]>,
+}
+
+impl Scratch {
+    pub(super) fn new(folder: PathBuf) -> Scratch {
+        Scratch { folder, ..Scratch::default() }
+    }
+
+    /// Replaces the data files by those of another job.
+    pub(super) fn set_data(&mut self, files: &[DataFile]) -> io::Result<()> {
+        let mut all = Vec::new();
+        for DataFile { name, len, file } in files {
+            let (id, about) = identify_open(file.0.as_deref().ok_or_else(malformed)?)?;
+            let (whole, changed) =
+                (Input::File(Stretch::of(file.clone(), *len)), about.modified()?);
+            if !name.is_empty() {
+                all.push((name.clone(), whole, (id, changed, 0)));
+                continue;
+            }
+            let mut at = 0;
+            for entry in Index::read(*len, |at, len| whole.part(at, len).bytes())?.0 {
+                all.push((
+                    entry.path.as_str().to_owned(),
+                    whole.part(at, entry.len),
+                    (id, changed, at),
+                ));
+                at += entry.len;
+            }
+        }
+        check_names(all.iter().map(|(name, ..)| name.trim_end_matches('/')))
+            .map_err(|_| malformed())?;
+        let before = std::mem::take(&mut self.data);
+        self.folders.clear();
+        for (name, content, source) in all {
+            let (path, is_folder) = (PathBuf::from(&name), name.ends_with('/'));
+            self.folders.extend(path.ancestors().skip((!is_folder).into()).map(Path::to_owned));
+            self.data.extend((!is_folder).then_some((path, (content, source))));
+        }
+        let key = |(content, source): &(Input, Source)| (content.len(), *source);
+        self.written.retain(|path, _| before.get(path).map(key) == self.data.get(path).map(key));
+        self.clean()
+    }
+
+    /// Writes the data files that are missing, and the chunk's input if it is a file with a name.
+    /// Creates the folders `expected`, in which the program is to write.
+    pub(super) fn fill(
+        &mut self,
+        input: Option<(&str, &Input)>,
+        expected: &[&str],
+    ) -> io::Result<()> {
+        let input = input.map(|(name, content)| (Path::new(name), content));
+        let data = self.data.iter().map(|(path, (content, _))| (path.as_path(), content));
+        let data = data.filter(|(path, _)| !self.written.contains_key(*path));
+        let missing: Vec<_> = data.chain(input).collect();
+        let needed =
+            self.folders.iter().map(PathBuf::as_path).chain(expected.iter().map(Path::new));
+        for folder in needed.chain(input.and_then(|(path, _)| path.parent())) {
+            fs::create_dir_all(self.folder.join(folder))?;
+        }
+        for (path, content) in missing {
+            let file = self.folder.join(path);
+            if self.written.contains_key(path) {
+                // The input takes the place of a data file.
+                fs::remove_file(&file)?;
+            }
+            let start = content.part(0, 4).bytes()?;
+            write_file(&file, std::slice::from_ref(content), is_executable(&start))?;
+            self.written.insert(path.to_owned(), stamp(&fs::symlink_metadata(file)?));
+        }
+        Ok(())
+    }
+
+    /// True if the file at a path is a data file or an input that the program has not changed.
+    pub(super) fn is_given(&self, path: &Path) -> bool {
+        let now = || fs::symlink_metadata(self.folder.join(path)).ok();
+        self.written
+            .get(path)
+            .is_some_and(|written| now().is_some_and(|now| stamp(&now) == *written))
+    }
+
+    /// Removes all that a chunk has left or changed, and its input, which had the name `input`.
+    pub(super) fn restore(&mut self, input: Option<&str>) -> io::Result<()> {
+        input.map(|name| self.written.remove(Path::new(name)));
+        self.clean()
+    }
+
+    fn clean(&mut self) -> io::Result<()> {
+        let (mut kept, mut left) = (BTreeMap::new(), vec![PathBuf::new()]);
+        while let Some(folder) = left.pop() {
+            for entry in fs::read_dir(self.folder.join(&folder))? {
+                let entry = entry?;
+                let path = folder.join(entry.file_name());
+                if entry.file_type()?.is_dir() && self.folders.contains(&path) {
+                    left.push(path);
+                } else if self.is_given(&path) {
+                    kept.extend(self.written.remove_entry(&path));
+                } else {
+                    remove(&entry)?;
+                }
+            }
+        }
+        self.written = kept;
+        Ok(())
+    }
+}
+
+/// True if a file that begins with these bytes is a script or an executable.
+pub fn is_executable(start: &[u8]) -> bool {
+    start.starts_with(b"#!") || start.starts_with(b"\x7fELF")
+}
+
+/// Creates a file from pieces.
+pub(super) fn write_file(path: &Path, pieces: &[Input], is_executable: bool) -> io::Result<()> {
+    let file = create_file(path, is_executable)?;
+    pieces.iter().try_for_each(|piece| piece.write_to(&file))?;
+    file.set_modified(SystemTime::UNIX_EPOCH + WRITTEN)
+}
+
+fn remove(entry: &DirEntry) -> io::Result<()> {
+    if entry.file_type()?.is_dir() {
+        fs::remove_dir_all(entry.path())
+    } else {
+        fs::remove_file(entry.path())
+    }
+}
+
+/// Removes everything in a folder.
+pub(super) fn empty(folder: &Path) -> io::Result<()> {
+    fs::read_dir(folder)?.try_for_each(|entry| remove(&entry?))
+}
+
+/// Returns the disk space of the files in a folder, in bytes.
+pub(super) fn size(folder: &Path) -> u64 {
+    let (mut bytes, mut left) = (0, vec![folder.to_owned()]);
+    while let Some(folder) = left.pop() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+            let Ok(about) = entry.metadata() else { continue };
+            bytes += bytes_on_disk(&about);
+            left.extend(about.is_dir().then(|| entry.path()));
+        }
+    }
+    bytes
+}

@@ -1,0 +1,198 @@
+//! Watch over one native chunk: passes its streams, and measures all its processes against the
+//! job's limits.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::path::Path;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use essaim_jobs::Limits;
+use essaim_os::native::{Running, reaped_cpu, usage};
+
+use super::scratch;
+use crate::error::{Failure, bounded};
+use crate::input::Input;
+use crate::sandbox::Tail;
+
+/// Maximum number of processes and threads of a chunk.
+pub(super) const THREADS: u64 = 1_024;
+/// Minimum time between two measurements of the processes, and of the files.
+const LOOK: Duration = Duration::from_millis(20);
+const LOOK_AT_FILES: Duration = Duration::from_secs(1);
+/// Factor by which a pause is at least longer than the measurement before it.
+const REST: u32 = 20;
+/// Time for which the other processes of a program may finish after the first one has ended.
+const GRACE: Duration = Duration::from_secs(1);
+/// Maximum number of bytes that are passed at once. It is the usual capacity of a pipe.
+const PIECE: usize = 64 << 10;
+/// Length of the number before each input and output of a program that serves many chunks.
+const LENGTH: usize = size_of::<u64>();
+
+/// Limits of one chunk on this machine.
+pub(super) struct Watch<'a> {
+    pub(super) limits: Limits,
+    /// Maximum memory of one chunk on this machine, in bytes.
+    pub(super) memory_bytes: u64,
+    /// Folder with all files of the chunk, and their maximum size in bytes.
+    pub(super) disk: (&'a Path, u64),
+    /// True if the program serves many chunks.
+    pub(super) serves: bool,
+    /// Function that is called once if the chunk is no short one.
+    pub(super) on_started: &'a dyn Fn(),
+}
+
+/// Streams of a chunk.
+#[derive(Default)]
+pub(super) struct Streams {
+    pub(super) stdout: Vec<u8>,
+    pub(super) stderr: Tail,
+}
+
+/// Returns the CPU time of all programs that this process has started.
+pub(super) fn cpu() -> Duration {
+    reaped_cpu() + usage(std::process::id(), u64::MAX).cpu
+}
+
+impl Watch<'_> {
+    /// Gives a program its input, and collects what it prints. Returns the program's status at its
+    /// end, or `None` as soon as a program that serves has answered. `began` is [`cpu`] before the
+    /// chunk.
+    pub(super) fn follow(
+        &self,
+        program: &mut Running,
+        input: &Input,
+        began: Duration,
+        streams: &mut Streams,
+    ) -> Result<Option<ExitStatus>, Failure> {
+        let frame = if self.serves { LENGTH } else { 0 };
+        let mut unsent = input.len().to_le_bytes()[..frame].to_vec();
+        let (mut piece, mut read, mut slept) = (vec![0; PIECE], 0, Duration::ZERO);
+        let (mut looked, mut pause, mut has_looked) = (Instant::now(), LOOK, false);
+        let (mut files_due, mut leaving) = (looked + LOOK_AT_FILES, None);
+        loop {
+            if unsent.is_empty() && program.stdin.is_some() {
+                let len = input.read_at(&mut piece, read).map_err(|error| Failure::Internal {
+                    message: bounded(format!("its input cannot be read: {error}")),
+                })?;
+                read += len as u64;
+                unsent.extend_from_slice(&piece[..len]);
+                program.stdin.take_if(|_| len == 0 && !self.serves);
+            }
+            let sent = pass(&mut program.stdin, |pipe| pipe.write(&unsent), unsent.is_empty());
+            unsent.drain(..sent);
+            // The end is noticed first, so that the pipes are read after the last write.
+            let ended = program.ended();
+            let printed = pass(&mut program.stdout, |pipe| pipe.read(&mut piece), false);
+            streams.stdout.extend_from_slice(&piece[..printed]);
+            let complained = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
+            streams.stderr.write(&piece[..complained]);
+            let len = streams.stdout.len().saturating_sub(frame) as u64;
+            let announced = streams.stdout.first_chunk().filter(|_| self.serves).copied();
+            let announced = announced.map(u64::from_le_bytes);
+            if len.max(announced.unwrap_or(0)) > self.limits.output_bytes {
+                let (bytes, stderr) = (self.limits.output_bytes, streams.stderr.text());
+                return Err(Failure::OutputTooLarge { bytes, stderr });
+            } else if announced == Some(len) {
+                streams.stdout.drain(..frame);
+                return Ok(None);
+            }
+            let is_idle = printed + complained == 0;
+            if let Some((status, is_alone)) = ended {
+                let is_late = *leaving.get_or_insert(slept) + GRACE <= slept;
+                if is_idle && (is_alone || is_late || self.serves) {
+                    return Ok(Some(status));
+                }
+            }
+            if looked.elapsed() >= pause {
+                if !std::mem::replace(&mut has_looked, true) {
+                    (self.on_started)();
+                }
+                let now = Instant::now();
+                // The chunk may have been suspended in between.
+                let passed = (now - looked).min(2 * pause);
+                self.look(began, &mut slept, passed, streams)?;
+                (looked, pause) = (Instant::now(), (now.elapsed() * REST).clamp(LOOK, GRACE));
+                if looked >= files_due {
+                    self.look_at_files(streams)?;
+                    files_due = Instant::now() + LOOK_AT_FILES.max(looked.elapsed() * REST);
+                }
+            } else if is_idle && sent == 0 {
+                // No file tells when the last process ends.
+                let most = if ended.is_some() { LOOK / 20 } else { pause };
+                program.wait(!unsent.is_empty(), pause.saturating_sub(looked.elapsed()).min(most));
+            }
+        }
+    }
+
+    /// Checks the limits on processes. If all of them sleep, the time `passed` is added to `slept`,
+    /// and counts like CPU time. Otherwise a program could wait for ever.
+    fn look(
+        &self,
+        began: Duration,
+        slept: &mut Duration,
+        passed: Duration,
+        streams: &Streams,
+    ) -> Result<(), Failure> {
+        let Limits { memory_bytes, millis, .. } = self.limits;
+        let used = usage(std::process::id(), memory_bytes.min(self.memory_bytes));
+        *slept += if used.is_busy { Duration::ZERO } else { passed };
+        let stderr = || streams.stderr.text();
+        Err(if used.threads > THREADS {
+            Failure::Native {
+                message: format!("the program has more than {THREADS} processes and threads"),
+                hint: "let it start fewer at once: essaim runs chunks in parallel itself"
+                    .to_owned(),
+                code: None,
+                stderr: stderr(),
+            }
+        } else if used.memory_bytes > memory_bytes {
+            Failure::OutOfMemory { bytes: memory_bytes, stderr: stderr() }
+        } else if used.memory_bytes > self.memory_bytes {
+            Failure::HostMemory { bytes: self.memory_bytes }
+        } else if (reaped_cpu() + used.cpu).saturating_sub(began).max(*slept).as_millis()
+            >= millis.into()
+        {
+            Failure::TimedOut { millis, stderr: stderr() }
+        } else {
+            return Ok(());
+        })
+    }
+
+    fn look_at_files(&self, streams: &Streams) -> Result<(), Failure> {
+        let (folder, most) = self.disk;
+        if scratch::size(folder) <= most {
+            Ok(())
+        } else {
+            Err(no_room(most, streams.stderr.text()))
+        }
+    }
+}
+
+/// Returns the failure of a chunk whose files have more than `most` bytes.
+pub(super) fn no_room(most: u64, stderr: String) -> Failure {
+    Failure::Native {
+        message: format!(
+            "the chunk's files have more than the {most} bytes that its machine allows"
+        ),
+        hint: "raise --disk there, or make the chunks smaller".to_owned(),
+        code: None,
+        stderr,
+    }
+}
+
+/// Reads or writes a pipe once, unless that `is_needless`, and returns the number of bytes. Closes
+/// the pipe at its end.
+fn pass(
+    pipe: &mut Option<File>,
+    call: impl FnOnce(&mut File) -> io::Result<usize>,
+    is_needless: bool,
+) -> usize {
+    match pipe.as_mut().filter(|_| !is_needless).map(call) {
+        Some(Ok(len @ 1..)) => return len,
+        Some(Err(error)) if error.kind() == ErrorKind::WouldBlock => {}
+        Some(_) => *pipe = None,
+        None => {}
+    }
+    0
+}
