@@ -114,7 +114,8 @@ class Calls(abc.ABC):
             # The seed is the same in each run, and different calls need different numbers.
             seed, numbers = hashlib.sha256(b"".join([seed, *parts])).digest(), range(len(numbers))
         options, context = self.settings.options, self._context
-        settings = seed, numbers, options.env, options.allow_pickle, context.filters, context.places(options)
+        is_repeatable = options.seed is not None or options.cache
+        settings = seed, numbers, options.env, options.allow_pickle, context.filters, context.places(options), is_repeatable
         parts.insert(0, pickle.dumps(settings, 5))
         return [*parts, sections.trailer(parts)]
 

@@ -30,6 +30,10 @@ _HINTS = {
     "memory": 'allow more memory with swarm.options(memory="2GiB"); the maximum is 4 GiB',
     "output": "a result can have at most 256 MiB: return less, or make more calls",
 }
+_NATIVE_HINTS = _HINTS | {
+    "time": "allow more time with swarm.options(timeout=SECONDS); the imports and the initializer count for a first call",
+    "memory": 'allow more memory with swarm.options(memory="8GiB")',
+}
 _connections: weakref.WeakSet[Connection] = weakref.WeakSet()
 
 
@@ -38,7 +42,7 @@ class JobRequest:
     """Description of a job, without its inputs. `memory` (bytes) and `seconds` (processor time) limit each chunk."""
 
     name: str
-    program: str
+    program: str | None
     data: Iterable[DataFile]
     memory: int
     seconds: float
@@ -50,6 +54,8 @@ class JobRequest:
     cache: bool = False
     # True if peers continue the job after the end of this process.
     keep: bool = False
+    # Command and environment that take the place of `program`; see `_native/environment.py`.
+    native: dict | None = None
 
 
 def command() -> str:
@@ -63,11 +69,12 @@ def command() -> str:
     return found
 
 
-def failure(event: dict) -> SwarmError:
+def failure(event: dict, is_native: bool = False) -> SwarmError:
     """Converts the event `failure` or `error` into an exception."""
     if event["event"] == "error":
         return SwarmError(event["message"], event["hint"])
-    hint = _HINTS.get(event["limit"], "the call has ended its interpreter, for example by `os._exit` or by deep recursion in C")
+    ended = "the call has ended its interpreter, for example by `os._exit` or by deep recursion in C"
+    hint = (_NATIVE_HINTS if is_native else _HINTS).get(event["limit"], ended)
     return CallFailed(f"on {event['peer']}: {event['message']}", hint, event["limit"], event["peer"])
 
 
@@ -127,6 +134,7 @@ class Connection:
     def submit(self, job: JobRequest, inputs: Sequence[Sequence[bytes]]) -> int:
         """Submits a job, and returns the tag of its events. Each input is given in parts."""
         fields = {**vars(job), "data": sorted(job.data), "trust": job.trust.title()}
+        del fields["program" if job.native else "native"]
         fields["millis"] = max(1, round(fields.pop("seconds") * 1_000))
         fields["inputs"] = [sum(map(len, parts)) for parts in inputs]
         return self.request("submit", itertools.chain.from_iterable(inputs), job=fields)

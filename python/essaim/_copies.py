@@ -6,6 +6,7 @@ them. Numbers and texts cannot change, so they need no copy.
 
 from __future__ import annotations
 
+import functools
 import io
 import pickle
 import types
@@ -150,11 +151,17 @@ class _Copier(Pickler):
             copy.add(shared)
 
 
+@functools.cache
+def _copier(pickler: type) -> type[_Copier]:
+    """Returns the class that makes copies in the format of a subclass of `Pickler`."""
+    return type("Copier", (_Copier, pickler), {})
+
+
 def callable_of(function: object, packer: Packer, shrink: Callable[[Packed], Packed]) -> Packed:
     """Pickles the callable of a map. Raises `CannotSend` if the guest could not rebuild it."""
     if _is_constant(function):
         return shrink(packer.pack(function))
-    copier = _Copier(packer, shrink, takes_futures=False)
+    copier = _copier(packer.pickler)(packer, shrink, takes_futures=False)
     copy = copier.copy([function])
     copier.finish()
     if copy.error:
@@ -164,7 +171,7 @@ def callable_of(function: object, packer: Packer, shrink: Callable[[Packed], Pac
 
 def arguments_of(calls: Iterable[tuple[object, ...]], packer: Packer, shrink: Callable[[Packed], Packed]) -> list[Arguments]:
     """Returns the arguments of calls, each as it is when `calls` yields it."""
-    copier, is_constant = _Copier(packer, shrink, takes_futures=True), _CONSTANT.issuperset
+    copier, is_constant = _copier(packer.pickler)(packer, shrink, takes_futures=True), _CONSTANT.issuperset
     made = [args if is_constant(map(type, args)) else copier.copy(args) for args in calls]
     copier.finish()
     return made

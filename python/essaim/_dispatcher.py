@@ -6,28 +6,35 @@ All state belongs to this thread. Other threads pass it functions by `Dispatcher
 from __future__ import annotations
 
 import functools
+import json
 import queue
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from . import _outputs
 from ._calls import Batch, Calls, Context, Item, Mapped, Settings, Submitted
 from ._connection import Connection, JobRequest, failure
 from ._copies import Withheld
-from ._errors import BrokenSwarm, CannotSend, SwarmError, tell
+from ._errors import BrokenSwarm, CannotSend, SwarmError, printable, tell
 from ._files import DataFile, check_length
+from ._guest import sections
 from ._images import Images
 from ._inputs import Inputs
 from ._journal import Journal
 from ._pack import Packed
 from ._paths import Snapshot, Snapshots
 
+if TYPE_CHECKING:
+    from ._native.environment import Environment
+
 # Limit on the processor time of a batch whose size was estimated, in seconds. A batch that exceeds it is split.
 _BATCH_SECONDS = 10
+# The same per core for a native batch, which may have to start the interpreter and to run the initializer.
+_NATIVE_BATCH_SECONDS = 60
 # Number of parts into which a failed batch is split.
 _PARTS = 8
 # Length of the input from which on a batch is split, and from which on a job is full, in bytes.
@@ -81,12 +88,13 @@ class _Map:
 class Dispatcher:
     """Node, with the thread that sends it calls. `options` are those of the node's command line."""
 
-    def __init__(self, options: Sequence[str], snapshots: Snapshots) -> None:
+    def __init__(self, options: Sequence[str], snapshots: Snapshots, is_native: bool) -> None:
         self._inbox: queue.SimpleQueue[functools.partial] = queue.SimpleQueue()
         self._connection = Connection(options)
         self._connection.listen(lambda event: self.post(self._handle, event))
         self.node = self._connection.node
-        self.images: Images | None = None
+        self.images: Images | Environment | None = None
+        self._is_native = is_native
         self.inputs, self._snapshots = Inputs(self.post), snapshots
         # Estimated number of cores that work for this node.
         self.cores = max(self.node["cores"], 1)
@@ -240,7 +248,7 @@ class Dispatcher:
                 packed = batch.calls.pack(batch)
                 length = sum(len(one.data) for one in packed)
                 check_length(length + (1 << 16), "the input of a call")
-                kind = _kind(batch, packed)
+                kind = _kind(batch, packed, self._is_native)
                 if len(batch.numbers) == 1 or (length <= _BATCH_BYTES and len(kind.files) <= _JOB_FILES // 2):
                     yield kind, batch, packed
                     continue
@@ -255,7 +263,11 @@ class Dispatcher:
         batches, options = [batch for batch, _ in chunks], kind.settings.options
         try:
             snapshot = kind.owner.snapshot if kind.owner else self._snapshots.take(options.files, options.outputs)
-            data = self.images.having(kind.modules).data.union(kind.files, snapshot.archives)
+            if self._is_native:
+                runner = self.images.runner(kind.modules, options, kind.owner)
+            else:
+                runner = {"program": str(self.images.program), "data": self.images.having(kind.modules).data}
+            data = runner.pop("data").union(kind.files, snapshot.archives)
             if len(data) > _JOB_FILES:
                 most = _JOB_FILES - len(data) + len(kind.files)
                 message = f"a call uses {len(kind.files)} files and objects of `put`; the maximum is {most}"
@@ -272,15 +284,15 @@ class Dispatcher:
         journal = self._maps[kind.owner].journal if kind.owner else None
         job = JobRequest(
             batches[0].calls.name,
-            str(self.images.program),
-            data,
-            options.memory,
-            kind.seconds,
+            data=data,
+            memory=options.memory,
+            seconds=kind.seconds,
             retries=retries,
             copies=options.copies,
             trust=options.trust,
             cache=options.cache,
             keep=bool(journal),
+            **runner,
         )
         tag = self._connection.submit(job, [parts for _, parts in chunks])
         if journal:
@@ -328,17 +340,33 @@ class Dispatcher:
         # A label gains the name of the machine when the node learns it.
         peer, own = (label.partition("@")[0] for label in [event["peer"], self.node["peer"]])
         is_trusted = calls.settings.options.trust == "own" or peer == own
-        calls.sizer.record(count, event["cpu"] if event["event"] == "output" else None, "" if is_trusted else peer)
-        if event["event"] == "output":
+        seconds, lacking = self._status(event)
+        calls.sizer.record(count, seconds, "" if is_trusted else peer)
+        if lacking and job.is_attached:
+            error = SwarmError(
+                f"the call needs the module {printable(lacking[0][1])}, which was not sent", "run this call again"
+            )
+            self._maps[calls].errors.append((batch.numbers, error))
+        elif lacking:
+            self.images.add_lacking(lacking)
+            calls.retried.append(batch)
+        elif event["event"] == "output":
             calls.deliver(batch, self._saved(batch, event["data"], event["peer"]), event["peer"])
         elif job.is_attached:
-            self._maps[calls].errors.append((batch.numbers, failure(event)))
+            self._maps[calls].errors.append((batch.numbers, failure(event, self._is_native)))
         elif count > 1:
             calls.retried += batch.split(_PARTS)
         else:
-            calls.deliver(batch, failure(event), event["peer"])
+            calls.deliver(batch, failure(event, self._is_native), event["peer"])
         if job.is_attached:
             self._fill_gaps(calls)
+
+    def _status(self, event: dict) -> tuple[float | None, list[list[str]]]:
+        """Returns the seconds that the calls of a batch cost, if known, and the imports for which it lacked modules."""
+        if event["event"] != "output":
+            return None, []
+        # The last section of a native output; see `_guest/native/serve.py`.
+        return json.loads(bytes(sections.split(event["data"])[1][-1])) if self._is_native else (event["cpu"], [])
 
     def _saved(self, batch: Batch, output: bytes, peer: str) -> bytes | SwarmError:
         """Saves the files that a batch has written. Returns its output, or the error."""
@@ -424,11 +452,11 @@ def _remains(calls: Mapped, is_finished: bool) -> bool:
     return not calls.results.is_closed and (calls.results.is_kept or not is_finished)
 
 
-def _kind(batch: Batch, packed: list[Packed]) -> _Kind:
+def _kind(batch: Batch, packed: list[Packed], is_native: bool) -> _Kind:
     calls = batch.calls
     seconds = calls.settings.options.timeout
     if len(batch.numbers) > 1 and not calls.sizer.fixed:
-        seconds = min(seconds, _BATCH_SECONDS)
+        seconds = min(seconds, _NATIVE_BATCH_SECONDS * calls.settings.options.cores if is_native else _BATCH_SECONDS)
     files = calls.settings.files.union(*(one.files for one in packed))
     modules = frozenset().union(*(one.modules for one in packed))
     return _Kind(calls.settings, calls if isinstance(calls, Mapped) else None, files, modules, seconds)

@@ -90,6 +90,10 @@ class Executor(concurrent.futures.Executor):
     def options(self, **options: Unpack[CallOptions]) -> Executor:
         """Returns an executor for the same swarm whose calls have other options. `Options` describes them."""
         changed = self._options.changed(options)
+        if self._session.is_native and self._session.initializer:
+            # Any job may start a process, whose initializer reads the files of the `Swarm`.
+            files, data = tuple(sorted({*self._options.files, *changed.files})), {**self._options.data, **changed.data}
+            changed = dataclasses.replace(changed, files=files, data=data)
         executor = Executor(self._session, changed, self)
         if "seed" not in options and changed.seed is not None:
             executor._maps, executor._calls = self._maps, self._calls
@@ -274,7 +278,7 @@ class Executor(concurrent.futures.Executor):
         id, items = secrets.token_hex(4), [] if buffersize else read(None)
         with session.open() as dispatcher:
             about = {"id": id, "function": calls.name, "calls": len(items), "time": time.time()}
-            about |= {"home": dispatcher.node["home"], "swarm": dispatcher.node["swarm"]}
+            about |= {"home": dispatcher.node["home"], "swarm": dispatcher.node["swarm"], "native": session.is_native}
             about |= {name: getattr(settings.options, name) for name in ["allow_pickle", "files", "outputs"]}
             journal = Journal.create(id, about) if items else None
             if journal:

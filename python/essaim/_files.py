@@ -132,9 +132,9 @@ def try_lock(file: IO | int) -> bool:
     return True
 
 
-def delete_abandoned(parent: Path) -> None:
-    """Deletes the old entries of a folder that no process has locked."""
-    for entry in parent.iterdir():
+def delete_abandoned(parent: Path, prefix: str = "") -> None:
+    """Deletes the old entries of a folder that no process has locked, if their names begin with `prefix`."""
+    for entry in parent.glob(f"{prefix}*"):
         # Another process may do the same.
         with contextlib.suppress(OSError):
             if entry.stat().st_mtime < time.time() - KEPT_SECONDS:

@@ -149,6 +149,7 @@ class Images:
                 if entry == "boot" or error.limit:
                     raise
                 hint = "only pure Python runs in the sandbox; name packages that are imported indirectly in Swarm(packages=…)"
+                hint += f"; {_modules.NATIVE_HINT}"
                 raise CannotSend(f"an import or the initializer has failed in the sandbox: {error.message}", hint) from None
         # The report precedes the memory, which is a whole number of pages.
         mark = STATEMENTS[RUN].encode()

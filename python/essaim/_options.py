@@ -5,13 +5,12 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Mapping, Sequence
-from typing import Literal
+from collections.abc import Iterable, Mapping, Sequence
+from typing import ClassVar, Literal
 
 from ._guest.paths import OWN, is_below
 
 _UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
-_MOST_MEMORY = 4 << 30
 _MOST_SECONDS = 7 * 24 * 3_600
 
 
@@ -28,8 +27,8 @@ class Options:
         Limit on the processor time of one call, in seconds. In `map`, this name is the time to wait for the results, as in
         `concurrent.futures`; write ``swarm.options(timeout=10).map(…)`` there.
     memory : int or str, optional
-        Limit on the memory of a call, in bytes or as text such as "2GiB"; at most 4 GiB. The default is 512 MiB, and
-        1 GiB for the scientific Python. The interpreter's own memory counts.
+        Limit on the memory of a call, in bytes or as text such as "2GiB"; in WebAssembly at most 4 GiB. The default is
+        512 MiB, 1 GiB for the scientific Python, and 2 GiB for the native one. The interpreter's own memory counts.
     retries : int, default 1
         Number of further attempts, on other machines, after a call has failed because of its machine or its time limit. An
         exception is a result, and would be the same again.
@@ -46,10 +45,11 @@ class Options:
     data : mapping of str to path-like or bytes
         Files that each call can read, by their relative paths in the sandbox; at most 256 MiB each.
     env : mapping of str to str
-        Environment variables of each call. It sees none of this process. Imports and the initializer do not see them.
+        Environment variables of each call. It sees none of this process. In WebAssembly, imports and the initializer do not
+        see them.
     seed : int, optional
-        Seed of `random`, `numpy.random` and `os.urandom`. Each call gets a stream of its own, which does not depend on
-        machines and batches. By default, the seed is new each time.
+        Seed of `random`, `numpy.random` and, in WebAssembly, `os.urandom`. Each call gets a stream of its own, which does not
+        depend on machines and batches. By default, the seed is new each time.
     cache : bool, default False
         True if a map takes results from the disk where an earlier map had the same calls at the same positions. Batches
         then have a fixed size, and equal calls get equal random numbers.
@@ -62,7 +62,16 @@ class Options:
     check : int, default 0
         Number of the first calls of each map, and of each function of `submit`, that also run in this interpreter. A
         `DifferenceWarning` reports each other result. The side effects of these calls, and of the initializer, happen twice.
+    cores : int, default 1
+        Number of cores of each call, and of threads in BLAS, OpenMP and numba. Only for ``python="native"``.
+    needs : iterable of str
+        Tags that a machine must have, from ``essaim join --tag``. Only for ``python="native"``.
+    speculate : bool, default False
+        True if an idle machine may run a second copy of a late call. Only for ``python="native"``.
     """
+
+    # Maximum of `memory`, in GiB.
+    _MOST_GIB: ClassVar[int] = 4
 
     timeout: float = 3_600
     memory: int | str | None = None
@@ -77,6 +86,9 @@ class Options:
     files: Sequence[str] = ()
     outputs: Sequence[str] = ()
     check: int = 0
+    cores: int = 1
+    needs: Sequence[str] = ()
+    speculate: bool = False
 
     def changed(self, changes: Mapping[str, object]) -> Options:
         """Returns these options with some others. Raises `TypeError` or `ValueError` if one is wrong."""
@@ -84,6 +96,8 @@ class Options:
         for name in changes.keys() - set(names):
             raise TypeError(f"there is no option `{name}`\n  hint: the options of calls are {', '.join(names)}")
         new = dataclasses.replace(self, **changes)
+        needs = tuple(new.needs) if isinstance(new.needs, Iterable) and not isinstance(new.needs, str) else (new.needs,)
+        new = dataclasses.replace(new, needs=needs)
         is_relative = all(isinstance(name, str) and not {"", ".", "..", "essaim"} & set(name.split("/")) for name in new.data)
         for name, is_right, rule in [
             ("timeout", isinstance(new.timeout, (int, float)) and 0 < new.timeout <= _MOST_SECONDS, "seconds, up to 7 days"),
@@ -95,11 +109,43 @@ class Options:
             ("env", all(isinstance(text, str) for item in dict(new.env).items() for text in item), "a mapping of str to str"),
             ("seed", new.seed is None or hasattr(new.seed, "__index__"), "an integer"),
             ("check", isinstance(new.check, int) and new.check >= 0, "a number of calls"),
+            ("cores", isinstance(new.cores, int) and 1 <= new.cores <= 1_024, "a number from 1 to 1024"),
+            ("needs", all(isinstance(tag, str) and tag for tag in needs), 'a list of tags such as ["gpu"]'),
+            ("speculate", isinstance(new.speculate, bool), "True or False"),
         ]:
             if not is_right:
                 raise ValueError(f"the option `{name}` must be {rule}, and not {getattr(new, name)!r:.200}")
+        new._refuse_foreign()
         paths = {name: _paths(name, getattr(new, name)) for name in ["files", "outputs"] if name in changes}
-        return dataclasses.replace(new, memory=_bytes(new.memory), data=dict(new.data), env=dict(new.env), **paths)
+        memory = _bytes(new.memory, self._MOST_GIB)
+        return dataclasses.replace(new, memory=memory, data=dict(new.data), env=dict(new.env), **paths)
+
+    def _refuse_foreign(self) -> None:
+        """Raises `ValueError` if an option is set that only the other kind of interpreter has."""
+        for name in ["cores", "needs", "speculate"]:
+            if getattr(self, name) != getattr(Options, name):
+                raise only_native(name)
+
+
+class NativeOptions(Options):
+    """Options of calls in the user's own interpreter."""
+
+    _MOST_GIB = 1 << 16
+
+    def _refuse_foreign(self) -> None:
+        unequal = "native results can differ from run to run, so they are never compared"
+        for name, is_set, reason in [
+            ("trust", self.trust not in (None, "own"), unequal),
+            ("copies", self.copies != 1, unequal),
+            ("check", self.check, "the calls run in a copy of this interpreter"),
+        ]:
+            if is_set:
+                raise ValueError(f'the option `{name}` does not go with python="native": {reason}\n  hint: leave it out')
+
+
+def only_native(option: str) -> ValueError:
+    """Returns the error for an option that WebAssembly does not have."""
+    return ValueError(f'the option `{option}` is not for WebAssembly\n  hint: leave it out, or use Swarm(python="native")')
 
 
 def _paths(option: str, given: object) -> tuple[str, ...]:
@@ -127,11 +173,12 @@ def _paths(option: str, given: object) -> tuple[str, ...]:
     return tuple(sorted(set(map(os.path.abspath, names))))
 
 
-def _bytes(size: int | str | None) -> int | None:
+def _bytes(size: int | str | None, most_gib: int) -> int | None:
     if size is None:
         return None
     found = re.fullmatch(r"(\d+(?:\.\d+)?) ?([kmg]?)(?:i?b)?", str(size).lower())
     count = int(float(found[1]) * _UNITS[found[2]]) if found else 0
-    if not 1 << 20 <= count <= _MOST_MEMORY:
-        raise ValueError(f'the option `memory` must be bytes or a text such as "2GiB", from 1 MiB to 4 GiB, and not {size!r}')
+    if not 1 << 20 <= count <= most_gib << 30:
+        rule = f'bytes or a text such as "2GiB", from 1 MiB to {most_gib} GiB'
+        raise ValueError(f"the option `memory` must be {rule}, and not {size!r}")
     return count

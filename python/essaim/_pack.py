@@ -2,7 +2,7 @@
 
 Objects of the standard library and of installed packages travel by name. The user's own functions, classes and modules
 travel by value. cloudpickle does the same, but sends bytecode and the internal state of classes, which fit only one
-version of Python.
+version of Python. `_native/pickling.py` changes this for the user's own interpreter.
 """
 
 from __future__ import annotations
@@ -63,8 +63,9 @@ class Packed:
 class Packer:
     """Pickles objects for one interpreter, and remembers the classes that it has sent by value."""
 
-    def __init__(self, modules: Modules) -> None:
+    def __init__(self, modules: Modules, pickler: type[Pickler] | None = None) -> None:
         self.modules = modules
+        self.pickler: typing.Any = pickler or Pickler
         # Classes by their tokens. A result may contain instances of them.
         self.classes: dict[str, type] = {}
         self._tokens: dict[int, str] = {}
@@ -74,7 +75,7 @@ class Packer:
     def pack(self, value: object, takes_futures: bool = False) -> Packed:
         """Pickles an object. Raises `CannotSend` if the guest could not rebuild it."""
         file = io.BytesIO()
-        pickler = Pickler(file, self, takes_futures)
+        pickler = self.pickler(file, self, takes_futures)
         pickler.send(value)
         return Packed(
             file.getvalue(), frozenset(pickler.modules), frozenset(pickler.files), tuple(pickler.futures), bool(pickler.files)
@@ -103,6 +104,8 @@ class Pickler(pickle.Pickler):
     def __init__(self, file: io.BytesIO, packer: Packer, takes_futures: bool) -> None:
         super().__init__(file, protocol=5)
         self._packer, self._takes_futures = packer, takes_futures
+        # Functions that return how pickle rebuilds an object, or `NotImplemented`.
+        self.reducers = [reduce_standard, rebuild.reduce_common, arrays.reduce]
         self.futures: list[Future] = []
         # Global variables of the functions that belong to no module of the user, by the identity of the originals.
         self._namespaces: dict[int, dict] = {}
@@ -159,12 +162,12 @@ class Pickler(pickle.Pickler):
             self._generators.add(id(value))
         if kind is types.BuiltinFunctionType:
             self._way(value.__module__ or "builtins")
-        for reduce in [_reduce_standard, rebuild.reduce_common, arrays.reduce]:
+        for reduce in self.reducers:
             if (reduced := reduce(value)) is not NotImplemented:
                 break
         if kind.__module__.partition(".")[0] in ("numpy", "pandas"):
             self._way(kind.__module__.partition(".")[0])
-            if _is_writable_memmap(value) and reduced is not NotImplemented:
+            if is_writable_memmap(value) and reduced is not NotImplemented:
                 warnings.warn(_MEMMAP, DifferenceWarning)
                 return rebuild.read_only_array, (Call(reduced[0], *reduced[1]),)
         return reduced
@@ -204,7 +207,7 @@ class Pickler(pickle.Pickler):
             variants = dict(function.registry)
             return rebuild.dispatcher, (variants.pop(object),), variants, None, None, rebuild.fill_dispatcher
         self.function = function.__qualname__
-        found = _source.definition(function.__code__, self._packer.modules.interpreter.version)
+        build, found, annotations = self._described(function)
         variables = function.__globals__
         cells = dict(zip(function.__code__.co_freevars, function.__closure__ or ()))
         imported = list(self._imported(found, variables))
@@ -218,10 +221,15 @@ class Pickler(pickle.Pickler):
         self._holders += [*values.items(), *free.items(), (function.__name__, defaults)]
         names = "__name__ __qualname__ __module__ __defaults__ __kwdefaults__ __dict__ __doc__".split()
         attributes = {name: getattr(function, name) for name in names}
-        attributes["__annotations__"] = _classes.simple_annotations(function)
+        attributes["__annotations__"] = annotations
         empty = found.source, self._namespace(variables), cells
         state = attributes, self.global_variables(function, values), contents, imported
-        return rebuild.function, empty, state, None, None, rebuild.fill_function
+        return build, empty, state, None, None, rebuild.fill_function
+
+    def _described(self, function: types.FunctionType) -> tuple[typing.Callable, _source.Definition, dict]:
+        """Returns the guest's function that builds a function from its source, that source, and the annotations."""
+        found = _source.definition(function.__code__, self._packer.modules.interpreter.version)
+        return rebuild.function, found, _classes.simple_annotations(function)
 
     def _namespace(self, variables: dict) -> object:
         """Returns what stands for the global variables of a function."""
@@ -282,7 +290,7 @@ def _reaches(holder: object, wanted: set[int]) -> bool:
     return bool(left)
 
 
-def _is_writable_memmap(value: object) -> bool:
+def is_writable_memmap(value: object) -> bool:
     """True if writing to an array changes a file."""
     numpy, array = sys.modules["numpy"], value
     while isinstance(array, numpy.ndarray) and not isinstance(array, numpy.memmap):
@@ -303,7 +311,7 @@ def _is_filled(cell: types.CellType) -> bool:
     return True
 
 
-def _reduce_standard(value: object) -> object:
+def reduce_standard(value: object) -> object:
     """Returns how pickle rebuilds objects of the standard library that it refuses, or would copy."""
     kind = type(value)
     if kind is types.CellType:

@@ -79,6 +79,14 @@ def _groups(entries: list[_Entry]) -> Iterator[list[_Entry]]:
     yield from [group] if group else []
 
 
+def archive_end(files: Sequence[tuple[str, int]]) -> bytes:
+    """Returns the bytes that follow the contents in an archive. `files` has the absolute path and the length of each."""
+    index = [unsigned(len(files))]
+    for path, length in files:
+        index += [unsigned(len(name := path[1:].encode())), name, unsigned(length)]
+    return b"".join([*index, sum(map(len, index)).to_bytes(8, "little")])
+
+
 class Snapshot:
     """Archives of the files as they were at one moment. They are deleted with this object, unless `keep` was called."""
 
@@ -90,15 +98,15 @@ class Snapshot:
             with _files.writing(folder):
                 archive = tempfile.NamedTemporaryFile(dir=folder, delete=False)
             self.archives.append(DataFile("", archive.name))
-            index = [unsigned(len(group))]
+            index = []
             with archive:
                 for path, length, _ in group:
                     # What another program appends meanwhile is left out.
                     content = Path(path).read_bytes()[:length] if length else b""
                     with _files.writing(folder):
                         archive.write(content)
-                    index += [unsigned(len(name := path[1:].encode())), name, unsigned(len(content))]
-                archive.write(b"".join([*index, sum(map(len, index)).to_bytes(8, "little")]))
+                    index.append((path, len(content)))
+                archive.write(archive_end(index))
 
     def keep(self) -> None:
         """Leaves the archives to the owner of their folder."""

@@ -17,7 +17,6 @@ from ._calls import Mapped
 from ._dispatcher import Dispatcher
 from ._errors import BrokenSwarm, tell
 from ._files import DataFile, Store
-from ._modules import Modules
 from ._notices import Notices
 from ._options import Options
 from ._pack import Packer
@@ -32,14 +31,15 @@ _sessions: set[Session] = set()
 class Session:
     """Node with the command line `options`, and everything that lives as long as it does."""
 
-    def __init__(self, options: Sequence[str], home: str | None, modules: Modules) -> None:
-        self._options, self.interpreter = options, modules.interpreter
-        self.packer, self.store = Packer(modules), Store()
+    def __init__(self, options: Sequence[str], home: str | None, packer: Packer) -> None:
+        self._options, self.interpreter = options, packer.modules.interpreter
+        self.packer, self.store = packer, Store()
         self.notices, self.snapshots = Notices(), Snapshots(self.store.folder)
         # Initializer, until the option `check` has run it in this interpreter.
         self.initializer: Callable[[], object] | None = None
+        self.is_native = self.interpreter.name == "native"
         try:
-            self.dispatcher = Dispatcher([*options, *(["--home", home] if home else [])], self.snapshots)
+            self.dispatcher = Dispatcher([*options, *(["--home", home] if home else [])], self.snapshots, self.is_native)
         except BaseException:
             self.store.close(keep=False)
             raise
@@ -87,7 +87,7 @@ class Session:
         deadline = time.monotonic() + _HOME_SECONDS
         while home not in self._dispatchers:
             try:
-                self._dispatchers[home] = Dispatcher([*self._options, "--home", home], self.snapshots)
+                self._dispatchers[home] = Dispatcher([*self._options, "--home", home], self.snapshots, self.is_native)
             except BrokenSwarm:
                 if time.monotonic() > deadline:
                     raise

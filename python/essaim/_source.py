@@ -22,7 +22,7 @@ from ._errors import CannotSend
 from ._guest import rebuild
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
-_GLOBAL_ACCESS = {"LOAD_GLOBAL", "STORE_GLOBAL", "DELETE_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"}
+GLOBAL_ACCESS = {"LOAD_GLOBAL", "STORE_GLOBAL", "DELETE_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"}
 
 
 class Import(NamedTuple):
@@ -80,7 +80,7 @@ def _definition(code: CodeType, file: str, version: tuple[int, int]) -> Definiti
     source, node = found
     _check_syntax(source, version, where)
     codes = list(_nested(code))
-    used = {step.argval for inner in codes for step in dis.get_instructions(inner) if step.opname in _GLOBAL_ACCESS}
+    used = {step.argval for inner in codes for step in dis.get_instructions(inner) if step.opname in GLOBAL_ACCESS}
     names = frozenset(name for inner in codes for name in inner.co_names)
     owners = {part.value for part in ast.walk(node) if isinstance(part, ast.Attribute)}
     ends = [part for part in ast.walk(node) if isinstance(part, (ast.Name, ast.Attribute)) and part not in owners]

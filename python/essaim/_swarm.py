@@ -14,14 +14,15 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from . import _html, _journal, _modules
 from ._calls import Context, Mapped
-from ._errors import SwarmError
+from ._errors import SwarmError, tell
 from ._executor import Executor
 from ._images import Images
 from ._interpreters import INTERPRETERS
 from ._job import Job, Reading, ask
 from ._journal import Journal
 from ._modules import Modules, Way
-from ._options import Options
+from ._options import NativeOptions, Options, only_native
+from ._pack import Packer
 from ._results import Results
 from ._session import Session
 from ._unpack import Unpacker
@@ -29,6 +30,7 @@ from ._unpack import Unpacker
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
+    from ._native.environment import Environment
     from ._typing import ReadingOptions, SwarmOptions
 
 # Swarms whose `with` blocks are running, the innermost last.
@@ -59,6 +61,34 @@ def _names(names: Iterable[str]) -> list[str]:
     return [names] if isinstance(names, str) else list(names)
 
 
+def _allowances(options: dict[str, Any], is_native: bool) -> list[str]:
+    """Removes the options for this machine's native calls from `options`, and returns them as those of the node."""
+    given = {name: options.pop(name) for name in ["allow_read", "allow_write", "allow_network", "scratch"] if name in options}
+    if not is_native:
+        for name in given:
+            raise only_native(name)
+        return []
+    if not isinstance(has_network := given.pop("allow_network", False), bool):
+        raise ValueError(f"the option `allow_network` must be True or False, and not {has_network!r:.200}")
+    arguments = ["--native", *["--allow-network"] * has_network]
+    for name, paths in given.items():
+        try:
+            paths = list(map(os.fsdecode, [paths] if isinstance(paths, (str, bytes, os.PathLike)) else paths))
+        except TypeError:
+            raise ValueError(f"the option `{name}` must name paths, and not {paths!r:.200}") from None
+        arguments += [f"--{name.replace('_', '-')}={os.path.expanduser(path)}" for path in paths]
+    return arguments
+
+
+def _packer(python: str, sent: list[str]) -> Packer:
+    if python != "native":
+        return Packer(Modules(INTERPRETERS[python], sent))
+    # Only this mode needs cloudpickle.
+    from ._native import pickling
+
+    return pickling.packer()
+
+
 class Swarm(Executor):
     """Runs Python functions on this machine and on its peers. It is a `concurrent.futures.Executor`.
 
@@ -69,9 +99,11 @@ class Swarm(Executor):
     ----------
     swarm : str or path-like, optional
         Name of the swarm, or key file of a private swarm. The default is that of the command `essaim`.
-    python : {"plain", "scientific"}, default "plain"
+    python : {"plain", "scientific", "native"}, default "plain"
         Interpreter: CPython 3.13 with the standard library, or CPython 3.15 with numpy, pandas, scipy, scikit-learn and
-        more. The latter needs the extra ``scientific`` of this package.
+        more. The latter needs the extra ``scientific`` of this package. Both are WebAssembly. With "native", a copy of this
+        interpreter and of its packages runs at full speed, on this machine and on those of a private swarm that run
+        ``essaim join --native``. ``native=True`` means the same.
     cpus : int, optional
         Number of this machine's cores that run calls; by default all. With 0, only peers do.
     peers : iterable of str
@@ -82,7 +114,8 @@ class Swarm(Executor):
         Further options of ``essaim serve``, such as ``["--internet"]``.
     initializer : callable, optional
         Function that runs once, in the sandbox of this machine. Each batch of calls starts with the global variables that
-        it has left. Its result is cached, so its random numbers depend only on `seed`.
+        it has left. Its result is cached, so its random numbers depend only on `seed`. The native Python runs it in each
+        of its processes instead, as a process pool does.
     initargs : tuple
         Arguments of the initializer.
     preload : iterable of str
@@ -92,7 +125,9 @@ class Swarm(Executor):
         indirectly. All files in their folders are sent, with the modules that they import. Later changes are not.
     **options
         Default options of the calls; see `Options`. In addition, ``ssh=["n1", "n2"]`` names hosts on which workers are started
-        until the swarm is shut down, as with ``essaim run -S``.
+        until the swarm is shut down, as with ``essaim run -S``. With ``python="native"``, the calls on this machine can also
+        read the paths in `allow_read`, write those in `allow_write`, and use the network with ``allow_network=True``. Their
+        working folders are in the folder `scratch`.
 
     Raises
     ------
@@ -112,7 +147,7 @@ class Swarm(Executor):
         self,
         swarm: str | os.PathLike | None = None,
         *,
-        python: Literal["plain", "scientific"] = "plain",
+        python: Literal["plain", "scientific", "native"] = "plain",
         cpus: int | None = None,
         peers: Iterable[str] = (),
         home: str | os.PathLike | None = None,
@@ -124,51 +159,73 @@ class Swarm(Executor):
         modules: Iterable[str] = (),
         **options: Unpack[SwarmOptions],
     ) -> None:
-        if python not in INTERPRETERS:
-            raise ValueError(f'python must be "plain" or "scientific", and not {python!r}')
+        if options.pop("native", False):
+            if python == "scientific":
+                raise ValueError('native=True means python="native"\n  hint: leave out python="scientific"')
+            python = "native" if python == "plain" else python
+        if python not in (*INTERPRETERS, "native"):
+            raise ValueError(f'python must be "plain", "scientific" or "native", and not {python!r}')
         if isinstance(swarm, int):
             raise TypeError(
                 f"the first argument is the name of a swarm\n  hint: for a number of cores, write Swarm(cpus={swarm})"
             )
-        if options.pop("native", False):
-            raise SwarmError("native=True is not available: only WebAssembly is confined well enough", "leave it out")
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
-        ssh = options.pop("ssh", ())
-        checked, sent, preload = Options().changed(options), _names(packages) + _names(modules), _names(preload)
+        ssh, is_native = options.pop("ssh", ()), python == "native"
+        arguments, defaults = _allowances(options, is_native), NativeOptions() if is_native else Options()
+        checked, sent, preload = defaults.changed(options), _names(packages) + _names(modules), _names(preload)
         # These may have been iterators.
-        options |= {"files": checked.files, "outputs": checked.outputs}
-        known = Modules(INTERPRETERS[python], sent)
+        options |= {"files": checked.files, "outputs": checked.outputs, "needs": checked.needs}
+        packer = _packer(python, sent)
+        known = packer.modules
         for name in sent + preload:
             if known.way(name) is not Way.BUILT_IN and not _modules.exists(name.partition(".")[0]):
                 raise ModuleNotFoundError(
                     f"No module named {name!r}\n  hint: only what is installed here can be sent", name=name
                 )
         preload = [name for name in preload if known.way(name) is not Way.BY_VALUE]
-        arguments = [f"--peer={peer}" for peer in _names(peers)] + _names(node_options)
+        arguments += [f"--peer={peer}" for peer in _names(peers)] + _names(node_options)
         arguments += [f"--sshlogin={host}" for host in _names(ssh)]
         arguments += [f"--{name}={value}" for name, value in [("swarm", swarm), ("cpus", cpus)] if value is not None]
-        session = Session(arguments, home and os.fspath(home), known)
+        session = Session(arguments, home and os.fspath(home), packer)
         try:
             # The user's settings, and the kind of the swarm, decide what the caller leaves open.
-            super().__init__(session, Options().changed({**session.dispatcher.node["options"], **options}))
-            images = Images(
-                known, session.store, self._settings.options.memory, session.dispatcher.node["engine"], session.notices
-            )
-            call, snapshot = None, session.snapshots.take(checked.files, checked.outputs)
-            if initializer:
-                session.initializer = functools.partial(initializer, *initargs)
-                places = Context.now(checked).places(dataclasses.replace(checked, outputs=()))
-                call = session.packer.pack(session.initializer)
-                call = dataclasses.replace(call, data=pickle.dumps((b"%d" % (checked.seed or 0), places, call.data), 5))
-            needed, data = frozenset([*sent, *preload, *(call.modules if call else ())]), self._settings.files
-            images.having(needed, call, data.union(snapshot.archives), checked.files)
+            settings = session.dispatcher.node["options"] | ({"trust": "own", "copies": 1} if is_native else {})
+            super().__init__(session, defaults.changed({**settings, **options}))
+            session.initializer = functools.partial(initializer, *initargs) if initializer else None
+            session.dispatcher.images = (self._environment if is_native else self._images)(sent, preload)
         except BaseException:
             session.leave()
             raise
-        session.dispatcher.images = images
         # As in `concurrent.futures`, the calls of a dropped executor still run.
         weakref.finalize(self, session.finish).atexit = False
+
+    def _images(self, sent: list[str], preload: list[str]) -> Images:
+        """Prepares an interpreter in WebAssembly."""
+        session, options = self._session, self._settings.options
+        images = Images(
+            session.packer.modules, session.store, options.memory, session.dispatcher.node["engine"], session.notices
+        )
+        call, snapshot = None, session.snapshots.take(options.files, options.outputs)
+        if session.initializer:
+            places = Context.now(options).places(dataclasses.replace(options, outputs=()))
+            call = session.packer.pack(session.initializer)
+            call = dataclasses.replace(call, data=pickle.dumps((b"%d" % (options.seed or 0), places, call.data), 5))
+        needed = frozenset([*sent, *preload, *(call.modules if call else ())])
+        images.having(needed, call, self._settings.files.union(snapshot.archives), options.files)
+        return images
+
+    def _environment(self, sent: list[str], preload: list[str]) -> Environment:
+        """Prepares the copy of this interpreter."""
+        from ._native.environment import Environment
+
+        session, options = self._session, self._settings.options
+        if session.dispatcher.node.get("alone"):
+            hint = 'for more machines, use `essaim pair` and run `essaim join --native`, or use ssh=["host"]'
+            tell(str(SwarmError("native calls run only on this machine, because your swarm is public", hint)))
+        session.snapshots.take(options.files, options.outputs)
+        initializer = session.initializer and session.packer.pack(session.initializer)
+        return Environment(session.store, session.notices, sent, preload, initializer)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Leaves the swarm when all calls have ended. Their results can still be read.
@@ -255,6 +312,11 @@ class Swarm(Executor):
             if about["swarm"] != session.dispatcher.node["swarm"]:
                 raise SwarmError(
                     f"the map belongs to the swarm {about['swarm']!r}", "attach it from a Swarm with that name or key"
+                )
+            if about.get("native", False) != session.is_native:
+                mode = "without" if session.is_native else "with"
+                raise SwarmError(
+                    "the map runs in another kind of interpreter", f'attach it from a Swarm {mode} python="native"'
                 )
             results = Results(
                 Unpacker(dict.fromkeys(about["classes"]), about["allow_pickle"], session.notices, about.get("files", ())),

@@ -25,12 +25,20 @@ class CallOptions(TypedDict, total=False):
     files: Path | Iterable[Path]
     outputs: Path | Iterable[Path]
     check: int
+    cores: int
+    needs: Iterable[str]
+    speculate: bool
 
 
 class SwarmOptions(CallOptions, total=False):
     """Keyword arguments of `Swarm` beside its named parameters."""
 
     ssh: Iterable[str]
+    native: bool
+    allow_read: Path | Iterable[Path]
+    allow_write: Path | Iterable[Path]
+    allow_network: bool
+    scratch: Path
 
 
 class ReadingOptions(TypedDict, total=False):

@@ -358,7 +358,8 @@ def test_without_any_core_the_user_learns_why_nothing_happens(capsys):
         ({"packages": ["no_such_package"]}, ModuleNotFoundError, "no_such_package"),
         ({"cpus": -1}, BrokenSwarm, "--cpus"),
         ({"home": "/dev/null/home"}, BrokenSwarm, "hint"),
-        ({"native": True}, essaim.SwarmError, "not available"),
+        ({"cores": 2}, ValueError, 'python="native"'),
+        ({"allow_network": True}, ValueError, 'python="native"'),
     ],
 )
 def test_a_wrong_option_is_named(options, kind, words):

@@ -31,14 +31,14 @@ def result(position: int) -> object:
 
 
 @functools.cache
-def _definitions(data: bytes) -> Any:
+def definitions(data: bytes) -> Any:
     return pickle.loads(data) if data else ()
 
 
 def load(copy: Sequence[Any]) -> list[Any]:
     """Returns the values of a copy."""
-    definitions, _Loading.inputs, *values = copy
-    _Loading.shared = _definitions(definitions)
+    common, _Loading.inputs, *values = copy
+    _Loading.shared = definitions(common)
     unpickler = pickle.Unpickler(io.BytesIO(b"".join(values)))
     return [unpickler.load() for _ in values]
 
@@ -51,5 +51,5 @@ def load_one(copy: Sequence[Any]) -> Any:
 def fresh(copy: Sequence[Any]) -> Callable[..., object]:
     """Returns a function that calls a new copy of a callable each time."""
     # The global variables of the callable take precedence over those that arguments bring.
-    _definitions(copy[0])
+    definitions(copy[0])
     return lambda *args: load(copy)[0](*args)

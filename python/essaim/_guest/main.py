@@ -19,7 +19,7 @@ from . import arrays, clock, copies, data, generators, notices, paths, rebuild, 
 # Data file with the packages that the host has sent as source.
 PACKAGES = "/essaim/packages.zip"
 # Maximum number of characters per stream that a chunk returns of what it has printed.
-_PRINTED = 1 << 20
+PRINTED = 1 << 20
 
 _stdout, _stderr = io.StringIO(), io.StringIO()
 
@@ -34,11 +34,11 @@ class _ResultPickler(pickle.Pickler):
         return arrays.reduce(value) if reduced is NotImplemented else reduced
 
 
-class _Output:
+class Output:
     """Results of the calls of a chunk, as trees of `data`. With `as_pickles`, they can contain any object."""
 
-    def __init__(self, as_pickles):
-        self._as_pickles = as_pickles
+    def __init__(self, as_pickles, pickler=_ResultPickler):
+        self._as_pickles, self._pickler = as_pickles, pickler
         self.buffers = []
 
     def value(self, value, is_last):
@@ -46,7 +46,7 @@ class _Output:
         start = len(buffers)
         try:
             if self._as_pickles:
-                _ResultPickler(file := io.BytesIO(), protocol=5).dump(value)
+                self._pickler(file := io.BytesIO(), protocol=5).dump(value)
                 buffers.append(file.getbuffer())
                 return ["pickle", start]
             tree = data.encode(value, buffers)
@@ -100,16 +100,25 @@ def _read():
         return sections.split(file.read())[1]
 
 
+def shortened(text):
+    """Returns the part of a printed text that a chunk returns."""
+    return text if len(text) <= PRINTED else f"{text[:PRINTED]}\n[the rest was not sent]\n"
+
+
+def encoded(report, buffers):
+    """Returns the output of a chunk, in parts."""
+    parts = [json.dumps(report, ensure_ascii=False).encode("utf-8", "surrogatepass"), *buffers]
+    return [*parts, sections.trailer(parts)]
+
+
 def _write(report, buffers):
     """Writes the output: a report in JSON, with what was printed, and buffers."""
     for name, stream in [("stdout", _stdout), ("stderr", _stderr)]:
-        text = stream.getvalue()
-        report[name] = text if len(text) <= _PRINTED else f"{text[:_PRINTED]}\n[the rest was not sent]\n"
+        report[name] = shortened(stream.getvalue())
         stream.seek(0)
         stream.truncate()
-    parts = [json.dumps(report, ensure_ascii=False).encode("utf-8", "surrogatepass"), *buffers]
     with open(1, "wb", closefd=False) as file:
-        file.writelines([*parts, sections.trailer(parts)])
+        file.writelines(encoded(report, buffers))
 
 
 def _ending(entry):
@@ -135,15 +144,24 @@ def _call_pickled(call):
     return function(*args, **kwargs)
 
 
-def _calls(count, function, rest):
+def _load(function):
+    rebuild.begin_call()
+    return pickle.loads(function)
+
+
+def calls(count, function, rest, load=_load):
     """Returns the function of a batch of `count` calls, and the arguments of each call. Empties `rest`."""
     if not function:
         return _call_pickled, [(call,) for call in rest]
-    rebuild.begin_call()
     try:
-        return pickle.loads(function), pickle.loads(rest.pop())
+        return load(function), pickle.loads(rest.pop())
     except Exception as error:
-        return _raise, [(error, error.__traceback__)] * count
+        return failing(count, error, error.__traceback__)
+
+
+def failing(count, error, frames):
+    """Returns a function and the arguments of `count` calls that raise an error."""
+    return _raise, [(error, frames)] * count
 
 
 def _raise(error, frames):
@@ -158,15 +176,24 @@ def run():
     further section is a function with its arguments. Arguments are a tuple, or a copy of `copies`.
     """
     settings, function, *rest = _read()
-    seed, numbers, environment, as_pickles, filters, places = pickle.loads(settings)
+    seed, numbers, environment, as_pickles, filters, places, _ = pickle.loads(settings)
     os.environ.update(environment)
     notices.use_filters(filters)
     tree = paths.Tree(paths.Places(*places))
     seeds.begin_batch(seed)
-    call, arguments = _calls(len(numbers), function, rest)
+    call, arguments = calls(len(numbers), function, rest)
     # The input may be large, and these views keep it in memory.
     del settings, function, rest
-    values, output, state = [], _Output(as_pickles), notices.State
+    output = Output(as_pickles)
+    values = make(call, arguments, seed, numbers, output)
+    generators.report()
+    _write({"values": values, **output.notices(tree)}, output.buffers)
+    os._exit(0)
+
+
+def make(call, arguments, seed, numbers, output):
+    """Makes the calls of a batch, and returns the tree of each result."""
+    values, state = [], notices.State
     for state.call, number in enumerate(numbers):
         seeds.begin(seed, number)
         rebuild.rewind()
@@ -181,9 +208,7 @@ def run():
         except BaseException as error:
             values.append(output.error(error))
     state.call = -1
-    generators.report()
-    _write({"values": values, **output.notices(tree)}, output.buffers)
-    os._exit(0)
+    return values
 
 
 @_ending
@@ -206,7 +231,7 @@ def prepare():
             # The call that needs the module reports this, unless it can do without.
             pass
     # Warnings of imports would come at a moment that depends on the cache of images.
-    output = _Output(False)
+    output = Output(False)
     output.notices(None)
     report = output.notices(_initialize(*pickle.loads(initializer))) if initializer else {}
     versions = {name: vars(sys.modules[name]).get("__version__") for name in notices.State.libraries & sys.modules.keys()}

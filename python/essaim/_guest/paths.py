@@ -22,14 +22,14 @@ from . import notices
 
 # Folders of the sandbox itself, and those in which libraries look for what they can do without.
 OWN = ("/dev", "/essaim")
-_SYSTEM = (*OWN, "/etc", "/lib", "/proc", "/sys", "/usr")
+SYSTEM = (*OWN, "/etc", "/lib", "/proc", "/sys", "/usr")
 # Modules that look for the source of functions, or for unused names.
-_SEARCHING = "_frozen_importlib_external importlib._bootstrap_external inspect linecache tempfile tokenize zipimport".split()
+SEARCHING = "_frozen_importlib_external importlib._bootstrap_external inspect linecache tempfile tokenize zipimport".split()
 # Beginnings of the names of modules that look at paths for their callers, and the module that calls a job's function.
-_PASSING, _MAIN = ("genericpath", "glob", "pathlib", "posixpath"), "essaim._guest.main"
+PASSING, MAIN = ("genericpath", "glob", "pathlib", "posixpath"), "essaim._guest.main"
 # Audit events that change the path in their first argument, and the way in which they do.
-_EVENTS = dict.fromkeys(["os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree"], "replace")
-_EVENTS |= dict.fromkeys(["open", "os.truncate", "sqlite3.connect"], "update")
+EVENTS = dict.fromkeys(["os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree"], "replace")
+EVENTS |= dict.fromkeys(["open", "os.truncate", "sqlite3.connect"], "update")
 # Functions that are not watched.
 _stat, _scandir = posix.stat, posix.scandir
 
@@ -52,17 +52,17 @@ def is_below(path: str, roots: Iterable[str]) -> bool:
 def _note(kind: str, path: object, is_probe: bool = False) -> None:
     """Notes a path for the host. `is_probe` is true if the caller has only asked if the path exists."""
     frame = sys._getframe(2)
-    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(_PASSING):
+    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(PASSING):
         frame = frame.f_back
     asker = frame.f_globals.get("__name__")
-    if isinstance(path, (str, bytes, os.PathLike)) and asker not in _SEARCHING and frame.f_code.co_name != "makedirs":
+    if isinstance(path, (str, bytes, os.PathLike)) and asker not in SEARCHING and frame.f_code.co_name != "makedirs":
         name, folder = os.fsdecode(path), os.getcwd()
         # In the root folder, the host knows better what a relative path means.
         name = os.path.normpath(name if folder == "/" else os.path.join(folder, name))
-        is_of_system = is_below(name, _SYSTEM) and (folder == "/" or not is_below(name, [folder]))
+        is_of_system = is_below(name, SYSTEM) and (folder == "/" or not is_below(name, [folder]))
         # Libraries also look for a file before they replace it.
         is_routine = is_of_system or (is_probe and is_below(name, Tree.outputs))
-        if not is_routine or notices.is_of_user(frame) or asker == _MAIN:
+        if not is_routine or notices.is_of_user(frame) or asker == MAIN:
             notices.note(kind, name)
             Tree.seen.add(name)
 
@@ -131,6 +131,8 @@ class Tree:
     outputs: Sequence[str] = ()
     # Paths that calls have read or looked for. What they then write there may depend on what they have found.
     seen: set[str] = set()
+    # Folder that contains the tree.
+    root = "/"
 
     def __init__(self, places: Places) -> None:
         Tree.outputs, Tree.seen = places.outputs, set()
@@ -140,19 +142,23 @@ class Tree:
         if places.files or places.outputs:
             os.makedirs(places.folder, exist_ok=True)
             os.chdir(places.folder)
-            os.environ.setdefault("HOME", places.home)
             for name in {name.partition("/")[0] for name in places.data}:
                 if not os.path.lexists(name):
-                    os.symlink(os.path.relpath(f"/{name}"), name)
-            # Files that are written must get another time than those that were sent.
-            time.sleep(1)
-            sys.addaudithook(self._audit)
+                    os.symlink(os.path.relpath(os.path.join(self.root, name)), name)
+            self._watch()
         self._before, self._is_watching = dict(self._listing()), True
         notices.State.notes.clear()
 
+    def _watch(self) -> None:
+        """Lets `_audit` see the changes of the calls."""
+        os.environ.setdefault("HOME", self._places.home)
+        # Files that are written must get another time than those that were sent.
+        time.sleep(1)
+        sys.addaudithook(self._audit)
+
     def _listing(self) -> Iterator[tuple[str, object]]:
         places = self._places
-        left, skipped = ["/", *places.outputs], {*OWN, *places.outputs}
+        left, skipped = [self.root, *places.outputs], {*OWN, *places.outputs}
         skipped.update(path for path in places.files if not is_below(path, places.outputs))
         while left:
             path = left.pop()
@@ -163,14 +169,17 @@ class Tree:
                 left += [one.path for one in inside if one.path not in skipped]
 
     def _audit(self, event: str, args: tuple[Any, ...]) -> None:
-        if event not in _EVENTS or not self._is_watching or isinstance(args[0], int):
+        if event not in EVENTS or not self._is_watching or isinstance(args[0], int):
             return
-        path, way = os.path.abspath(os.fsdecode(args[0])), _EVENTS[event]
+        path, way = os.path.abspath(os.fsdecode(args[0])), EVENTS[event]
         if event == "open":
-            access = args[2] & (os.O_RDWR | os.O_APPEND)
-            if not access & os.O_WRONLY:
+            # These flags are bits in WASI, and numbers in Linux.
+            access = args[2] & (os.O_RDWR | os.O_WRONLY)
+            if access not in (os.O_RDWR, os.O_WRONLY):
                 return self.seen.add(path)
-            way = "replace" if args[2] & os.O_TRUNC else "append" if access == os.O_WRONLY | os.O_APPEND else "update"
+            way = (
+                "replace" if args[2] & os.O_TRUNC else "append" if access == os.O_WRONLY and args[2] & os.O_APPEND else "update"
+            )
         self._touch(path, way)
         if event == "os.rename":
             self._touch(os.path.abspath(os.fsdecode(args[1])), way)
@@ -204,7 +213,7 @@ class Tree:
         after = {path: _identity(path) for path in before} | dict(self._listing())
         if self._places.files or self._places.outputs:
             # An image must not start in a folder that its chunks lack.
-            os.chdir("/")
+            os.chdir(self.root)
         written: list[list[object]] = []
         for path, identity in sorted(after.items()):
             if identity == before.get(path) or is_below(path, OWN):

@@ -10,6 +10,7 @@ import dataclasses
 import functools
 import io
 import linecache
+import os
 import pathlib
 import pickle
 import sys
@@ -36,6 +37,10 @@ _written = set()
 _files = set()
 # Not empty while an object of `put` is loaded. Its copies of global variables may be old.
 _loading_stored = []
+# Objects of `put` that are loaded, by the names of their files.
+_stored = {}
+# Folder that has the data files of the job, without a slash at its end.
+root = ""
 
 
 def compiled(source, imported=()):
@@ -85,7 +90,7 @@ def _strip_signature(node):
     node.returns, node.type_params = None, []
 
 
-def _remember(source):
+def remember(source):
     """Lets tracebacks show the lines of a function."""
     text, file, line = source[:3]
     lines = linecache.cache.setdefault(file, (0, None, [], file))[2]
@@ -168,7 +173,7 @@ def cell():
 
 def function(source, variables, cells):
     """Returns a function without defaults and attributes. Its cells, by the names of their variables, are empty."""
-    _remember(source)
+    remember(source)
     code = compiled(source)
     return types.FunctionType(code, variables, None, None, tuple(cells.get(name, cell()) for name in code.co_freevars))
 
@@ -239,6 +244,11 @@ def set_attribute(made, name, value):
         type.__setattr__(made, name, value)
         if not _loading_stored:
             _written.add((made, name))
+
+
+def unpinned(made, attributes):
+    """Returns those attributes of a class that the initializer has not set."""
+    return {name: value for name, value in attributes.items() if (made, name) not in _pinned}
 
 
 def fill_member(made, name, attributes):
@@ -329,19 +339,23 @@ def reduce_common(value):
     return NotImplemented
 
 
-@functools.cache
 def stored(name):
     """Returns the object of `put` in a data file of the job."""
-    _loading_stored.append(name)
-    try:
-        return loaded(name)
-    finally:
-        _loading_stored.pop()
+    if name not in _stored:
+        # A native process outlives its jobs.
+        for earlier in [one for one in _stored if root and not os.path.exists(root + one)]:
+            del _stored[earlier]
+        _loading_stored.append(name)
+        try:
+            _stored[name] = loaded(name)
+        finally:
+            _loading_stored.pop()
+    return _stored[name]
 
 
 def loaded(name):
     """Returns the object in a data file of the job."""
-    with open(name, "rb") as file:
+    with open(root + name, "rb") as file:
         return pickle.load(file)
 
 
@@ -362,7 +376,7 @@ class _Text(io.TextIOWrapper):
 
 def opened(name, encoding):
     """Returns an open data file of the job. Without an encoding, it yields bytes."""
-    file = _Binary(io.FileIO(name))
+    file = _Binary(io.FileIO(root + name))
     file = _Text(file, encoding) if encoding else file
     _files.add(weakref.ref(file, _files.discard))
     return file

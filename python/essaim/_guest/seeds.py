@@ -37,9 +37,10 @@ def urandom(size):
     return drawn
 
 
-def begin_batch(seed):
-    """Starts the stream for the unpickling of a batch's function."""
+def begin_batch(seed, is_used=False):
+    """Starts the stream for the unpickling of a batch's function. `is_used` is true if `install` has not run."""
     _Stream.is_preparing = False
+    _Stream.is_used |= is_used
     begin(seed, -1)
 
 

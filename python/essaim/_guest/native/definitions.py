@@ -1,0 +1,60 @@
+"""Functions by which the pickles of `_native/pickling.py` rebuild functions and classes, and the pickler of results."""
+
+from __future__ import annotations
+
+import builtins
+import types
+from collections.abc import Callable
+from typing import Any
+
+import cloudpickle
+
+from .. import rebuild
+
+
+def function(source: tuple[Any, ...], variables: dict[str, Any], cells: dict[str, types.CellType]) -> types.FunctionType:
+    """Returns a function without defaults and attributes, as `rebuild.function` does. `source` begins with its code."""
+    code, *text = source
+    if text[0]:
+        rebuild.remember(text)
+    variables.setdefault("__builtins__", builtins)
+    return types.FunctionType(_in_file(code, text[1]), variables, None, None, tuple(cells[name] for name in code.co_freevars))
+
+
+def _in_file(code: types.CodeType, file: str) -> types.CodeType:
+    """Restores the name of a function's file, which cloudpickle leaves out."""
+    constants = tuple(_in_file(one, file) if isinstance(one, types.CodeType) else one for one in code.co_consts)
+    return code.replace(co_filename=file, co_consts=constants)
+
+
+def sent_class(token: str, made: type) -> type:
+    """Notes the token of a class. A result names the class by it, and so leaves the host's class as it is."""
+    rebuild.tokens[made] = token
+    return made
+
+
+def fill_class(made: type, state: tuple[Callable[..., object], dict[str, object], object]) -> None:
+    """Lets cloudpickle set the attributes of a class."""
+    fill, attributes, rest = state
+    fill(made, (rebuild.unpinned(made, attributes), rest))
+
+
+def reduce_exception(value: object) -> Any:
+    """Returns how pickle builds an exception whose constructor has other parameters than `args`, or `NotImplemented`."""
+    if not isinstance(value, BaseException):
+        return NotImplemented
+    kind: Any = type(value)
+    is_plain = (
+        getattr(kind.__reduce__, "__objclass__", kind).__module__ == "builtins" and kind.__reduce_ex__ is object.__reduce_ex__
+    )
+    return rebuild.reduce_common(value) if is_plain and kind not in cloudpickle.Pickler.dispatch_table else NotImplemented
+
+
+class ResultPickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """Pickler for the results of calls."""
+
+    def reducer_override(self, value: object) -> Any:
+        if isinstance(value, type) and value in rebuild.tokens:
+            return rebuild.sent_class, (rebuild.tokens[value],)
+        reduced = reduce_exception(value)
+        return super().reducer_override(value) if reduced is NotImplemented else reduced

@@ -1,0 +1,219 @@
+"""Files of native calls. The scratch folder stands for the host's root folder, and the calls work in a folder below it.
+
+So relative paths need no help. Python's own functions are replaced by ones that lead the absolute paths of `files` and
+`outputs` into the scratch folder, too, and that note where calls miss the files of the host. `paths.py` finds the changes.
+"""
+
+from __future__ import annotations
+
+import glob
+import io
+import os
+import pathlib
+import stat
+import sys
+import types
+from collections.abc import Iterator
+from typing import Any
+
+from .. import notices, paths
+from ..paths import Places, is_below
+
+# Functions of `os` that note a missing path, those that are only led to the scratch folder, and those with two paths.
+_NOTING = "access listdir open remove rename replace scandir stat unlink".split()
+_QUIET = "chdir chmod getxattr link listxattr lstat mkdir readlink rmdir setxattr statvfs truncate utime".split()
+_TWO_PATHS = ("link", "rename", "replace")
+RELATIVE = "machine code and other programs find the paths of `files` and `outputs` only if they are relative"
+_lstat, _unlink = os.lstat, os.unlink
+
+
+class _Process:
+    """Folders of this process, and the places of its present batch."""
+
+    scratch = tree = home = ""
+    places = Places()
+    # Tree that gets the audit events. A hook cannot be removed.
+    watched: Scratch | None = None
+
+
+def exists(path: str) -> bool:
+    try:
+        return bool(_lstat(path))
+    except (OSError, ValueError):
+        return False
+
+
+def _on_host(path: str) -> str:
+    """Returns the path on the host for which an absolute path stands."""
+    for here, there in [(_Process.scratch, ""), (_Process.tree, ""), (_Process.home, _Process.places.home or "~")]:
+        if is_below(path, [here]):
+            return there + path[len(here) :] or "/"
+    return path
+
+
+def _led(path: Any) -> Any:
+    """Returns the path in the scratch folder for an absolute path of the options `files` and `outputs`, or else `path`."""
+    places = _Process.places
+    if not (places.files or places.outputs) or not isinstance(path, (str, bytes, os.PathLike)):
+        return path
+    if not (given := os.fsdecode(path)).startswith("/") or is_below(given, [_Process.scratch]):
+        return path
+    name, roots = _on_host(given := os.path.normpath(given)), [*places.files, *places.outputs]
+    if is_below(given, [_Process.home]):
+        # Libraries keep their caches and temporary files there.
+        roots = [root for root in roots if not is_below(places.home, [root])]
+    if is_below(given, [_Process.tree]) and exists(given):
+        return path
+    own = [_Process.scratch, _Process.tree, _Process.home, f"{places.home}/.", "/tmp", *paths.SYSTEM]
+    is_above = any(is_below(root, [name]) for root in roots) and not any(is_below(one, [name]) for one in own)
+    if not (is_above or is_below(name, roots)):
+        return path
+    return os.fsencode(_Process.scratch + name) if isinstance(path, bytes) else _Process.scratch + name
+
+
+def _is_in_private_folder(path: str) -> bool:
+    """True if a file is in a /tmp that only this process has. Elsewhere, the machine's owner has allowed it to write."""
+    is_temporary = is_below(path, ["/tmp"]) and not is_below(path, [_Process.scratch]) and exists(path)
+    return is_temporary and _lstat(path).st_dev == _lstat("/tmp").st_dev != _lstat("/").st_dev
+
+
+def _note(kind: str, path: object, is_probe: bool = False) -> None:
+    """Notes a path for the host, unless a library has only looked for something that it can do without."""
+    frame = sys._getframe(2)
+    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(paths.PASSING):
+        frame = frame.f_back
+    asker = frame.f_globals.get("__name__")
+    if not isinstance(path, (str, bytes, os.PathLike)) or asker in paths.SEARCHING or frame.f_code.co_name == "makedirs":
+        return
+    name = os.path.abspath(os.fsdecode(path))
+    is_of_worker = is_below(name, [_Process.tree, _Process.home, "/dev", "/proc", "/sys"])
+    if (kind == "listed" and is_of_worker) or (kind == "lost" and (is_of_worker or not _is_in_private_folder(name))):
+        return
+    is_routine = is_probe and is_below(name, paths.Tree.outputs)
+    is_routine |= not is_below(name, [_Process.scratch]) and (is_probe or is_of_worker or is_below(name, paths.SYSTEM))
+    if not is_routine or notices.is_of_user(frame) or asker == paths.MAIN:
+        notices.note(kind, name)
+        paths.Tree.seen.add(name)
+
+
+class _Entry:
+    """Entry of `os.scandir` whose path begins as the caller has spelt it."""
+
+    def __init__(self, entry: os.DirEntry[Any], folder: Any) -> None:
+        self._entry, self.path = entry, os.path.join(folder, entry.name)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._entry, name)
+
+    def __fspath__(self) -> Any:
+        return self.path
+
+
+class _Entries:
+    """Result of `os.scandir` for a folder that was led to the scratch folder."""
+
+    def __init__(self, entries: Any, folder: Any) -> None:
+        self._entries, self._folder, self.close = entries, folder, entries.close
+
+    def __iter__(self) -> Iterator[_Entry]:
+        return self
+
+    def __next__(self) -> _Entry:
+        return _Entry(next(self._entries), self._folder)
+
+    def __enter__(self) -> _Entries:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class _Led:
+    """Function whose first argument is a path. Like a function in C, it does not become a method in a class."""
+
+    def __init__(self, function: Any) -> None:
+        self.__wrapped__, self.__name__, self.__module__ = function, function.__name__, function.__module__
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> object:
+        name, count = self.__name__, 2 if self.__name__ in _TWO_PATHS else 1
+        given = args[0] if args else kwargs.get("file", kwargs.get("path", "."))
+        args = (*map(_led, args[:count]), *args[count:])
+        kwargs |= {key: _led(kwargs[key]) for key in kwargs.keys() & {"file", "path", "src", "dst"}}
+        path = args[0] if args else kwargs.get("file", kwargs.get("path", "."))
+        mode = (args[1] if len(args) > 1 else kwargs.get("mode", kwargs.get("flags"))) if name == "open" else None
+        is_creating = mode & os.O_CREAT if isinstance(mode, int) else isinstance(mode, str) and set("wax") & set(mode)
+        try:
+            result = self.__wrapped__(*args, **kwargs)
+        except OSError as error:
+            if name in _NOTING and isinstance(error, (FileNotFoundError, PermissionError)):
+                _note("not-written" if is_creating else "missed", path, name == "stat")
+            if path is not given:
+                error.filename = os.fspath(given)
+            # The traceback ends in the caller, as that of a function in C.
+            error.__traceback__ = None
+            raise
+        if is_creating or result is False or name in ("listdir", "scandir"):
+            _note("lost" if is_creating else "missed" if result is False else "listed", path, result is False)
+        return _Entries(result, given) if name == "scandir" and path is not given else result
+
+    def __reduce__(self) -> str:
+        return str(self.__name__)
+
+
+def install(scratch: str, tree: str, home: str) -> None:
+    """Replaces the functions that take paths, also in the modules that have imported them by name."""
+    _Process.scratch, _Process.tree, _Process.home, Scratch.root = scratch, tree, home, scratch
+    led = {id(function): _Led(function) for function in [io.open, *(vars(os)[name] for name in _NOTING + _QUIET)]}
+    for able in [os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks]:
+        able.update([led[id(function)] for function in able if id(function) in led])
+    modules = [
+        one for one in sys.modules.values() if type(one) is types.ModuleType and one not in (paths, sys.modules[__name__])
+    ]
+    # Some versions of pathlib keep the functions in these classes.
+    classes = filter(None, [getattr(glob, "_StringGlobber", None), getattr(pathlib, "_NormalAccessor", None)])
+    for owner in [*modules, *classes]:
+        for name, value in list(vars(owner).items()):
+            if (found := id(value.__func__ if type(value) is staticmethod else value)) in led:
+                setattr(owner, name, led[found])
+
+
+class Scratch(paths.Tree):
+    """Files of a batch, from the moment at which this object is created. It enters the working folder."""
+
+    def __init__(self, places: Places) -> None:
+        _Process.places, root = places, self.root
+        os.chdir(root)
+        files, outputs = ([root + path for path in group] for group in [places.files, places.outputs])
+        super().__init__(Places(root + places.folder, places.home, files, outputs, places.data))
+
+    def _watch(self) -> None:
+        if not _Process.watched:
+            sys.addaudithook(_audit)
+        _Process.watched = self
+
+    def _touch(self, path: str, way: str) -> None:
+        if is_below(path, [self.root]):
+            super()._touch(path, way)
+
+    def changes(self, buffers: list[Any]) -> list[list[object]]:
+        """Returns the changes as `Tree.changes` does, and gives them and the notes the paths of the host."""
+        for path in filter(_is_in_private_folder, _Process.places.outputs):
+            # Machine code has used the absolute path.
+            if stat.S_ISREG(_lstat(path).st_mode):
+                _unlink(path)
+                notices.differs(f"a call has written {path!r}, but it does not reach this machine\n  hint: {RELATIVE}")
+        written = [[_on_host(str(path)), *rest] for path, *rest in super().changes(buffers)]
+        notes, has_folder = notices.State.notes, _Process.places.files or _Process.places.outputs
+        for kind in notes.keys() - {"differs"}:
+            noted, notes[kind] = notes[kind], {}
+            for path, calls in noted.items():
+                # In the root folder, the host knows better what a relative path means.
+                is_relative = not has_folder and kind != "lost" and is_below(path, [self.root])
+                if kind != "lost" or exists(path):
+                    notes[kind][os.path.relpath(path, self.root) if is_relative else _on_host(path)] = calls
+        return written
+
+
+def _audit(event: str, args: tuple[Any, ...]) -> None:
+    if event in paths.EVENTS and _Process.watched:
+        _Process.watched._audit(event, args)

@@ -1,0 +1,211 @@
+"""Chooses the files that native calls get, groups them into layers, and describes the command of a job.
+
+The environment only grows, and each change starts new processes on the workers. So it begins with all that the main program
+has imported.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import marshal
+import os
+import secrets
+import sys
+import types
+import weakref
+import zlib
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from .. import _files
+from .._errors import CannotSend, tell
+from .._guest.native import startup
+from .._notices import Notices
+from .._options import Options
+from .._pack import Packed
+from . import interpreter, layers, packages, variables
+from .layers import File
+from .packages import Packages
+
+# Length from which on a distribution or a library is a layer of its own, in bytes, and the maximum number of such layers.
+_LARGE_BYTES, _MOST_LARGE = 2 << 20, 100
+# Number of the layers that the smaller ones share.
+_BUCKETS = 8
+# Maximum number of the parts of all layers of a job.
+_MOST_PARTS = 200
+# Length of new layers from which on the user learns why the first call takes long, in bytes.
+_NOTICEABLE_BYTES = 200 << 20
+# Text that a worker replaces by the path of the tree.
+_TREE = "{environment}"
+_SERVE = "import sys; del sys.path[0]; __import__('essaim._guest.native.serve')._guest.native.serve.run()"
+
+
+def _tops(modules: Iterable[str]) -> set[str]:
+    return {module.rstrip("?").partition(".")[0] for module in modules}
+
+
+def _of_main() -> Iterator[str]:
+    """Returns the modules that the main program has imported, or from which it has imported classes and functions."""
+    for value in list(vars(sys.modules["__main__"]).values()):
+        if issubclass(type(value), types.ModuleType):
+            yield value.__name__
+        elif issubclass(type(value), (type, types.FunctionType)):
+            yield str(value.__module__)
+
+
+def _version(path: str) -> tuple[int, ...]:
+    try:
+        about = os.stat(path)
+    except OSError:
+        return ()
+    return about.st_ino, about.st_mtime_ns, about.st_size
+
+
+def _grouped(units: dict[str, list[File]]) -> list[list[File]]:
+    """Returns the files of each layer. A new distribution changes no layer except its own."""
+    lengths = {name: sum(file.length for file in files) for name, files in units.items()}
+    large = [name for name in sorted(units, key=lambda name: -lengths[name])[:_MOST_LARGE] if lengths[name] >= _LARGE_BYTES]
+    groups: dict[str, set[File]] = {}
+    for name, files in units.items():
+        groups.setdefault(name if name in large else f"/{zlib.crc32(name.encode()) % _BUCKETS}", set()).update(files)
+    return [sorted(groups[name]) for name in sorted(groups)]
+
+
+class Environment:
+    """Interpreter and packages of one `Swarm`, whose layers stay in `store`.
+
+    The modules in `sent` are always sent. Each process imports those in `preload`, and then calls the `initializer`.
+    """
+
+    def __init__(
+        self, store: _files.Store, notices: Notices, sent: Sequence[str], preload: Sequence[str], initializer: Packed | None
+    ) -> None:
+        self._store, self._notices, self._preload, self._initializer = store, notices, list(preload), initializer
+        self._interpreter = interpreter.files()
+        # Modules that calls need. Those that they need in turn are not among them until the layers are built.
+        self._wanted = _tops(["essaim", "cloudpickle", *sent, *preload, *(initializer.modules if initializer else ())])
+        self._included: set[str] = set()
+        self._packages, self._path = Packages([]), list[str]()
+        # Versions of the folders of `sys.path`, and of the user's own modules.
+        self._folders: dict[str, tuple[int, ...]] = {}
+        self._own: dict[str, tuple[int, ...]] = {}
+        # Path and version of each of the user's own modules, by its name.
+        self._modules: dict[str, tuple[str, object]] = {}
+        self._maps: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._layers: list[list[str]] = []
+        # Processes keep the state of their calls, so no other `Swarm` may use them.
+        self._token = secrets.token_hex(8)
+        _files.delete_abandoned(folder := _files.folder("imports"))
+        self._learned_path = folder / layers.key(*packages.search_path())
+        # Modules that a call has lacked, by the module that has imported them.
+        self._learned: dict[str, list[str]] = {}
+        with contextlib.suppress(OSError, ValueError):
+            self._learned = json.loads(self._learned_path.read_bytes())
+        self._packed_bytes = 0
+
+    def add_lacking(self, imports: Iterable[Sequence[str]]) -> None:
+        """Notes modules that a call has lacked, each behind the module that has imported it."""
+        for importer, module in imports:
+            self._wanted.add(module)
+            if importer not in ("__main__", "essaim") and module not in self._learned.setdefault(importer, []):
+                self._learned[importer].append(module)
+                # The next run then needs no second attempt. A damaged file costs only time.
+                with contextlib.suppress(OSError):
+                    self._learned_path.write_text(json.dumps(self._learned))
+
+    def runner(self, modules: frozenset[str], options: Options, owner: object) -> dict[str, object]:
+        """Returns the fields of a `JobRequest` for calls that need `modules`. `owner` is their map, if they have one."""
+        self._wanted |= _tops(modules)
+        # A file that is saved during a map does not change its remaining calls.
+        has_changed = owner not in self._maps and self._has_changed()
+        if has_changed or (self._wanted - self._included) & (
+            self._packages.names | sys.modules.keys() - sys.stdlib_module_names
+        ):
+            self._build()
+        # The initializer may set the variables.
+        for warning in variables.changed(self._modules) if owner not in self._maps and not self._initializer else ():
+            self._notices.differs(warning)
+        if owner is not None:
+            self._maps.add(owner)
+        libraries = [_TREE + interpreter.LIBRARIES, *filter(None, [options.env.get("LD_LIBRARY_PATH")])]
+        environment = {
+            "TZ": os.environ.get("TZ") or (f":{_TREE}/etc/localtime" if os.path.exists("/etc/localtime") else "UTC"),
+            **options.env,
+            "PYTHONHOME": f"{_TREE}{sys.base_prefix}:{_TREE}{sys.base_exec_prefix}",
+            "PYTHONPATH": _TREE + startup.FOLDER,
+            "PYTHONDONTWRITEBYTECODE": "1",
+            "LD_LIBRARY_PATH": ":".join(libraries),
+        }
+        native = {"command": interpreter.executable()[1:], "environment": self._layers, "variables": list(environment.items())}
+        native |= {name: getattr(options, name) for name in ["cores", "needs", "speculate"]}
+        # The token would keep a later run from finding the results.
+        argv = [*["-O"] * sys.flags.optimize, "-u", "-c", _SERVE, *([] if options.cache else [self._token])]
+        return {
+            "program": None,
+            "argv": argv,
+            "native": native,
+            "data": self._initializer.files if self._initializer else frozenset(),
+        }
+
+    def _has_changed(self) -> bool:
+        """True if `sys.path`, the modules in it, or the user's own code differ from those in the layers."""
+        path, has_changed = packages.search_path(), False
+        folders = {folder: _version(folder) for folder in path}
+        if path != self._path or folders != self._folders:
+            paths = packages.importable(path)
+            has_changed = path != self._path or paths != self._packages.paths
+            if has_changed:
+                self._packages, self._layers = Packages(paths), []
+            self._path, self._folders = path, folders
+        return not self._layers or any(_version(file) != version for file, version in self._own.items())
+
+    def _build(self) -> None:
+        # After an error, the next job tries again.
+        self._layers = []
+        known = self._packages
+        wanted = self._wanted | _tops(_of_main()) | known.at_start()
+        places, units = known.closure(wanted, self._learned)
+        own = units.pop("", [])
+        for path in interpreter.loaded_libraries():
+            units[os.path.basename(path)] = list(layers.listed(path))
+        present = {file.path for files in [self._interpreter, own, *units.values()] for file in files}
+        for files in [own, *units.values()]:
+            for library in interpreter.libraries(files):
+                if library.path not in present and not (
+                    library.source in present and packages.is_installed(str(library.source))
+                ):
+                    present.add(library.path)
+                    units.setdefault(os.path.basename(library.path), []).append(library)
+        included = wanted | places.keys()
+        settings = {
+            "path": self._path,
+            "prefix": sys.prefix,
+            "hooks": known.hooks,
+            "places": {module: tuple(places[module]) for module in sorted(places)},
+            "unsent": sorted(known.names - included),
+            "installed": sorted(known.installed),
+            "preload": self._preload,
+        }
+        generated = [
+            layers.generated(f"{startup.FOLDER}/sitecustomize.py", Path(startup.__file__).read_bytes()),
+            layers.generated(f"{startup.FOLDER}/settings", marshal.dumps(settings, 2)),
+        ]
+        initializer = [layers.generated(f"{startup.FOLDER}/initializer", self._initializer.data)] if self._initializer else []
+        groups = [generated, initializer, own, self._interpreter, *_grouped(units), known.catalog()]
+        before = self._packed_bytes
+        made = [layer for files in groups for layer in layers.pack(files, self._store, self._on_packing)]
+        if self._packed_bytes != before:
+            layers.delete_old()
+        if sum(map(len, made)) > _MOST_PARTS:
+            raise CannotSend("the packages that the calls need are too large to be sent", "use an environment with fewer")
+        self._own = {file.path: (*file.version, file.length) for file in own if packages.is_code(file)}
+        named = ((name, getattr(module, "__dict__", {}).get("__file__")) for name, module in sys.modules.copy().items())
+        self._modules = {name: (path, self._own[path]) for name, path in named if path in self._own and name != "__main__"}
+        self._wanted, self._included, self._layers = included, set(included), made
+
+    def _on_packing(self, length: int) -> None:
+        if self._packed_bytes < _NOTICEABLE_BYTES <= self._packed_bytes + length:
+            tell("packing your interpreter and its packages for the workers; later runs pack only what has changed")
+        self._packed_bytes += length

@@ -1,0 +1,478 @@
+"""`Swarm(python="native")`: the user's own interpreter and packages on the workers."""
+
+import glob
+import importlib
+import json
+import os
+import random
+import secrets
+import shutil
+import subprocess
+import sys
+import sysconfig
+import textwrap
+import warnings
+from pathlib import Path
+
+import pytest
+from conftest import until
+
+import essaim
+from essaim import BadResult, CallFailed, CannotSend, DifferenceWarning, Swarm
+from essaim._connection import command
+from essaim._guest import sections
+from essaim._native import layers
+
+
+@pytest.fixture(scope="module")
+def key(_folders, tmp_path_factory):
+    """Key file of a private swarm."""
+    path = tmp_path_factory.mktemp("key") / "lab.swarm"
+    path.write_bytes(subprocess.check_output([command(), "swarm", "new", "lab"]))
+    path.chmod(0o600)
+    return str(path)
+
+
+@pytest.fixture(scope="module")
+def native(key):
+    with Swarm(key, python="native", cpus=2) as swarm:
+        yield swarm
+        swarm.shutdown(cancel_futures=True)
+
+
+@pytest.fixture
+def run(key, tmp_path):
+    """Runs a main program with a function `swarm`, and returns what it has printed. It can import from `site-packages`."""
+
+    def run(text, python=sys.executable):
+        head = f"""
+            import essaim, functools, os, site, sys, warnings
+            site.addsitedir({str(tmp_path / "site-packages")!r})
+            warnings.simplefilter("error", essaim.DifferenceWarning)
+            swarm = functools.partial(essaim.Swarm, {key!r}, python="native", cpus=1)
+        """
+        (tmp_path / "main.py").write_text(textwrap.dedent(head) + textwrap.dedent(text))
+        done = subprocess.run([python, tmp_path / "main.py"], capture_output=True, text=True, cwd=tmp_path)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.splitlines()
+
+    return run
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(textwrap.dedent(text))
+
+
+def install(folder, name, text, requires=(), files={}):
+    """Writes a distribution of one package, as pip does."""
+    metadata = f"Name: {name}\nVersion: 1.5\n" + "".join(f"Requires-Dist: {one}\n" for one in requires)
+    files = {f"{name}/__init__.py": text, f"{name}-1.5.dist-info/METADATA": metadata, **files}
+    write(folder / "site-packages", {**files, f"{name}-1.5.dist-info/RECORD": "".join(f"{path},,\n" for path in files)})
+
+
+def test_calls_run_in_a_copy_of_this_interpreter_with_its_libraries(native):
+    def look():
+        import lzma
+        import sqlite3
+        import ssl
+
+        mapped = {line.split()[-1] for line in open("/proc/self/maps") if ".so" in line}
+        tree = sys.modules["sitecustomize"].tree
+        foreign = {os.path.basename(path) for path in mapped if not path.startswith(tree)}
+        return sys.version, ssl.OPENSSL_VERSION, sqlite3.sqlite_version, lzma.__file__.startswith(tree), foreign
+
+    version, openssl, sqlite, is_sent, foreign = native.submit(look).result()
+    assert (version, openssl, is_sent) == (sys.version, importlib.import_module("ssl").OPENSSL_VERSION, True)
+    assert sqlite == importlib.import_module("sqlite3").sqlite_version
+    assert all(name.startswith(("ld-", "libc.", "libm.", "libdl", "libpthread", "librt", "libutil")) for name in foreign), (
+        foreign
+    )
+
+
+def test_modules_are_imported_from_their_bytecode(native):
+    def compiled():
+        seen = []
+        sys.addaudithook(lambda event, args: event == "compile" and seen.append(args[1]))
+        import colorsys
+
+        return colorsys.__name__, list(seen)
+
+    assert native.submit(compiled).result() == ("colorsys", [])
+
+
+def test_maps_futures_and_objects_of_put(native, tmp_path):
+    assert list(native.map(lambda x: x * x, range(3_000))) == [x * x for x in range(3_000)]
+    table = native.put({"a": 5})
+    (tmp_path / "text").write_text("abc")
+    first = native.submit(lambda table, file: table["a"] + len(file.read()), table, essaim.open(tmp_path / "text"))
+    assert native.submit(sum, [first, first]).result() == 16
+    assert list(native.map(lambda items: items.pop(), [[1]] * 50)) == [1] * 50
+    assert native.options(data={"in/x": b"data"}).submit(lambda: Path("in/x").read_bytes()).result() == b"data"
+
+
+def test_a_process_serves_many_batches(native):
+    assert len(set(native.map(lambda _: os.getpid(), range(200), chunksize=1))) < 20
+
+
+def test_the_start_of_a_process_does_not_count_as_the_cost_of_its_calls(native):
+    def status():
+        return [json.loads(bytes(sections.split(part.output)[1][-1]))[0] for part in job._results.parts()]
+
+    job = native.map(lambda x, new=secrets.token_hex(8): x, range(20), chunksize=1)
+    until(lambda: job.progress()[0] == 20)
+    assert None in status() and any(status())
+    job.cancel()
+
+
+def test_an_exception_has_its_type_and_its_traceback(native):
+    def parse(text):
+        return json.loads(text)
+
+    error = native.submit(parse, "[").exception()
+    assert (type(error), error.pos) == (json.JSONDecodeError, 1)
+    assert f'File "{__file__}"' in str(error.__cause__) and "return json.loads(text)" in str(error.__cause__)
+    assert f'File "{json.__file__}"' in str(error.__cause__)
+
+
+def test_what_calls_and_their_programs_print_arrives_and_warnings_obey_the_filters(native, capsys):
+    def talk():
+        print("one")
+        os.write(1, b"two\n")
+        subprocess.run("echo three; cat; echo four >&2", shell=True)
+        warnings.warn("five", FutureWarning)
+
+    with pytest.warns(FutureWarning, match="five"):
+        native.submit(talk).result()
+    assert capsys.readouterr() == ("one\ntwo\nthree\n", "four\n")
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", FutureWarning)
+        assert "warnings.warn" in str(native.submit(talk).exception().__cause__)
+
+
+def test_a_crash_fails_its_call_alone_and_shows_the_last_words(native):
+    def fragile(x):
+        if x == 1:
+            os.write(2, b"last words")
+            os._exit(3)
+        return x
+
+    first, error, last = native.map(fragile, range(3), chunksize=3, return_exceptions=True, retries=0)
+    assert (first, type(error), last) == (0, CallFailed, 2) and "last words" in str(error)
+
+
+def test_results_of_any_class_return_unless_pickles_are_refused(native):
+    assert native.submit(random.Random, 4).result().random() == random.Random(4).random()
+    with pytest.raises(BadResult, match="allow_pickle"):
+        native.options(allow_pickle=False).submit(lambda: textwrap.TextWrapper()).result()
+
+
+def test_random_numbers_differ_between_calls_and_repeat_only_with_a_seed(native):
+    np = pytest.importorskip("numpy")
+    draw, legacy = random.random, np.random.random
+
+    def numbers(_):
+        return draw(), legacy(), np.random.default_rng().random()
+
+    def drawn(**options):
+        return [number for three in native.map(numbers, range(8), **options) for number in three]
+
+    assert len({*drawn(chunksize=1), *drawn(chunksize=4), *drawn(seed=2)}) == 72
+    assert drawn(seed=1, chunksize=1) == drawn(seed=1, chunksize=3)
+    generator = random.Random(1)
+    with pytest.warns(DifferenceWarning, match="generator"):
+        native.submit(lambda: generator.random()).result()
+
+
+def test_files_are_read_and_written_by_relative_and_by_absolute_paths(native, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, {"in/a.txt": "a", "in/deep/b.txt": "b", "out/log": "old\n"})
+
+    def work(name, folder):
+        os.makedirs(os.path.join(folder, "out", name), exist_ok=True)
+        shutil.copy2(os.path.join(folder, "in/a.txt"), os.path.join(folder, "out", name, "copy"))
+        subprocess.run(["cp", "in/deep/b.txt", f"out/{name}/other"], check=True)
+        with open(os.path.join(folder, "out/log"), "a") as log:
+            log.write(f"{name}\n")
+        inner = Path(folder, "in")
+        return sorted(map(str, inner.rglob("*.txt"))), [place for place, *_ in os.walk(inner)], glob.glob(f"{inner}/*.txt")
+
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", DifferenceWarning)
+        found = list(native.map(work, ["x", "y"], ["", str(tmp_path)], files=["in"], outputs=["out"], chunksize=1))
+    assert [Path(f"out/{name}/{file}").read_text() for name in "xy" for file in ["copy", "other"]] == list("abab")
+    assert sorted(Path("out/log").read_text().split()) == ["old", "x", "y"]
+    assert found == [work("x", ""), work("y", str(tmp_path))]
+
+
+def test_a_file_that_is_missed_or_lost_gives_a_warning(native, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, {"here.txt": ""})
+    with pytest.warns(DifferenceWarning, match="here.txt.*only on this machine"):
+        assert not native.submit(os.path.exists, "here.txt").result()
+    with pytest.warns(DifferenceWarning, match="only on this machine|has more in it"):
+        assert not native.submit(glob.glob, f"{tmp_path}/*.txt").result()
+    with pytest.warns(DifferenceWarning, match="new.txt.*does not reach"):
+        native.submit(Path("new.txt").write_text, "x").result()
+
+
+def test_another_program_that_gets_an_absolute_path_fails_with_a_hint(native, tmp_path):
+    write(tmp_path, {"a.txt": ""})
+    error = native.options(files=[tmp_path]).submit(subprocess.check_call, ["cat", f"{tmp_path}/a.txt"]).exception()
+    assert "only if they are relative" in str(error.__cause__)
+    # Only a machine with namespaces lets calls write to /tmp.
+    path = f"/tmp/essaim-test-{secrets.token_hex(8)}"
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", DifferenceWarning)
+        error = native.options(outputs=[path]).submit(subprocess.check_call, ["touch", path]).exception()
+    assert "only if they are relative" in f"{error} {error.__cause__}"
+
+
+def test_cores_variables_and_large_memory(native):
+    wide = native.options(cores=2, env={"COLOUR": "red"}, memory="5GiB")
+    assert wide.submit(lambda: (os.environ["OMP_NUM_THREADS"], os.environ["COLOUR"])).result() == ("2", "red")
+    assert native.submit(os.getenv, "COLOUR").result() is None
+
+
+def test_joblib_uses_the_swarm(native):
+    joblib = pytest.importorskip("joblib")
+    with joblib.parallel_config("essaim", swarm=native):
+        assert os.getpid() not in joblib.Parallel()(joblib.delayed(os.getpid)() for _ in range(4))
+
+
+def test_classes_closures_and_the_initializer_of_the_main_program(run):
+    printed = run("""
+        import dataclasses, enum, multiprocessing, time
+
+        class Colour(enum.Enum):
+            RED = 1
+
+        @dataclasses.dataclass
+        class Point:
+            x: int
+            colour: Colour = Colour.RED
+            tags: list = dataclasses.field(default_factory=list)
+            unit = "none"
+            def scaled(self): return self.x * scale
+
+        class Refusal(Exception):
+            def __init__(self, code, text): super().__init__(f"{code}: {text}")
+
+        def load(value):
+            global model
+            model, Point.unit = value["a"], "m"
+
+        @functools.cache
+        def double(x): return 2 * x
+        def make(x): return Point(double(x) + model), Point.unit, Point(1).scaled(), time.strptime("2001", "%Y").tm_year
+        def refuse(): raise Refusal(4, "no")
+        def negative(x): return -x
+        def nested():
+            with multiprocessing.get_context("fork").Pool(1) as pool:
+                return pool.map(negative, [1])
+
+        model, scale, method = None, 3, Point.scaled
+        with swarm(initializer=load, initargs=[{"a": 10}]) as s:
+            print(list(s.map(make, [1, 2], chunksize=1)) == [(Point(12), "m", 3, 2001), (Point(14), "m", 3, 2001)])
+            scale = 4
+            print(s.submit(make, 1).result()[2], Point.scaled is method, Point.unit)
+            print(type(error := s.submit(refuse).exception()) is Refusal, error, s.submit(nested).result())
+        with swarm(initializer=refuse) as s:
+            print(s.submit(abs, 1).exception())
+    """)
+    assert printed == ["True", "4 True none", "True 4: no [-1]", "4: no"]
+
+
+def test_a_module_that_nothing_names_is_sent_when_a_call_imports_it(run, tmp_path):
+    optional = """
+        def speed():
+            try:
+                import turbo
+            except BaseException:
+                return "slow"
+            return turbo.SPEED
+    """
+    install(tmp_path, "engine", optional, requires=["wheels>=1", "turbo; extra == 'fast'", "absent"])
+    install(tmp_path, "wheels", "")
+    install(tmp_path, "turbo", "SPEED = 'fast'")
+    install(
+        tmp_path, "plugin", "NAME = 'found'", files={"plugin-1.5.dist-info/entry_points.txt": "[engines]\none = plugin:NAME"}
+    )
+    install(tmp_path, "unused", "")
+    text = """
+        import engine, importlib.metadata, subprocess
+
+        def plugins():
+            return [one.load() for one in importlib.metadata.entry_points(group="engines")]
+        def sent():
+            return sorted(name for name in os.listdir(os.path.dirname(engine.__path__[0])) if "-" not in name)
+
+        with swarm() as s:
+            print(s.submit(sent).result(), set(s.map(lambda _: engine.speed(), range(50))))
+    """
+    more = """
+            print(s.submit(plugins).result(), s.submit(importlib.metadata.version, "unused").result())
+            print(type(s.submit(importlib.import_module, "absent").exception()).__name__)
+            print(s.submit(lambda: subprocess.run([sys.executable, "-c", "import unused"]).returncode).result())
+    """
+    assert run(text + more) == ["['engine', 'wheels'] {'fast'}", "['found'] 1.5", "ModuleNotFoundError", "0"]
+    assert run(text) == ["['engine', 'turbo', 'wheels'] {'fast'}"]
+
+
+def test_own_modules_editable_installs_and_pth_files(run, tmp_path):
+    hook = f"""
+        import importlib.util, sys
+        class Finder:
+            def find_spec(name, *_):
+                if name == "hooked":
+                    return importlib.util.spec_from_file_location(name, "{tmp_path}/elsewhere/hooked/__init__.py")
+        sys.meta_path.append(Finder)
+    """
+    write(tmp_path, {"beside.py": "SCALE = 1\ndef scaled(x): return SCALE * x", "src/linked/__init__.py": "NAME = 'linked'"})
+    write(tmp_path, {"elsewhere/hooked/__init__.py": "", "elsewhere/hooked/inner.py": "NAME = 'hooked'"})
+    write(tmp_path, {"src/linked/.env": "secret", "src/linked/table.txt": "table"})
+    installed = {"linked.pth": f"{tmp_path}/src", "start.pth": "import started", "started.py": "import sys; sys.started = 1"}
+    installed |= {"__editable__.hooked.pth": "import __editable___hooked", "__editable___hooked.py": hook}
+    write(tmp_path / "site-packages", {**installed, "hooked-1.dist-info/top_level.txt": "hooked"})
+    printed = run("""
+        import beside, importlib, pathlib
+
+        def names():
+            found = [importlib.import_module(name) for name in ["linked", "hooked.inner"]]
+            return [one.NAME for one in found], sorted(os.listdir(found[0].__path__[0])), sys.started
+
+        with swarm() as s:
+            print(*s.submit(names).result(), s.submit(beside.scaled, 2).result())
+            pathlib.Path("beside.py").write_text("SCALE = 10\\ndef scaled(x): return SCALE * x")
+            print(s.submit(importlib.reload(beside).scaled, 2).result())
+            beside.SCALE = 5
+            print(s.submit(beside.scaled, 2).exception())
+    """)
+    assert printed[:2] == ["['linked', 'hooked'] ['__init__.py', '__pycache__', 'table.txt'] 1 2", "20"]
+    assert "`beside.SCALE` has changed" in printed[2]
+
+
+@pytest.mark.skipif(not shutil.which("cc"), reason="optional: there is no C compiler")
+def test_a_library_that_an_extension_needs_is_sent(run, tmp_path):
+    write(
+        tmp_path,
+        {"opt/answer.c": "int answer(void) { return 42; }", "core.c": "int answer(void); int ask(void) { return answer(); }"},
+    )
+    install(tmp_path, "fast", "import ctypes\ndef ask(): return ctypes.CDLL(__path__[0] + '/core.so').ask()")
+    build = "cc -shared -fPIC opt/answer.c -o opt/libanswer.so"
+    build += f" && cc -shared -fPIC core.c -o site-packages/fast/core.so -Lopt -lanswer -Wl,-rpath,{tmp_path}/opt"
+    subprocess.run(build, shell=True, cwd=tmp_path, check=True)
+    assert run("import fast\nwith swarm() as s: print(s.submit(fast.ask).result())") == ["42"]
+
+
+def test_a_second_run_packs_nothing_and_a_new_package_little(run, tmp_path):
+    def packed(text):
+        folder = Path(os.environ["XDG_CACHE_HOME"], "essaim/python/layers")
+        before = set(folder.glob("*/*"))
+        assert run(f"{text}\nwith swarm() as s: print(s.submit(lambda: large.SIZE).result())") == ["3"]
+        return b"".join(path.read_bytes() for path in set(folder.glob("*/*")) - before)
+
+    large, small = secrets.token_hex(8), secrets.token_hex(8)
+    install(tmp_path, "large", "SIZE = 3", files={"large/weights": large * 200_000})
+    assert large.encode() in packed("import large")
+    assert packed("import large") == b""
+    install(tmp_path, "small", f"NAME = '{small}'")
+    new = packed("import large, small")
+    assert small.encode() in new and large.encode() not in new and os.__file__[1:].encode() not in new
+
+
+def test_layers_are_reproducible_cut_into_parts_and_deleted_when_old(tmp_path, monkeypatch):
+    def packed(cache):
+        monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / cache))
+        (parts,) = layers.pack(list(layers.listed(str(tmp_path / "package"))), essaim._files.Store(), int)
+        return [Path(part).read_bytes() for part in parts]
+
+    write(tmp_path, {"package/__init__.py": "x = {'a', 'b'}", "package/broken.py": "def", "package/data": "d" * 5_000})
+    (whole,) = packed("one")
+    monkeypatch.setattr(essaim._files, "BLOB_BYTES", 1_000)
+    parts = packed("two")
+    assert b"".join(parts) == whole and max(map(len, parts)) == 1_000
+    monkeypatch.setattr(layers, "_CACHE_BYTES", 1)
+    layers.delete_old()
+    assert not list((tmp_path / "two/essaim/python/layers").iterdir())
+
+
+def test_another_machine_runs_the_calls_and_a_new_process_attaches_the_map(run, key, start, tmp_path):
+    options = ["--swarm", key, "--cpus", "1", "--on-battery", "--nice", "0", "--home", tmp_path / "home"]
+    worker = start(command(), "join", "--native", "--json", *options)
+    peer = until(lambda: json.loads(worker.stderr.readline()).get("peer"))[:8]
+    head = """
+        import time
+        class Square(int): pass
+    """
+    (line,) = run(f"""{head}
+        s = swarm(cpus=0)
+        job = s.map(lambda x: Square(x * x), range(4), chunksize=1)
+        while job.progress()[0] < 4:
+            time.sleep(0.01)
+        print(job.id, *job.machines())
+    """)
+    id, machine = line.split()
+    assert machine.startswith(peer)
+    with Swarm(key, cpus=0) as other, pytest.raises(essaim.SwarmError, match='with python="native"'):
+        other.attach(id)
+    printed = run(f"""{head}
+        with swarm(cpus=0) as s:
+            print([(type(one) is Square, one) for one in s.attach("{id}")][-1])
+    """)
+    assert printed == ["(True, 9)"]
+
+
+def test_in_a_public_swarm_only_this_machine_works(capsys):
+    with Swarm(native=True, cpus=1) as swarm:
+        assert "native Python" in repr(swarm) and swarm.submit(sysconfig.get_platform).result() == sysconfig.get_platform()
+    assert capsys.readouterr().err.count("essaim pair") == 1
+
+
+def test_allowances_reach_this_machine(key, tmp_path_factory):
+    # The calls of root run as `nobody`, and have a /tmp of their own.
+    folder = Path("/var/tmp", f"essaim-test-{secrets.token_hex(8)}")
+    try:
+        write(folder, {"read/text": "text", "write/.keep": ""})
+        (folder / "write").chmod(0o777)
+        with Swarm(key, python="native", cpus=1, allow_read=[folder / "read"], allow_write=folder / "write") as swarm:
+            with warnings.catch_warnings():
+                warnings.simplefilter("error", DifferenceWarning)
+                swarm.submit(shutil.copy, folder / "read/text", folder / "write").result()
+        assert (folder / "write/text").read_text() == "text"
+    finally:
+        shutil.rmtree(folder)
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"check": 3}, "`check` does not go with"),
+        ({"copies": 2}, "never compared"),
+        ({"trust": "quorum"}, "never compared"),
+        ({"cores": 0}, "from 1"),
+        ({"needs": [3]}, "tags"),
+        ({"speculate": "yes"}, "True or False"),
+        ({"allow_read": 3}, "must name paths"),
+        ({"allow_network": "no"}, "True or False"),
+        ({"native": True, "python": "scientific"}, "leave out"),
+    ],
+)
+def test_a_wrong_option_is_named(options, words):
+    with pytest.raises(ValueError, match=words):
+        Swarm(**{"python": "native", **options})
+
+
+def test_what_cannot_be_pickled_is_refused(native):
+    with pytest.raises(CannotSend, match="generator"):
+        native.submit(list, (x for x in "ab"))
+    assert isinstance(native.submit(lambda: (x for x in "ab")).exception(), TypeError)
+
+
+def test_webassembly_names_this_mode_for_a_package_that_it_lacks(swarm, tmp_path, monkeypatch):
+    install(tmp_path, "compiled", "def f(): pass", files={"compiled/core.so": ""})
+    monkeypatch.syspath_prepend(tmp_path / "site-packages")
+    for function in [importlib.import_module("compiled").f, pytest.importorskip("numpy").sum]:
+        with pytest.raises(CannotSend, match='python="native"'):
+            swarm.submit(function)
