@@ -16,7 +16,7 @@ use crate::resident::{Resident, Until};
 use crate::slurm::{Allocation, Submitted};
 
 /// Options that apply to the workers on other machines, if they are typed.
-const FOR_WORKERS: [&str; 15] = [
+const FOR_WORKERS: [&str; 16] = [
     "cpus",
     "when",
     "nice",
@@ -31,6 +31,7 @@ const FOR_WORKERS: [&str; 15] = [
     "disk",
     "upload",
     "shared-files",
+    "scratch",
     "tag",
 ];
 

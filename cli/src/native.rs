@@ -17,10 +17,9 @@ pub fn public_swarm() -> Fail {
 
 /// Returns the options of `essaim join` that allow the same as `terms`.
 pub fn words(terms: Option<&Terms>) -> Vec<String> {
-    let Some(Terms { allowance, scratch, .. }) = terms else { return Vec::new() };
+    let Some(Terms { allowance, .. }) = terms else { return Vec::new() };
     let Allowance { read, write, has_network } = allowance;
-    let paths =
-        [("allow-read", &read[..]), ("allow-write", write), ("scratch", scratch.as_slice())];
+    let paths = [("allow-read", read), ("allow-write", write)];
     let paths = paths
         .into_iter()
         .flat_map(|(name, all)| all.iter().map(move |path| format!("--{name}={}", path.display())));

@@ -24,6 +24,10 @@ fn node(number: u8) -> NodeId {
 }
 
 fn member(number: u8) -> Member {
+    tuned(number, Tuning::default())
+}
+
+fn tuned(number: u8, tuning: Tuning) -> Member {
     let config = Config {
         job: JOB,
         chunks: CHUNKS,
@@ -44,7 +48,7 @@ fn member(number: u8) -> Member {
         resume: Resume::default(),
         distrusted: Vec::new(),
         credible: Vec::new(),
-        tuning: Tuning::default(),
+        tuning,
     };
     Member::new(config, Duration::ZERO)
 }
@@ -148,6 +152,10 @@ fn if_the_first_heir_does_nothing_the_second_takes_over() {
 /// Simulates a stalled node, which reports for `seconds` that it has run only 50 of 100 chunks.
 fn stalls(heir: &mut Member, seconds: std::ops::Range<u32>) {
     let load = Load { threads: 1, chunk_micros: 1_000, queued: 50, ..Load::default() };
+    stalls_with(heir, load, seconds);
+}
+
+fn stalls_with(heir: &mut Member, load: Load, seconds: std::ops::Range<u32>) {
     for second in seconds {
         let (held, done, seq) = ((0..100).into(), (0..50).into(), 2_000 + u64::from(second));
         let record = Record { job: JOB, seq, group: 0, held, done, load, leaving: None };
@@ -162,6 +170,16 @@ fn a_stalled_member_keeps_the_chunks_that_it_has_run() {
     let mut heir = member(1);
     stalls(&mut heir, 0..40);
     assert_eq!(heir.held(), &(50..100).into());
+}
+
+#[test]
+fn without_copies_a_member_keeps_its_chunks_while_it_runs_one() {
+    for (duplicators, threads, is_taken) in [(0, 1, false), (0, 0, true), (2, 1, true)] {
+        let mut heir = tuned(1, Tuning { duplicators, ..Tuning::default() });
+        let load = Load { threads, chunk_micros: 1_000, running: 1, queued: 49, ..Load::default() };
+        stalls_with(&mut heir, load, 0..40);
+        assert_eq!(!heir.held().is_empty(), is_taken, "{duplicators} copies, {threads} threads");
+    }
 }
 
 #[test]

@@ -123,7 +123,8 @@ fn is_valid_message(job: JobId, message: &Message) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use essaim_jobs::{Keypair, encode};
+    use essaim_jobs::native::{Native, Origin};
+    use essaim_jobs::{Keypair, Signed, Trust, ability, encode};
 
     use super::*;
     use crate::node::wire::tests::{DAY, END, SWARM, announced};
@@ -139,6 +140,22 @@ mod tests {
         assert_eq!(verdict(SWARM, END), Verdict::Accept);
         assert_eq!(verdict(SWARM, END + 2 * DAY), Verdict::Ignore, "clocks differ");
         assert_eq!(verdict([9; 32], END), Verdict::Reject);
+    }
+
+    #[test]
+    fn a_native_job_is_forwarded_only_in_a_private_swarm() {
+        let key = Keypair::from_seed(&[7; 32]);
+        let Announcement { manifest, location } = announced(&key, 1);
+        let (mut manifest, (name, value)) =
+            (manifest.body, Native::new(Origin::Worker, "id".into()).variable());
+        manifest.env.push((name.try_into().unwrap(), value.try_into().unwrap()));
+        manifest.options.trust = Trust::Own;
+        let manifest = manifest.needing(&[ability::NATIVE]).unwrap();
+        let location = Signed::sign(AuthorLocation { job: manifest.id(), ..location.body }, &key);
+        let bytes = encode(&Announcement { manifest: Signed::sign(manifest, &key), location });
+        let verdict =
+            |is_private| GossipFilter::new(SWARM, is_private).judge(END, &Topic::Jobs, &bytes);
+        assert_eq!([verdict(true), verdict(false)], [Verdict::Accept, Verdict::Reject]);
     }
 
     #[test]

@@ -70,6 +70,7 @@ pub struct Failures {
     failed: IntervalSet,
     errors: Vec<ChunkError>,
     folds: bool,
+    is_native: bool,
     /// True if only parts of some chunks have failed.
     has_parts: bool,
 }
@@ -93,6 +94,7 @@ impl Failures {
     /// exceeded a limit are left out. `me` is this machine's node.
     pub fn add(&mut self, segment: &Segment, me: NodeId, divides: bool) {
         self.chunks += u64::from(segment.manifest.chunks);
+        self.is_native |= segment.manifest.is_native();
         self.folds |= segment.manifest.options.reduces;
         let mut labels = ChunkLabels::new(segment.clone());
         for index in segment.outputs.given_up().iter() {
@@ -175,6 +177,9 @@ impl Failures {
             (false, _) => "",
             _ if self.has_parts => "the output is that of all other lines, records or integers",
             _ if failed == self.chunks => "there is no output; a file given with -o is unchanged",
+            _ if self.is_native => {
+                "the other chunks are done; the same command with --cache runs only what failed"
+            }
             (_, true) => {
                 "the result is that of the other chunks; the same `essaim run` command runs only \
                  what failed"

@@ -17,7 +17,7 @@ const MILLIS: u64 = 3_600_000;
 /// Maximum length of the first line of a script, in bytes, as in Linux.
 const FIRST_LINE: u64 = 256;
 /// Options that only native programs have, and those that only WebAssembly has.
-const NATIVE: [&str; 3] = ["cores", "needs", "speculate"];
+const NATIVE: [&str; 4] = ["cores", "needs", "speculate", "cache"];
 const WEB_ASSEMBLY: [&str; 5] = ["trust", "copies", "strict", "fuel", "invoke"];
 
 /// Options that only a native program has.
@@ -29,17 +29,19 @@ pub struct NativeOptions {
     pub tags: Vec<String>,
     /// True if a copy of a slow chunk may run at the same time.
     pub speculates: bool,
+    /// True if results of earlier jobs are reused, as those of WebAssembly are.
+    pub reuses: bool,
 }
 
 impl Default for NativeOptions {
     fn default() -> NativeOptions {
-        NativeOptions { cores: 1, tags: Vec::new(), speculates: false }
+        NativeOptions { cores: 1, tags: Vec::new(), speculates: false, reuses: false }
     }
 }
 
-/// Makes the program of a run a native one. Its results are neither checked nor reused.
+/// Makes the program of a run a native one. Its results are not checked.
 pub(super) fn set_defaults(run: &mut RunOptions) {
-    (run.is_native, run.trust, run.cache, run.limits.millis) = (true, Trust::Own, false, MILLIS);
+    (run.is_native, run.trust, run.limits.millis) = (true, Trust::Own, MILLIS);
 }
 
 /// True if the setting of an option applies to a program of this kind.
@@ -53,7 +55,7 @@ pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
     let (message, hint) = if !run.is_native {
         if run.native != NativeOptions::default() {
             (
-                "only native programs have --cores, --needs and --speculate".to_owned(),
+                "only native programs have --cores, --needs, --speculate and --cache".to_owned(),
                 "add --native",
             )
         } else if run.limits.memory_bytes > bounds::CHUNK_MEMORY_BYTES {
@@ -86,7 +88,7 @@ pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
 /// Describes the program of a run. A name stands for a command of each worker, and a path for a
 /// file that is sent to them.
 pub(super) fn describe(run: &RunOptions) -> Result<Native, Error> {
-    let (path, NativeOptions { cores, tags, speculates }) = (&run.program, run.native.clone());
+    let (path, NativeOptions { cores, tags, speculates, .. }) = (&run.program, run.native.clone());
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
     let is_name = path.as_os_str() == name.as_str();
     if check_names([name.as_str()].into_iter()).is_err()

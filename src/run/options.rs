@@ -91,6 +91,11 @@ impl RunOptions {
         JobOptions { limits, strict, ok, trust, copies, retries, halt, reduces, keep_seconds }
     }
 
+    /// True if the run takes no results of earlier jobs, although it may keep its own.
+    pub(super) fn is_fresh(&self) -> bool {
+        self.is_native && !self.native.reuses
+    }
+
     /// Returns the default options for running a program.
     pub fn new(program: PathBuf) -> RunOptions {
         RunOptions {

@@ -275,7 +275,7 @@ fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
         }
         "needs" => run.native.tags.extend(values::tags(word)?),
         "speculate" => run.native.speculates = switch()?,
-        "cache" => run.cache |= switch()?,
+        "cache" => run.native.reuses = switch()?,
         "per-file" => run.input.per_file = switch()?,
         "colsep" => run.input.column_separator = Some(values::column_separator(word)?),
         "max-args" => run.input.values_per_chunk = Some(values::positive(word)?),
@@ -309,7 +309,7 @@ fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
         "collect" => run.out_files.push(values::out_folder(word)?),
         "no-reduce" => run.no_reduce = switch()?,
         "keep" => run.keep = values::keep(word)?,
-        "no-cache" => run.cache &= !switch()?,
+        "no-cache" => run.cache = !switch()?,
         _ => unreachable!("{name} is not among the options"),
     }
     Ok(())

@@ -111,7 +111,7 @@ impl Plan {
         let time_limit = options.wall.map(|limit| TimeLimit {
             began: began.0,
             limit,
-            keeps_results: template.reuse,
+            keeps_results: template.reuse && !options.is_fresh(),
         });
         let followed = Followed {
             began: began.1,

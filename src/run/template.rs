@@ -55,6 +55,7 @@ impl JobTemplate {
             draft.set_notes(notes.clone());
         }
         let options = &self.options;
+        draft.is_fresh = options.is_fresh();
         if !options.command.is_empty() {
             draft.set_command(&options.command);
         }

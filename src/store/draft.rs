@@ -91,6 +91,8 @@ pub struct Draft {
     command: Option<String>,
     notes: Option<Vec<u8>>,
     cutting: Option<Vec<u8>>,
+    /// True if the job takes no results of earlier jobs, even if it keeps its own for later ones.
+    pub(crate) is_fresh: bool,
     /// True if the input of a chunk is too long for the chunk table, and no whole file.
     has_blobs: bool,
     chunks: u64,
@@ -128,6 +130,7 @@ impl Draft {
             command: None,
             notes: None,
             cutting: None,
+            is_fresh: false,
             has_blobs: false,
             chunks: 0,
             bytes: 0,

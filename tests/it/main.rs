@@ -51,6 +51,8 @@ mod memory;
 mod mixed;
 mod moving;
 mod names;
+#[cfg(target_os = "linux")]
+mod native;
 mod out_files;
 mod places;
 #[cfg(target_os = "linux")]

@@ -127,6 +127,28 @@ fn a_job_that_needs_an_ability_goes_only_to_peers_that_have_it() {
 
 #[test]
 #[ignore = "needs the releases"]
+#[cfg(target_os = "linux")]
+fn a_worker_of_a_release_takes_no_part_in_a_native_job() {
+    let world = crate::native::private("older");
+    let mut old = Worker::start(of_release("81c17053", &world.alone("join")));
+    let mut author = crate::native::author(&world, &[&old]);
+    let (mut process, events) = spawn(author.args(["true", ":::", "a", "b", "c"]));
+    let job = submitted(&events);
+    until("the author says why", || {
+        let told = run(world.author("explain").arg(&job), b"").stdout;
+        ["essaim 0.1.0", "the ability `exe`"]
+            .iter()
+            .all(|it| String::from_utf8_lossy(&told).contains(it))
+    });
+    let new = crate::native::worker(&world, &["--peer", &old.address]);
+    run(world.alone("peers").args(["--within", "60s", "--peer", &new.address]), b"").well();
+    assert_eq!(wait_for(&events, "done")["by"][&new.peer], 3);
+    assert!(process.wait().unwrap().success());
+    assert_eq!(old.interrupt()["chunks_run"], 0);
+}
+
+#[test]
+#[ignore = "needs the releases"]
 fn the_newer_node_names_both_versions_if_two_cannot_work_together() {
     let world = World::new("apart");
     let old = Worker::start(of_release("ac0d169", &world.alone("join")));

@@ -87,7 +87,7 @@ impl Machine {
 #[test]
 fn no_command_stands_outside_the_tested_sections() {
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let tested = ["Install, run, test", "Two machines", "Your own program"];
+    let tested = ["Install, run, test", "Two machines", "Your own program", "Any command"];
     assert_eq!(lines(&readme, "sh"), tested.map(|heading| code(heading, "sh")).concat());
 }
 
@@ -141,4 +141,16 @@ fn the_new_program_runs_and_is_the_one_shown() {
     let program: Vec<_> =
         program.filter(|line| !line.is_empty() && !line.starts_with("//")).collect();
     assert_eq!(program, code("Your own program", "rust"));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn the_native_commands_run() {
+    let machine = Machine::new();
+    crate::native::open_folder(&machine.world, "");
+    for line in code("Any command", "sh") {
+        machine.runs(&line);
+    }
+    let unpacked = run(Command::new("zcat").arg(machine.clone.join("README.md.gz")), b"").well();
+    assert!(unpacked.stdout == fs::read(root().join("README.md")).unwrap());
 }

@@ -235,3 +235,12 @@ async fn host_program() {
     swarm.shutdown().await;
     eprintln!("outputs: {outputs:?}");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn hosts_opt_in_to_the_native_job_for_which_they_are_started() {
+    let lab = Lab::new(&["one"]);
+    let mut command = lab.verb("run");
+    command.args(["--native", "--cpus", "0", "-S", "one", "echo", "--", "{}", ":::", "a", "b"]);
+    assert_eq!(run(&mut command, b"").well().stdout, b"a\nb\n");
+}

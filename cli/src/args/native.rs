@@ -55,7 +55,7 @@ pub struct NativeJobArgs {
     /// Without this option, a chunk runs again only after it has failed, or its machine has.
     #[arg(long, hide_short_help = true)]
     pub speculate: bool,
-    /// Reuse the results of earlier jobs that had this option, as is the default for WebAssembly
+    /// Reuse the results of earlier jobs, as is the default for WebAssembly
     ///
     /// essaim does not notice if a command or the files of a machine have changed since.
     #[arg(long, conflicts_with = "no_cache", hide_short_help = true)]

@@ -29,6 +29,7 @@ pub(crate) struct DraftParcel {
     labels: (Vec<u8>, Vec<u8>, Option<String>, Option<Vec<u8>>),
     cutting: Option<Vec<u8>>,
     has_blobs: bool,
+    is_fresh: bool,
 }
 
 /// Returns numbers by which two processes notice that one path leads them to different files.
@@ -56,12 +57,13 @@ impl Draft {
             labels: (positions, names, self.command.take(), self.notes.take()),
             cutting: self.cutting.take(),
             has_blobs: self.has_blobs,
+            is_fresh: self.is_fresh,
         })
     }
 
     /// Takes over a client's draft. Fails if this process does not see the client's input files.
     pub(crate) fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
-        let DraftParcel { dir, files, table, labels, cutting, has_blobs } = parcel;
+        let DraftParcel { dir, files, table, labels, cutting, has_blobs, is_fresh } = parcel;
         if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
             let path = Path::new(path).display();
             return Err(io::Error::other(format!("your running node does not find {path}")));
@@ -76,7 +78,7 @@ impl Draft {
         let (page_refs, locations, chunks, bytes) = table;
         let (positions, names, command, notes) = labels;
         let draft = Draft { files, page_refs, locations, chunks, bytes, ..draft };
-        Ok(Draft { positions, names, command, notes, cutting, has_blobs, ..draft })
+        Ok(Draft { positions, names, command, notes, cutting, has_blobs, is_fresh, ..draft })
     }
 
     /// Deletes the drafts of clients that have died.

@@ -162,3 +162,65 @@ pub(super) fn link(layers: &[PathBuf], tree: &Path) -> io::Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use essaim_jobs::archive::Entry;
+
+    use super::*;
+
+    /// Returns a layer whose parts have five bytes each.
+    fn layer(files: &[(&str, &str)]) -> Layer {
+        let entry = |(path, text): &(&str, &str)| Entry {
+            path: (*path).to_owned().try_into().unwrap(),
+            len: text.len() as u64,
+        };
+        let mut bytes: Vec<u8> = files.iter().flat_map(|(_, text)| text.bytes()).collect();
+        bytes.extend(Index(files.iter().map(entry).collect()).to_end());
+        let part = |bytes: &[u8]| {
+            let mut file = tempfile::tempfile().unwrap();
+            file.write_all(bytes).unwrap();
+            DataFile::of(String::new(), file.into()).unwrap()
+        };
+        Layer { id: BlobId::of(&bytes), parts: bytes.chunks(5).map(part).collect() }
+    }
+
+    #[test]
+    fn layers_are_joined_from_their_parts_and_merged() {
+        let scratch = tempfile::tempdir().unwrap();
+        let first = layer(&[("bin/tool", "a long first file"), ("empty/", ""), ("top", "one")]);
+        let layers = [first, layer(&[("top", "two"), ("bin/other", "")])];
+        let (folders, tree) =
+            (unpack(scratch.path(), &layers, 999, false).unwrap(), scratch.path().join("tree"));
+        link(&folders, &tree).unwrap();
+        let read = |name| fs::read_to_string(tree.join(name)).unwrap();
+        assert_eq!(["bin/tool", "top", "bin/other"].map(read), ["a long first file", "one", ""]);
+        assert!(tree.join("empty").is_dir());
+
+        fs::write(folders[0].join("0"), "short").unwrap();
+        let again = scratch.path().join("again");
+        assert_eq!(link(&folders, &again).unwrap_err().kind(), ErrorKind::NotFound);
+        link(&unpack(scratch.path(), &layers, 999, false).unwrap(), &again).unwrap();
+        assert_eq!(fs::read(again.join("bin/tool")).unwrap(), b"a long first file");
+    }
+
+    #[test]
+    fn layers_keep_to_their_folder_and_to_the_disk() {
+        let scratch = tempfile::tempdir().unwrap();
+        let unpack = |layer: Layer, most| unpack(scratch.path(), &[layer], most, false);
+        for path in ["../out", "/etc/out", "a/../../out"] {
+            assert_eq!(
+                unpack(layer(&[(path, "x")]), 999).unwrap_err().kind(),
+                ErrorKind::InvalidData
+            );
+        }
+        let large = |letter: &str| layer(&[("file", &letter.repeat(100))]);
+        assert!(unpack(large("a"), 99).unwrap_err().to_string().contains("--disk"));
+        let folders = ["a", "b"].map(|letter| unpack(large(letter), 250).unwrap().remove(0));
+        File::open(folders[1].join(INDEX)).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        unpack(large("c"), 250).unwrap();
+        assert_eq!(folders.map(|folder| folder.exists()), [true, false]);
+    }
+}

@@ -155,7 +155,7 @@ impl Runner {
         };
         system::keep(&rules.folder, support)?;
         let confined = Confined::new(&rules, support).map_err(io::Error::other)?;
-        let (scratch, temporary, node) = (Scratch::new(rules.work), rules.temporary, to_parent()?);
+        let (scratch, temporary, node) = (Scratch::new(rules.work)?, rules.temporary, to_parent()?);
         Ok(Runner {
             native,
             host,

@@ -2,7 +2,7 @@
 //! there. Files that the previous chunk has not changed stay, so large data is copied only once.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirEntry};
+use std::fs::{self, DirEntry, Permissions};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -23,9 +23,11 @@ const WRITTEN: Duration = Duration::from_secs(1_577_836_800);
 type Source = (FileId, SystemTime, u64);
 
 /// Working folder, and what is known of its files. All paths begin at the folder.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Scratch {
     pub(super) folder: PathBuf,
+    /// Permissions of a new folder.
+    permissions: Permissions,
     /// Data files of the job, and their sources.
     data: BTreeMap<PathBuf, (Input, Source)>,
     /// Folders with data files, and empty ones.
@@ -35,8 +37,10 @@ pub(super) struct Scratch {
 }
 
 impl Scratch {
-    pub(super) fn new(folder: PathBuf) -> Scratch {
-        Scratch { folder, ..Scratch::default() }
+    pub(super) fn new(folder: PathBuf) -> io::Result<Scratch> {
+        let (permissions, (data, folders, written)) =
+            (fs::metadata(&folder)?.permissions(), Default::default());
+        Ok(Scratch { folder, permissions, data, folders, written })
     }
 
     /// Replaces the data files by those of another job.
@@ -120,6 +124,9 @@ impl Scratch {
     fn clean(&mut self) -> io::Result<()> {
         let (mut kept, mut left) = (BTreeMap::new(), vec![PathBuf::new()]);
         while let Some(folder) = left.pop() {
+            if fs::metadata(self.folder.join(&folder))?.permissions() != self.permissions {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
             for entry in fs::read_dir(self.folder.join(&folder))? {
                 let entry = entry?;
                 let path = folder.join(entry.file_name());
