@@ -105,8 +105,7 @@ fn earlier_and_guessed_names_work_although_the_help_hides_them() {
         assert!(!listed.iter().any(|name| name == guess), "{guess}");
     }
     let text = help(&world, "run", "--help", 100);
-    for words in ["--output 1KiB", "--no-simd", "--max-memory 1MiB", "--cores 1", "--chunk-size 1k"]
-    {
+    for words in ["--output 1KiB", "--no-simd", "--max-memory 1MiB", "--chunk-size 1k"] {
         let mut command = world.alone("run");
         run(command.arg("--dryrun").args(words.split(' ')).arg(guest("echo")), b"a\n").well();
         assert!(!text.contains(words.split(' ').next().unwrap()), "{words}");

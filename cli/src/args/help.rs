@@ -21,8 +21,8 @@ const GROUPS: [(&str, &[&str]); 6] = [
 const ONLINE: [&str; 10] =
     ["run", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench", "doctor"];
 /// Options in `essaim run -h`. All of them would fill four screens.
-const SHORT_RUN: [&str; 13] = [
-    "per-file", "block", "data", "timeout", "memory", "out", "results", "detach", "cpus",
+const SHORT_RUN: [&str; 14] = [
+    "per-file", "block", "data", "timeout", "memory", "out", "results", "detach", "native", "cpus",
     "sshlogin", "swarm", "peer", "help",
 ];
 

@@ -32,7 +32,7 @@ pub struct NativeArgs {
     pub allow_network: bool,
     /// Keep the files of native programs in DIR, within the limit of --disk [default: /var/tmp]
     #[arg(long, value_name = "DIR", env = "ESSAIM_SCRATCH", help_heading = NATIVE)]
-    #[arg(hide_short_help = true)]
+    #[arg(hide_short_help = true, hide_env_values = true)]
     pub scratch: Option<PathBuf>,
 }
 

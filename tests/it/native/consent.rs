@@ -176,6 +176,6 @@ fn http_accepts_a_native_job_only_if_the_node_was_started_for_it() {
             .contains("does not accept")
     );
     let job = submit(&server, "echo", &["--native"], 201)["job"].as_str().unwrap().to_owned();
-    server.ended(&job);
+    server.ended(&format!("/jobs/{job}"));
     assert_eq!(server.call("GET", &format!("/jobs/{job}/output"), b"").body().unwrap(), b"a\n");
 }
