@@ -7,7 +7,7 @@
             print(square)
 
 Each machine that runs ``essaim join`` helps. It needs neither Python nor your packages: the interpreter is WebAssembly, and
-travels with the job.
+travels with the job. On machines of your own, ``Swarm(python="native")`` sends your own interpreter and packages instead.
 """
 
 from . import _joblib_hook

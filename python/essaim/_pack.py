@@ -165,8 +165,9 @@ class Pickler(pickle.Pickler):
         for reduce in self.reducers:
             if (reduced := reduce(value)) is not NotImplemented:
                 break
-        if kind.__module__.partition(".")[0] in ("numpy", "pandas"):
-            self._way(kind.__module__.partition(".")[0])
+        # In the types of Cython, this attribute is no text.
+        if (package := str(kind.__module__).partition(".")[0]) in ("numpy", "pandas"):
+            self._way(package)
             if is_writable_memmap(value) and reduced is not NotImplemented:
                 warnings.warn(_MEMMAP, DifferenceWarning)
                 return rebuild.read_only_array, (Call(reduced[0], *reduced[1]),)

@@ -113,7 +113,7 @@ def test_maps_futures_and_objects_of_put(native, tmp_path):
 
 
 def test_a_process_serves_many_batches(native):
-    assert len(set(native.map(lambda _: os.getpid(), range(200), chunksize=1))) < 20
+    assert len(set(native.map(lambda _: vars(sys).setdefault("mark", os.urandom(8)), range(200), chunksize=1))) < 20
 
 
 def test_the_start_of_a_process_does_not_count_as_the_cost_of_its_calls(native):
@@ -238,7 +238,7 @@ def test_cores_variables_and_large_memory(native):
 def test_joblib_uses_the_swarm(native):
     joblib = pytest.importorskip("joblib")
     with joblib.parallel_config("essaim", swarm=native):
-        assert os.getpid() not in joblib.Parallel()(joblib.delayed(os.getpid)() for _ in range(4))
+        assert joblib.Parallel()(joblib.delayed(os.getenv)("ESSAIM_CORES") for _ in range(4)) == ["1"] * 4
 
 
 def test_classes_closures_and_the_initializer_of_the_main_program(run):
@@ -430,8 +430,8 @@ def test_in_a_public_swarm_only_this_machine_works(capsys):
     assert capsys.readouterr().err.count("essaim pair") == 1
 
 
-def test_allowances_reach_this_machine(key, tmp_path_factory):
-    # The calls of root run as `nobody`, and have a /tmp of their own.
+def test_allowances_reach_this_machine(key):
+    # The calls of root run as `nobody`, who cannot enter the folders of pytest.
     folder = Path("/var/tmp", f"essaim-test-{secrets.token_hex(8)}")
     try:
         write(folder, {"read/text": "text", "write/.keep": ""})

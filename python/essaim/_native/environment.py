@@ -12,10 +12,9 @@ import marshal
 import os
 import secrets
 import sys
-import types
 import weakref
 import zlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -44,15 +43,6 @@ _SERVE = "import sys; del sys.path[0]; __import__('essaim._guest.native.serve').
 
 def _tops(modules: Iterable[str]) -> set[str]:
     return {module.rstrip("?").partition(".")[0] for module in modules}
-
-
-def _of_main() -> Iterator[str]:
-    """Returns the modules that the main program has imported, or from which it has imported classes and functions."""
-    for value in list(vars(sys.modules["__main__"]).values()):
-        if issubclass(type(value), types.ModuleType):
-            yield value.__name__
-        elif issubclass(type(value), (type, types.FunctionType)):
-            yield str(value.__module__)
 
 
 def _version(path: str) -> tuple[int, ...]:
@@ -165,7 +155,7 @@ class Environment:
         # After an error, the next job tries again.
         self._layers = []
         known = self._packages
-        wanted = self._wanted | _tops(_of_main()) | known.at_start()
+        wanted = self._wanted | packages.imported_by("__main__") | known.at_start()
         places, units = known.closure(wanted, self._learned)
         own = units.pop("", [])
         for path in interpreter.loaded_libraries():

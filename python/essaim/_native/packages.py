@@ -14,6 +14,7 @@ import itertools
 import os
 import re
 import sys
+import types
 from collections.abc import Iterable, Iterator, Mapping
 from importlib.machinery import all_suffixes
 from pathlib import Path
@@ -96,10 +97,10 @@ class Distribution:
         names = {name for name in names if "editable" not in name}
         return set(filter(str.isidentifier, {*names, *_text(f"{self.folder}/top_level.txt").split()} or {self.name}))
 
-    def requirements(self) -> Iterator[tuple[str, bool]]:
-        """Returns the name of each distribution that this one can use, and true if that is optional."""
-        for name, rest in _REQUIREMENT.findall(_text(f"{self.folder}/METADATA").partition("\n\n")[0]):
-            yield _normalized(name), "extra" in rest
+    def requirements(self) -> list[str]:
+        """Returns the names of the distributions that this one requires without any extra."""
+        found = _REQUIREMENT.findall(_text(f"{self.folder}/METADATA").partition("\n\n")[0])
+        return [_normalized(name) for name, rest in found if "extra" not in rest]
 
 
 def _is_package(folder: str) -> bool:
@@ -166,7 +167,7 @@ class Packages:
             if module in sys.stdlib_module_names - self.names or not (found := place(module)):
                 continue
             places[module] = found
-            left.update(learned.get(module, ()))
+            left.update(learned.get(module, ()), imported_by(module))
             owners = self._owners.get(module, [])
             for root in found.folders or [str(found.origin)]:
                 if is_installed(root) or module == "essaim":
@@ -178,7 +179,9 @@ class Packages:
             # A hook such as `_distutils_hack` does not need its distribution.
             for owner in set(owners) - seen if not module.startswith("_") else ():
                 seen.add(owner)
-                left.update(owner.modules, self._required(owner))
+                left.update(
+                    owner.modules, *(self._by_name[one].modules for one in owner.requirements() if one in self._by_name)
+                )
                 parent = os.path.dirname(owner.folder)
                 for entry in owner.entries - owner.modules:
                     if not entry.endswith(".pth") and not (entry.endswith(_CODE) and "/" not in entry):
@@ -186,11 +189,19 @@ class Packages:
             left -= seen
         return places, {name: sorted(group) for name, group in files.items()}
 
-    def _required(self, distribution: Distribution) -> Iterator[str]:
-        """Returns the modules that a distribution requires, and those of its optional ones that this process has imported."""
-        for name, is_optional in distribution.requirements():
-            modules = self._by_name[name].modules if name in self._by_name else set()
-            yield from modules & sys.modules.keys() if is_optional else modules
+
+def imported_by(package: str) -> set[str]:
+    """Returns the modules that the loaded parts of a package have imported, or from which they have classes and functions."""
+    found = set()
+    for name, module in sys.modules.copy().items():
+        # Any other access could load a lazy module.
+        is_part = name.partition(".")[0] == package and issubclass(type(module), types.ModuleType)
+        for value in list(object.__getattribute__(module, "__dict__").values()) if is_part else ():
+            if issubclass(type(value), types.ModuleType):
+                found.add(object.__getattribute__(value, "__dict__").get("__name__"))
+            elif issubclass(type(value), (type, types.FunctionType)):
+                found.add(getattr(value, "__module__", None))
+    return {name.partition(".")[0] for name in found if isinstance(name, str)}
 
 
 def _files_of(root: str, is_own: bool = False) -> Iterator[File]:

@@ -58,7 +58,8 @@ def _definition(code: types.CodeType, file: str) -> Definition:
     imports = tuple(Import(step.argval, True) for step in steps if step.opname == "IMPORT_NAME" and step.argval)
     names = frozenset(name for inner in _codes(code) for name in inner.co_names)
     last = max((line or 0 for inner in _codes(code) for *_, line in inner.co_lines()), default=0)
-    text = "".join(linecache.getlines(file)[code.co_firstlineno - 1 : last]).removesuffix("\n")
+    # `inspect` finds the end of a function by the next statement.
+    text = "".join(linecache.getlines(file)[code.co_firstlineno - 1 : last + 3]).removesuffix("\n")
     source = code, text, file, code.co_firstlineno
     return Definition(source, (*variables, "__package__"), names, names | {*code.co_freevars}, imports)
 
@@ -67,7 +68,7 @@ def _reduce_other(value: Any) -> object:
     """Returns how pickle rebuilds objects that cloudpickle refuses, or would copy although a copy behaves differently."""
     if type(value) in Pickler.dispatch_table and type(value) is not types.CellType:
         return NotImplemented
-    if type(value).__module__.startswith("numpy"):
+    if str(type(value).__module__).startswith("numpy"):
         if value is getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None):
             return arrays.global_generator, ()
         if isinstance(value, sys.modules["numpy"].ndarray) and _pack.is_writable_memmap(value):

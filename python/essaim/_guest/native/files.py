@@ -72,9 +72,9 @@ def _led(path: Any) -> Any:
 
 
 def _is_in_private_folder(path: str) -> bool:
-    """True if a file is in a /tmp that only this process has. Elsewhere, the machine's owner has allowed it to write."""
-    is_temporary = is_below(path, ["/tmp"]) and not is_below(path, [_Process.scratch]) and exists(path)
-    return is_temporary and _lstat(path).st_dev == _lstat("/tmp").st_dev != _lstat("/").st_dev
+    """True if a file is in a /tmp that is this process's home. Elsewhere, the machine's owner has allowed it to write."""
+    name = _Process.home + path.removeprefix("/tmp")
+    return is_below(path, ["/tmp"]) and exists(path) and exists(name) and os.path.samestat(_lstat(path), _lstat(name))
 
 
 def _note(kind: str, path: object, is_probe: bool = False) -> None:
