@@ -259,6 +259,7 @@ impl NodeOptions {
     /// # Errors
     /// Returns an error if the node cannot listen or the home cannot be used.
     pub async fn start(&self, home: Home, kind: sandbox::Kind, terms: Terms) -> Result<Node, Fail> {
+        let kind = if self.native.is_some() { sandbox::Kind::Process } else { kind };
         let mut sandbox = sandbox::of(kind, &home, &terms).map_err(|e| Fail::of(&e, e.hint()))?;
         if let Some(native) = self.native.clone() {
             if !self.swarm.is_private() {

@@ -106,8 +106,8 @@ pub mod signal {
 pub mod process {
     pub use crate::system::process::{
         HAS_CPU_TIME, apart_from_terminal, bare_command, cpu_time, death, describe_end,
-        is_single_threaded, limit, raise_file_limit, set_name, set_suspended, this_executable,
-        thread_cpu_nanos,
+        is_single_threaded, limit, raise_file_limit, set_name, set_suspended, shell_status,
+        this_executable, thread_cpu_nanos,
     };
 
     /// Resource whose use the system can limit for a process (`ulimit`).

@@ -86,6 +86,7 @@ impl Invocation {
             Some(list) => file_names(list, &options.input, &reporter)?,
             None => options.input.files.clone(),
         };
+        native::check_destinations(&options, &files)?;
         for data in &options.data {
             metadata(data.file.as_os_str(), NO_DATA)?;
         }

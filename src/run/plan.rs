@@ -91,6 +91,7 @@ impl Plan {
             data: data.mounted.clone().into(),
             seed,
             limits,
+            native: invocation.native.clone(),
             ..JobSpec::default()
         };
         let work = encode(&(

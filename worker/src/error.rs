@@ -211,6 +211,14 @@ pub enum Failure {
         /// End of the program's standard error output.
         stderr: String,
     },
+    /// All processes of a native chunk slept for as long as its limit of CPU time.
+    #[error("the program has slept or waited for more than its limit of {}", time(*millis))]
+    Slept {
+        /// Time limit of the chunk, in milliseconds.
+        millis: u64,
+        /// End of the program's standard error output.
+        stderr: String,
+    },
     /// The chunk executed more WebAssembly instructions (fuel) than its limit allows.
     #[error("the chunk needed more than its limit of {fuel} units of fuel")]
     OutOfFuel {
@@ -325,6 +333,7 @@ impl Failure {
             | Failure::NoFunction { .. }
             | Failure::Arguments { .. } => true,
             Failure::TimedOut { .. }
+            | Failure::Slept { .. }
             | Failure::HostMemory { .. }
             | Failure::Stopped
             | Failure::Sink { .. }
@@ -343,6 +352,7 @@ impl Failure {
             | Failure::Exit { stderr, .. }
             | Failure::Native { stderr, .. }
             | Failure::TimedOut { stderr, .. }
+            | Failure::Slept { stderr, .. }
             | Failure::OutOfFuel { stderr, .. }
             | Failure::OutOfMemory { stderr, .. }
             | Failure::OutputTooLarge { stderr, .. }
@@ -372,6 +382,7 @@ impl Failure {
             Failure::TimedOut { .. } => {
                 "allow more time (--timeout), or make the chunks smaller (--block)"
             }
+            Failure::Slept { .. } => "allow more time (--timeout), or see what it waits for",
             Failure::OutOfFuel { .. } => {
                 "allow more fuel (--fuel), or make the chunks smaller (--block)"
             }
@@ -444,7 +455,9 @@ impl Failure {
             Failure::StackOverflow { .. } => (FailureKind::StackOverflow, None),
             Failure::Arguments { .. } => (FailureKind::Arguments, None),
             Failure::OutFile { .. } => (FailureKind::OutFile, None),
-            Failure::TimedOut { millis, .. } => limit(Resource::Time, millis),
+            Failure::TimedOut { millis, .. } | Failure::Slept { millis, .. } => {
+                limit(Resource::Time, millis)
+            }
             Failure::OutOfFuel { fuel, .. } => limit(Resource::Fuel, fuel),
             Failure::OutOfMemory { bytes, .. } => limit(Resource::Memory, bytes),
             Failure::OutputTooLarge { bytes, .. } => limit(Resource::Output, bytes),

@@ -180,7 +180,7 @@ fn unknown_option(
 
 /// Returns a message if two options contradict one another because of their values.
 pub fn contradiction(command: &Command) -> Option<Diagnostic> {
-    let ThisMachine { cpus, lend, sandbox, native, .. } = match command {
+    let ThisMachine { cpus, lend, .. } = match command {
         Command::Run(run) if run.job.detach && !run.machine.ssh.is_empty() => {
             let message = "the workers of -S end with the command, so they cannot take a job over";
             let hint = "leave out --detach, or keep the workers with `essaim join --ssh HOSTS`";
@@ -203,6 +203,12 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
                            breaks out of WebAssembly could read your files and keys";
             return Some(Diagnostic::new(message, "leave out `--sandbox none`"));
         }
+        Command::Join(join) if join.typed.has("tag") && !join.native.native => {
+            return Some(Diagnostic::new(
+                "only native jobs choose machines by tags",
+                "add --native",
+            ));
+        }
         Command::Bench(bench) => {
             let Own::Run(run) = bench.own.as_ref()?;
             if !run.machine.ssh.is_empty() {
@@ -220,12 +226,6 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
         }
         _ => return None,
     };
-    if native.native && *sandbox == SandboxArg::None {
-        return Some(Diagnostic::new(
-            "native programs are always confined",
-            "leave out `--sandbox none`",
-        ));
-    }
     (*lend && *cpus == Some(0)).then(|| {
         let hint = "with --cpus 0, this machine has no cores to lend: leave out one of them";
         Diagnostic::new("there are both --lend and --cpus 0", hint)

@@ -300,7 +300,7 @@ pub struct ThisMachine {
     ///
     /// In both cases, WebAssembly prevents the programs from reading your files and using the
     /// network. On Linux, `process` adds a second barrier, which the operating system enforces.
-    /// Programs of other people always run in separate processes.
+    /// Native programs, and programs of other people, always run in separate processes.
     #[arg(long, value_name = "KIND", default_value = "process", hide_short_help = true)]
     pub sandbox: SandboxArg,
     #[command(flatten)]

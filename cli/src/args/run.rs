@@ -53,7 +53,7 @@ the same system and processor. No shell reads the arguments. The job uses this m
 of -S, and those machines of a private swarm that run `essaim join --native`.
 
 Each chunk runs in a folder of its own, with its input file and the files of --data. Its standard \
-input is empty if an argument is exactly its value or its file's name. The default of --timeout is \
+input is empty if an argument is exactly {} or {N}. The default of --timeout is \
 1h, and time in which the program sleeps counts, too. Results are not checked, and not reused \
 without --cache. After a failure, a chunk may run twice.";
 
@@ -342,7 +342,8 @@ fn checked<T>(
 pub struct ProgramArgs {
     /// Send FILE to all machines so that the program can read it, optionally under another NAME
     ///
-    /// FILE can be a folder, too. The program finds it in the folder `/`. The program can also
+    /// FILE can be a folder, too. The program finds it in its working folder, which for
+    /// WebAssembly is `/`. The program can also
     /// change it, but other chunks of the input do not see the changes. The option can be repeated.
     #[arg(long, value_name = "[NAME=]FILE", value_parser = data())]
     pub data: Vec<DataOption>,

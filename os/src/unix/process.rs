@@ -93,6 +93,12 @@ pub fn death(status: ExitStatus) -> Option<Death> {
     }
 }
 
+/// Returns the exit status of a process as a shell shows it: 128 more than the signal that has ended
+/// it, if one has.
+pub fn shell_status(status: ExitStatus) -> Option<i32> {
+    status.code().or_else(|| Some(128 + status.signal()?))
+}
+
 /// Describes the end of a process, as in `was ended by signal 11`.
 pub fn describe_end(status: ExitStatus) -> String {
     match status.signal() {

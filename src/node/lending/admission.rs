@@ -93,7 +93,7 @@ pub(crate) fn native_refusal(
             Diagnostic::new("it runs no native programs", hint),
         ));
     };
-    host.refusal(&native, cores).map(|text| StandbyNotice::new(Cause::ProgramRefused, text))
+    host.refusal(&native, cores).map(|text| StandbyNotice::new(Cause::Refuses, text))
 }
 
 /// Returns the reason why a node refuses a job that needs an ability of a later version.

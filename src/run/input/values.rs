@@ -42,7 +42,11 @@ impl InputCutter<'_> {
     /// get. `input` contains the values of one chunk.
     fn report_file(&self, input: &[u8]) {
         let spec = &self.trial.spec;
-        if spec.values == 0 || !spec.data.files().is_empty() {
+        if spec.values == 0 && spec.native.is_some() {
+            let message = "essaim: the program gets each value on standard input; to pass it as an \
+                           argument, add `-- {}`, and to send a file, name it with --per-file";
+            return self.reporter.report(message, "value-on-stdin", json!({}));
+        } else if spec.values == 0 || !spec.data.files().is_empty() {
             return;
         }
         let mut values = input.split(|byte| *byte == b'\t').map(name_of_bytes);

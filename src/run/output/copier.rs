@@ -14,6 +14,7 @@ use super::table::Table;
 use super::{OutputError, copy, not_written, unreadable};
 use crate::blob::Blob;
 use crate::node::{Lost, Segment};
+use crate::report::format::count;
 use crate::report::{Error, Reporter};
 use crate::run::divide::Divider;
 use crate::run::options::OutputOptions;
@@ -22,6 +23,8 @@ use crate::store::SealedOutput;
 
 /// Maximum length of the heading of an output, in bytes.
 const HEADING_BYTES: usize = 64 << 10;
+/// Number of lines that are shown of a native program's standard error.
+const WARNING_LINES: usize = 3;
 
 /// Copies the outputs of chunks to their destination, one after another.
 pub struct Copier {
@@ -42,6 +45,8 @@ pub struct Copier {
     /// Number of the first chunk with a text on standard error, and the end of this text. `None` if
     /// `has_text`.
     complaint: Option<(u32, String)>,
+    /// The same for a native program, whatever it has printed, and the number of such chunks.
+    warning: Option<(u32, String, u64)>,
 }
 
 impl Copier {
@@ -58,6 +63,7 @@ impl Copier {
             reporter,
             has_text: false,
             complaint: None,
+            warning: None,
         }
     }
 
@@ -82,7 +88,12 @@ impl Copier {
     ) -> Result<(), OutputError> {
         self.has_any = true;
         let printed = sealed.printed().map_err(|e| unreadable(&e))?;
-        if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
+        if segment.manifest.is_native() {
+            let stderr = sealed.stderr();
+            if !stderr.is_empty() && !self.reporter.0.wants().stderr {
+                self.warning.get_or_insert((segment.number(chunk), stderr, 0)).2 += 1;
+            }
+        } else if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
             (self.has_text, self.complaint) = (true, None);
         } else if !self.has_text && self.complaint.is_none() {
             let stderr = sealed.stderr();
@@ -149,6 +160,17 @@ impl Copier {
             );
             let fields = json!({ "chunk": chunk, "stderr": stderr });
             self.reporter.report(message, "nothing-printed", fields);
+        }
+        if let Some((chunk, stderr, chunks)) = self.warning {
+            let lines = stderr.lines().skip(stderr.lines().count().saturating_sub(WARNING_LINES));
+            let lines: String = lines.map(|line| format!("\n  | {line}")).collect();
+            let message = format!(
+                "essaim: the program has written to standard error on {} (-v shows it); on chunk \
+                 {chunk}, it ends with{lines}",
+                count(chunks, "chunk")
+            );
+            let fields = json!({ "chunk": chunk, "chunks": chunks, "stderr": stderr });
+            self.reporter.report(message, "complaints", fields);
         }
         if !self.has_any {
             return Err(OutputError::AllFailed);

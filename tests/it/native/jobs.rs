@@ -113,6 +113,44 @@ fn output_of_a_process_that_outlives_the_first_one_is_kept() {
 }
 
 #[test]
+fn a_success_that_may_be_none_is_reported() {
+    let world = private("doubts");
+    let file = world.file("unsent", "").display().to_string();
+    let said =
+        |script| sh(&world, &[], script, &[&file]).well().event("complaints")["stderr"].to_string();
+    assert!(said("cat $1 | wc -l").contains(&format!("--allow-read {file}")));
+    assert!(said("sleep 900 & echo early").contains("they were killed"));
+    assert_eq!(sh(&world, &[], ": >lost", &["a"]).well().event("done")["lost_files"], true);
+    let _ = run(author(&world, &[]).args(["echo", ":::", "a"]), b"").well().event("value-on-stdin");
+    // The name happens to be the whole value.
+    world.file("lines", "a\nb\n");
+    let mut command = author(&world, &[]);
+    command.args(["--per-file", "sh", "lines", "--", "-c", "wc -l", "{/}"]);
+    assert_eq!(text(run(&mut command, b"")), "2\n");
+    let mut command = author(&world, &[]);
+    command.current_dir(open_folder(&world, "below")).args(["--per-file", "cp", "../lines"]);
+    fails(
+        &run(command.args(["--out-file", "{}.new=o", "--", "{}", "o"]), b""),
+        &["not lie beside it"],
+    );
+}
+
+#[test]
+fn after_a_failure_only_the_missing_chunks_run_on_request() {
+    let world = private("missing");
+    let folder = open_folder(&world, "shared");
+    let script = format!("cd {}; echo $1 >>log; [ $1 != b ] || [ -e go ]", folder.display());
+    let options = ["--allow-write", folder.to_str().unwrap(), "--halt", "never", "--cache"];
+    fails(
+        &sh(&world, &options[..4], &script, &["a", "b", "c"]),
+        &["with --cache runs only what failed"],
+    );
+    fs::write(folder.join("go"), "").unwrap();
+    sh(&world, &options, &script, &["a", "b", "c"]).well();
+    assert_eq!(logged(&folder), ["a", "b", "c", "b"]);
+}
+
+#[test]
 fn failures_and_wrong_uses_are_explained() {
     let world = private("wrong");
     fails(&sh(&world, &[], "echo broken >&2; exit 3", &["a"]), &["exit status 3", "broken"]);

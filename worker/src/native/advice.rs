@@ -1,6 +1,7 @@
-//! Advice for a native program that has failed because of its confinement. The kernel tells only
-//! the program that it has refused something, so the advice rests on the program's last words.
+//! Advice for a native program that has met its confinement. The kernel tells only the program that
+//! it has refused something, so the advice rests on the program's last words.
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use super::host::Allowance;
@@ -12,24 +13,35 @@ const READ_ONLY: &str = "read-only file system";
 const OFFLINE: [&str; 5] =
     ["network is down", "name resolution", "resolve host", "couldn't connect", "failed to connect"];
 
+/// Returns advice for a program that has failed, and has written `stderr`.
+pub(super) fn of_failure(stderr: &str, allowance: &Allowance) -> Option<String> {
+    let has = |text: &str| stderr.to_lowercase().contains(text);
+    of_refusal(stderr, allowance).or_else(|| {
+        let missing = "a chunk has only its input (--per-file) and --data, in its working folder";
+        let forbidden = "no option allows local sockets, and some other calls (docs/sandbox.md)";
+        let hint = has("no such file").then_some(missing);
+        hint.or(has("operation not permitted").then_some(forbidden)).map(str::to_owned)
+    })
+}
+
 /// Returns the option that would have allowed what a program complains about in `stderr`.
-pub(super) fn advice(stderr: &str, allowance: &Allowance) -> Option<String> {
+pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> {
     stderr.lines().rev().find_map(|line| {
         let has = |text: &str| line.to_lowercase().contains(text);
         if !allowance.has_network && OFFLINE.into_iter().any(has) {
             return Some("chunks have no network, unless their machine has --allow-network".to_owned());
-        } else if has("no such file") {
-            let hint = "a chunk has only the files that you send: its input (--per-file), and --data";
-            return Some(hint.to_owned());
         } else if !has(DENIED) && !has(READ_ONLY) {
             return None;
         }
         // The first word is usually the program's own path.
         let words = line.split([' ', ':', '\'', '"', '`', '‘', '’', '(', ')', ',', '=']);
         let path = words.skip(1).filter(|word| word.starts_with('/')).last().map(Path::new);
-        let is_read = path.is_some_and(|it| it.canonicalize().is_ok_and(|it| !allowance.can_read(&it)));
+        let is_unreadable = |path: &Path| match path.canonicalize() {
+            Ok(real) => !allowance.can_read(&real),
+            Err(error) => error.kind() == ErrorKind::PermissionDenied,
+        };
         Some(match path {
-            Some(path) if is_read && has(DENIED) => format!(
+            Some(path) if has(DENIED) && is_unreadable(path) => format!(
                 "chunks may not use {0}, unless their machine has --allow-read {0} or --allow-write",
                 path.display()
             ),

@@ -14,7 +14,7 @@ use essaim_jobs::{Role, manifest};
 use essaim_os::channel::{FromParent, to_parent};
 use essaim_os::file::AtOffset;
 use essaim_os::native::{self as system, Confined, Rules, Running};
-use essaim_os::process::{Death, death, describe_end};
+use essaim_os::process::{Death, death, describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
 
 use super::host::{Order, Place};
@@ -211,10 +211,12 @@ impl Runner {
         file: Option<&str>,
         began: Duration,
     ) -> Result<Output, Failure> {
+        // A program such as ffmpeg takes its standard input for keys that the user presses.
+        let input = if has_value_argument(job) { &Input::from("") } else { &chunk.input };
         // A program would take a name that begins with a dash for an option.
         let name = file
             .map(|file| if file.starts_with('-') { format!("./{file}") } else { file.to_owned() });
-        let job = with_values(job, Role::Map, &Chunk { file: name.clone(), ..chunk.clone() })?;
+        let job = with_values(job, Role::Map, &Chunk { file: name, ..chunk.clone() })?;
         self.fill(&job, file.zip(Some(&chunk.input)))?;
         let serves = self.native.origin == Origin::Environment;
         let mut command = self.command(&job)?;
@@ -231,12 +233,6 @@ impl Runner {
                 let name = if serves { &own } else { &job.name };
                 self.confined.start(command, name).map_err(|error| self.not_started(&error))?
             }
-        };
-        // A program such as ffmpeg takes its standard input for keys that the user presses.
-        let input = if is_argument(&job, name.as_deref(), &chunk.input) {
-            &Input::from("")
-        } else {
-            &chunk.input
         };
         let started = || {
             drop(frame::write(
@@ -263,6 +259,9 @@ impl Runner {
         system::end_descendants();
         if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
             return Err(self.failure(status, streams.stderr.text()));
+        } else if let Some(hint) = advice::of_refusal(&streams.stderr.text(), &self.host.allowance)
+        {
+            streams.stderr.write(format!("essaim: {hint}\n").as_bytes());
         }
         self.output(&job, streams)
     }
@@ -324,7 +323,7 @@ impl Runner {
 
     /// Returns the failure of a program that has ended with a status that is no success.
     fn failure(&self, status: ExitStatus, stderr: String) -> Failure {
-        let (code, hint) = (status.code(), advice::advice(&stderr, &self.host.allowance));
+        let (code, hint) = (status.code(), advice::of_failure(&stderr, &self.host.allowance));
         let message = match (code, &hint) {
             _ if death(status) == Some(Death::FileTooLong) => {
                 return watch::no_room(self.host.disk_bytes, stderr);
@@ -333,7 +332,8 @@ impl Runner {
             (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
             (None, _) => format!("the program {}", describe_end(status)),
         };
-        Failure::Native { message, hint: bounded(hint.unwrap_or_default()), code, stderr }
+        let (hint, code) = (bounded(hint.unwrap_or_default()), shell_status(status));
+        Failure::Native { message, hint, code, stderr }
     }
 
     /// Joins what a program has printed, its output files, and the end of its standard error.
@@ -364,13 +364,8 @@ impl Runner {
     }
 }
 
-/// True if an argument of a chunk is exactly the name of its input file, or else one of its values.
-fn is_argument(job: &JobSpec, file: Option<&str>, input: &Input) -> bool {
-    if job.values == 0 {
-        return false;
-    }
-    let values =
-        file.map_or_else(|| input.bytes().unwrap_or_default(), |name| name.to_owned().into());
-    let mut values = values.split(|byte| file.is_none() && b"\t\n".contains(byte));
-    values.any(|value| job.argv.iter().any(|word| !value.is_empty() && word.as_bytes() == value))
+/// True if an argument of a job is a placeholder for a whole value, such as `{}` or `{2}`.
+fn has_value_argument(job: &JobSpec) -> bool {
+    let inside = job.argv.iter().filter_map(|word| word.strip_prefix('{')?.strip_suffix('}'));
+    job.values > 0 && { inside }.any(|number| number.bytes().all(|byte| byte.is_ascii_digit()))
 }

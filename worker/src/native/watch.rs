@@ -24,6 +24,9 @@ const LOOK_AT_FILES: Duration = Duration::from_secs(1);
 const REST: u32 = 20;
 /// Time for which the other processes of a program may finish after the first one has ended.
 const GRACE: Duration = Duration::from_secs(1);
+/// Line that is added to standard error after this time.
+const KILLED: &[u8] =
+    b"essaim: the program has left processes in the background; they were killed\n";
 /// Maximum number of bytes that are passed at once. It is the usual capacity of a pipe.
 const PIECE: usize = 64 << 10;
 /// Length of the number before each input and output of a program that serves many chunks.
@@ -101,6 +104,7 @@ impl Watch<'_> {
             if let Some((status, is_alone)) = ended {
                 let is_late = *leaving.get_or_insert(slept) + GRACE <= slept;
                 if is_idle && (is_alone || is_late || self.serves) {
+                    streams.stderr.write(if is_alone { b"" } else { KILLED });
                     return Ok(Some(status));
                 }
             }
@@ -126,7 +130,7 @@ impl Watch<'_> {
     }
 
     /// Checks the limits on processes. If all of them sleep, the time `passed` is added to `slept`,
-    /// and counts like CPU time. Otherwise a program could wait for ever.
+    /// which has the same limit as CPU time. Otherwise a program could wait for ever.
     fn look(
         &self,
         began: Duration,
@@ -150,10 +154,10 @@ impl Watch<'_> {
             Failure::OutOfMemory { bytes: memory_bytes, stderr: stderr() }
         } else if used.memory_bytes > self.memory_bytes {
             Failure::HostMemory { bytes: self.memory_bytes }
-        } else if (reaped_cpu() + used.cpu).saturating_sub(began).max(*slept).as_millis()
-            >= millis.into()
-        {
+        } else if (reaped_cpu() + used.cpu).saturating_sub(began).as_millis() >= millis.into() {
             Failure::TimedOut { millis, stderr: stderr() }
+        } else if slept.as_millis() >= millis.into() {
+            Failure::Slept { millis, stderr: stderr() }
         } else {
             return Ok(());
         })
