@@ -6,7 +6,6 @@ All state belongs to this thread. Other threads pass it functions by `Dispatcher
 from __future__ import annotations
 
 import functools
-import json
 import queue
 import threading
 import time
@@ -21,10 +20,10 @@ from ._connection import Connection, JobRequest, failure
 from ._copies import Withheld
 from ._errors import BrokenSwarm, CannotSend, SwarmError, printable, tell
 from ._files import DataFile, check_length
-from ._guest import sections
 from ._images import Images
 from ._inputs import Inputs
 from ._journal import Journal
+from ._native import status
 from ._pack import Packed
 from ._paths import Snapshot, Snapshots
 
@@ -72,6 +71,8 @@ class _Job:
     is_attached: bool = False
     # Archives of the option `files`, which exist as long as this object.
     snapshot: Snapshot | None = None
+    # Modules of this process that a native job lacks.
+    unsent: frozenset[str] = frozenset()
 
 
 @dataclass
@@ -300,7 +301,8 @@ class Dispatcher:
             self._unnoted[tag] = lambda id: journal.add(id, numbers, tokens)
         for batch in batches:
             batch.calls.running += 1
-        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, snapshot=snapshot))
+        unsent = self.images.unsent if self._is_native else frozenset()
+        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, snapshot=snapshot, unsent=unsent))
 
     def _add_job(self, tag: int, job: _Job) -> None:
         if not self._jobs:
@@ -340,7 +342,9 @@ class Dispatcher:
         # A label gains the name of the machine when the node learns it.
         peer, own = (label.partition("@")[0] for label in [event["peer"], self.node["peer"]])
         is_trusted = calls.settings.options.trust == "own" or peer == own
-        seconds, lacking = self._status(event)
+        seconds, lacking = event["cpu"] if event["event"] == "output" else None, []
+        if self._is_native and event["event"] == "output":
+            seconds, lacking = status.read(event["data"], None if job.is_attached else job.unsent)
         calls.sizer.record(count, seconds, "" if is_trusted else peer)
         if lacking and job.is_attached:
             error = SwarmError(
@@ -360,13 +364,6 @@ class Dispatcher:
             calls.deliver(batch, failure(event, self._is_native), event["peer"])
         if job.is_attached:
             self._fill_gaps(calls)
-
-    def _status(self, event: dict) -> tuple[float | None, list[list[str]]]:
-        """Returns the seconds that the calls of a batch cost, if known, and the imports for which it lacked modules."""
-        if event["event"] != "output":
-            return None, []
-        # The last section of a native output; see `_guest/native/serve.py`.
-        return json.loads(bytes(sections.split(event["data"])[1][-1])) if self._is_native else (event["cpu"], [])
 
     def _saved(self, batch: Batch, output: bytes, peer: str) -> bytes | SwarmError:
         """Saves the files that a batch has written. Returns its output, or the error."""

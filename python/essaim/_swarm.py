@@ -125,9 +125,9 @@ class Swarm(Executor):
         indirectly. All files in their folders are sent, with the modules that they import. Later changes are not.
     **options
         Default options of the calls; see `Options`. In addition, ``ssh=["n1", "n2"]`` names hosts on which workers are started
-        until the swarm is shut down, as with ``essaim run -S``. With ``python="native"``, the calls on this machine can also
-        read the paths in `allow_read`, write those in `allow_write`, and use the network with ``allow_network=True``. Their
-        working folders are in the folder `scratch`.
+        until the swarm is shut down, as with ``essaim run -S``. With ``python="native"``, the calls on this machine and on
+        those hosts can also read the paths in `allow_read`, write those in `allow_write`, and use the network with
+        ``allow_network=True``. On this machine, they work in the folder `scratch`.
 
     Raises
     ------

@@ -1,6 +1,6 @@
 """Calls that need libraries with machine code, for `test_native_libraries.py` and `benches/native-python`.
 
-They run in a folder that `prepare` has filled. `size` is 1 for a test, and about 8 for a measurement.
+They run in a folder that `prepare` has filled. `size` is 1 for a test, and larger for a measurement.
 """
 
 import functools

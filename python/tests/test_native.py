@@ -21,7 +21,7 @@ import essaim
 from essaim import BadResult, CallFailed, CannotSend, DifferenceWarning, Swarm
 from essaim._connection import command
 from essaim._guest import sections
-from essaim._native import layers
+from essaim._native import layers, status
 
 
 @pytest.fixture(scope="module")
@@ -117,13 +117,18 @@ def test_a_process_serves_many_batches(native):
 
 
 def test_the_start_of_a_process_does_not_count_as_the_cost_of_its_calls(native):
-    def status():
-        return [json.loads(bytes(sections.split(part.output)[1][-1]))[0] for part in job._results.parts()]
-
     job = native.map(lambda x, new=secrets.token_hex(8): x, range(20), chunksize=1)
     until(lambda: job.progress()[0] == 20)
-    assert None in status() and any(status())
+    seconds = [status.read(part.output, None)[0] for part in job._results.parts()]
+    assert None in seconds and any(seconds)
     job.cancel()
+
+
+@pytest.mark.parametrize(
+    "text", [b"", b"[", b"7", b"[NaN, []]", b"[null, [3]]", b'[null, [["a", "sent"]]]', pytest.param(b"[" * 100_000, id="deep")]
+)
+def test_a_wrong_status_neither_ends_the_swarm_nor_repeats_a_batch(text):
+    assert status.read(text, {"unsent"}) == status.read(text + sections.trailer([text]), {"unsent"}) == (None, [])
 
 
 def test_an_exception_has_its_type_and_its_traceback(native):
@@ -196,7 +201,11 @@ def test_files_are_read_and_written_by_relative_and_by_absolute_paths(native, tm
         with open(os.path.join(folder, "out/log"), "a") as log:
             log.write(f"{name}\n")
         inner = Path(folder, "in")
-        return sorted(map(str, inner.rglob("*.txt"))), [place for place, *_ in os.walk(inner)], glob.glob(f"{inner}/*.txt")
+        return (
+            sorted(map(str, inner.rglob("*.txt"))),
+            sorted(one.path for one in os.scandir(inner)),
+            glob.glob(f"{inner}/*.txt"),
+        )
 
     with warnings.catch_warnings():
         warnings.simplefilter("error", DifferenceWarning)

@@ -77,6 +77,8 @@ class Environment:
         # Modules that calls need. Those that they need in turn are not among them until the layers are built.
         self._wanted = _tops(["essaim", "cloudpickle", *sent, *preload, *(initializer.modules if initializer else ())])
         self._included: set[str] = set()
+        # Modules of this process that the latest layers lack.
+        self.unsent: frozenset[str] = frozenset()
         self._packages, self._path = Packages([]), list[str]()
         # Versions of the folders of `sys.path`, and of the user's own modules.
         self._folders: dict[str, tuple[int, ...]] = {}
@@ -109,10 +111,8 @@ class Environment:
         """Returns the fields of a `JobRequest` for calls that need `modules`. `owner` is their map, if they have one."""
         self._wanted |= _tops(modules)
         # A file that is saved during a map does not change its remaining calls.
-        has_changed = owner not in self._maps and self._has_changed()
-        if has_changed or (self._wanted - self._included) & (
-            self._packages.names | sys.modules.keys() - sys.stdlib_module_names
-        ):
+        has_changed = self._has_changed() if owner not in self._maps else not self._layers
+        if has_changed or self._wanted - self._included - sys.stdlib_module_names:
             self._build()
         # The initializer may set the variables.
         for warning in variables.changed(self._modules) if owner not in self._maps and not self._initializer else ():
@@ -193,6 +193,7 @@ class Environment:
         self._own = {file.path: (*file.version, file.length) for file in own if packages.is_code(file)}
         named = ((name, getattr(module, "__dict__", {}).get("__file__")) for name, module in sys.modules.copy().items())
         self._modules = {name: (path, self._own[path]) for name, path in named if path in self._own and name != "__main__"}
+        self.unsent = frozenset(known.names - included)
         self._wanted, self._included, self._layers = included, set(included), made
 
     def _on_packing(self, length: int) -> None:

@@ -29,7 +29,7 @@ from . import definitions, files
 _CHUNK_SECONDS = 0.001
 # Number of the last printed bytes that the worker reports after a crash.
 _LAST_BYTES = 3_000
-# Maximum number of functions and definitions that a process remembers.
+# Maximum number of the functions, the definitions and the lacking imports that a process remembers.
 _REMEMBERED = 64
 
 
@@ -80,7 +80,7 @@ class _Process:
         if not files.exists(self._startup.lacking):
             return []
         with open(self._startup.lacking) as file:
-            return [line.split(" ") for line in sorted(set(file.read().splitlines()))]
+            return [line.split(" ") for line in sorted(set(file.read().splitlines()))[:_REMEMBERED]]
 
     def _start(self) -> None:
         self._is_started, before = True, list(warnings.filters)
