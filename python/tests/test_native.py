@@ -485,3 +485,20 @@ def test_webassembly_names_this_mode_for_a_package_that_it_lacks(swarm, tmp_path
     for function in [importlib.import_module("compiled").f, pytest.importorskip("numpy").sum]:
         with pytest.raises(CannotSend, match='python="native"'):
             swarm.submit(function)
+
+
+def test_a_process_outlasts_a_pause_after_a_job_with_files(run):
+    (line,) = run("""
+        import time
+
+        def mark(_): return vars(sys).setdefault("mark", os.urandom(8))
+
+        with swarm() as s:
+            began, table = time.monotonic(), s.put([1])
+            first = s.submit(mark, table).result()
+            # The pause is the subject: WebAssembly's processes end one second after such a job.
+            time.sleep(2)
+            # On a machine that stalls, the process may end by right.
+            print(s.submit(mark, table).result() == first or time.monotonic() - began > 10)
+    """)
+    assert line == "True"
