@@ -26,11 +26,10 @@ impl WorkStealing {
         let (here, there) = (rate(&mine, assumed), rate(load, assumed));
         // A thief would have to fetch an arriving input anew, and so would the next one.
         let is_remote = !ctx.is_author() && thief != ctx.config.author_node;
-        let free = (mine.queued - mine.blocked).saturating_sub(if is_remote {
-            chunks.arriving()
-        } else {
-            0
-        });
+        // A chunk that is about to start here would only wait at a thief whose threads are busy.
+        let is_kept = is_remote || load.running >= u32::from(load.threads);
+        let kept = if is_kept { chunks.arriving() } else { 0 };
+        let free = (mine.queued - mine.blocked).saturating_sub(kept);
         if mine.threads == 0 {
             return share_among_idle(ctx, chunks, thief, load, mine.queued);
         }

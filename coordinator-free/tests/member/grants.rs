@@ -277,3 +277,14 @@ fn the_former_holder_gets_chunks_back_although_its_record_still_shows_them() {
     let (_, back) = granted(&say(&mut worker, 3 * MS, 0, split(5))).unwrap();
     assert_eq!(back, set(&[(50, CHUNKS)]));
 }
+
+#[test]
+fn a_chunk_that_is_about_to_start_goes_to_no_busy_thief() {
+    for (running, is_granted) in [(1, false), (0, true)] {
+        let mut author = member(0, 1, 1);
+        drain(&mut author);
+        let load = Load { running, ..idle(1) };
+        let answer = say(&mut author, MS, 1, Message::Split { ask: 5, taken: None, load });
+        assert_eq!(granted(&answer).is_some(), is_granted, "{running} running");
+    }
+}
