@@ -196,7 +196,8 @@ impl BlobCache {
     /// Returns the blob `name` without reading it, and records its use. Creates missing files.
     fn open_files(&self, state: &mut State, name: BlobRef) -> io::Result<Arc<PartialBlob>> {
         let stem = PartialBlob::stem(&name);
-        let blob = match state.open.get(&stem).and_then(Weak::upgrade) {
+        let open = state.open.get(&stem).and_then(Weak::upgrade);
+        let blob = match open.filter(|_| self.contains(name)) {
             Some(blob) => blob,
             None => Arc::new(PartialBlob::create(&self.dir, name)?),
         };
@@ -245,12 +246,18 @@ impl BlobCache {
         Ok(())
     }
 
+    /// True if the cache has at least a part of the blob `name`. Reads none of its bytes.
+    #[must_use]
+    pub fn contains(&self, name: BlobRef) -> bool {
+        self.dir.join(format!("{}.part", PartialBlob::stem(&name))).exists()
+    }
+
     /// Returns the blob `name` for other nodes, if the cache contains at least a part of it. The
     /// blob may be evicted while the returned reference exists.
     #[must_use]
     pub fn find(&self, name: BlobRef) -> Option<Arc<PartialBlob>> {
         let mut state = self.lock();
-        if !self.dir.join(format!("{}.part", PartialBlob::stem(&name))).exists() {
+        if !self.contains(name) {
             return None;
         }
         let blob = self.open_files(&mut state, name).ok()?;

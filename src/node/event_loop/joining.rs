@@ -206,7 +206,7 @@ async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool 
     let data = manifest.data.iter().map(|mount| mount.blob.len);
     let (program, data) = (manifest.program.len, data.fold(0, u64::saturating_add));
     let joining = if manifest.is_native() {
-        let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().find(**blob).is_some();
+        let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().contains(**blob);
         let all = manifest.data.iter().map(|mount| &mount.blob).chain([&manifest.program]);
         joining_time(0, all.filter(|blob| !is_here(blob)).map(|blob| blob.len).sum())
     } else if ctx.node.pool.is_compiled(program_of(manifest)) {

@@ -146,7 +146,8 @@ impl EventLoop {
         let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
         if will_run {
             let program = program_of(&manifest);
-            self.programs.retain(program);
+            let verified = assets.held.iter().filter(|_| manifest.is_native());
+            self.programs.retain(program, verified.map(|blob| blob.pieces()).collect());
             let mut spec = spec(&manifest, assets.data);
             if author.is_some() {
                 spec.author = Author::Own;

@@ -1,6 +1,7 @@
 //! Programs that a node keeps beyond the ends of their jobs, because the next job may have the same.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::BlobRef;
@@ -8,6 +9,7 @@ use essaim_worker::{ProgramId, Request};
 use tokio::time::Instant;
 
 use super::context::Context;
+use crate::blob::Pieces;
 use crate::node::running::assets::program_of;
 use crate::node::tuning::TUNING;
 
@@ -23,6 +25,9 @@ pub(super) struct Programs {
     /// Small programs of other people's latest jobs, the most recently used one last. Their authors
     /// would have to send them to every peer again. Large programs are in the cache on the disk.
     recent: VecDeque<(BlobRef, Bytes)>,
+    /// Cached blobs of the programs in the worker pool. They can be evicted, but the next job need
+    /// not read and verify them again.
+    verified: HashMap<ProgramId, Vec<Arc<dyn Pieces>>>,
 }
 
 impl Programs {
@@ -40,9 +45,11 @@ impl Programs {
         self.recent.iter().find(|(other, _)| *other == name).map(|(_, program)| program.clone())
     }
 
-    /// Keeps a compiled program in the worker pool, because a job needs it.
-    pub(super) fn retain(&mut self, program: ProgramId) {
+    /// Keeps a compiled program in the worker pool, because a job needs it. `verified` are blobs
+    /// that its next job is likely to have, too.
+    pub(super) fn retain(&mut self, program: ProgramId, verified: Vec<Arc<dyn Pieces>>) {
         self.idle.remove(program);
+        self.verified.insert(program, verified);
     }
 
     /// Marks a program as idle if no other job uses the program.
@@ -52,15 +59,20 @@ impl Programs {
             && !is_used
             && let Some(program) = self.idle.add(program, Instant::now())
         {
-            ctx.node.pool.submit(Request::ForgetProgram { program });
+            self.forget(ctx, program);
         }
     }
 
     /// Removes programs from the worker pool if no job has used them for a while.
     pub(super) fn forget_idle(&mut self, ctx: &Context) {
         while let Some(program) = self.idle.pop_due(Instant::now()) {
-            ctx.node.pool.submit(Request::ForgetProgram { program });
+            self.forget(ctx, program);
         }
+    }
+
+    fn forget(&mut self, ctx: &Context, program: ProgramId) {
+        self.verified.remove(&program);
+        ctx.node.pool.submit(Request::ForgetProgram { program });
     }
 }
 

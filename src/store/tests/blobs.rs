@@ -212,6 +212,18 @@ fn a_blob_that_is_only_served_to_peers_can_be_evicted() {
 }
 
 #[test]
+fn a_blob_whose_pieces_are_still_held_is_fetched_again_if_its_files_are_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let cache = Arc::new(BlobCache::new(dir.path(), 2_500_000).unwrap());
+    let _held = fetched(&cache, None, 1).pieces();
+    assert!(cache.contains(name(1)) && !cache.contains(name(2)));
+    for file in std::fs::read_dir(dir.path()).unwrap() {
+        std::fs::remove_file(file.unwrap().path()).unwrap();
+    }
+    assert!(!cache.open(None, name(1)).unwrap().is_complete());
+}
+
+#[test]
 fn blobs_that_do_not_arrive_take_no_space_from_others() {
     let dir = tempfile::tempdir().unwrap();
     let cache = Arc::new(BlobCache::new(dir.path(), 4_000_000).unwrap());

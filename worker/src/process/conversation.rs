@@ -6,6 +6,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use essaim_jobs::native::Origin;
 use essaim_os::channel::{FILES, ToChild};
 
 use super::child;
@@ -35,6 +36,9 @@ pub(super) struct Process {
     /// Job with data files, which is then the only one of `jobs`. The process has the files open,
     /// and their names in memory.
     pub(super) data_job: Option<u64>,
+    /// True if the process's program serves many chunks. Its start is too costly to repeat for
+    /// each job.
+    pub(super) serves: bool,
     /// True if the process keeps much memory that a chunk has used. It gets no more chunks.
     pub(super) is_worn: bool,
     pub(super) since: Instant,
@@ -78,6 +82,7 @@ impl Process {
             node,
             jobs: HashMap::new(),
             data_job: None,
+            serves: false,
             is_worn: false,
             since: Instant::now(),
             micros: 0,
@@ -97,6 +102,7 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let to = process.node.get_ref();
     let say = |request: &Request| to.send(&frame::frame(request)?, []);
     if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
+        process.serves = spec.native.as_ref().is_some_and(|it| it.origin == Origin::Environment);
         let has_data = !spec.data.files().is_empty();
         if has_data || process.data_job.is_some() || process.jobs.len() >= KNOWN_JOBS {
             process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;

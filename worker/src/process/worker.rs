@@ -64,7 +64,7 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
     loop {
         let (service, data_job, since, micros) =
             process.as_ref().map_or((None, None, Instant::now(), 0), |p| {
-                (Some(p.service), p.data_job, p.since, p.micros)
+                (Some(p.service), p.data_job.filter(|_| !p.serves), p.since, p.micros)
             });
         let batch = match shared.take(worker, service, data_job, since, micros) {
             Next::Run(batch) => batch,
