@@ -156,8 +156,9 @@ impl Run {
     pub fn prefer_typed(&mut self, matches: &ArgMatches) {
         let typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
         let yields = |id: &str, rivals: &[&str]| !typed(id) && rivals.iter().any(|it| typed(it));
-        if !self.machine.native.native && typed("cores") {
-            self.machine.cpus = self.native.cores;
+        self.native.cores.take_if(|_| !typed("cores"));
+        if !self.machine.native.native && typed("cores") && !typed("cpus") {
+            self.machine.cpus = self.native.cores.take();
             self.given.remove("cores");
         }
         let Run { input, out, combine, parameters, .. } = self;

@@ -103,14 +103,6 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
     cli.global.swarm_file = swarm_file.filter(|file| file.is_file());
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
-    if let Some(contradiction) = mistakes::contradiction(&cli.command) {
-        return Err(mistakes::of_verb(
-            &mut command,
-            &words,
-            ErrorKind::ArgumentConflict,
-            contradiction,
-        ));
-    }
     let run = match &mut cli.command {
         Command::Run(run) => Some(run),
         Command::Bench(bench) => bench.own.as_mut().map(|Own::Run(run)| run),
@@ -141,6 +133,9 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
             ));
         }
         None => {}
+    }
+    if let Some(text) = mistakes::contradiction(&cli.command) {
+        return Err(mistakes::of_verb(&mut command, &words, ErrorKind::ArgumentConflict, text));
     }
     Ok(Parsed { global: cli.global, command: cli.command, configured })
 }

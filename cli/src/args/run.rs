@@ -45,8 +45,7 @@ const MORE_EXAMPLES: &str = "
   find . -name '*.jpg' | essaim run --per-file ocr.wasm --files-from -";
 
 /// Help of the option `--native`.
-const NATIVE: &str =
-    "Run PROGRAM as a command of the system, such as ffmpeg, instead of WebAssembly";
+const NATIVE: &str = "Run a command of the system, such as ffmpeg, not WebAssembly";
 const MORE_NATIVE: &str = "\
 A name is looked up on each machine. A path to an executable or a script is sent to machines with \
 the same system and processor. No shell reads the arguments. The job uses this machine, the hosts \
@@ -517,7 +516,7 @@ pub struct JobArgs {
     /// --timeout and --wall must also be the same. If there is no such job, a new job starts.
     #[arg(long)]
     pub resume: bool,
-    /// Let other machines run the job in the background, and print the job's identifier
+    /// Let other machines run the job in the background; print its identifier
     ///
     /// `essaim attach` gets the output later, and writes it as -o, --results, --joblog and --tag
     /// say here. The command exits as soon as another machine has taken over the job.

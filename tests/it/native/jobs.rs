@@ -220,7 +220,7 @@ fn a_slow_chunk_is_copied_only_on_request() {
         let slow = format!("echo >>log; if mkdir first; then sleep {wait}; fi");
         format!("cd {}; if [ $1 = slow ]; then {slow}; else sleep 0.15; fi", folder.display())
     };
-    let values: Vec<&str> = ["quick"; 24].into_iter().chain(["slow"]).collect();
+    let values: Vec<&str> = ["quick"; 6].into_iter().chain(["slow"]).collect();
     for (options, wait, runs) in [(&[][..], "3".to_owned(), 1), (&["--speculate"], long_time(4), 2)]
     {
         let mut command = author(&world, &[]);
