@@ -235,10 +235,9 @@ impl Runner {
             }
         };
         let started = || {
-            drop(frame::write(
-                &self.node,
-                &Message::Reports(vec![Report::Started { ticket: chunk.ticket }]),
-            ))
+            let report = Report::Started { ticket: chunk.ticket };
+            // The chunk's last report meets the same error.
+            let _ = frame::write(&self.node, &Message::Reports(vec![report]));
         };
         let own = self.temporary.parent().unwrap_or(&self.temporary);
         let (limits, memory_bytes, disk) =
