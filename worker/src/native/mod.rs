@@ -1,6 +1,6 @@
 //! Native programs ([`essaim_jobs::native`]). They use the queue of the sandbox processes, like
-//! WebAssembly. In place of a compiler, [`Host::prepare`] unpacks their environment; in place of
-//! an engine, a sandbox process is a [`runner`] of commands.
+//! WebAssembly. In place of a compiler, `Host::prepare` unpacks their environment; in place of
+//! an engine, a sandbox process is a `runner` of commands.
 
 mod advice;
 mod host;
