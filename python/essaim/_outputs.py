@@ -62,7 +62,7 @@ def _save(path: Path, way: object, content: memoryview | None) -> None:
     is_same = way == "" and bytes(content) == present
     if way not in (None, "" if present is None else hashlib.sha256(present).hexdigest()) and not is_same:
         message = f"a call has changed {str(path)!r} without seeing its present content, so the change was not saved"
-        raise SwarmError(message, "name the file in `files`, too, and let only one call at a time change it")
+        raise SwarmError(message, "delete it first, or name it in `files`, too; only one call at a time can change it")
     draft = path.with_name(f".essaim-{secrets.token_hex(8)}")
     try:
         with draft.open("xb") as file:

@@ -7,6 +7,7 @@ import os
 import random
 import secrets
 import shutil
+import socket
 import subprocess
 import sys
 import sysconfig
@@ -238,6 +239,54 @@ def test_another_program_that_gets_an_absolute_path_fails_with_a_hint(native, tm
     assert "only if they are relative" in f"{error} {error.__cause__}"
 
 
+def test_a_folder_that_another_program_fills_by_its_absolute_path_is_not_lost_silently(native):
+    path = f"/tmp/essaim-test-{secrets.token_hex(8)}"
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", DifferenceWarning)
+        script = f"mkdir -p {path}/a && touch {path}/a/b"
+        error = native.options(outputs=[f"{path}/"]).submit(subprocess.check_call, ["sh", "-c", script]).exception()
+    assert "only if they are relative" in f"{error} {error and error.__cause__}"
+
+
+def test_a_log_that_stays_open_gets_the_lines_of_all_batches(run):
+    printed = run("""
+        import logging, pathlib
+        def start(mode):
+            logging.basicConfig(filename=f"out/{mode}", filemode=mode, level=logging.INFO, format="%(message)s")
+        for mode in "aw":
+            with swarm(outputs=["out/"], initializer=start, initargs=[mode]) as pool:
+                print([bool(pool.submit(logging.info, line).exception()) for line in "xyz"], pool.submit(abs, -1).result())
+        print(pathlib.Path("out/a").read_text().split())
+    """)
+    assert printed == ["[False, False, False] 1", "[False, True, True] 1", "['x', 'y', 'z']"]
+
+
+def test_another_process_replaces_no_file_that_it_has_not_seen(native, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, {"out/log": "old\n"})
+
+    def in_child():
+        if not (child := os.fork()):
+            os.write(os.open("out/log", os.O_WRONLY | os.O_APPEND | os.O_CREAT), b"new\n")
+            os._exit(0)
+        os.waitpid(child, 0)
+
+    for call in [(os.system, "echo new >>out/log"), (in_child,)]:
+        assert "without seeing its present content" in str(native.options(outputs=["out"]).submit(*call).exception())
+    native.options(files=["out"], outputs=["out"]).submit(in_child).result()
+    assert Path("out/log").read_text() == "old\nnew\n"
+
+
+def test_each_batch_prints_only_its_own_text(native, capsys):
+    for _ in range(3):
+        native.submit(print, "once").result()
+    assert capsys.readouterr().out == "once\n" * 3
+
+
+def test_a_refused_network_names_its_option(native):
+    assert "allow_network" in str(native.submit(socket.socket).exception().__cause__)
+
+
 def test_cores_variables_and_large_memory(native):
     wide = native.options(cores=2, env={"COLOUR": "red"}, memory="5GiB")
     assert wide.submit(lambda: (os.environ["OMP_NUM_THREADS"], os.environ["COLOUR"])).result() == ("2", "red")
@@ -436,6 +485,7 @@ def test_another_machine_runs_the_calls_and_a_new_process_attaches_the_map(run, 
 def test_in_a_public_swarm_only_this_machine_works(capsys):
     with Swarm(native=True, cpus=1) as swarm:
         assert "native Python" in repr(swarm) and swarm.submit(sysconfig.get_platform).result() == sysconfig.get_platform()
+        assert "lacks the tag `gpu`" in str(swarm.options(needs=["gpu"]).submit(abs, 1).exception(timeout=60))
     assert capsys.readouterr().err.count("essaim pair") == 1
 
 

@@ -201,7 +201,14 @@ class Tree:
             self._touched[path] = None, first
         else:
             is_file = all(one not in (None, (0, 0, 0)) for one in [first, _identity(path)])
-            self._touched[path] = hashlib.sha256(_content(path)[:length]).hexdigest() if is_file else "", first
+            self._touched[path] = self._digest(path, length) if is_file else "", first
+
+    def _unseen_way(self, path: str) -> str | None:
+        """Returns the way of a file that was written without an audit event."""
+        return None
+
+    def _digest(self, path: str, length: int) -> str:
+        return hashlib.sha256(_content(path)[:length]).hexdigest()
 
     def changes(self, buffers: list[Any]) -> list[list[object]]:
         """Returns the files and folders that were written under `outputs`, and notes all other changes.
@@ -226,7 +233,7 @@ class Tree:
             elif identity == (0, 0, 0):
                 written.append([path, None, None])
             else:
-                way = self._touched.get(path, (None,))[0]
+                way = self._touched[path][0] if path in self._touched else self._unseen_way(path)
                 # To create an empty file is to append nothing.
                 way = 0 if way == "" and not _content(path) and path not in self.seen else way
                 buffers.append(_content(path, way if isinstance(way, int) else 0))

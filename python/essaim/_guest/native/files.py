@@ -18,13 +18,16 @@ from typing import Any
 
 from .. import notices, paths
 from ..paths import Places, is_below
+from . import handles
 
 # Functions of `os` that note a missing path, those that are only led to the scratch folder, and those with two paths.
 _NOTING = "access listdir open remove rename replace scandir stat unlink".split()
 _QUIET = "chdir chmod getxattr link listxattr lstat mkdir readlink rmdir setxattr statvfs truncate utime".split()
 _TWO_PATHS = ("link", "rename", "replace")
+# Audit events that start another process.
+_STARTING = {"os.fork", "os.forkpty", "os.posix_spawn", "os.system", "subprocess.Popen"}
 RELATIVE = "machine code and other programs find the paths of `files` and `outputs` only if they are relative"
-_lstat, _unlink = os.lstat, os.unlink
+_lstat, _listdir, _unlink = os.lstat, os.listdir, os.unlink
 
 
 class _Process:
@@ -75,6 +78,22 @@ def _is_in_private_folder(path: str) -> bool:
     """True if a file is in a /tmp that is this process's home. Elsewhere, the machine's owner has allowed it to write."""
     name = _Process.home + path.removeprefix("/tmp")
     return is_below(path, ["/tmp"]) and exists(path) and exists(name) and os.path.samestat(_lstat(path), _lstat(name))
+
+
+def _discard(path: str) -> int:
+    """Removes a file, or the files in a folder, and returns their number."""
+    if stat.S_ISDIR(_lstat(path).st_mode):
+        return sum(_discard(f"{path}/{name}") for name in _listdir(path))
+    _unlink(path)
+    return 1
+
+
+def _has_children() -> bool:
+    try:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return False
+    return True
 
 
 def _note(kind: str, path: object, is_probe: bool = False) -> None:
@@ -184,12 +203,34 @@ class Scratch(paths.Tree):
         _Process.places, root = places, self.root
         os.chdir(root)
         files, outputs = ([root + path for path in group] for group in [places.files, places.outputs])
+        # Hashes of the files under `outputs` before another process could change them. `None` if there was no such process.
+        self._found: dict[str, str] | None = None
         super().__init__(Places(root + places.folder, places.home, files, outputs, places.data))
+        self._reopened = list(handles.reopen())
+        if _has_children():
+            self._expect_others()
 
     def _watch(self) -> None:
         if not _Process.watched:
             sys.addaudithook(_audit)
         _Process.watched = self
+
+    def _audit(self, event: str, args: tuple[Any, ...]) -> None:
+        if event in _STARTING:
+            self._expect_others()
+        super()._audit(event, args)
+
+    def _expect_others(self) -> None:
+        """Lets the host check the files that other processes write. Nothing tells if they replace a file or add to it."""
+        if self._found is None and self._is_watching:
+            self._found, self._is_watching = {}, False
+            for path in self._before.keys() - self._touched.keys():
+                if is_below(path, self._places.outputs) and os.path.isfile(path):
+                    self._found[path] = self._digest(path, os.path.getsize(path))
+            self._is_watching = True
+
+    def _unseen_way(self, path: str) -> str | None:
+        return None if self._found is None and not _has_children() else (self._found or {}).get(path, "")
 
     def _touch(self, path: str, way: str) -> None:
         if is_below(path, [self.root]):
@@ -197,10 +238,19 @@ class Scratch(paths.Tree):
 
     def changes(self, buffers: list[Any]) -> list[list[object]]:
         """Returns the changes as `Tree.changes` does, and gives them and the notes the paths of the host."""
+        self._is_watching = False
+        for path in handles.lost():
+            notices.differs(
+                f"a call has written to {_on_host(path)!r}, which an earlier batch has opened, so the change is lost\n"
+                '  hint: open the file in each call, or with the mode "a"'
+            )
+        handles.remember(self.root)
+        for path in {*self._reopened} - self._before.keys():
+            if exists(path) and not _lstat(path).st_size:
+                _unlink(path)
         for path in filter(_is_in_private_folder, _Process.places.outputs):
             # Machine code has used the absolute path.
-            if stat.S_ISREG(_lstat(path).st_mode):
-                _unlink(path)
+            if path != "/tmp" and _discard(path):
                 notices.differs(f"a call has written {path!r}, but it does not reach this machine\n  hint: {RELATIVE}")
         written = [[_on_host(str(path)), *rest] for path, *rest in super().changes(buffers)]
         notes, has_folder = notices.State.notes, _Process.places.files or _Process.places.outputs
@@ -215,5 +265,5 @@ class Scratch(paths.Tree):
 
 
 def _audit(event: str, args: tuple[Any, ...]) -> None:
-    if event in paths.EVENTS and _Process.watched:
+    if (event in paths.EVENTS or event in _STARTING) and _Process.watched:
         _Process.watched._audit(event, args)

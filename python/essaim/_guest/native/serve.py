@@ -7,6 +7,7 @@ last section in JSON: the seconds that its calls cost, or null if they are not k
 from __future__ import annotations
 
 import contextlib
+import errno
 import faulthandler
 import gc
 import hashlib
@@ -42,7 +43,7 @@ class _Printed:
     def take(self) -> str:
         text = os.pread(self.file.fileno(), min(self.file.seek(0, os.SEEK_END), 4 * main.PRINTED + 1), 0)
         if text:
-            self.file.truncate(0)
+            self.file.truncate(self.file.seek(0))
         return str(main.shortened(text.decode(errors="replace")))
 
 
@@ -152,6 +153,8 @@ class _Process:
                 value[2] = value[2].replace(self._startup.tree, "")
                 if any(path in value[1] for path in [*places.files, *places.outputs]):
                     value[2] += f"  hint: {files.RELATIVE}"
+                elif os.strerror(errno.ENETDOWN) in value[1]:
+                    value[2] += "  hint: calls have a network with Swarm(allow_network=True), and `essaim join --allow-network`"
         return report, output.buffers, seconds
 
 
