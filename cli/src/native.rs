@@ -9,6 +9,9 @@ use serde_json::json;
 use crate::console::Console;
 use crate::fail::Fail;
 
+/// Ways to get further machines for native programs.
+const PAIR: &str = "`essaim pair` makes a private swarm, and -S uses machines by ssh";
+
 /// Returns the error for a node that would allow native programs in a public swarm.
 pub fn public_swarm() -> Fail {
     let hint = "create one with `essaim pair` or `essaim swarm new`, or leave out --native";
@@ -64,22 +67,23 @@ pub fn report_consent(console: Console, node: &Node) {
     }
 }
 
-/// Tells the user that a native job stays on this machine, because the swarm is public.
+/// Checks a native job that stays on this machine, because the swarm is public.
 ///
 /// # Errors
 /// Returns an error if this machine cannot run the job, either.
-pub fn report_alone(console: Console, node: &Node, native: &Native) -> Result<(), Fail> {
-    let pair = "`essaim pair` makes a private swarm, and -S uses machines by ssh";
+pub fn check_alone(node: &Node, native: &Native) -> Result<(), Fail> {
     let refusal = match (node.native(), node.terms().cpus) {
         (Some(host), cpus @ 1..) => host.refusal(native, cpus),
         _ => Some(Diagnostic::new("it offers no cores", "leave out --cpus 0")),
     };
-    if let Some(Diagnostic { message, hint }) = refusal {
-        let message = format!("only this machine could run the native program, but {message}");
-        return Err(Fail::new(message, format!("{}; {pair}", hint.replace(" there", " here"))));
-    }
+    let Some(Diagnostic { message, hint }) = refusal else { return Ok(()) };
+    let message = format!("only this machine could run the native program, but {message}");
+    Err(Fail::new(message, format!("{}; {PAIR}", hint.replace(" there", " here"))))
+}
+
+/// Tells the user that a native job stays on this machine, because the swarm is public.
+pub fn report_alone(console: Console) {
     let message =
-        format!("essaim: a native program uses no public swarm, so it runs only here; {pair}");
+        format!("essaim: a native program uses no public swarm, so it runs only here; {PAIR}");
     console.report(message, "native-alone", json!({}));
-    Ok(())
 }

@@ -10,7 +10,7 @@ use essaim_jobs::{Trust, bounds, printable_line};
 use essaim_worker::native::is_executable;
 
 use super::files::{name_for_program, shown};
-use super::options::RunOptions;
+use super::options::{NativeOptions, RunOptions};
 use crate::report::Error;
 use crate::report::format::size;
 
@@ -21,25 +21,6 @@ const FIRST_LINE: u64 = 256;
 /// Options that only native programs have, and those that only WebAssembly has.
 const NATIVE: [&str; 4] = ["cores", "needs", "speculate", "cache"];
 const WEB_ASSEMBLY: [&str; 5] = ["trust", "copies", "strict", "fuel", "invoke"];
-
-/// Options that only a native program has.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NativeOptions {
-    /// Number of cores for each chunk.
-    pub cores: u16,
-    /// Tags that a machine must have.
-    pub tags: Vec<String>,
-    /// True if a copy of a slow chunk may run at the same time.
-    pub speculates: bool,
-    /// True if results of earlier jobs are reused, as those of WebAssembly are.
-    pub reuses: bool,
-}
-
-impl Default for NativeOptions {
-    fn default() -> NativeOptions {
-        NativeOptions { cores: 1, tags: Vec::new(), speculates: false, reuses: false }
-    }
-}
 
 /// Makes the program of a run a native one. Its results are not checked.
 pub(super) fn set_defaults(run: &mut RunOptions) {

@@ -11,7 +11,6 @@ use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust, split}
 use essaim_os::file::{bytes_of_name, name_of_bytes};
 use regex::bytes::Regex;
 
-use super::native::NativeOptions;
 use crate::saved::format::Format;
 
 /// Default maximum time that other machines keep a job while its author is offline.
@@ -80,6 +79,25 @@ pub struct RunOptions {
     pub output: OutputOptions,
     /// Command line that repeats the run, or else the name of its door. The job keeps it.
     pub command: String,
+}
+
+/// Options that only a native program has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NativeOptions {
+    /// Number of cores for each chunk.
+    pub cores: u16,
+    /// Tags that a machine must have.
+    pub tags: Vec<String>,
+    /// True if a copy of a slow chunk may run at the same time.
+    pub speculates: bool,
+    /// True if results of earlier jobs are reused, as those of WebAssembly are.
+    pub reuses: bool,
+}
+
+impl Default for NativeOptions {
+    fn default() -> NativeOptions {
+        NativeOptions { cores: 1, tags: Vec::new(), speculates: false, reuses: false }
+    }
 }
 
 impl RunOptions {

@@ -8,8 +8,8 @@ use essaim_jobs::AuthorId;
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::message::{Compilation, ProgramId, Report, Request};
-use crate::native::Host;
 use crate::pool::Pool;
+use crate::process::native::Host;
 use crate::process::{ProcessConfig, Processes};
 
 /// Execution environment for chunks: threads or sandbox processes.

@@ -11,11 +11,11 @@ use std::time::SystemTime;
 use essaim::node::Submission;
 use essaim::service::Storage;
 use essaim::store::{Code, Draft, StoreError};
-use essaim_jobs::native::{ENVIRONMENT, Native, Origin};
+use essaim_jobs::native::ENVIRONMENT;
 use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, Role, bounds};
 use essaim_worker::{Engine, EngineConfig};
 
-use super::frames::{JobRequest, NativeRequest};
+use super::frames::JobRequest;
 use crate::fail::Fail;
 use crate::format::size;
 
@@ -53,22 +53,14 @@ impl KnownFiles {
         inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
         let (mut files, mut env) = (job.data, Vec::new());
         let program = match job.native {
-            Some(NativeRequest {
-                command,
-                environment,
-                variables,
-                cores,
-                needs: tags,
-                speculate,
-            }) => {
-                for (layer, parts) in environment.into_iter().enumerate() {
+            Some(native) => {
+                env.push(native.described().variable());
+                env.extend(native.variables);
+                for (layer, parts) in native.environment.into_iter().enumerate() {
                     let name = |part| format!("{ENVIRONMENT}{layer}/{part}");
                     files.extend((0..).map(name).zip(parts));
                 }
-                let usual = Native::new(Origin::Environment, command.clone());
-                env.push(Native { cores, tags, speculates: speculate, ..usual }.variable());
-                env.extend(variables);
-                Code::Bytes(command.into())
+                Code::Bytes(native.command.into())
             }
             None => Code::File(job.program.clone(), self.program(&job.program)?),
         };

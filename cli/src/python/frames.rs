@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::{Trust, bounds};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -67,7 +68,7 @@ pub struct JobRequest {
     pub keep: bool,
 }
 
-/// Native program that serves many chunks ([`essaim_jobs::native::Origin::Environment`]).
+/// Native program that serves many chunks ([`Origin::Environment`]).
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NativeRequest {
@@ -79,6 +80,14 @@ pub struct NativeRequest {
     pub cores: u16,
     pub needs: Vec<String>,
     pub speculate: bool,
+}
+
+impl NativeRequest {
+    /// Returns the description of the program for the workers.
+    pub fn described(&self) -> Native {
+        let usual = Native::new(Origin::Environment, self.command.clone());
+        Native { cores: self.cores, tags: self.needs.clone(), speculates: self.speculate, ..usual }
+    }
 }
 
 /// Request, with the inputs that have followed its object.

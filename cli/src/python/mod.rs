@@ -77,6 +77,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         cores: PeerCores::start(service.clone()),
         service,
         options: options.clone(),
+        is_alone,
         client,
         files: KnownFiles::default(),
         page,
@@ -132,6 +133,8 @@ fn read_requests() -> Result<mpsc::Receiver<Result<Frame, Fail>>, Fail> {
 struct Server {
     service: Service,
     options: NodeOptions,
+    /// True if no other machine can run native jobs, because the swarm is public.
+    is_alone: bool,
     client: Client,
     files: KnownFiles,
     cores: PeerCores,
@@ -186,6 +189,10 @@ impl Server {
     }
 
     async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {
+        if let (true, Some(node), Some(native)) = (self.is_alone, self.service.node(), &job.native)
+        {
+            crate::native::check_alone(node, &native.described())?;
+        }
         let rule = if job.keep { Continuing::Never } else { Continuing::Transient };
         let work = block_in_place(|| self.files.submission(&self.service.home(), job, &inputs))?;
         drop(inputs);

@@ -63,7 +63,8 @@ pub async fn run(
             let service = options.embed(console, home, machine).await?;
             if let (true, Some(node), Some(native)) = (is_alone, service.node(), &invocation.native)
             {
-                crate::native::report_alone(console, node, native)?;
+                crate::native::check_alone(node, native)?;
+                crate::native::report_alone(console);
             }
             (service, kept)
         }

@@ -87,7 +87,7 @@ pub(crate) fn native_refusal(
 ) -> Option<StandbyNotice> {
     let native = manifest.native()?;
     let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
-        let hint = "its owner can allow them with `essaim join --native`";
+        let hint = "its owner can allow native programs with `essaim join --native`";
         return Some(StandbyNotice::new(
             Cause::Refuses,
             Diagnostic::new("it runs no native programs", hint),

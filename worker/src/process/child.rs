@@ -1,11 +1,9 @@
 //! Sandbox process that runs the chunks of one program or compiles one program. The process can do
 //! nothing else.
 
-use std::ffi::OsString;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
-use std::process::ExitCode;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use essaim_jobs::Roles;
@@ -16,20 +14,18 @@ use essaim_os::stdio::stdout_file;
 use serde::{Deserialize, Serialize};
 
 use super::frame;
-use super::protection::{CHECK, Protection};
 use crate::engine::{EngineConfig, Interrupt, Mode, Unstarted};
 use crate::error::{ProgramError, bounded};
 use crate::input::{Handle, Input};
 use crate::message::{Chunk, ProgramId, Report, Request};
 use crate::meter::Meter;
 use crate::module::PROGRAM_BYTES;
-use crate::native::{self, runner};
 use crate::pool::Pool;
 use crate::program::Program;
 use crate::sandbox::{Data, DataFile};
 
 /// First command-line argument of a sandbox process, which selects its purpose. The process runs
-/// chunks or compiles a program, unless it only checks its own protection ([`CHECK`]).
+/// chunks or compiles a program, unless it only checks its own protection.
 pub(super) const RUN: &str = "run";
 pub(super) const COMPILE: &str = "compile";
 /// Returns the identifier used by each sandbox process for its only program.
@@ -44,11 +40,11 @@ const FRAME_REPORTS: usize = 512;
 
 /// Reason why a sandbox process cannot run chunks.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Broken {
+pub(super) struct Broken {
     /// True if the compiled program is unusable, and must be compiled again.
-    pub(crate) unreadable: bool,
+    pub(super) unreadable: bool,
     /// Reason why the sandbox process cannot run chunks.
-    pub(crate) message: String,
+    pub(super) message: String,
 }
 
 impl From<String> for Broken {
@@ -59,7 +55,7 @@ impl From<String> for Broken {
 
 /// Message from a sandbox process to the node.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Message {
+pub(super) enum Message {
     /// The sandbox process has dropped its privileges and is ready to run chunks.
     Ready,
     /// The sandbox process cannot run chunks.
@@ -71,56 +67,6 @@ pub(crate) enum Message {
     Worn,
 }
 
-/// Turns the calling process into a sandbox process, and returns its exit code. The command-line
-/// arguments `words` decide if it runs chunks, compiles a program, or checks its protection. Called
-/// by the executable of [`Launch`](super::Launch). Standard input is a socket to the node, or the
-/// program to compile; standard output is the file of the compiled program. The result of a check
-/// goes to standard error.
-#[must_use]
-pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
-    // A panic message has no reader, and a program must not cause many.
-    std::panic::set_hook(Box::new(|_| {}));
-    essaim_os::process::set_name(c"essaim");
-    let words: Vec<String> =
-        words.into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
-    let number = |at: usize| words.get(at).and_then(|word| word.parse::<u64>().ok());
-    let mode = words.get(1).and_then(|word| Mode::of_word(word)).unwrap_or_default();
-    let nice = number(2).map_or(19, |nice| nice.min(19) as u8);
-    match (words.first().map(String::as_str), number(3), number(4), number(5)) {
-        (Some(RUN), Some(memory_bytes), ..) => end(run(mode, nice, memory_bytes)),
-        (Some(runner::RUN), Some(memory_bytes), ..) => end(runner::run(nice, memory_bytes)),
-        (Some(COMPILE), Some(threads), Some(seconds), Some(memory_bytes)) => {
-            let done = compile(mode, nice, threads as usize, seconds, memory_bytes);
-            let said = postcard::to_allocvec(&done).unwrap_or_default();
-            let _ = io::stderr().write_all(&said);
-            if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-        }
-        (Some(CHECK), ..) => say(&Protection::of_this_process()),
-        (Some(runner::CHECK), ..) => say(&native::Protection::of_this_process()),
-        _ => {
-            let _ = writeln!(
-                io::stderr(),
-                "this is how essaim starts its sandbox; it is of no use to people"
-            );
-            ExitCode::from(2)
-        }
-    }
-}
-
-/// Returns the exit code of a process that has run chunks, and tells the node if it could not.
-fn end(ran: Result<(), Broken>) -> ExitCode {
-    let Err(broken) = ran else { return ExitCode::SUCCESS };
-    // If the node is gone, the message has no reader.
-    let _ = to_parent().and_then(|node| frame::write(node, &Message::Broken(broken)));
-    ExitCode::FAILURE
-}
-
-/// Writes the result of a check to standard error.
-fn say(result: &impl Serialize) -> ExitCode {
-    let _ = io::stderr().write_all(&postcard::to_allocvec(result).unwrap_or_default());
-    ExitCode::SUCCESS
-}
-
 /// Returns the engine configuration of a sandbox process. It is the same for compiling and for
 /// running.
 fn config_of(mode: Mode) -> EngineConfig {
@@ -128,7 +74,7 @@ fn config_of(mode: Mode) -> EngineConfig {
 }
 
 /// Runs chunks until the node closes the socket.
-fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken> {
+pub(super) fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken> {
     let words = |error: &dyn Display| error.to_string();
     let engine = Unstarted::new(EngineConfig { memory_bytes, ..config_of(mode) })
         .map_err(|error| words(&error))?;
@@ -177,7 +123,7 @@ fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken> {
 }
 
 /// Returns the node's next request, with its open files. Returns `None` if the node is gone.
-pub(crate) fn next_request(
+pub(super) fn next_request(
     from: &mut frame::Reader<FromParent>,
 ) -> Result<Option<Request>, String> {
     let mut request = match from.next::<Request>() {
@@ -232,7 +178,7 @@ fn with_files(data: &[DataFile], from: &mut FromParent) -> Result<Data, String> 
 
 /// Splits reports into messages of at most [`frame::REPORTS_BYTES`]. Thus the node needs no memory
 /// for a whole output.
-pub(crate) fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
+pub(super) fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
     let mut frames = vec![Vec::new()];
     let mut room = FRAME_OUTPUTS;
     let mut add = |report, output: usize| {
@@ -264,7 +210,7 @@ pub(crate) fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
 }
 
 /// Compiles the program from standard input, and writes the result to standard output.
-fn compile(
+pub(super) fn compile(
     mode: Mode,
     nice: u8,
     threads: usize,

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 /// Maximum length of an encoded message, in bytes. There is room for the longest input, and for the
 /// fields around it.
-pub(crate) const FRAME_BYTES: usize = essaim_jobs::bounds::BLOB_BYTES as usize + (1 << 20);
+pub(super) const FRAME_BYTES: usize = essaim_jobs::bounds::BLOB_BYTES as usize + (1 << 20);
 /// Maximum length of an encoded message from a sandbox process, in bytes. A program that has broken
 /// out of WebAssembly can make the node reserve no more.
 pub(super) const REPORTS_BYTES: usize = 8 << 20;
@@ -17,7 +17,7 @@ pub(super) const REPORTS_BYTES: usize = 8 << 20;
 const PIECE: usize = 64 << 10;
 
 /// Writes a message as one frame: its length, then its encoded content.
-pub(crate) fn write(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
+pub(super) fn write(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
     to.write_all(&frame(message)?)
 }
 
@@ -34,7 +34,7 @@ pub(super) fn frame(message: &impl Serialize) -> io::Result<Vec<u8>> {
 
 /// Reader that decodes messages from a stream of bytes. A partial frame is kept when the reader
 /// times out.
-pub(crate) struct Reader<R> {
+pub(super) struct Reader<R> {
     from: R,
     /// Maximum length of a message, in bytes.
     most: usize,
@@ -45,7 +45,7 @@ pub(crate) struct Reader<R> {
 
 impl<R: Read> Reader<R> {
     /// Creates a reader that refuses messages of more than `most` bytes.
-    pub(crate) fn new(from: R, most: usize) -> Reader<R> {
+    pub(super) fn new(from: R, most: usize) -> Reader<R> {
         Reader { from, most, buffer: Vec::new(), used: 0 }
     }
 

@@ -7,12 +7,14 @@
 //! contains no interruption checks, and runs at full speed.
 
 mod cache;
-pub(crate) mod child;
+mod child;
 mod compile;
 mod conversation;
-pub(crate) mod frame;
+mod entry;
+mod frame;
 mod handle;
 mod local;
+pub mod native;
 mod protection;
 mod queue;
 mod shared;
@@ -26,11 +28,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::native::Host;
+use self::native::Host;
 use crate::sandbox::Author;
 
 pub use cache::is_compiled;
-pub use child::sandbox;
+pub use entry::sandbox;
 pub use essaim_os::confine;
 pub use local::load;
 pub use protection::Protection;

@@ -13,12 +13,12 @@ use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, now_under_way, send, sort};
 use super::frame::{self, Reader};
 use super::handle::Handle;
+use super::native::runner;
 use super::queue::{Batch, Core, Item, Next, Queue, SHORT_MICROS, SPARE, WorkerState};
 use super::shared::{Shared, failed, stopped};
 use super::shares::TURN;
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
-use crate::native::runner;
 
 /// Timeout for the start of a sandbox process.
 const START_WITHIN: Duration = Duration::from_secs(30);

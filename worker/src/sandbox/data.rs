@@ -25,6 +25,15 @@ const DEVICES: [(&str, Device); 6] = [
     ("dev/urandom", Device::Random),
 ];
 
+/// Archive with a part of the environment of a native program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Layer {
+    /// Hash that identifies the content.
+    pub id: essaim_jobs::BlobId,
+    /// Files that are the archive if they are joined.
+    pub parts: Vec<DataFile>,
+}
+
 /// Data file that the programs of a job may read, or archive of several.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataFile {

@@ -32,8 +32,7 @@ use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, ExitStatuses, Limits, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::native::Layer;
-pub use data::{Data, DataFile};
+pub use data::{Data, DataFile, Layer};
 pub(crate) use memory::in_large_pages;
 pub(crate) use stdio::{Sink, Source, Stdio, Tail};
 

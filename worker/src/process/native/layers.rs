@@ -10,27 +10,18 @@ use std::time::SystemTime;
 
 use essaim_jobs::archive::{Index, malformed};
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::{BlobId, decode, encode};
+use essaim_jobs::{decode, encode};
 use essaim_os::native::scratch_path;
 use essaim_os::private::{is_own_folder, new_folder, temporary_folder};
 
-use super::scratch::write_file;
+use super::scratch::{is_old, write_file};
 use crate::input::{Input, Stretch};
-use crate::sandbox::DataFile;
+use crate::sandbox::{DataFile, Layer};
 
 /// Folder with the unpacked layers. In the folder of each, the files are named by their numbers.
 const LAYERS: &str = "layers";
 /// File that lists the files of a layer. Its time is that of the layer's latest use.
 const INDEX: &str = "index";
-
-/// Archive with a part of the environment of a native program.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Layer {
-    /// Hash that identifies the content.
-    pub id: BlobId,
-    /// Files that are the archive if they are joined.
-    pub parts: Vec<DataFile>,
-}
 
 impl Layer {
     /// Returns the pieces of the parts that have `len` bytes from offset `at` on.
@@ -114,7 +105,7 @@ fn evict(layers: &Path, kept: &[PathBuf], mut most: u64, is_dry: bool) -> u64 {
     for (used, folder) in others.into_iter().rev() {
         let bytes = read_index(&folder).map_or(0, |index| index.0.iter().map(|it| it.len).sum());
         // Another node may be writing a folder without an index.
-        let is_abandoned = used.is_none() && super::runner::is_old(&folder);
+        let is_abandoned = used.is_none() && is_old(&folder);
         if is_abandoned || bytes > most {
             let is_gone = is_dry || fs::remove_dir_all(&folder).is_ok();
             freed += if is_gone { bytes } else { 0 };
@@ -167,6 +158,7 @@ pub(super) fn link(layers: &[PathBuf], tree: &Path) -> io::Result<()> {
 mod tests {
     use std::io::Write;
 
+    use essaim_jobs::BlobId;
     use essaim_jobs::archive::Entry;
 
     use super::*;

@@ -6,10 +6,11 @@ mod advice;
 mod host;
 mod layers;
 mod outputs;
-pub(crate) mod runner;
+pub(super) mod runner;
 mod scratch;
 mod watch;
 
+pub use crate::sandbox::Layer;
 pub use host::{Allowance, Host, Protection, Terms};
-pub use layers::{Layer, remove_layers};
+pub use layers::remove_layers;
 pub use scratch::is_executable;

@@ -2,7 +2,7 @@
 //! there. Files that the previous chunk has not changed stay, so large data is copied only once.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirEntry, Permissions};
+use std::fs::{self, DirEntry, File, Permissions};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -10,11 +10,13 @@ use std::time::{Duration, SystemTime};
 use essaim_jobs::archive::{Index, malformed};
 use essaim_jobs::manifest::check_names;
 use essaim_os::file::{FileId, bytes_on_disk, identify_open};
-use essaim_os::native::{create_file, stamp};
+use essaim_os::native::{create_file, remove_all, stamp};
 
 use crate::input::{Input, Stretch};
 use crate::sandbox::DataFile;
 
+/// Beginning of the name of each sandbox process's folder.
+pub(super) const PROCESS_FOLDER: &str = "run-";
 /// Time of the files that programs find: the beginning of 2020, as in WebAssembly.
 const WRITTEN: Duration = Duration::from_secs(1_577_836_800);
 
@@ -161,6 +163,25 @@ fn remove(entry: &DirEntry) -> io::Result<()> {
         fs::remove_dir_all(entry.path())
     } else {
         fs::remove_file(entry.path())
+    }
+}
+
+/// True if nothing was added to a folder for ten minutes.
+pub(super) fn is_old(folder: &Path) -> bool {
+    let age = fs::metadata(folder).and_then(|about| about.modified()).map(|at| at.elapsed());
+    matches!(age, Ok(Ok(age)) if age > Duration::from_secs(600))
+}
+
+/// Removes the folders of sandbox processes that were killed together with their keepers.
+pub(super) fn sweep(scratch: &Path) {
+    for entry in fs::read_dir(scratch).into_iter().flatten().flatten() {
+        let is_free = |folder: &Path| File::open(folder).is_ok_and(|it| it.try_lock().is_ok());
+        let (is_ours, folder) =
+            (entry.file_name().to_string_lossy().starts_with(PROCESS_FOLDER), entry.path());
+        if is_ours && is_old(&folder) && is_free(&folder) {
+            // The next program tries again.
+            let _ = remove_all(&folder);
+        }
     }
 }
 

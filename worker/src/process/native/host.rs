@@ -233,7 +233,7 @@ impl Host {
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
             // A cleaner of temporary files may have removed the folder.
             system::open_scratch(&host.scratch)?;
-            super::runner::sweep(&host.scratch);
+            super::scratch::sweep(&host.scratch);
             let is_own = job.author == Author::Own;
             let layers = layers::unpack(&host.scratch, &job.environment, host.disk_bytes, is_own)?;
             let mut file = tempfile::tempfile_in(&host.scratch)?;

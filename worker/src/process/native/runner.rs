@@ -4,7 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
@@ -34,8 +34,6 @@ pub(crate) use super::host::CHECK;
 
 /// First command-line argument of a sandbox process that runs a native program.
 pub(crate) const RUN: &str = "run-native";
-/// Beginning of the name of each sandbox process's folder.
-const FOLDER: &str = "run-";
 /// Variables that tell a program, and the usual libraries, how many threads to start.
 const CORES: [&str; 9] = [
     "ESSAIM_CORES",
@@ -48,25 +46,6 @@ const CORES: [&str; 9] = [
     "LOKY_MAX_CPU_COUNT",
     "PYTHON_CPU_COUNT",
 ];
-
-/// True if nothing was added to a folder for ten minutes.
-pub(super) fn is_old(folder: &Path) -> bool {
-    let age = fs::metadata(folder).and_then(|about| about.modified()).map(|at| at.elapsed());
-    matches!(age, Ok(Ok(age)) if age > Duration::from_secs(600))
-}
-
-/// Removes the folders of sandbox processes that were killed together with their keepers.
-pub(super) fn sweep(scratch: &Path) {
-    for entry in fs::read_dir(scratch).into_iter().flatten().flatten() {
-        let is_free = |folder: &Path| File::open(folder).is_ok_and(|it| it.try_lock().is_ok());
-        let (is_ours, folder) =
-            (entry.file_name().to_string_lossy().starts_with(FOLDER), entry.path());
-        if is_ours && is_old(&folder) && is_free(&folder) {
-            // The next program tries again.
-            let _ = system::remove_all(&folder);
-        }
-    }
-}
 
 /// State of a sandbox process.
 struct Runner {
@@ -83,12 +62,12 @@ struct Runner {
     /// them.
     server: Option<(Running, String)>,
     node: File,
-    /// Lock that keeps [`sweep`] from the folder.
+    /// Lock that keeps [`scratch::sweep`] from the folder.
     _lock: File,
 }
 
 /// Runs chunks until the node closes the socket. Standard output is the file with the [`Order`].
-pub(crate) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken> {
+pub(in crate::process) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken> {
     confine::lower_priority(nice)?;
     let mut runner = Runner::start(memory_bytes).map_err(|error| Broken {
         unreadable: error.kind() == ErrorKind::NotFound,
@@ -130,7 +109,7 @@ impl Runner {
             postcard::from_bytes(&order).map_err(io::Error::other)?;
         let support = system::support().map_err(io::Error::other)?;
         system::open_scratch(&host.scratch)?;
-        let folder = private::temporary_folder(&host.scratch, FOLDER)?;
+        let folder = private::temporary_folder(&host.scratch, scratch::PROCESS_FOLDER)?;
         let lock = File::open(folder.path())?;
         lock.try_lock()?;
         let [tree, work, temporary] =
