@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
 
-use essaim::store::{Home, SavedJob};
+use essaim::store::{Home, HomeError, SavedJob};
+use essaim_test_support::until;
 use rand::RngExt;
 use rand::rngs::SmallRng;
 
@@ -61,6 +62,8 @@ pub struct Here {
 
 /// Opens a home folder as a restarted author would, and returns its job, if there is one.
 pub fn look(dir: &Path, text: &Text) -> Option<Here> {
+    // A process that the killed node was just starting has a copy of its lock.
+    until("the home is free", || !matches!(Home::open(dir), Err(HomeError::InUse(_))));
     let home = Home::open(dir).unwrap_or_else(|error| panic!("the home does not open: {error:?}"));
     let mut jobs =
         SavedJob::all(&home).unwrap_or_else(|error| panic!("its jobs cannot be read: {error}"));

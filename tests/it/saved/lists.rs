@@ -1,7 +1,7 @@
 //! Lists of values and of files.
 
-use essaim::store::{Home, SavedJob};
-use essaim_test_support::{spawn, submitted};
+use essaim::store::{Home, HomeError, SavedJob};
+use essaim_test_support::{spawn, submitted, until};
 
 use super::{Person, forms, packed};
 use crate::uses::refused;
@@ -117,6 +117,8 @@ fn only_long_values_in_placeholders_need_a_newer_worker() {
         let job = submitted(&events);
         process.0.kill().unwrap();
         process.0.wait().unwrap();
+        // A process that the node was just starting has a copy of its lock.
+        until("the home is free", || !matches!(Home::open(&home), Err(HomeError::InUse(_))));
         let home = Home::open(&home).unwrap();
         let saved = SavedJob::all(&home).unwrap().into_iter().find(|it| it.id().to_string() == job);
         assert_eq!(saved.unwrap().row().manifest.body.needs(), ["rows"][..needs], "{line}");
