@@ -79,7 +79,7 @@ def _definition(code: CodeType, file: str, version: tuple[int, int]) -> Definiti
         raise CannotSend(f"{where} differs from its source code", hint)
     source, node = found
     _check_syntax(source, version, where)
-    codes = list(_nested(code))
+    codes = list(nested(code))
     used = {step.argval for inner in codes for step in dis.get_instructions(inner) if step.opname in GLOBAL_ACCESS}
     names = frozenset(name for inner in codes for name in inner.co_names)
     owners = {part.value for part in ast.walk(node) if isinstance(part, ast.Attribute)}
@@ -205,11 +205,11 @@ def _check_syntax(source: rebuild.Source, version: tuple[int, int], where: str) 
             raise CannotSend(message, 'write it in the older syntax, or use Swarm(python="scientific")') from None
 
 
-def _nested(code: CodeType) -> Iterator[CodeType]:
+def nested(code: CodeType) -> Iterator[CodeType]:
     yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _nested(constant)
+            yield from nested(constant)
 
 
 def _imports(node: ast.AST, is_optional: bool) -> Iterator[Import]:

@@ -13,7 +13,7 @@ import linecache
 import pickle
 import sys
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any
 
 import cloudpickle
@@ -23,7 +23,7 @@ from .._classes import Call
 from .._guest import arrays
 from .._guest.native import definitions
 from .._modules import Way
-from .._source import GLOBAL_ACCESS, Definition, Import
+from .._source import GLOBAL_ACCESS, Definition, Import, nested
 from .packages import is_installed
 
 
@@ -43,21 +43,15 @@ class _Modules:
         return Way.BY_VALUE if module == "__main__" else Way.AS_FILES
 
 
-def _codes(code: types.CodeType) -> Iterator[types.CodeType]:
-    yield code
-    for constant in code.co_consts:
-        if isinstance(constant, types.CodeType):
-            yield from _codes(constant)
-
-
 @functools.lru_cache(maxsize=1_024)
 def _definition(code: types.CodeType, file: str) -> Definition:
     """Returns a function's code, its text for tracebacks, and the names that it uses. Equal codes can be in two files."""
-    steps = [step for inner in _codes(code) for step in dis.get_instructions(inner)]
+    codes = list(nested(code))
+    steps = [step for inner in codes for step in dis.get_instructions(inner)]
     variables = tuple(dict.fromkeys(step.argval for step in steps if step.opname in GLOBAL_ACCESS))
     imports = tuple(Import(step.argval, True) for step in steps if step.opname == "IMPORT_NAME" and step.argval)
-    names = frozenset(name for inner in _codes(code) for name in inner.co_names)
-    last = max((line or 0 for inner in _codes(code) for *_, line in inner.co_lines()), default=0)
+    names = frozenset(name for inner in codes for name in inner.co_names)
+    last = max((line or 0 for inner in codes for *_, line in inner.co_lines()), default=0)
     # `inspect` finds the end of a function by the next statement.
     text = "".join(linecache.getlines(file)[code.co_firstlineno - 1 : last + 3]).removesuffix("\n")
     source = code, text, file, code.co_firstlineno

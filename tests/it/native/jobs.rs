@@ -60,7 +60,7 @@ fn a_script_travels_and_each_chunk_has_fresh_files() {
     let body = "#!/usr/bin/env sh\nfind . $TMPDIR -type f | sort | xargs; cat model/w $1 >small/${1##*/}
         echo spoilt >model/w; mkdir -p more/deep; echo $ESSAIM_CHUNK >more/deep/$ESSAIM_CHUNK; : >$TMPDIR/t
         mkdir locked; : >locked/x; chmod 0 locked";
-    // It need not be executable here.
+    // The script need not be executable on the author's machine.
     world.file("work.sh", body);
     for (name, content) in
         [("model/w", "w"), ("model/v", "v"), ("in/a", "A"), ("in/b", "B"), ("in/c", "C")]

@@ -33,9 +33,8 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
         (Some(runner::RUN), Some(memory_bytes), ..) => end(runner::run(nice, memory_bytes)),
         (Some(COMPILE), Some(threads), Some(seconds), Some(memory_bytes)) => {
             let done = compile(mode, nice, threads as usize, seconds, memory_bytes);
-            let said = postcard::to_allocvec(&done).unwrap_or_default();
-            let _ = io::stderr().write_all(&said);
-            if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+            let said = say(&done);
+            if done.is_ok() { said } else { ExitCode::FAILURE }
         }
         (Some(CHECK), ..) => say(&Protection::of_this_process()),
         (Some(runner::CHECK), ..) => say(&native::Protection::of_this_process()),
@@ -57,7 +56,7 @@ fn end(ran: Result<(), Broken>) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Writes the result of a check to standard error.
+/// Writes the result of a check or a compilation to standard error.
 fn say(result: &impl Serialize) -> ExitCode {
     let _ = io::stderr().write_all(&postcard::to_allocvec(result).unwrap_or_default());
     ExitCode::SUCCESS

@@ -51,7 +51,7 @@ pub struct Launch {
 impl Launch {
     /// Returns a command that starts a sandbox process with the additional arguments `words`. The
     /// process inherits no environment and no open files.
-    pub(crate) fn command(&self, words: &[String]) -> Command {
+    fn command(&self, words: &[String]) -> Command {
         let mut command = essaim_os::process::bare_command(&self.program, "essaim");
         command.args(&self.words).args(words);
         command
