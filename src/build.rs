@@ -173,7 +173,9 @@ fn programs(messages: &[u8], folder: &Path) -> Vec<PathBuf> {
         _ => None,
     });
     artifacts
-        .filter(|artifact| Some(artifact.manifest_path.as_std_path()) == manifest.as_deref())
+        .filter(|artifact| {
+            manifest.is_some() && artifact.manifest_path.canonicalize().ok() == manifest
+        })
         .filter_map(|artifact| artifact.executable.map(Into::into))
         .collect()
 }

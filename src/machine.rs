@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 use std::{io, thread};
 
-use etcetera::BaseStrategy;
+use essaim_os::file::try_lock_shared;
+use essaim_os::place::{self, Kind};
 use sysinfo::{MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, RefreshKind, System};
 
 use crate::private_files;
@@ -95,9 +96,7 @@ pub fn check_node_threads(cpus: u16) -> io::Result<()> {
 /// write anywhere.
 #[must_use]
 pub fn meeting_place() -> Option<PathBuf> {
-    let base = etcetera::choose_base_strategy().ok();
-    let own = base.map(|base| [base.runtime_dir(), Some(base.cache_dir())]);
-    let own = own.into_iter().flatten().flatten().map(|folder| folder.join("essaim"));
+    let own = [Kind::Runtime, Kind::Cache].into_iter().filter_map(place::of);
     own.chain([private_files::temporary_place()]).find(|folder| private_files::is_usable(folder))
 }
 
@@ -117,12 +116,11 @@ pub fn loopback_place() -> Option<PathBuf> {
 /// there, as on some network file systems.
 #[must_use]
 pub fn cache_place() -> Option<PathBuf> {
-    let base = etcetera::choose_base_strategy().ok()?;
-    let folder = base.cache_dir().join("essaim");
+    let folder = place::of(Kind::Cache)?;
     if !private_files::is_usable(&folder) {
         return None;
     }
     private_files::restrict(&folder);
     let lock = private_files::options().create(true).append(true).open(folder.join("lock"));
-    lock.is_ok_and(|lock| lock.try_lock_shared().is_ok()).then_some(folder)
+    lock.is_ok_and(|lock| try_lock_shared(&lock).is_ok()).then_some(folder)
 }

@@ -5,6 +5,7 @@
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use essaim_os::file::persist;
 use essaim_os::private;
 pub use essaim_os::private::{is_own_folder as is_own, new_folder, options, temporary_folder};
 use tempfile::NamedTempFile;
@@ -37,8 +38,7 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Replaces a file as a whole, so that a crash leaves no partial content. The file belongs to this
 /// user alone.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    draft(path, bytes)?.persist(path)?;
-    Ok(())
+    persist(draft(path, bytes)?, path)
 }
 
 /// Creates a file with its complete content, or not at all. The file belongs to this user alone. If
@@ -47,7 +47,7 @@ pub fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
     match draft(path, bytes)?.persist_noclobber(path) {
         Err(failed) if failed.error.kind() != ErrorKind::AlreadyExists => {
             // Some file systems can only replace files.
-            failed.file.persist(path)?;
+            persist(failed.file, path)?;
         }
         _ => {}
     }
@@ -58,6 +58,8 @@ pub fn create(path: &Path, bytes: &[u8]) -> io::Result<()> {
 fn draft(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let mut draft = NamedTempFile::new_in(folder.unwrap_or(Path::new(".")))?;
+    // On Windows, the file has got the access list of its folder, which may be any of the user's.
+    restrict(draft.path());
     draft.write_all(bytes)?;
     draft.as_file().sync_all()?;
     Ok(draft)

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobId, Diagnostic};
-use essaim_os::confine::IS_CONFINED;
+use essaim_os::confine::{IS_CONFINED, LIMITS};
 use essaim_os::file::identify;
 use essaim_os::process::is_single_threaded;
 use essaim_worker::native;
@@ -22,13 +22,15 @@ use crate::store::{COMPILED, Home};
 pub use essaim_worker::process::Protection;
 
 pub(crate) use crate::node::config::launching::is_ready;
-pub use crate::node::config::launching::{check, launch, run_if_started_as_sandbox};
+pub use crate::node::config::launching::{
+    allow_unconfined, check, check_public, launch, run_if_started_as_sandbox,
+};
 
 /// Kind of isolation used in addition to WebAssembly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Programs run in sandbox processes, which cannot open files, use the network or start
-    /// processes.
+    /// Programs run in sandbox processes. On Linux, these cannot open files, use the network or
+    /// start processes.
     Process,
     /// Programs run in the node's own process, contained only by WebAssembly.
     None,
@@ -144,9 +146,12 @@ pub fn is_compiled(homes: &[PathBuf], program: BlobId) -> bool {
 #[must_use]
 pub fn gaps(protection: &Protection) -> Vec<Diagnostic> {
     if !IS_CONFINED {
-        let message = "on this system, WebAssembly alone separates other people's programs from \
-                       your files and the network";
-        return vec![Diagnostic::new(message, "Linux adds a second barrier")];
+        let message = format!(
+            "on this system, WebAssembly alone keeps other people's programs from your files and \
+             your network; each runs in a process of its own, and {LIMITS}"
+        );
+        let hint = "lend only to people whom you trust, and keep essaim up to date";
+        return vec![Diagnostic::new(message, hint)];
     }
     let mut gaps = Vec::new();
     if protection.landlock.is_none() {

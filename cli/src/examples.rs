@@ -37,7 +37,7 @@ pub fn file(name: &str) -> Result<Option<PathBuf>, Fail> {
             essaim_os::private::new_folder(&folder)?;
             let mut draft = tempfile::NamedTempFile::new_in(&folder)?;
             draft.write_all(code)?;
-            draft.persist(&file)?;
+            essaim_os::file::persist(draft, &file)?;
         }
         io::Result::Ok(Some(file))
     };

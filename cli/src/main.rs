@@ -53,7 +53,7 @@ use essaim::machine::{all_cpus, check_threads};
 use essaim::report::{format, labels as peer_label};
 use essaim::service::Service;
 use essaim_jobs::{TerminalFilter, printable};
-use essaim_os::process::raise_file_limit;
+use essaim_os::process::{raise_file_limit, with_main_stack};
 use essaim_os::signal::survive_long_files;
 
 use crate::args::Command;
@@ -69,6 +69,10 @@ const USAGE: u8 = 2;
 /// after a wrong use, 124 if a job has exceeded its time limit, 130 after an interruption by the
 /// user, 141 if the reader of the output has closed the pipe, and 1 after any other failure.
 fn main() -> ExitCode {
+    with_main_stack(command)
+}
+
+fn command() -> ExitCode {
     essaim::sandbox::run_if_started_as_sandbox();
     raise_file_limit();
     let (order, words) = match remote_worker::order(std::env::args_os().collect()) {
@@ -88,6 +92,9 @@ fn main() -> ExitCode {
     };
     let (console, options) = (global.console(), global.node_options());
     console.start_log();
+    if global.unconfined {
+        essaim::sandbox::allow_unconfined();
+    }
     // The runtime panics if it cannot start its threads.
     let started = check_threads(usize::from(all_cpus()) + 2)
         .and_then(|()| tokio::runtime::Builder::new_multi_thread().enable_all().build());

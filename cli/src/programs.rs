@@ -196,7 +196,7 @@ impl ListedProgram {
 /// # Errors
 /// Returns an error if the program does not exist, and an installed program has a similar name.
 pub fn locate(console: Console, options: &NodeOptions, program: PathBuf) -> Result<PathBuf, Fail> {
-    let Some(word) = program.to_str().filter(|word| !word.contains('/')) else {
+    let Some(word) = program.to_str().filter(|word| !word.contains(std::path::is_separator)) else {
         return Ok(program);
     };
     // Without a data folder, the user has installed nothing.

@@ -7,7 +7,7 @@ use essaim::control::Lending;
 use essaim::machine::all_cpus;
 use essaim::net::{self, SwarmName};
 use essaim::node::{JobStatus, LendingLimit, Node, Status, Terms, Whose};
-use essaim::sandbox::Kind;
+use essaim::sandbox::{self, Kind};
 use essaim::service::Service;
 use essaim::store::Home;
 use serde_json::{Value, json};
@@ -176,8 +176,15 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
     let own = node.net().addresses();
     let addresses: Vec<_> = own.iter().map(ToString::to_string).collect();
     let id = node.net().node();
+    // Otherwise, a warning follows.
+    let protection = match node.protection().is_some_and(|it| sandbox::gaps(it).is_empty()) {
+        true => {
+            "\n  WebAssembly, Landlock and seccomp keep programs from your files and your network"
+        }
+        false => "",
+    };
     let message = format!(
-        "essaim: this machine ({}) lends {} and {} of memory to the {} swarm `{}` (home {})\n  \
+        "essaim: this machine ({}) lends {} and {} of memory to the {} swarm `{}` (home {}){protection}\n  \
          if another machine does not find it: essaim run {}{} …{}\n  press Ctrl-C to leave",
         peer_label(&id),
         count(u64::from(cpus), "core"),

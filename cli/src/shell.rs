@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Command, ValueEnum};
 use clap_complete::Shell;
 use essaim_jobs::Diagnostic;
+use essaim_os::place;
 use etcetera::BaseStrategy;
 use serde_json::json;
 
@@ -24,6 +25,8 @@ pub enum Kind {
     Zsh,
     /// Completion script for fish
     Fish,
+    /// Completion script for PowerShell
+    Powershell,
     /// Man page of the command `essaim`
     Man,
 }
@@ -45,6 +48,7 @@ impl Kind {
             Kind::Bash => Shell::Bash,
             Kind::Zsh => Shell::Zsh,
             Kind::Fish => Shell::Fish,
+            Kind::Powershell => Shell::PowerShell,
             Kind::Man => return page(command.clone()),
         };
         let mut text = Vec::new();
@@ -67,6 +71,10 @@ impl Kind {
                 base.config_dir().join("fish/completions/essaim.fish"),
                 "the next shell loads them",
             )),
+            Kind::Powershell => Some((
+                place::of(place::Kind::Settings)?.join("completions.ps1"),
+                "PowerShell loads them if the file $PROFILE contains: . \"DIR/completions.ps1\"",
+            )),
             Kind::Man => None,
         }
     }
@@ -84,6 +92,9 @@ pub fn set_up(console: Console, command: &Command, print: Option<Kind>) -> Resul
     let base = etcetera::choose_base_strategy()
         .map_err(|_| Fail::new("the home folder of this user is not known", "set HOME"))?;
     let shell = std::env::var_os("SHELL").and_then(|path| Kind::of_path(Path::new(&path)));
+    // PowerShell sets no variable SHELL, and Windows has no `man`.
+    let is_powershell = shell.is_none() && std::env::var_os("PSModulePath").is_some();
+    let shell = shell.or(is_powershell.then_some(Kind::Powershell));
     match shell.and_then(|shell| Some((shell, shell.target(&base)?))) {
         Some((shell, (path, then))) => {
             let text = shell.text(command).map_err(|error| write_error(&path, &error))?;
@@ -102,6 +113,9 @@ pub fn set_up(console: Console, command: &Command, print: Option<Kind>) -> Resul
             );
             console.report(message, "no-shell", json!({}));
         }
+    }
+    if is_powershell {
+        return Ok(());
     }
     let dir = base.data_dir().join("man/man1");
     for (name, text) in pages(command).map_err(|error| write_error(&dir, &error))? {

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use essaim::net::SwarmName;
 use essaim::store::Home;
+use essaim_os::file::is_regular;
 use essaim_os::private::restrict_open;
 use essaim_os::stdio::stdout_file;
 use serde_json::json;
@@ -44,7 +45,7 @@ pub async fn manage(
 /// it afterwards.
 fn print_key(new: SwarmName) -> Result<SwarmName, Fail> {
     if let Ok(out) = stdout_file()
-        && out.metadata().is_ok_and(|about| about.is_file())
+        && is_regular(&out)
     {
         restrict_open(&out).map_err(stdio::unwritten)?;
     }

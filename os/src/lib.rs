@@ -1,25 +1,48 @@
 //! All that essaim needs from an operating system, beyond the portable part of the standard library.
 //!
 //! This file is the interface: it defines the types, and names what each system has to implement.
-//! Each system has a folder. Only `unix/` exists, with the extras of Linux behind `cfg`. No handle,
-//! number or flag of a system crosses the interface. Unless a function says otherwise, its errors
-//! are those of the system.
+//! Each system has a folder: `windows/`, and `unix/` with the extras of Linux and macOS behind `cfg`.
+//! No handle, number or flag of a system crosses the interface. Unless a function says otherwise,
+//! its errors are those of the system.
 
 #![warn(missing_docs)]
 
-#[cfg(unix)]
-#[path = "unix/mod.rs"]
+#[cfg(not(target_os = "linux"))]
+mod battery;
+#[cfg(not(linux))]
+mod no_native;
+#[cfg_attr(unix, path = "unix/mod.rs")]
+#[cfg_attr(windows, path = "windows/mod.rs")]
 mod system;
 
 /// Reading and writing at offsets, durability, and facts about files.
 pub mod file {
     use std::io;
+    use std::path::{Path, PathBuf};
+
+    use tempfile::NamedTempFile;
 
     pub use crate::system::file::{
-        bytes_of_name, bytes_on_disk, free_bytes, identify, identify_open, is_device,
-        is_of_this_process, is_pipe, lock_holder, name_of_bytes, open_shared, read_within, sync,
-        touched, usual_permissions,
+        allow_holes, bytes_on_disk, free_bytes, identify, identify_open, is_device,
+        is_of_this_process, is_pipe, is_regular, lock_holder, open_shared, read_within, rename,
+        successor, sync, touched, try_lock, try_lock_shared, unlock,
     };
+    pub use crate::system::names::{
+        bytes_of_name, name_of_bytes, refusal, wildcard_matches, with_slashes,
+    };
+
+    /// Gives a temporary file its final name, and replaces any file with this name, even an open one.
+    pub fn persist(draft: NamedTempFile, path: &Path) -> io::Result<()> {
+        let (_, draft) = draft.keep()?;
+        rename(&draft, path).inspect_err(|_| drop(std::fs::remove_file(&draft)))
+    }
+
+    /// Returns a form of `path` that is the same for all ways to write it in upper and lower case,
+    /// if this system usually ignores the case. It serves only for comparisons.
+    pub fn caseless(path: PathBuf) -> PathBuf {
+        let text = path.to_str().filter(|_| crate::system::names::IGNORES_CASE);
+        text.map(str::to_lowercase).map_or(path, Into::into)
+    }
 
     /// Access to a [`File`](std::fs::File) at offsets in bytes. Several threads may use one file at
     /// the same time. The position in the file is undefined afterwards.
@@ -46,8 +69,43 @@ pub mod file {
 pub mod private {
     pub use crate::system::private::{
         access_of_others, can_create_in, is_own_folder, is_written_by_this_user, new_folder,
-        options, restrict, restrict_open, temporary_folder, user_name,
+        options, restrict, restrict_open, restricting_command, temporary_folder, user_name,
     };
+}
+
+/// Folders of this user for essaim's files.
+pub mod place {
+    use std::path::PathBuf;
+
+    /// Kind of files.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Kind {
+        /// Keys, jobs and results.
+        Data,
+        /// Files that the user may delete at any time.
+        Cache,
+        /// Settings.
+        Settings,
+        /// Files that are of no use after the user has logged out.
+        Runtime,
+    }
+
+    /// Returns essaim's folder for a kind of files, if this user has one. It need not exist. On all
+    /// systems, the variables of XDG come first.
+    pub fn of(kind: Kind) -> Option<PathBuf> {
+        let named = variable(match kind {
+            Kind::Data => "XDG_DATA_HOME",
+            Kind::Cache => "XDG_CACHE_HOME",
+            Kind::Settings => "XDG_CONFIG_HOME",
+            Kind::Runtime => "XDG_RUNTIME_DIR",
+        });
+        named.map(|folder| folder.join("essaim")).or_else(|| crate::system::place::usual(kind))
+    }
+
+    /// Returns the path in an environment variable, if it is absolute.
+    pub(crate) fn variable(name: &str) -> Option<PathBuf> {
+        std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute())
+    }
 }
 
 /// Causes of errors that [`std::io::ErrorKind`] does not tell apart.
@@ -64,7 +122,25 @@ pub mod stdio {
 
 /// Sockets between the processes of this machine, and those that share a port.
 pub mod socket {
-    pub use crate::system::socket::{Connection, Listener, shared_udp};
+    use std::io;
+    use std::net::{SocketAddr, UdpSocket};
+
+    use socket2::{Domain, Socket, Type};
+
+    pub use crate::system::socket::{Connection, Listener, PASSES_FILES};
+
+    /// Opens a UDP socket at an address that other programs of this machine may use, too. A socket
+    /// for IPv6 receives no IPv4.
+    pub fn shared_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+        let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+        socket.set_reuse_address(true)?;
+        crate::system::socket::share_port(&socket)?;
+        if address.is_ipv6() {
+            socket.set_only_v6(true)?;
+        }
+        socket.bind(&address.into())?;
+        Ok(socket.into())
+    }
 
     /// User of the process at the other end of a [`Connection`].
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +156,7 @@ pub mod socket {
 
 /// Blocking connection between a process and its child, for bytes and open files.
 pub mod channel {
-    pub use crate::system::channel::{FromParent, ToChild, to_parent};
+    pub use crate::system::channel::{FromParent, ToChild, ToParent, to_parent};
 
     /// Maximum number of open files in one message to another process.
     pub const FILES: usize = 16;
@@ -105,9 +181,9 @@ pub mod signal {
 /// This process and its children: their start, limits, CPU time and end.
 pub mod process {
     pub use crate::system::process::{
-        HAS_CPU_TIME, apart_from_terminal, bare_command, cpu_time, death, describe_end,
-        is_single_threaded, limit, raise_file_limit, set_name, set_suspended, shell_status,
-        this_executable, thread_cpu_nanos,
+        CPU_TIME_STEP, apart_from_terminal, bare_command, close_window, cpu_time, death,
+        describe_end, has_cpu_time, is_single_threaded, limit, raise_file_limit, set_name,
+        set_suspended, shell_status, this_executable, thread_cpu_nanos, with_main_stack,
     };
 
     /// Resource whose use the system can limit for a process (`ulimit`).
@@ -142,15 +218,20 @@ pub mod process {
 }
 
 /// Confinement of a sandbox process before it handles a peer's program. The process gives up
-/// priority, files, sockets, processes, and every system call that running WebAssembly does not
-/// need.
+/// priority, and on Linux also files, sockets, processes, and every system call that running
+/// WebAssembly does not need.
 ///
-/// Confinement has two steps: the first binds only threads that are started later, and the second
-/// forbids starting threads.
+/// The parent attaches a [`Leash`](confine::Leash). The process itself takes two steps: the first
+/// binds only threads that are started later, and the second forbids starting threads.
 pub mod confine {
     pub use crate::system::confine::{
-        IS_CONFINED, forbid_calls, give_up_rights, is_root, lower_priority,
+        IS_CONFINED, LIMITS, Leash, forbid_calls, give_up_rights, is_root, lower_priority,
     };
+
+    /// Maximum memory of a sandbox process that compiles a program, in bytes.
+    const COMPILE_BYTES: u64 = 4 << 30;
+    /// Memory that a sandbox process may use in addition to the memory that the node lends, in bytes.
+    const OWN_BYTES: u64 = 768 << 20;
 
     /// Purpose of a sandbox process.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -168,6 +249,18 @@ pub mod confine {
             memory_bytes: u64,
         },
     }
+
+    impl Purpose {
+        /// Returns the maximum memory of the whole process, in bytes.
+        pub(crate) fn most_bytes(self) -> u64 {
+            match self {
+                Purpose::Run { memory_bytes } => memory_bytes.saturating_add(OWN_BYTES),
+                Purpose::Compile { memory_bytes, .. } => {
+                    memory_bytes.saturating_add(OWN_BYTES).min(COMPILE_BYTES)
+                }
+            }
+        }
+    }
 }
 
 /// Native programs: their confinement, their processes and their files. Only Linux has them.
@@ -178,7 +271,12 @@ pub mod native {
     use std::path::PathBuf;
     use std::time::Duration;
 
-    pub use crate::system::native::{
+    #[cfg(not(linux))]
+    use crate::no_native as system;
+    #[cfg(linux)]
+    use crate::system::native as system;
+
+    pub use system::{
         Confined, Running, create_file, dismiss, end_descendants, keep, open_scratch, reaped_cpu,
         remove_all, scratch_path, share_new_files, stamp, support, suspend_descendants, usage,
     };
@@ -234,7 +332,39 @@ pub mod memory {
     pub use crate::system::memory::{prefer_large_pages, replace_pages, return_free};
 }
 
-/// Facts about this machine.
+/// Facts about this machine, and its sleep.
 pub mod machine {
-    pub use crate::system::machine::{load_per_core, loopback_id, on_battery, processor};
+    pub use crate::system::machine::{
+        Awake, SERVICES, barrier, load_per_core, loopback_id, on_battery, processor,
+    };
+
+    /// Program that starts services.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Services {
+        /// systemd, on Linux.
+        Systemd,
+        /// launchd, on macOS.
+        Launchd,
+        /// The Task Scheduler of Windows.
+        TaskScheduler,
+    }
+
+    /// Part of the system that stands between a program and other machines.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub enum Barrier {
+        /// The firewall of Windows is turned off.
+        FirewallOff,
+        /// The firewall of Windows is turned on. In kinds of networks without a rule, it asks or blocks.
+        Firewall {
+            /// Kinds of networks, such as `private`, from which the program gets connections.
+            allowed: Vec<&'static str>,
+            /// Kinds of networks for which a rule blocks the program.
+            blocked: Vec<&'static str>,
+        },
+        /// macOS lets only programs with the permission "Local Network" use the local network.
+        LocalNetwork {
+            /// True if the system has refused a packet. `None` if none could be tried.
+            is_refused: Option<bool>,
+        },
+    }
 }

@@ -27,6 +27,9 @@ pub struct Tuning {
     /// Age of a new job at which a node with few connections searches the DHT for workers. A
     /// shorter job would only pay for the search.
     pub search_after: Duration,
+    /// Time for which this node's user has had jobs when the node begins to keep the machine awake.
+    /// That starts a process, which a shorter job would only pay for.
+    pub awake_after: Duration,
     /// Age of a job of this node's user from which on its members are recorded. Shorter jobs are
     /// not worth it.
     pub record_members_after: Duration,
@@ -126,6 +129,7 @@ pub const TUNING: Tuning = Tuning {
     forward_again_after: Duration::from_secs(3),
     long_chunk: Duration::from_secs(5),
     search_after: Duration::from_millis(100),
+    awake_after: Duration::from_secs(5),
     record_members_after: Duration::from_secs(2),
     collected_within: Duration::from_secs(60),
     custody_within: Duration::from_secs(120),

@@ -222,7 +222,11 @@ impl Sessions {
                 format!("install essaim {version} or later there, in the PATH or ~/.local/bin");
             Error::new(format!("essaim is missing or too old there, and {reason}"), hint)
         };
-        if !system.eq_ignore_ascii_case(&format!("{OS} {ARCH}")) {
+        if !system
+            .replace("Darwin", "macos")
+            .replace("arm64", "aarch64")
+            .eq_ignore_ascii_case(&format!("{OS} {ARCH}"))
+        {
             let system = printable_line(system);
             return Err(install(format!("this one, for {OS} {ARCH}, does not run on {system}")));
         }

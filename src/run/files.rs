@@ -1,9 +1,8 @@
 //! Opens and reads the input files and data files of a job.
 
-use std::borrow::Cow;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, IsTerminal, Read, Seek, Write};
+use std::io::{self, ErrorKind, IsTerminal, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -11,7 +10,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use essaim_os::error::is_out_of_files;
-use essaim_os::file::{AtOffset, is_device, read_within};
+use essaim_os::file::{AtOffset, is_device, is_regular, read_within, with_slashes};
 use essaim_os::stdio::stdin_file;
 use serde_json::json;
 
@@ -134,7 +133,7 @@ impl OpenInput {
 
     /// True if the input is a file, which has an end. Pipes and devices may have none.
     pub fn is_file(&self) -> bool {
-        self.file.metadata().is_ok_and(|about| about.is_file())
+        is_regular(&self.file)
     }
 
     /// True if the input comes from a terminal.
@@ -260,15 +259,16 @@ impl OpenInput {
     /// input that must be copied. This includes files whose length the system does not know, as in
     /// `/proc` and `/sys`.
     fn file_len(&self) -> io::Result<Option<u64>> {
-        let about = self.file.metadata()?;
-        if !about.is_file() || self.name == "-" || self.unpacked.is_some() {
+        if !self.is_file() || self.name == "-" || self.unpacked.is_some() {
             return Ok(None);
         }
-        let len = about.len();
+        let (len, position) = (self.file.metadata()?.len(), (&self.file).stream_position());
         let is_right = match len.checked_sub(1) {
             Some(last) => self.file.read_at(&mut [0], last)? == 1,
             None => self.file.read_at(&mut [0], 0)? == 0,
         };
+        // On Windows, a read at an offset moves the position.
+        position.into_iter().try_for_each(|at| (&self.file).seek(SeekFrom::Start(at)).map(drop))?;
         Ok(is_right.then_some(len))
     }
 
@@ -350,16 +350,11 @@ pub fn shown(name: &OsStr) -> String {
 
 /// Returns the name of an input file for its program, which finds its input in a file with this
 /// name. No path leads out of the program's root folder, so the name begins after the last `..`.
-pub fn name_for_program(name: &OsStr) -> Cow<'_, str> {
-    let begin = |name: &str| match name.rfind("/../") {
-        Some(at) => at + "/../".len(),
-        None if name.starts_with("../") => "../".len(),
-        None => 0,
-    };
-    match name.to_string_lossy() {
-        Cow::Borrowed(name) => Cow::Borrowed(&name[begin(name)..]),
-        Cow::Owned(name) => Cow::Owned(name[begin(&name)..].to_owned()),
-    }
+pub fn name_for_program(name: &OsStr) -> String {
+    let name = name.to_string_lossy();
+    let name = with_slashes(&name);
+    let inside = name.rfind("/../").map(|at| &name[at + "/../".len()..]);
+    inside.or_else(|| name.strip_prefix("../")).unwrap_or(&name).to_owned()
 }
 
 /// Returns the error for an input that cannot be read.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use encoding_rs::Encoding;
 use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust, split};
-use essaim_os::file::{bytes_of_name, name_of_bytes};
+use essaim_os::file::{bytes_of_name, name_of_bytes, with_slashes};
 use regex::bytes::Regex;
 
 use crate::saved::format::Format;
@@ -311,7 +311,7 @@ impl DataOption {
         match (str::from_utf8(&bytes[..sign]), &bytes[sign + 1..]) {
             (Ok(name), file) if !name.is_empty() && !file.is_empty() => {
                 let file = name_of_bytes(file).into();
-                Ok(DataOption { name: Some(name.to_owned()), file })
+                Ok(DataOption { name: Some(with_slashes(name).into_owned()), file })
             }
             _ => Err("write it as FILE or NAME=FILE".to_owned()),
         }

@@ -25,7 +25,7 @@ use super::writes;
 use crate::report::format::{count, size};
 use crate::report::{Error, Reporter};
 use crate::run::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
-use crate::run::used_files::{Purpose, UsedFiles, full_path};
+use crate::run::used_files::{Purpose, UsedFiles};
 use crate::service::Storage;
 use crate::store::Draft;
 
@@ -202,9 +202,7 @@ fn notes(
     let listed: HashSet<PathBuf> = draft.files().into_iter().collect();
     let source = |(purpose, path): &(Purpose, PathBuf)| match absolute(path) {
         // Standard input may be a file, whose path only the system knows.
-        _ if is_dash(path) => {
-            Some((*purpose, full_path(stdin_path()))).filter(|(_, path)| path.is_file())
-        }
+        _ if is_dash(path) => Some(*purpose).zip(stdin_path()).filter(|(_, path)| path.is_file()),
         Ok(path) if *purpose != Purpose::Input || !listed.contains(&path) => Some((*purpose, path)),
         _ => None,
     };

@@ -7,7 +7,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::{Trust, printable_line, split};
-use etcetera::BaseStrategy;
+use essaim_os::file::with_slashes;
+use essaim_os::place::{self, Kind};
 use toml::{Table, Value};
 
 use super::options::{DataOption, InputOptions, RunOptions};
@@ -60,7 +61,7 @@ impl Settings {
     /// Returns an error if the file cannot be read, or is not TOML.
     pub fn read() -> Result<Settings, Error> {
         let named = variable("ESSAIM_CONFIG").map(PathBuf::from);
-        let own = || Some(etcetera::choose_base_strategy().ok()?.config_dir().join("essaim"));
+        let own = || place::of(Kind::Settings);
         let Some(path) = named.clone().or_else(|| Some(own()?.join("essaim.toml"))) else {
             return Ok(Settings::default());
         };
@@ -72,7 +73,7 @@ impl Settings {
             }
             Err(error) => return Err(wrong(format!("cannot read {}: {error}", path.display()))),
         };
-        if let Ok(home) = etcetera::home_dir() {
+        if let Some(home) = std::env::home_dir() {
             expand_home(&mut table, &home.to_string_lossy());
         }
         Ok(Settings { path: Some(path), table })
@@ -225,7 +226,8 @@ fn expand_home(table: &mut Table, home: &str) {
     fn expand(value: &mut Value, home: &str) {
         let expanded = |path: &str| {
             let rest = ["~", "$HOME", "${HOME}"].iter().find_map(|word| path.strip_prefix(word));
-            let rest = rest.filter(|rest| rest.is_empty() || rest.starts_with(['/', '=']));
+            let rest =
+                rest.filter(|rest| rest.is_empty() || with_slashes(rest).starts_with(['/', '=']));
             rest.map(|rest| format!("{home}{rest}"))
         };
         match value {

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Component, Path, PathBuf, absolute};
 
 use essaim_jobs::bounds;
-use essaim_os::file::{FileId, identify, identify_open, is_pipe};
+use essaim_os::file::{FileId, caseless, identify, identify_open, is_pipe, refusal};
 use serde::{Deserialize, Serialize};
 
 use crate::report::Error;
@@ -58,7 +58,7 @@ impl Purpose {
 pub struct UsedFiles {
     /// Files that exist.
     existing: HashMap<FileId, Purpose>,
-    /// Files that are written or do not exist yet, by their [`full_path`].
+    /// Files that are written or do not exist yet, by their [`full_path`] in [`caseless`] form.
     named: HashMap<PathBuf, Purpose>,
 }
 
@@ -76,7 +76,7 @@ impl UsedFiles {
                     );
                 }
                 Ok(file) => self.add_existing(file, purpose),
-                Err(_) => drop(self.named.insert(full_path(&path), purpose)),
+                Err(_) => drop(self.named.insert(caseless(full_path(&path)), purpose)),
             }
         }
     }
@@ -117,7 +117,7 @@ impl UsedFiles {
             Ok(file) => self.add_existing(file, purpose),
             Err(_) => {}
         }
-        self.named.insert(full_path(path), purpose);
+        self.named.insert(caseless(full_path(path)), purpose);
         Ok(())
     }
 
@@ -138,6 +138,7 @@ impl UsedFiles {
         // The folders before a `..` may be created later.
         let file = identify(path).or_else(|_| identify(&full));
         let existing = file.ok().and_then(|(id, _)| self.existing.get(&id));
+        let full = caseless(full);
         let above = || {
             let mut used = full.ancestors().skip(1).filter_map(|above| self.named.get(above));
             used.find(|purpose| **purpose != Purpose::Results)
@@ -149,13 +150,14 @@ impl UsedFiles {
     /// digit.
     pub fn has_numbered_in(&self, folder: &Path) -> bool {
         let folder = full_path(folder);
+        let compared = caseless(folder.clone());
         let is_numbered = |path: &PathBuf| {
             let name = path.file_name().unwrap_or_default().as_encoded_bytes();
-            path.parent() == Some(&folder) && name.first().is_some_and(u8::is_ascii_digit)
+            name.first().is_some_and(u8::is_ascii_digit)
         };
         let entries = fs::read_dir(&folder).into_iter().flatten().flatten().map(|it| it.path());
         let is_used = |(id, _)| self.existing.contains_key(&id);
-        self.named.keys().any(is_numbered)
+        self.named.keys().any(|path| path.parent() == Some(&compared) && is_numbered(path))
             || entries.filter(is_numbered).any(|path| identify(&path).is_ok_and(is_used))
     }
 }
@@ -165,14 +167,35 @@ impl UsedFiles {
 /// # Errors
 /// Returns the system's error otherwise.
 pub fn check_writable(path: &Path) -> io::Result<()> {
+    if is_pipe(path) {
+        return Ok(());
+    }
     match fs::metadata(path) {
-        Ok(_) if is_pipe(path) => Ok(()),
         Ok(_) => File::options().append(true).open(path).map(drop),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             tempfile::tempfile_in(full_path(path).parent().unwrap_or(path)).map(drop)
         }
         Err(error) => Err(error),
     }
+}
+
+/// Checks that this system allows all names in a path for files and folders.
+///
+/// # Errors
+/// Returns an error if a name would lead to a device, or to a file with another name.
+pub fn check_names(path: &Path) -> Result<(), Error> {
+    let names = path.components().filter(|part| matches!(part, Component::Normal(_)));
+    names.into_iter().try_for_each(|name| check_name(&name.as_os_str().to_string_lossy()))
+}
+
+/// Checks that this system allows a name for one file or folder.
+///
+/// # Errors
+/// Returns the error of [`check_names`].
+pub fn check_name(name: &str) -> Result<(), Error> {
+    let hint = "choose another name, or let the program do so; {#} stands for the chunk's number";
+    let refused = |why| Error::new(format!("no file can have the name `{name}`: {why}"), hint);
+    refusal(name).map(refused).map_or(Ok(()), Err)
 }
 
 /// Returns the path by which a file is compared with others. It is absolute, and leads through no

@@ -8,6 +8,7 @@ use std::time::Duration;
 use encoding_rs::Encoding;
 use essaim_jobs::manifest::{Arg, Name};
 use essaim_jobs::{ExitStatuses, Halt, HaltError, OutFile, Trust, bounds, split};
+use essaim_os::file::with_slashes;
 use regex::bytes::Regex;
 
 use super::options::Header;
@@ -156,7 +157,7 @@ pub fn block(text: &str) -> Result<NonZeroU64, Error> {
 /// Parses the value of `--out-file`, which is `PATH` or `FILE=PATH`.
 pub fn out_file(text: &str) -> Result<OutFile, Error> {
     let (destination, path) = destination(text)?;
-    if [Some(path), destination].into_iter().flatten().any(|path| path.ends_with('/')) {
+    if path.ends_with('/') || destination.is_some_and(|it| with_slashes(it).ends_with('/')) {
         let hint = "--collect keeps all files in a folder";
         return Err(Error::new("a name of a file does not end with a slash", hint));
     }
@@ -184,7 +185,7 @@ fn destination(text: &str) -> Result<(Option<&str>, &str), Error> {
 /// Returns an output file with the path `path` for the program.
 fn kept(destination: Option<&str>, path: String) -> Result<OutFile, Error> {
     let arg = |text: String| Arg::try_from(text).map_err(wrong);
-    let destination = destination.map(|text| arg(text.to_owned())).transpose()?;
+    let destination = destination.map(|text| arg(with_slashes(text).into_owned())).transpose()?;
     Ok(OutFile { path: arg(path)?, destination })
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkInput, OutFile, bounds};
+use essaim_os::file::{caseless, is_pipe};
 use essaim_os::stdio::{stdin_file, stdout_file};
 
 use super::files::name_for_program;
@@ -19,7 +20,7 @@ use super::remembered::Remembered;
 use crate::node::{ChunkLabel, ChunkLabels, Segment};
 use crate::report::Error;
 use crate::run::options::{OutputOptions, RunOptions, is_dash};
-use crate::run::used_files::{Purpose, UsedFiles, full_path};
+use crate::run::used_files::{Purpose, UsedFiles, check_names, full_path};
 use crate::store::JobFiles;
 
 /// Files that a command writes for a job.
@@ -186,6 +187,7 @@ impl Writes<'_> {
         }
         for (path, purpose) in written {
             let path = path.as_deref().filter(|path| purpose == Purpose::Results || !is_dash(path));
+            path.filter(|path| !is_pipe(path)).map_or(Ok(()), check_names)?;
             path.map_or(Ok(()), |path| used.add_written(path, purpose))?;
         }
         let numbered = folder.as_deref().filter(|folder| used.has_numbered_in(folder));
@@ -209,7 +211,7 @@ impl Writes<'_> {
 /// Paths of the output files of a job. They are absolute, and lead through no links.
 #[derive(Default)]
 struct Paths {
-    /// Output files, and folders for all files in a folder of the program.
+    /// Output files, and folders for all files in a folder of the program, in [`caseless`] form.
     written: BTreeSet<PathBuf>,
     /// Folders that contain output files.
     folders: BTreeSet<PathBuf>,
@@ -233,6 +235,7 @@ impl Paths {
                 let message = format!("a value leads out of the folder: {destination}");
                 return wrong(message, "write {/} for the name of a file without its folder");
             }
+            check_names(Path::new(&destination))?;
             let path = writes.base.join(&destination);
             used.check(&path)?;
             let full = full_path(&path);
@@ -242,7 +245,7 @@ impl Paths {
                 check_place(&full)?;
                 self.folders.extend(full.parent().map(Path::to_owned));
             }
-            if !self.written.insert(full) {
+            if !self.written.insert(caseless(full)) {
                 let message = format!("{destination} would be written twice");
                 let hint = "write {#} for the number of the chunk; with --per-file or `:::`, write \
                             {/} for the name of the file, or {} for the value";

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::JobId;
-use essaim_os::file::bytes_on_disk;
+use essaim_os::file::{bytes_on_disk, try_lock, try_lock_shared};
 
 use super::http_files::UPLOADS;
 use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, LOCK, PAST, STORE};
@@ -142,7 +142,7 @@ impl Space {
         for (path, bytes) in files(folder) {
             // The file stays locked until it is deleted. NFS locks only files open for writing.
             let file = private_files::options().write(true).open(&path);
-            if file.as_ref().is_ok_and(|file| is_refused(file.try_lock())) {
+            if file.as_ref().is_ok_and(|file| is_refused(try_lock(file))) {
                 self.kept += bytes;
                 continue;
             }
@@ -160,7 +160,7 @@ impl Space {
 
 /// True if a process has an exclusive lock on a file.
 fn is_locked(path: &Path) -> bool {
-    File::open(path).is_ok_and(|file| is_refused(file.try_lock_shared()))
+    File::open(path).is_ok_and(|file| is_refused(try_lock_shared(&file)))
 }
 
 fn is_refused(lock: Result<(), TryLockError>) -> bool {

@@ -104,7 +104,8 @@ impl Store {
             _ => {}
         }
         let store = open(database_file::open(&new)?)?;
-        fs::rename(&new, path)?;
+        private_files::restrict(&new);
+        essaim_os::file::rename(&new, path)?;
         Ok(store)
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, ChunkInput, FileName, Page, bounds, encode};
-use essaim_os::file::{AtOffset, sync};
+use essaim_os::file::{AtOffset, rename, sync, try_lock};
 use tempfile::TempDir;
 
 use super::Home;
@@ -114,7 +114,7 @@ impl Draft {
         let pages =
             private_files::options().create_new(true).open(dir.path().join(inputs::PAGES))?;
         // See `Draft::sweep`. A disk without locks cannot have a home.
-        let _ = pages.try_lock();
+        let _ = try_lock(&pages);
         Ok(Draft {
             pages: BufWriter::new(pages),
             files: Files::new(dir.path().to_owned()),
@@ -411,13 +411,25 @@ impl Draft {
         if let Some(command) = &self.command {
             private_files::write(&self.dir.path().join(inputs::COMMAND), command.as_bytes())?;
         }
-        sync(self.dir.path())?;
         let dir = home.job_dir(job);
-        fs::rename(self.dir.keep(), &dir)?;
+        if dir.exists() {
+            return Err(io::Error::from(io::ErrorKind::AlreadyExists).into());
+        }
+        // A folder without a row is deleted when the home is opened again.
+        private_files::new_folder(&dir)?;
+        move_files(self.dir.path(), &dir)?;
+        sync(&dir)?;
         sync(&home.jobs_dir())?;
         home.store().put_job(job, &row, key)?;
         Ok(SavedJob::of(home, job, row, dir, self.files))
     }
+}
+
+/// Moves all files of a folder into another one. Windows renames open files, but not their folder.
+fn move_files(from: &Path, to: &Path) -> io::Result<()> {
+    let names = fs::read_dir(from)?.map(|entry| Ok(entry?.file_name()));
+    let names: Vec<_> = names.collect::<io::Result<_>>()?;
+    names.iter().try_for_each(|name| rename(&from.join(name), &to.join(name)))
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_jobs::{JobId, Keypair};
+use essaim_os::file::{try_lock, unlock};
+use essaim_os::place::{self, Kind};
 
 use super::layout::{
     self, AUTHOR_KEY, BLOBS, CONTROL, HTTP, JOBS, LOCK, NAMES, PAST, PEERS, STORE,
@@ -109,7 +111,7 @@ struct Lock(File);
 impl Drop for Lock {
     fn drop(&mut self) {
         // Closing is not enough: a process that is just being started has a copy of the handle.
-        let _ = self.0.unlock();
+        unlock(&self.0);
     }
 }
 
@@ -154,7 +156,7 @@ impl Home {
         }
         let lock = private_files::options().create(true).append(true).open(dir.join(LOCK));
         let lock = lock.map_err(|e| io(dir, e))?;
-        let lock = match lock.try_lock() {
+        let lock = match try_lock(&lock) {
             Ok(()) => Lock(lock),
             Err(TryLockError::WouldBlock) => return Err(HomeError::InUse(dir.to_owned())),
             Err(TryLockError::Error(e)) => return Err(io(dir, e)),
@@ -255,9 +257,7 @@ impl Home {
     /// # Errors
     /// Returns [`HomeError::NoDefault`] if the user has no data folder.
     pub fn root() -> Result<PathBuf, HomeError> {
-        use etcetera::BaseStrategy;
-        let base = etcetera::choose_base_strategy().map_err(|_| HomeError::NoDefault)?;
-        Ok(base.data_dir().join("essaim"))
+        place::of(Kind::Data).ok_or(HomeError::NoDefault)
     }
 
     /// Returns the possible places of the folder with the secrets of private swarms: in the user's

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_jobs::{BlobId, BlobRef};
-use essaim_os::file::touched;
+use essaim_os::file::{persist, touched};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::layout::HTTP;
@@ -161,7 +161,7 @@ impl Upload {
         let blob =
             BlobRef { id: BlobId(*self.hasher.finalize().as_bytes()), len: self.hasher.count() };
         self.file.as_file().sync_all()?;
-        self.file.persist(self.dir.join(blob.id.to_string()))?;
+        persist(self.file, &self.dir.join(blob.id.to_string()))?;
         Ok(blob)
     }
 }

@@ -20,7 +20,7 @@ use bao_tree::{BaoTree, TreeNode};
 use blob_exchange::Layout;
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, IntervalSet};
-use essaim_os::file::{AtOffset, sync};
+use essaim_os::file::{AtOffset, allow_holes, sync};
 
 use super::hash_tree;
 use crate::blob::{Blob, PieceError, Pieces};
@@ -73,6 +73,7 @@ impl PartialBlob {
             let file = private_files::options().create(true).truncate(false).open(path)?;
             // Sparse if the file system supports that: a full disk is noticed when a piece is
             // written.
+            allow_holes(&file);
             file.set_len(len)?;
         }
         Ok(PartialBlob { name, layout, paths, have: OnceLock::new(), space: Mutex::default() })
@@ -118,7 +119,7 @@ impl PartialBlob {
     /// Waits until the stored pieces are safe on the disk.
     pub(crate) fn sync(&self) -> io::Result<()> {
         let folder = self.paths[0].parent();
-        self.paths.iter().try_for_each(|path| File::open(path)?.sync_data())?;
+        self.paths.iter().try_for_each(|path| sync(path))?;
         folder.map_or(Ok(()), sync)
     }
 

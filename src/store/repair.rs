@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use essaim_jobs::JobId;
-use essaim_os::file::sync;
+use essaim_os::file::{rename, sync};
 
 use super::backup::{Backup, path, unless_missing};
 use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE};
@@ -124,7 +124,7 @@ pub(super) fn restore(home: &Path) -> Result<(), StoreError> {
         }
     }
     drop(store);
-    Ok(fs::rename(new, home.join(STORE))?)
+    Ok(rename(&new, &home.join(STORE))?)
 }
 
 /// Adds the rows in the backup of a job to a new database. Returns false if the job's own row is

@@ -3,7 +3,8 @@
 //!
 //! A program asks for an image by exporting its memory as [`EXPORT`]. The image is the job's data
 //! file [`FILE`], which contains the memory from address 0 on. The file is mapped copy-on-write: a
-//! chunk pays only for the pages that it uses, and no other chunk sees its changes.
+//! chunk pays only for the pages that it uses, and no other chunk sees its changes. On Windows, each
+//! chunk gets a copy.
 
 use std::io;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use essaim_os::process::{self, Resource};
+use essaim_os::process::{self, CPU_TIME_STEP, Resource};
 use wasmtime::ResourceLimiter;
 
 use crate::meter::thread_cpu;
@@ -235,7 +235,9 @@ impl Watch {
             return Err(Breach::Stopped);
         }
         match self.deadline {
-            Some(deadline) if thread_cpu() >= deadline => Err(Breach::TimedOut),
+            Some(deadline) if thread_cpu() >= deadline.saturating_add(CPU_TIME_STEP) => {
+                Err(Breach::TimedOut)
+            }
             _ => Ok(()),
         }
     }
@@ -296,7 +298,7 @@ mod tests {
             progress: Progress::default(),
         };
         assert!(watch.look().is_ok(), "a sleeping thread uses no CPU time");
-        while thread_cpu() < watch.deadline.unwrap_or_default() {
+        while thread_cpu() < watch.deadline.unwrap_or_default() + CPU_TIME_STEP {
             std::hint::spin_loop();
         }
         assert!(matches!(watch.look(), Err(Breach::TimedOut)));

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use essaim_os::process::thread_cpu_nanos;
+use essaim_os::process::{CPU_TIME_STEP, thread_cpu_nanos};
 
 /// CPU time and wall-clock time between two readings of a stopwatch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -28,9 +28,13 @@ impl Meter {
     /// The times are rounded to microseconds.
     pub(crate) fn lap(&mut self) -> Spent {
         let before = std::mem::replace(self, Meter::start());
+        let cpu = Duration::from_nanos(self.cpu_nanos.saturating_sub(before.cpu_nanos));
+        let wall = self.wall - before.wall;
+        // Within one step of a coarse clock, the wall-clock time is the best estimate.
+        let cpu = wall.clamp(cpu.saturating_sub(CPU_TIME_STEP), cpu + CPU_TIME_STEP);
         Spent {
-            cpu_micros: self.cpu_nanos.saturating_sub(before.cpu_nanos).saturating_add(500) / 1_000,
-            wall_micros: u64::try_from((self.wall - before.wall).as_micros()).unwrap_or(u64::MAX),
+            cpu_micros: (cpu.as_nanos() as u64).saturating_add(500) / 1_000,
+            wall_micros: u64::try_from(wall.as_micros()).unwrap_or(u64::MAX),
         }
     }
 

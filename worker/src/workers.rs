@@ -76,7 +76,6 @@ impl Workers {
     pub fn claim(&self, cores: usize) -> usize {
         match self {
             Workers::Threads(pool) => cores.min(pool.threads()),
-            #[cfg(unix)]
             Workers::Processes(processes) => {
                 processes.claim(cores);
                 cores

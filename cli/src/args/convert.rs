@@ -14,7 +14,7 @@ use essaim::run::{
     InputOptions, JobSpec, OPTIONS, Options, OutputOptions, ReducePlace, RunOptions, Settings,
 };
 use essaim::sandbox::Kind as Sandbox;
-use essaim_os::file::{bytes_of_name, name_of_bytes};
+use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_worker::native::Terms as NativeTerms;
 use std::ffi::{OsStr, OsString};
 
@@ -128,7 +128,7 @@ impl Run {
         let mut spec = JobSpec::new(self.program).args(self.args);
         spec.options = self.given;
         let input = InputOptions {
-            files: self.inputs,
+            files: self.inputs.into_iter().flat_map(expanded).collect(),
             files_from: input.files_from,
             null: input.null,
             values: self.parameters,
@@ -179,6 +179,12 @@ impl Run {
         let apart = ["no_reduce", "unordered", "tag", "results", "out_csv", "out_header"];
         combine.reduce.take_if(|_| yields("reduce", &apart));
     }
+}
+
+/// Returns the files that a word on the command line stands for. If its wildcards match none, the
+/// word stays as it is, as in a Unix shell.
+fn expanded(word: OsString) -> Vec<OsString> {
+    Some(wildcard_matches(&word)).filter(|files| !files.is_empty()).unwrap_or_else(|| vec![word])
 }
 
 /// Returns the options of a job that were typed. `run` is the verb that `matches` belong to.

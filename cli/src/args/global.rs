@@ -115,6 +115,15 @@ pub struct Global {
     #[arg(long, global = true, value_name = "SIZE", default_value = "10GiB", value_parser = bytes)]
     #[arg(help_heading = NETWORK, hide_short_help = true)]
     pub disk: u64,
+    /// On Windows and macOS, lend cores to a public swarm, too
+    ///
+    /// These systems do not confine essaim's sandbox processes. If a stranger's program broke out of
+    /// WebAssembly, it could read your files and use your network. Without this option, such a
+    /// machine lends cores only in a private swarm. On Linux, the option has no effect.
+    #[arg(long, global = true, env = "ESSAIM_UNCONFINED", hide_env_values = true)]
+    #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+    #[arg(help_heading = NETWORK, hide_short_help = true)]
+    pub unconfined: bool,
     /// Print messages and lists as JSON instead of text
     ///
     /// Messages appear on standard error, one JSON object per line. Lists and reports appear on

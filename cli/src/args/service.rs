@@ -6,8 +6,8 @@ use super::Join;
 
 /// Lend this machine's cores in the background, also after a reboot.
 ///
-/// systemd runs `essaim join` for you, and starts it again after a crash. At a shutdown, the node
-/// hands its work back. Its messages go to the journal, which limits their size.
+/// The system runs `essaim join` for you, and it starts again after a crash: by systemd on Linux,
+/// launchd on macOS, and the Task Scheduler on Windows. Its messages go to a log of limited size.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -16,6 +16,8 @@ Examples:
   essaim service logs --follow             watch the node's messages")]
 pub struct ServiceArgs {
     /// Use the service of the system, which has the account `essaim`, and not your own
+    ///
+    /// On Windows, the service then starts at boot, with your own account. macOS has no such service.
     #[arg(long, global = true)]
     pub system: bool,
     #[command(subcommand)]
@@ -30,7 +32,7 @@ pub enum ServiceAction {
     /// The service stays in the swarm that it has now. To change the swarm or an option, or after
     /// an upgrade, run this command again.
     Install {
-        /// Only print the unit for systemd
+        /// Only print the unit for systemd, or its like on other systems
         #[arg(long, hide_short_help = true)]
         print: bool,
         #[command(flatten)]
@@ -46,4 +48,7 @@ pub enum ServiceAction {
     },
     /// Stop and remove the service; its home folder stays
     Uninstall,
+    /// Run the service that FILE describes; launchd and the Task Scheduler do this
+    #[command(hide = true)]
+    Run { file: std::path::PathBuf },
 }

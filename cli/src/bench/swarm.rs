@@ -73,6 +73,8 @@ impl LocalSwarm {
             "1",
             "--no-mdns",
             "--on-battery",
+            // No other machine can connect.
+            "--unconfined",
             "--listen",
             "127.0.0.1:0",
         ]);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use essaim_jobs::Diagnostic;
 use essaim_os::file::lock_holder;
-use essaim_os::private::access_of_others;
+use essaim_os::private::{access_of_others, restricting_command};
 
 use super::Check;
 use crate::fail::Fail;
@@ -112,9 +112,9 @@ fn used(dir: &Path) -> Check {
         Ok(_) if is_open(dir) => {
             let message = format!("other users have access to {}", dir.display());
             let hint = format!(
-                "choose a folder for essaim alone, with --home DIR; or run `chmod 700 {}` if no \
+                "choose a folder for essaim alone, with --home DIR; or run `{}` if no \
                  other user needs the folder",
-                dir.display()
+                restricting_command(dir)
             );
             Check::warning("home", message, hint)
         }
@@ -142,7 +142,7 @@ fn is_open(dir: &Path) -> bool {
 fn keys(dir: &Path) -> Vec<Check> {
     let check = |name: &str| {
         let path = dir.join(name);
-        let shown = path.display();
+        let (shown, restrict) = (path.display(), restricting_command(&path));
         let access = match access_of_others(&path) {
             Ok(access) => access,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
@@ -157,7 +157,7 @@ fn keys(dir: &Path) -> Vec<Check> {
                 "keys",
                 message,
                 format!(
-                    "run `chmod 600 {shown}`; if another user may have read the key, move the file \
+                    "run `{restrict}`; if another user may have read the key, move the file \
                      away"
                 ),
             ));
@@ -170,8 +170,7 @@ fn keys(dir: &Path) -> Vec<Check> {
                 "move the file away; the next node creates a new key",
             )),
             Err(error) => {
-                let hint =
-                    format!("make yourself the owner with `chown`, and run `chmod 600 {shown}`");
+                let hint = format!("make yourself the owner with `chown`, and run `{restrict}`");
                 Some(Check::bad("keys", format!("cannot read {shown}: {error}"), hint))
             }
         }

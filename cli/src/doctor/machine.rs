@@ -136,7 +136,8 @@ fn judge(
     went: Option<Duration>,
     passed: Duration,
 ) -> Check {
-    let hint = "set the clock; `timedatectl set-ntp true` keeps it synchronised";
+    let hint =
+        "set the clock, and let the system synchronise it (Linux: `timedatectl set-ntp true`)";
     if built.is_some_and(|built| now < built) {
         return Check::bad("clock", "the clock shows a time before this program was built", hint);
     }

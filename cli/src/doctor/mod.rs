@@ -1,5 +1,6 @@
 //! `essaim doctor`: checks this machine, and suggests a fix for each problem.
 
+mod barrier;
 mod home;
 mod machine;
 mod network;
@@ -77,6 +78,7 @@ pub async fn doctor(console: Console, options: &NodeOptions, repair: bool) -> Re
     print(machine::checks(&dir).await);
     print(tokio::task::block_in_place(|| vec![sandbox::check(&dir)]));
     print(network::checks(console, options, &dir).await);
+    print(barrier::check(options.mdns).into_iter().collect());
     print(vec![clock.check()]);
     if bad > 0 {
         let keep = if bad == 1 { "keeps" } else { "keep" };

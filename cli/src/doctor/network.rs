@@ -64,7 +64,7 @@ pub async fn checks(console: Console, options: &NodeOptions, home: &Path) -> Vec
     node.shutdown().await;
     let place = loopback_place().is_some() || !options.mdns;
     vec![
-        ports(&addresses, console.is_verbose() || console.is_json()),
+        ports(&addresses, &options.listen, console.is_verbose() || console.is_json()),
         reach(&addresses, &reachability, outside.as_deref()),
         peers(connected, lending, options.mdns, place),
     ]
@@ -126,8 +126,8 @@ fn ip(address: &Multiaddr) -> Option<IpAddr> {
 }
 
 /// Checks that the node listens on both TCP and QUIC. The message contains all addresses if
-/// `names_all` is true, and otherwise the one for other machines.
-fn ports(addresses: &[Multiaddr], names_all: bool) -> Check {
+/// `names_all` is true, and otherwise the one for other machines. `wanted` are those of `--listen`.
+fn ports(addresses: &[Multiaddr], wanted: &[Multiaddr], names_all: bool) -> Check {
     let has = |wanted: fn(&Protocol<'_>) -> bool| {
         addresses.iter().any(|address| address.iter().any(|part| wanted(&part)))
     };
@@ -147,6 +147,12 @@ fn ports(addresses: &[Multiaddr], names_all: bool) -> Check {
     let message = format!("a node can listen on {}: {}", names(there), named.join(", "));
     if missing.is_empty() {
         Check::ok("ports", message)
+    } else if wanted.is_empty()
+        || wanted.iter().flatten().any(|it| it == Protocol::QuicV1) && !kinds[1].1
+    {
+        let message = format!("{message}; QUIC does not start on this system, so TCP serves");
+        let hint = "a local network needs no more; behind two routers, machines then need a relay";
+        Check::warning("ports", message, hint)
     } else {
         let hint = "omit --listen, or give it as IP:PORT, to listen on both; QUIC works better \
                     across the internet";
@@ -271,16 +277,19 @@ mod tests {
     #[test]
     fn a_missing_transport_is_named() {
         let both = addresses(&["/ip4/127.0.0.1/tcp/1", "/ip4/127.0.0.1/udp/1/quic-v1"]);
-        assert_eq!(ports(&both, false).state, State::Ok);
-        let only = ports(&both[..1], false);
+        assert_eq!(ports(&both, &[], false).state, State::Ok);
+        let only = ports(&both[..1], &both[..1], false);
         assert!(only.state == State::Warning && only.message.contains("not on QUIC"), "{only:?}");
+        for wanted in [&both[..], &[]] {
+            assert!(ports(&both[..1], wanted, false).message.ends_with("so TCP serves"));
+        }
     }
 
     #[test]
     fn one_address_is_named_unless_all_are_wanted() {
         let all = ["/ip4/127.0.0.1/tcp/4001", "/ip4/10.7.0.2/tcp/4001", "/ip6/::1/tcp/4001"];
         let named = |names_all| {
-            let message = ports(&addresses(&all), names_all).message;
+            let message = ports(&addresses(&all), &[], names_all).message;
             message.matches("4001").count()
         };
         assert_eq!((named(false), named(true)), (1, 3));

@@ -1,6 +1,6 @@
 //! `essaim install --python`. Only the Python package knows its interpreters, so it does the work.
 
-use std::env;
+use std::env::{self, consts::EXE_SUFFIX};
 use std::path::PathBuf;
 
 use tokio::process::Command;
@@ -26,8 +26,10 @@ main(sys.argv[1])";
 pub async fn install(name: &str) -> Result<(), Fail> {
     let command = env::current_exe().unwrap_or_else(|_| "essaim".into());
     // In a virtual environment, the wheel's command is beside the interpreter.
-    let beside = Some(command.with_file_name("python3")).filter(|python| python.is_file());
-    let python = beside.unwrap_or_else(|| PathBuf::from("python3"));
+    // On Windows, it is otherwise one folder above, and `python3` only opens a store.
+    let places = ["python3", "python.exe", "../python.exe"].map(|it| command.with_file_name(it));
+    let usual = if EXE_SUFFIX.is_empty() { "python3" } else { "python" };
+    let python = places.into_iter().find(|it| it.is_file()).unwrap_or_else(|| PathBuf::from(usual));
     let ended = Command::new(&python).args(["-c", SCRIPT, name]).env("ESSAIM", command).status();
     match ended.await.map(|status| status.code()) {
         Ok(Some(0)) => Ok(()),

@@ -2,9 +2,10 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::path::{Path, absolute};
+use std::path::{Path, PathBuf, absolute};
 use std::time::{Duration, Instant};
 
+use essaim::sandbox::check_public;
 use essaim::service::Service;
 use essaim::store::Home;
 use essaim_os::private::user_name;
@@ -27,7 +28,7 @@ const PATHS: [&str; 5] = ["shared-files", "sshloginfile", "allow-read", "allow-w
 /// Environment variables that decide where a user's files are.
 const PLACES: [&str; 4] = ["XDG_DATA_HOME", "XDG_CONFIG_HOME", "XDG_CACHE_HOME", "ESSAIM_CONFIG"];
 /// Time in which the node of a new service has to answer.
-const START: Duration = Duration::from_secs(90);
+pub const START: Duration = Duration::from_secs(90);
 
 /// Installs or replaces the service, and waits until its node runs. With `only_print`, prints the
 /// unit instead.
@@ -46,20 +47,18 @@ pub async fn install(
         return Err(
             Fail::new("the service of the system needs its swarm by name", hint).wrong_use()
         );
-    } else if join.native.native && !options.swarm.is_private() {
-        return Err(crate::native::public_swarm());
     } else if is_system && join.typed.has("home") {
         let message = "the service of the system has its home in /var/lib/essaim";
         return Err(Fail::new(message, "leave out --home and ESSAIM_HOME").wrong_use());
     }
-    if !join.cluster.ssh().hosts()?.is_empty() && !options.swarm.is_private() {
-        let hint = "create one with `essaim swarm new NAME > FILE`, and add --swarm FILE";
-        return Err(Fail::new("a service with hosts needs a private swarm", hint).wrong_use());
-    }
+    check_swarm(options, join)?;
     let own = std::env::current_exe().map_err(|error| Fail::of(&error, "install essaim again"))?;
     let is_copied = is_system && !own.starts_with("/usr");
     let command = if is_copied { Path::new(COPY) } else { &own };
-    let unit_with = |home: &Path| unit_text(options, scope, &join.typed, command, home);
+    let unit_with = |home: &Path| {
+        let (words, variables) = command_line(options, scope, &join.typed, command, home)?;
+        Ok::<_, Fail>(unit::text(is_system, &words, &variables))
+    };
     let named = scope.home().or_else(|| options.home.clone());
     let first = || Home::first_default().map_err(|error| Fail::of(&error, error.hint()));
     let draft = unit_with(&named.clone().map_or_else(first, Ok)?)?;
@@ -99,19 +98,39 @@ pub async fn install(
     Ok(())
 }
 
-/// Returns the unit for a node in `home`.
-fn unit_text(
+/// Checks that the options of a service fit its swarm.
+pub fn check_swarm(options: &NodeOptions, join: &Join) -> Result<(), Fail> {
+    let has_hosts = !join.cluster.ssh().hosts()?.is_empty();
+    if options.swarm.is_private() {
+        Ok(())
+    } else if join.native.native {
+        Err(crate::native::public_swarm())
+    } else if has_hosts {
+        let hint = "create one with `essaim swarm new NAME > FILE`, and add --swarm FILE";
+        Err(Fail::new("a service with hosts needs a private swarm", hint).wrong_use())
+    } else {
+        check_public().map_err(|error| Fail::of(&error, error.hint()))
+    }
+}
+
+/// Returns a path as absolute text.
+pub fn text(path: &OsStr) -> Result<String, Fail> {
+    let whole = absolute(path).unwrap_or_else(|_| path.into()).into_os_string();
+    let hint = "a service takes only names in UTF-8: rename it";
+    whole.into_string().map_err(|_| Fail::new(format!("cannot name {}", path.display()), hint))
+}
+
+/// Environment variables with their values.
+type Variables = Vec<(&'static str, String)>;
+
+/// Returns the words and the environment of a node in `home`.
+pub fn command_line(
     options: &NodeOptions,
     scope: Scope,
     typed: &Typed,
     command: &Path,
     home: &Path,
-) -> Result<String, Fail> {
-    let text = |path: &OsStr| {
-        let whole = absolute(path).unwrap_or_else(|_| path.into()).into_os_string();
-        let hint = "systemd takes only names in UTF-8: rename it";
-        whole.into_string().map_err(|_| Fail::new(format!("cannot name {}", path.display()), hint))
-    };
+) -> Result<(Vec<String>, Variables), Fail> {
     let mut typed = typed.clone();
     for (name, value) in &mut typed.0 {
         if let Some(path) = value.as_mut().filter(|_| PATHS.contains(&name.as_str())) {
@@ -141,11 +160,11 @@ fn unit_text(
             known.map(|(name, place)| Ok((name, text(&place)?))).collect::<Result<_, Fail>>()?
         }
     };
-    Ok(unit::text(scope == Scope::System, &words, &variables))
+    Ok((words, variables))
 }
 
 /// Gives the service a copy of the swarm's key, so that it never falls back to the public swarm.
-fn write_key(options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
+pub fn write_key(options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
     let (swarm, file) = (options.keys().latest(&options.swarm), scope.key_file()?);
     if swarm.is_private() {
         if scope == Scope::System {
@@ -160,10 +179,26 @@ fn write_key(options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
 }
 
 /// Creates the folder of a file, and writes the file.
-fn write(file: &Path, write: impl FnOnce() -> std::io::Result<()>) -> Result<(), Fail> {
+pub fn write(file: &Path, write: impl FnOnce() -> std::io::Result<()>) -> Result<(), Fail> {
     let written = file.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| write());
     let hint = "make the folder writable, and run this command again";
     written.map_err(|error| Fail::new(format!("cannot write {}: {error}", file.display()), hint))
+}
+
+/// Deletes files that an installation has written, if they exist.
+pub fn delete(files: impl IntoIterator<Item = PathBuf>) -> Result<(), Fail> {
+    for file in files {
+        match fs::remove_file(&file) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Fail::new(
+                    format!("cannot delete {}: {error}", file.display()),
+                    "delete it yourself",
+                ));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// Waits until the node of the service answers. If it fails instead, the service is switched off.

@@ -1,14 +1,21 @@
-//! `essaim service`: lets systemd run `essaim join`, for one user or for the system.
+//! `essaim service`: lets the system run `essaim join`. On Linux, systemd does so, for one user or for
+//! the system; `started` has the other systems.
 
 mod install;
+mod runner;
+mod started;
+mod starter;
 mod systemd;
 mod unit;
 
 use std::process::Command;
 
 use essaim::control::LendingRequest;
+use essaim_os::machine::{SERVICES, Services};
 use serde_json::json;
 
+use self::started::Started;
+use self::starter::Starter;
 use self::systemd::Scope;
 use self::unit::NAME;
 use crate::args::service::{ServiceAction, ServiceArgs};
@@ -20,20 +27,32 @@ use crate::node::NodeOptions;
 /// Runs one subcommand of `essaim service`.
 ///
 /// # Errors
-/// Returns an error if there is no systemd or no such service, or if the service does not run.
+/// Returns an error if the system refuses, if there is no such service, or if the service does not run.
 pub async fn manage(
     console: Console,
     options: &NodeOptions,
     args: &ServiceArgs,
 ) -> Result<(), Fail> {
     let scope = if args.system { Scope::System } else { Scope::User };
-    match &args.action {
-        ServiceAction::Install { print, join } => {
+    let started = match SERVICES {
+        Services::Systemd => None,
+        Services::Launchd => Some(Started::by(Starter::Launchd)?),
+        Services::TaskScheduler => Some(Started::by(Starter::TaskScheduler)?),
+    };
+    match (&args.action, started) {
+        (ServiceAction::Run { file }, _) => runner::run(file).await,
+        (ServiceAction::Install { print, join }, None) => {
             install::install(console, options, scope, join, *print).await
         }
-        ServiceAction::Status => status(console, options, scope.installed()?).await,
-        ServiceAction::Logs { follow } => logs(scope.installed()?, *follow),
-        ServiceAction::Uninstall => uninstall(console, scope.installed()?),
+        (ServiceAction::Install { print, join }, Some(started)) => {
+            started.install(console, options, join, args.system, *print).await
+        }
+        (ServiceAction::Status, None) => status(console, options, scope.installed()?).await,
+        (ServiceAction::Status, Some(started)) => started.status(console, options).await,
+        (ServiceAction::Logs { follow }, None) => logs(scope.installed()?, *follow),
+        (ServiceAction::Logs { follow }, Some(started)) => started.logs(*follow).await,
+        (ServiceAction::Uninstall, None) => uninstall(console, scope.installed()?),
+        (ServiceAction::Uninstall, Some(started)) => started.uninstall(console).await,
     }
 }
 
@@ -88,17 +107,7 @@ fn uninstall(console: Console, scope: Scope) -> Result<(), Fail> {
     scope.check()?;
     scope.systemctl(&["disable", "--now", NAME])?;
     let copy = (scope == Scope::System).then(|| install::COPY.into());
-    for file in [scope.unit_file()?, scope.key_file()?].into_iter().chain(copy) {
-        match std::fs::remove_file(&file) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Fail::new(
-                    format!("cannot delete {}: {error}", file.display()),
-                    "delete it yourself",
-                ));
-            }
-            _ => {}
-        }
-    }
+    install::delete([scope.unit_file()?, scope.key_file()?].into_iter().chain(copy))?;
     scope.systemctl(&["daemon-reload"])?;
     let stays = match scope {
         Scope::System => "the account `essaim` and its folder /var/lib/essaim stay",

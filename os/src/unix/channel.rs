@@ -7,9 +7,10 @@ use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
+use rustix::io::{Errno, FdFlags, fcntl_setfd};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
     SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
@@ -18,12 +19,15 @@ use rustix::net::{
 use super::stdio::stdin_file;
 use crate::channel::FILES;
 
-/// Flags for receiving open files. On Linux, child processes do not inherit the files. Elsewhere
-/// they could.
-#[cfg(target_os = "linux")]
-const FLAGS: RecvFlags = RecvFlags::CMSG_CLOEXEC;
-#[cfg(not(target_os = "linux"))]
-const FLAGS: RecvFlags = RecvFlags::empty();
+/// Flags for sending and for receiving open files. With those of Linux, a closed socket causes no
+/// signal, and child processes do not inherit the files.
+#[cfg(linux)]
+const FLAGS: (SendFlags, RecvFlags) = (SendFlags::NOSIGNAL, RecvFlags::CMSG_CLOEXEC);
+#[cfg(not(linux))]
+const FLAGS: (SendFlags, RecvFlags) = (SendFlags::empty(), RecvFlags::empty());
+
+/// Maximum number of bytes that are sent together with open files, except on Linux.
+const FIRST_BYTES: usize = 64;
 
 /// The parent's end of a channel. It receives bytes, but no files.
 #[derive(Debug)]
@@ -34,6 +38,11 @@ impl ToChild {
     pub fn new() -> io::Result<(ToChild, Stdio)> {
         let (ours, theirs) = UnixStream::pair()?;
         Ok((ToChild(ours), OwnedFd::from(theirs).into()))
+    }
+
+    /// Names the child that has the other end. Files can be sent only afterwards.
+    pub fn connect(&mut self, _child: &Child) -> io::Result<()> {
+        Ok(())
     }
 
     /// Sends all of `bytes`, and at most [`FILES`] open files with the first byte.
@@ -52,7 +61,11 @@ impl ToChild {
     /// [`ErrorKind::TimedOut`]. It must not be zero.
     #[inline]
     pub fn set_read_timeout(&self, timeout: Duration) -> io::Result<()> {
-        self.0.set_read_timeout(Some(timeout))
+        match self.0.set_read_timeout(Some(timeout)) {
+            // macOS refuses all options once the child has ended. Its last bytes can still be read.
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
+            set => set,
+        }
     }
 }
 
@@ -90,9 +103,12 @@ impl Read for FromParent {
     }
 }
 
+/// The child's end of a channel, for writing. A socket of the standard library would write with a
+/// call that a confined process must not make.
+pub type ToParent = File;
+
 /// Opens the child's end of the channel with which this process was started, for writing.
-pub fn to_parent() -> io::Result<File> {
-    // A socket of the standard library writes with a call that a confined process must not make.
+pub fn to_parent() -> io::Result<ToParent> {
     stdin_file()
 }
 
@@ -108,7 +124,16 @@ pub(super) fn send(
         let message = format!("{} files at once", files.len());
         return Err(io::Error::new(ErrorKind::InvalidInput, message));
     }
-    Ok(sendmsg(to, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL)?)
+    #[cfg(target_os = "macos")]
+    rustix::net::sockopt::set_socket_nosigpipe(to, true).map_err(|_| ErrorKind::BrokenPipe)?;
+    // macOS refuses files with more bytes than its small buffer has room for, and does not wait.
+    let bytes = if cfg!(linux) { bytes } else { &bytes[..bytes.len().min(FIRST_BYTES)] };
+    loop {
+        match sendmsg(to, &[IoSlice::new(bytes)], &mut control, FLAGS.0) {
+            Err(Errno::MSGSIZE) => std::thread::sleep(Duration::from_millis(1)),
+            sent => return Ok(sent?),
+        }
+    }
 }
 
 /// Receives some bytes, and returns their number. Adds the files that come with them to `files`.
@@ -120,10 +145,15 @@ pub(super) fn receive(
 ) -> io::Result<usize> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(FILES))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
-    let received = recvmsg(from, &mut [IoSliceMut::new(into)], &mut control, FLAGS)?;
+    let received = recvmsg(from, &mut [IoSliceMut::new(into)], &mut control, FLAGS.1)?;
     for message in control.drain() {
         if let RecvAncillaryMessage::ScmRights(arrived) = message {
-            files.extend(arrived.map(File::from));
+            for file in arrived {
+                if cfg!(not(linux)) {
+                    fcntl_setfd(&file, FdFlags::CLOEXEC)?;
+                }
+                files.extend([File::from(file)]);
+            }
         }
     }
     Ok(received.bytes)

@@ -1,21 +1,33 @@
 //! Confinement by resource limits, and on Linux by Landlock and seccomp.
 
-use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use std::io;
+use std::process::Child;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::confine::Purpose;
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 pub(super) use linux::{NEWEST as NEWEST_LANDLOCK, give_up_root, unprivileged};
 
-/// Maximum memory of a sandbox process that compiles a program, in bytes.
-const COMPILE_BYTES: u64 = 4 << 30;
 /// Maximum length of a compiled program, in bytes.
 const COMPILED_BYTES: u64 = 1 << 30;
-/// Memory that a sandbox process may use in addition to the memory that the node lends, in bytes.
-const OWN_BYTES: u64 = 768 << 20;
 
 /// True if this system can take files, sockets and system calls from a process. Otherwise, a sandbox
 /// process has only limits on its resources.
-pub const IS_CONFINED: bool = cfg!(target_os = "linux");
+pub const IS_CONFINED: bool = cfg!(linux);
+/// Limits that a sandbox process has even without confinement, as words for a person.
+pub const LIMITS: &str = "its priority is limited";
+
+/// Hold of a parent on a sandbox process. On Unix, the process sets all limits itself.
+#[derive(Debug)]
+pub struct Leash(());
+
+impl Leash {
+    /// Does nothing.
+    pub fn attach(_child: &Child, _purpose: Purpose, _nice: u8) -> io::Result<Leash> {
+        Ok(Leash(()))
+    }
+}
 
 /// True if this process has the rights of the machine's administrator.
 pub fn is_root() -> bool {
@@ -35,9 +47,10 @@ pub fn lower_priority(nice: u8) -> Result<(), String> {
     }
     // Linux may divide CPU time by session before it considers priorities, so the process gets a
     // session of its own, and the session gets the same priority.
-    let _ = rustix::process::setsid();
-    #[cfg(target_os = "linux")]
-    let _ = std::fs::write("/proc/self/autogroup", nice.to_string());
+    if cfg!(linux) {
+        let _ = rustix::process::setsid();
+        let _ = std::fs::write("/proc/self/autogroup", nice.to_string());
+    }
     rustix::process::setpriority_process(None, nice.into())
         .map_err(|error| format!("cannot lower its priority: {error}"))
 }
@@ -63,20 +76,16 @@ pub(super) fn limit(resource: Resource, most: u64) -> Result<(), String> {
 pub fn give_up_rights(purpose: Purpose) -> Result<Option<i32>, String> {
     limit(Resource::Core, 0)?;
     limit(Resource::Memlock, 0)?;
+    // macOS refuses most limits on memory. The engine still limits that of each chunk.
+    limit(Resource::Data, purpose.most_bytes())
+        .or_else(|why| if cfg!(linux) { Err(why) } else { Ok(()) })?;
     match purpose {
-        Purpose::Run { memory_bytes } => {
-            limit(Resource::Fsize, 0)?;
-            limit(Resource::Data, memory_bytes.saturating_add(OWN_BYTES))?;
-        }
-        Purpose::Compile { seconds, memory_bytes } => {
+        Purpose::Run { .. } => limit(Resource::Fsize, 0)?,
+        Purpose::Compile { seconds, .. } => {
             limit(Resource::Fsize, COMPILED_BYTES)?;
-            limit(Resource::Data, memory_bytes.saturating_add(OWN_BYTES).min(COMPILE_BYTES))?;
             limit(Resource::Cpu, seconds)?;
         }
     }
-    // A session of its own: Ctrl-C goes to the node, which ends the processes first. A session
-    // leader stays one.
-    let _ = rustix::process::setsid();
     // Slurm and a shutdown send SIGTERM to all processes at once. A chunk must not fail by that
     // while its node hands the work back.
     #[allow(unsafe_code, reason = "there is no safe way to ignore a signal")]
@@ -84,22 +93,44 @@ pub fn give_up_rights(purpose: Purpose) -> Result<Option<i32>, String> {
     unsafe {
         libc::signal(libc::SIGTERM, libc::SIG_IGN);
     }
-    #[cfg(target_os = "linux")]
-    let landlock = {
-        // A change of the user cancels the signal at the parent's death, so it comes first.
-        linux::give_up_root();
-        let die = |error| format!("cannot be made to end with its parent: {error}");
-        rustix::process::set_parent_process_death_signal(Some(Signal::KILL)).map_err(die)?;
-        rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)
-            .map_err(|error| format!("cannot hide its memory: {error}"))?;
-        linux::landlock().map_err(|error| format!("Landlock: {error}"))?
-    };
-    #[cfg(not(target_os = "linux"))]
-    let landlock = {
-        let _ = Signal::KILL;
-        None
-    };
-    Ok(landlock)
+    separate(purpose)
+}
+
+/// Keeps Ctrl-C from this process, lets it end with its parent, and applies Landlock.
+#[cfg(linux)]
+fn separate(_purpose: Purpose) -> Result<Option<i32>, String> {
+    use rustix::process::{self as system, DumpableBehavior, Signal};
+    // A session leader stays one.
+    let _ = system::setsid();
+    // A change of the user cancels the signal at the parent's death, so it comes first.
+    linux::give_up_root();
+    let die = |error| format!("cannot be made to end with its parent: {error}");
+    system::set_parent_process_death_signal(Some(Signal::KILL)).map_err(die)?;
+    system::set_dumpable_behavior(DumpableBehavior::NotDumpable)
+        .map_err(|error| format!("cannot hide its memory: {error}"))?;
+    linux::landlock().map_err(|error| format!("Landlock: {error}"))
+}
+
+/// Keeps Ctrl-C from this process, and lets it end with its parent. A process that runs chunks ends
+/// when its channel does.
+#[cfg(not(linux))]
+fn separate(purpose: Purpose) -> Result<Option<i32>, String> {
+    use rustix::process::{getppid, setpgid};
+    let failed = |error| format!("cannot be made to end with its parent: {error}");
+    // In the parent's session, a group with a suspended process gets SIGHUP and SIGCONT when the
+    // parent ends (POSIX, `_exit`). In a session of its own, the process would stay for ever.
+    setpgid(None, None).map_err(|error| failed(io::Error::from(error)))?;
+    if matches!(purpose, Purpose::Compile { .. }) {
+        let parent = getppid();
+        let watch = move || {
+            while getppid() == parent {
+                std::thread::sleep(std::time::Duration::from_millis(200));
+            }
+            std::process::exit(1)
+        };
+        std::thread::Builder::new().spawn(watch).map_err(failed)?;
+    }
+    Ok(None)
 }
 
 /// Forbids all system calls that a sandbox process does not need. This is the second of two steps.
@@ -108,13 +139,13 @@ pub fn give_up_rights(purpose: Purpose) -> Result<Option<i32>, String> {
 /// # Errors
 /// Returns a description of what the system refused.
 pub fn forbid_calls(purpose: Purpose) -> Result<(), String> {
-    #[cfg(target_os = "linux")]
+    #[cfg(linux)]
     linux::seccomp(purpose).map_err(|error| format!("seccomp: {error}"))?;
     let _ = purpose;
     Ok(())
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 mod linux {
     use std::collections::BTreeMap;
 
@@ -302,7 +333,7 @@ mod linux {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(all(test, linux))]
 mod tests {
     use super::linux::unprivileged_id;
 

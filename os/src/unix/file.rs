@@ -1,15 +1,14 @@
 //! Files, by their descriptors and inodes.
 
-use std::ffi::{OsStr, OsString};
-use std::fs::{self, File, Metadata, Permissions};
+use std::fs::{self, File, Metadata, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Read};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Component, Path};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
+use tempfile::{Builder, NamedTempFile};
 
 use crate::file::{AtOffset, FileId};
 
@@ -53,6 +52,38 @@ pub fn sync(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Renames a file, and replaces any file with the new name.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)
+}
+
+/// Creates a temporary file in `folder` that is to take the place of `path`. It has the permissions
+/// of that file, or else those of an ordinary new one.
+pub fn successor(path: &Path, folder: &Path, prefix: &str) -> io::Result<NamedTempFile> {
+    let mode = fs::metadata(path).map_or(Permissions::from_mode(0o666), |it| it.permissions());
+    Builder::new().prefix(prefix).permissions(mode).tempfile_in(folder)
+}
+
+/// Does nothing: the parts of a file that were never written occupy no space in any case.
+pub fn allow_holes(_file: &File) {}
+
+/// Takes the exclusive lock of a file, unless another handle has a lock. Locks hinder no access.
+#[allow(clippy::disallowed_methods, reason = "Unix has no other kind of lock")]
+pub fn try_lock(file: &File) -> Result<(), TryLockError> {
+    file.try_lock()
+}
+
+/// Takes a shared lock of a file, unless another handle has the exclusive one.
+#[allow(clippy::disallowed_methods, reason = "Unix has no other kind of lock")]
+pub fn try_lock_shared(file: &File) -> Result<(), TryLockError> {
+    file.try_lock_shared()
+}
+
+/// Releases the lock of a file, if this handle has one.
+pub fn unlock(file: &File) {
+    let _ = file.unlock();
+}
+
 /// Opens the regular file `path` inside `folder`, if other users may read it and the folders on the
 /// way. Follows no symbolic link and no `..`.
 pub fn open_shared(folder: &Path, path: &Path) -> io::Result<File> {
@@ -89,6 +120,11 @@ pub fn is_pipe(path: &Path) -> bool {
     fs::metadata(path).is_ok_and(|about| about.file_type().is_fifo())
 }
 
+/// True if `file` is a file on a disk.
+pub fn is_regular(file: &File) -> bool {
+    file.metadata().is_ok_and(|about| about.is_file())
+}
+
 /// True if `file` is a device that delivers a stream of bytes, such as a terminal or `/dev/zero`.
 pub fn is_device(file: &File) -> bool {
     file.metadata().is_ok_and(|about| about.file_type().is_char_device())
@@ -109,11 +145,6 @@ pub fn is_of_this_process(path: &Path) -> bool {
     places.iter().any(|own| path.starts_with(own))
 }
 
-/// Returns the permissions of an ordinary new file, before the umask is applied.
-pub fn usual_permissions() -> Permissions {
-    Permissions::from_mode(0o666)
-}
-
 /// Returns the length of a file in bytes, without the parts that were never written.
 pub fn bytes_on_disk(about: &Metadata) -> u64 {
     about.len().min(about.blocks() * 512)
@@ -130,19 +161,9 @@ pub fn free_bytes(dir: &Path) -> io::Result<u64> {
     Ok(about.f_bavail.saturating_mul(about.f_frsize))
 }
 
-/// Returns the bytes of a file name or a command-line argument. They need not be UTF-8.
-pub fn bytes_of_name(name: &OsStr) -> &[u8] {
-    name.as_bytes()
-}
-
-/// Returns the name whose [`bytes_of_name`] are given.
-pub fn name_of_bytes(bytes: &[u8]) -> OsString {
-    OsStr::from_bytes(bytes).to_owned()
-}
-
 /// Returns the ID of the process that has locked a file. Only Linux tells.
 pub fn lock_holder(path: &Path) -> Option<u32> {
-    let inode = fs::metadata(path).ok()?.ino();
+    let inode = fs::metadata(path).ok().filter(|_| cfg!(linux))?.ino();
     holder_in(&fs::read_to_string("/proc/locks").ok()?, inode)
 }
 

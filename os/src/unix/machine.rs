@@ -1,13 +1,38 @@
 //! Facts about this machine, mostly from the files in which Linux describes it.
 
 use std::fs;
-#[cfg(target_os = "linux")]
-use std::path::{Path, PathBuf};
+use std::io::ErrorKind;
+use std::net::UdpSocket;
+use std::path::Path;
+
+pub use super::awake::Awake;
+#[cfg(not(target_os = "linux"))]
+pub use crate::battery::on_battery;
+use crate::machine::{Barrier, Services};
+
+/// Program that starts services on this system.
+pub const SERVICES: Services = if cfg!(linux) { Services::Systemd } else { Services::Launchd };
+/// Query of multicast DNS without questions, which nobody answers.
+const NO_QUESTIONS: [u8; 12] = [0; 12];
+
+/// Returns the state of the permission "Local Network" of macOS. Only an attempt shows it (Apple's
+/// technical note 3179), so one packet is sent if `may_multicast` is true. Linux has no such thing.
+pub fn barrier(_program: &Path, may_multicast: bool) -> Option<Barrier> {
+    let is_refused = || {
+        let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
+        match socket.send_to(&NO_QUESTIONS, "224.0.0.251:5353") {
+            Ok(_) => Some(false),
+            Err(error) => (error.kind() == ErrorKind::HostUnreachable).then_some(true),
+        }
+    };
+    cfg!(not(linux))
+        .then(|| Barrier::LocalNetwork { is_refused: may_multicast.then(is_refused).flatten() })
+}
 
 /// Returns bytes that two processes have in common exactly if they share a loopback interface.
 /// Containers may have one of their own. `None` if the system does not tell.
 pub fn loopback_id() -> Option<Vec<u8>> {
-    let boot = fs::read("/proc/sys/kernel/random/boot_id").ok()?;
+    let boot = fs::read("/proc/sys/kernel/random/boot_id").ok().filter(|_| cfg!(linux))?;
     let network = fs::read_link("/proc/self/ns/net").ok()?;
     Some([boot, network.into_os_string().into_encoded_bytes()].concat())
 }
@@ -35,15 +60,6 @@ pub fn on_battery() -> bool {
     runs_down(Path::new("/sys/class/power_supply"))
 }
 
-/// True if this machine runs on battery now. Some machines take long to answer.
-#[cfg(not(target_os = "linux"))]
-#[must_use]
-pub fn on_battery() -> bool {
-    let batteries = starship_battery::Manager::new().and_then(|manager| manager.batteries());
-    let mut batteries = batteries.into_iter().flatten().flatten();
-    batteries.any(|battery| battery.state() == starship_battery::State::Discharging)
-}
-
 /// Returns true if no mains supply is online and a battery is discharging. Supplies that cannot be
 /// read do not count. A machine without any supply runs on mains, because the kernel of a server
 /// may list none.
@@ -58,10 +74,12 @@ fn runs_down(supplies: &Path) -> bool {
     };
     // The batteries of mice and headsets do not count.
     let own = folders.filter(|folder| word(folder, "scope") != "Device");
-    let is_battery = |folder: &PathBuf| matches!(word(folder, "type").as_str(), "Battery" | "UPS");
+    let is_battery =
+        |folder: &std::path::PathBuf| matches!(word(folder, "type").as_str(), "Battery" | "UPS");
     let (batteries, mains): (Vec<_>, Vec<_>) = own.partition(is_battery);
     // 2 means online with a programmable voltage.
-    let is_online = |folder: &PathBuf| matches!(word(folder, "online").as_str(), "1" | "2");
+    let is_online =
+        |folder: &std::path::PathBuf| matches!(word(folder, "online").as_str(), "1" | "2");
     // Batteries are read last, because some take long to answer.
     !mains.iter().any(is_online)
         && batteries.iter().any(|folder| word(folder, "status") == "Discharging")

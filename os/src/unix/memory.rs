@@ -28,7 +28,7 @@ pub unsafe fn replace_pages(start: *mut u8, len: usize, file: Option<&File>) -> 
 /// Requests large pages for `len` bytes of address space. The system may refuse.
 #[inline]
 pub fn prefer_large_pages(start: *mut u8, len: usize) {
-    #[cfg(target_os = "linux")]
+    #[cfg(linux)]
     // SAFETY: the call changes only the size of the pages, and a refusal has no effect.
     let _ = unsafe { libc::madvise(start.cast(), len, libc::MADV_HUGEPAGE) };
     let _ = (start, len);
@@ -37,7 +37,7 @@ pub fn prefer_large_pages(start: *mut u8, len: usize) {
 /// Returns free memory of this process to the system. Allocators other than that of glibc do this
 /// by themselves, or not at all.
 pub fn return_free() {
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    #[cfg(all(linux, target_env = "gnu"))]
     // SAFETY: the call does not change memory that is in use.
     let _ = unsafe { libc::malloc_trim(0) };
 }

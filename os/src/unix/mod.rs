@@ -1,14 +1,17 @@
-//! Implementation for Linux. Other Unix systems get the parts that POSIX has, and a fall-back for
-//! the rest.
+//! Implementation for Linux and macOS. Where Linux has an extra, macOS gets what POSIX has. A build
+//! for Linux can run that code, too (`build.rs`).
 
+mod awake;
 pub mod channel;
 pub mod confine;
 pub mod error;
 pub mod file;
 pub mod machine;
 pub mod memory;
-#[cfg(target_os = "linux")]
+pub mod names;
+#[cfg(linux)]
 pub mod native;
+pub mod place;
 pub mod private;
 pub mod process;
 pub mod signal;

@@ -66,6 +66,11 @@ pub fn access_of_others(path: &Path) -> io::Result<Option<String>> {
     Ok((mode & OTHERS != 0).then(|| format!("mode {:o}", mode & 0o777)))
 }
 
+/// Returns a command by which a person withdraws the rights of other users to a file or folder.
+pub fn restricting_command(path: &Path) -> String {
+    format!("chmod {:o} {}", if path.is_dir() { FOLDER } else { FILE }, path.display())
+}
+
 /// True if the folder `path` exists and belongs to this user. Others can create a folder of this
 /// name first, if its parent is meant for several users.
 pub fn is_own_folder(path: &Path) -> bool {

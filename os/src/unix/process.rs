@@ -11,14 +11,22 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::process::{Death, Resource};
 
-/// Maximum number of open files on a system that reports no maximum. macOS refuses a higher number.
+/// Maximum number of open files on macOS, which refuses a higher one whatever it reports.
 const OPEN_FILES: u64 = 10_240;
+
+/// Step by which CPU times grow. It is too small to matter.
+pub const CPU_TIME_STEP: Duration = Duration::ZERO;
+
+/// Calls the main function of a program. The first thread has a stack of 8 MiB.
+pub fn with_main_stack<T: Send + 'static>(main: fn() -> T) -> T {
+    main()
+}
 
 /// Returns the path of the running executable. On Linux, the path remains valid after the file is
 /// replaced by a newer version.
 pub fn this_executable() -> std::io::Result<PathBuf> {
     let own = PathBuf::from("/proc/self/exe");
-    if own.exists() { Ok(own) } else { std::env::current_exe() }
+    if cfg!(linux) && own.exists() { Ok(own) } else { std::env::current_exe() }
 }
 
 /// Returns a command whose process inherits no environment, no working folder and no open files.
@@ -35,17 +43,21 @@ pub fn apart_from_terminal(command: &mut Command) {
     command.process_group(0);
 }
 
+/// Does nothing: the system opens no window for a process.
+pub fn close_window() {}
+
 /// Sets the name of this process in `ps` and `top`. Must be called by the first thread.
 pub fn set_name(name: &CStr) {
     // Linux takes the name from the path of the executable, not from the command line.
-    #[cfg(target_os = "linux")]
+    #[cfg(linux)]
     let _ = rustix::thread::set_name(name);
     let _ = name;
 }
 
 /// True if this process has only one thread, or if the system does not tell.
 pub fn is_single_threaded() -> bool {
-    std::fs::read_dir("/proc/self/task").map_or(true, |threads| threads.count() == 1)
+    cfg!(not(linux))
+        || std::fs::read_dir("/proc/self/task").map_or(true, |threads| threads.count() == 1)
 }
 
 /// Returns the limit of this process on a resource. `None` means no limit.
@@ -65,7 +77,7 @@ pub fn limit(resource: Resource) -> Option<u64> {
 /// limit is low for the sake of old programs.
 pub fn raise_file_limit() {
     let Rlimit { current, maximum } = getrlimit(system::Resource::Nofile);
-    let most = maximum.unwrap_or(OPEN_FILES);
+    let most = maximum.filter(|most| cfg!(linux) || *most < OPEN_FILES).unwrap_or(OPEN_FILES);
     // The current limit may be higher than `OPEN_FILES`.
     if current.is_some_and(|current| current < most) {
         // The old limit is enough for most jobs.
@@ -115,12 +127,13 @@ pub fn thread_cpu_nanos() -> u64 {
         + u64::try_from(time.tv_nsec).unwrap_or(0)
 }
 
-/// True if the system tells the CPU time of another process. Otherwise, [`cpu_time`] returns the
-/// wall-clock time, which goes on while the process waits or is suspended.
-pub const HAS_CPU_TIME: bool = cfg!(target_os = "linux");
+/// True if the system tells the CPU time of another process.
+pub fn has_cpu_time() -> bool {
+    true
+}
 
 /// Returns the CPU time used by a process. Zero if the process is gone.
-#[cfg(target_os = "linux")]
+#[cfg(not(target_os = "macos"))]
 #[inline]
 pub fn cpu_time(pid: u32) -> Duration {
     let (Ok(pid), mut clock) = (libc::pid_t::try_from(pid), 0) else { return Duration::ZERO };
@@ -137,9 +150,19 @@ pub fn cpu_time(pid: u32) -> Duration {
     if is_told { Duration::new(time.tv_sec as u64, time.tv_nsec as u32) } else { Duration::ZERO }
 }
 
-/// Returns the wall-clock time instead of the CPU time.
-#[cfg(not(target_os = "linux"))]
-pub fn cpu_time(_pid: u32) -> Duration {
-    static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
-    ORIGIN.get_or_init(std::time::Instant::now).elapsed()
+/// Returns the CPU time used by a process. Zero if the process is gone.
+#[cfg(target_os = "macos")]
+#[allow(unsafe_code, reason = "sysinfo makes several more calls for the same number")]
+pub fn cpu_time(pid: u32) -> Duration {
+    let mut tick = mach2::mach_time::mach_timebase_info { numer: 1, denom: 1 };
+    // SAFETY: the structures consist of numbers, and the calls write only to them.
+    let usage = unsafe {
+        let mut usage: libc::rusage_info_v2 = std::mem::zeroed();
+        libc::proc_pid_rusage(pid.cast_signed(), libc::RUSAGE_INFO_V2, (&raw mut usage).cast());
+        mach2::mach_time::mach_timebase_info(&raw mut tick);
+        usage
+    };
+    // A tick is a nanosecond only on Intel's processors.
+    let ticks = u128::from(usage.ri_user_time) + u128::from(usage.ri_system_time);
+    Duration::from_nanos((ticks * u128::from(tick.numer) / u128::from(tick.denom.max(1))) as u64)
 }

@@ -47,13 +47,15 @@ async fn received(signal: &mut Option<Signal>) {
 }
 
 /// True if the process was started with SIGHUP ignored, as by `nohup`. It then has to outlive its
-/// terminal. Only Linux tells.
+/// terminal.
+#[allow(unsafe_code, reason = "there is no safe way to ask for the action of a signal")]
 fn is_hang_up_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|signals| u64::from_str_radix(signals.trim(), 16).ok());
-    // The first signal is the lowest bit.
-    ignored.is_some_and(|ignored| ignored & (1 << (libc::SIGHUP - 1)) != 0)
+    // SAFETY: the structure consists of numbers, and without a new action the call only fills it.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action);
+        action.sa_sigaction == libc::SIG_IGN
+    }
 }
 
 /// Makes a write beyond `ulimit -f` fail with an error. Otherwise, a signal would end this process

@@ -1,22 +1,21 @@
-//! Unix sockets for tokio, and options of UDP sockets.
+//! Unix sockets for tokio.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use rustix::io::{FdFlags, fcntl_setfd};
-use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::{channel, private};
 use crate::socket::User;
 
+/// True if a [`Connection`] can pass open files.
+pub const PASSES_FILES: bool = true;
 /// Maximum length of a socket's path on all Unix systems, in bytes.
 const PATH_BYTES: usize = 100;
 
@@ -113,32 +112,29 @@ impl AsyncWrite for Connection {
 }
 
 /// Returns a path to the same socket that is short enough for the system. It is valid while the
-/// returned folder is open. Only Linux can shorten a path.
-fn shortened(path: &Path) -> io::Result<(PathBuf, Option<File>)> {
-    let is_long = path.as_os_str().len() > PATH_BYTES && cfg!(target_os = "linux");
+/// returned value exists.
+fn shortened(path: &Path) -> io::Result<(PathBuf, Box<dyn Send>)> {
+    let is_long = path.as_os_str().len() > PATH_BYTES;
     let Some((folder, name)) = path.parent().zip(path.file_name()).filter(|_| is_long) else {
-        return Ok((path.to_owned(), None));
+        return Ok((path.to_owned(), Box::new(())));
     };
-    let folder = File::open(folder)?;
-    Ok((Path::new(&format!("/proc/self/fd/{}", folder.as_raw_fd())).join(name), Some(folder)))
-}
-
-/// Opens a UDP socket at an address that other programs of this machine may use, too. A socket for
-/// IPv6 receives no IPv4.
-pub fn shared_udp(address: SocketAddr) -> io::Result<UdpSocket> {
-    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let socket = socket(family, SocketType::DGRAM, None)?;
-    fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
-    sockopt::set_socket_reuseaddr(&socket, true)?;
-    sockopt::set_socket_reuseport(&socket, true)?;
-    if address.is_ipv6() {
-        sockopt::set_ipv6_v6only(&socket, true)?;
+    if cfg!(linux) {
+        let folder = File::open(folder)?;
+        let short = Path::new(&format!("/proc/self/fd/{}", folder.as_raw_fd())).join(name);
+        return Ok((short, Box::new(folder)));
     }
-    bind(&socket, &address)?;
-    Ok(socket.into())
+    let place = private::temporary_folder(Path::new("/tmp"), "essaim-")?;
+    let link = place.path().join("to");
+    std::os::unix::fs::symlink(folder.canonicalize()?, &link)?;
+    Ok((link.join(name), Box::new(place)))
 }
 
-#[cfg(all(test, target_os = "linux"))]
+/// Lets other programs bind the address of a UDP socket.
+pub(crate) fn share_port(socket: &socket2::Socket) -> io::Result<()> {
+    socket.set_reuse_port(true)
+}
+
+#[cfg(test)]
 mod tests {
     use std::io::Write;
 

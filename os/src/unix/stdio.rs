@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::BorrowedFd;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rustix::event::{PollFd, PollFlags, poll};
@@ -75,9 +75,12 @@ pub fn stdout_file() -> io::Result<File> {
     stdout().try_clone_to_owned().map(File::from)
 }
 
-/// Returns a symbolic link to the file from which standard input is redirected, if there is one.
-pub fn stdin_path() -> &'static Path {
-    Path::new("/dev/stdin")
+/// Returns a path of the file from which standard input is redirected, if there is one.
+pub fn stdin_path() -> Option<PathBuf> {
+    #[cfg(target_os = "macos")]
+    return Some(super::names::name_of_bytes(rustix::fs::getpath(stdin()).ok()?.as_bytes()).into());
+    #[cfg(not(target_os = "macos"))]
+    std::fs::canonicalize("/dev/stdin").ok()
 }
 
 #[cfg(test)]

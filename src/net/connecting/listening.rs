@@ -84,6 +84,7 @@ pub async fn listen<B: NetworkBehaviour>(
             let ([tcp, _], [_, quic]) = (addr::both(all, 0), addr::both(all, quic_port));
             for address in [tcp, quic] {
                 match begin(swarm, &address) {
+                    Err(error) if is_spare(&error, &address, true) => {}
                     Ok(listener) if is_needed => waiting.push((listener, address)),
                     Err(error) if is_needed => return Err(error),
                     Ok(_) => {}
@@ -93,7 +94,10 @@ pub async fn listen<B: NetworkBehaviour>(
         }
     }
     for address in wanted {
-        waiting.push((begin(swarm, address)?, address.clone()));
+        match begin(swarm, address) {
+            Err(error) if is_spare(&error, address, wanted.iter().any(reach::is_tcp)) => {}
+            begun => waiting.push((begun?, address.clone())),
+        }
     }
     let mut early = Vec::new();
     while let Some((_, pending)) = waiting.first()
@@ -125,6 +129,18 @@ pub async fn listen<B: NetworkBehaviour>(
         early.push(event);
     }
     Ok(early)
+}
+
+/// True if a node can do without an address, because this system does not let QUIC use a free port,
+/// and TCP serves instead. `essaim doctor` reports that.
+fn is_spare(error: &NetError, address: &Multiaddr, has_tcp: bool) -> bool {
+    let is_own = addr::ip(address).is_some_and(|ip| UdpSocket::bind((ip, 0)).is_ok());
+    let is_refused = matches!(error, NetError::CannotListen { .. }) && probe(address).is_ok();
+    let is_spare = has_tcp && !reach::is_tcp(address) && is_own && is_refused;
+    if is_spare {
+        tracing::debug!(%error, "QUIC does not start");
+    }
+    is_spare
 }
 
 fn begin<B: NetworkBehaviour>(

@@ -62,7 +62,7 @@ impl RendezvousFile {
         private_files::folder(folder)?;
         let mut draft = tempfile::Builder::new().suffix(".tmp").tempfile_in(folder)?;
         draft.write_all(text.as_bytes())?;
-        draft.persist(&self.path)?;
+        essaim_os::file::persist(draft, &self.path)?;
         self.written = text;
         Ok(if is_foreign { parse(&found).into_iter().next() } else { None })
     }

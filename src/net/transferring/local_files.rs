@@ -21,7 +21,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, NodeId};
 use essaim_os::file::AtOffset;
-use essaim_os::socket::{Connection, Listener, User};
+use essaim_os::socket::{Connection, Listener, PASSES_FILES, User};
 use futures::future::Either;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{JoinSet, spawn_blocking};
@@ -184,6 +184,9 @@ struct Socket {
 
 impl Socket {
     fn new(folder: &Path, path: PathBuf) -> io::Result<Socket> {
+        if !PASSES_FILES {
+            return Err(ErrorKind::Unsupported.into());
+        }
         private_files::folder(folder)?;
         Ok(Socket { listener: Listener::bind(&path)?, path })
     }

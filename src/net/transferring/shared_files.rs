@@ -104,7 +104,9 @@ impl SharedFiles {
             Some((shared.inside(&path)?, offset))
         });
         if let Some((path, offset)) = found.await? {
-            let response = [&offset.to_be_bytes(), bytes_of_name(path.as_os_str())].concat();
+            // The peer may have another system, which separates names in another way.
+            let path = path.iter().map(bytes_of_name).collect::<Vec<_>>().join(&b'/');
+            let response = [&offset.to_be_bytes(), &path[..]].concat();
             write_all(&mut stream, &response).await?;
         }
         with_stall_timeout(stream.close()).await

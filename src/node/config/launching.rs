@@ -15,7 +15,7 @@ use essaim_os::process::this_executable;
 use essaim_worker::process::{Launch, ProcessConfig, Protection, sandbox};
 use essaim_worker::{Chunk, JobSpec, ProgramId, Report, Request, Role, Sandbox, Workers};
 
-use super::StartError;
+use super::{StartError, Unconfined};
 use crate::private_files;
 
 /// First command-line argument that makes the executable run as a sandbox process. It is not meant
@@ -31,6 +31,22 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// True if this executable can start itself as a sandbox process.
 static READY: AtomicBool = AtomicBool::new(false);
+
+/// True if the machine's owner lets strangers run programs that the system does not confine.
+static UNCONFINED: AtomicBool = AtomicBool::new(false);
+
+/// Lets the nodes of this process lend cores to a public swarm on Windows and macOS. There, a program
+/// that breaks out of WebAssembly has all rights of the user. Has no effect on Linux.
+pub fn allow_unconfined() {
+    UNCONFINED.store(true, Ordering::Relaxed);
+}
+
+/// Checks that a node may lend cores to a public swarm on this system.
+#[doc(hidden)]
+pub fn check_public() -> Result<(), StartError> {
+    let is_allowed = IS_CONFINED || UNCONFINED.load(Ordering::Relaxed);
+    if is_allowed { Ok(()) } else { Err(StartError::Sandbox(io::Error::other(Unconfined))) }
+}
 
 /// Runs this process as a sandbox if it was started for that purpose. In that case, the function
 /// never returns. Otherwise only notes that this executable can start itself as a sandbox process.

@@ -99,10 +99,25 @@ impl Config {
         if !self.terms.lends_to_others() {
             return Ok(None);
         }
+        if !self.swarm.is_private() {
+            launching::check_public()?;
+        }
         let sandbox = self.sandbox.clone();
         let checked = tokio::task::spawn_blocking(move || launching::check(&sandbox)).await;
         checked.unwrap_or_else(|error| Err(StartError::Sandbox(io::Error::other(error)))).map(Some)
     }
+}
+
+/// Reason why a node lends no cores to a public swarm on Windows and macOS.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot lend cores to a public swarm: on this system, only WebAssembly would keep the programs \
+     of strangers from your files and your network"
+)]
+struct Unconfined;
+
+fn is_unconfined(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Unconfined>())
 }
 
 /// Error that prevents a node from starting.
@@ -123,8 +138,8 @@ pub enum StartError {
     /// The node would run other people's programs outside of sandbox processes.
     #[error("other people's programs may run only in sandbox processes")]
     Uncontained,
-    /// A sandbox process cannot run.
-    #[error("a sandbox process cannot run: {0}")]
+    /// A sandbox process cannot run, or would run the programs of strangers without confinement.
+    #[error("{}{}", if is_unconfined(.0) { "" } else { "a sandbox process cannot run: " }, .0)]
     Sandbox(io::Error),
     /// The Linux kernel, or the container, does not filter system calls.
     #[error("other people's programs cannot be confined here: seccomp is missing")]
@@ -149,6 +164,11 @@ impl StartError {
             StartError::Uncontained => {
                 "leave out `--sandbox none`, or do not lend cores to other people; a Rust program \
                  must call essaim::sandbox::init() first"
+                    .into()
+            }
+            StartError::Sandbox(error) if is_unconfined(error) => {
+                "lend to your own machines after `essaim pair`, or accept the risk with \
+                 --unconfined (in Rust: essaim::sandbox::allow_unconfined)"
                     .into()
             }
             StartError::Sandbox(error) if is_full(error) => {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::context::{Context, JobTable, LocalNode};
 use crate::node::job::JobState;
 use crate::node::lending::governor::Lent;
+use crate::node::lending::power::Vigil;
 use crate::node::observing::status::{JobStatus, Status, outdated_key};
 use crate::node::running::reports::ProgressGauges;
 use crate::node::running::source::Holders;
@@ -37,6 +38,7 @@ pub(super) struct StatusBoard {
     output_problem: watch::Receiver<Option<Diagnostic>>,
     /// Progress of the chunks running on this node.
     gauges: ProgressGauges,
+    vigil: Vigil,
 }
 
 impl StatusBoard {
@@ -55,6 +57,7 @@ impl StatusBoard {
             is_outdated: false,
             output_problem,
             gauges,
+            vigil: Vigil::default(),
         }
     }
 
@@ -102,6 +105,7 @@ impl StatusBoard {
     /// Updates the progress of all jobs, and publishes the status of the node.
     pub(super) fn refresh(&mut self, ctx: &mut Context, lent: Lent) {
         ctx.jobs.states_mut().for_each(|state| refresh(state, &ctx.node, ctx.peers.connected()));
+        self.vigil.set(ctx.jobs.states().any(|state| state.author.is_some()));
         self.set_announced(ctx.node.net.is_announced());
         self.is_outdated = *ctx.node.net.outdated().borrow();
         self.report(&ctx.jobs, ctx.node.cpus, lent, ctx.peers.count());

@@ -1,6 +1,8 @@
-//! Power supply of this machine: mains or battery.
+//! Power supply of this machine: mains or battery. Also keeps the machine awake.
 
 use std::time::Instant;
+
+use essaim_os::machine::Awake;
 
 use crate::node::tuning::TUNING;
 
@@ -30,6 +32,23 @@ impl Power {
             (self.asked, self.on_battery) = (Some(now), (self.ask)());
         }
         self.on_battery
+    }
+}
+
+/// Guard that keeps this machine awake while its user has a job. Other people's jobs never do.
+#[derive(Debug, Default)]
+pub struct Vigil(Option<(Instant, Option<Awake>)>);
+
+impl Vigil {
+    /// Records if the user has a job now. Called regularly.
+    pub fn set(&mut self, has_job: bool) {
+        self.0.take_if(|_| !has_job);
+        if has_job
+            && let (since, awake @ None) = self.0.get_or_insert_with(|| (Instant::now(), None))
+            && since.elapsed() >= TUNING.awake_after
+        {
+            *awake = Some(Awake::new("essaim runs a job of yours"));
+        }
     }
 }
 

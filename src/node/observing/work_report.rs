@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::AuthorId;
-use essaim_os::process::{HAS_CPU_TIME, cpu_time};
+use essaim_os::process::{cpu_time, has_cpu_time};
 use serde::{Deserialize, Serialize};
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 use utoipa::ToSchema;
@@ -111,7 +111,7 @@ async fn measure(processes: &[u32]) -> Vec<WorkerUse> {
     system.refresh_processes_specifics(ProcessesToUpdate::Some(&ids), true, kind);
     let measured = |(process, before): (u32, Duration)| {
         let share = cpu_time(process).saturating_sub(before).div_duration_f64(began.elapsed());
-        let cpu_percent = HAS_CPU_TIME.then(|| (100.0 * share).round() as u32);
+        let cpu_percent = has_cpu_time().then(|| (100.0 * share).round() as u32);
         let memory_bytes = system.process(Pid::from_u32(process))?.memory();
         Some(WorkerUse { process, cpu_percent, memory_bytes })
     };

@@ -12,6 +12,7 @@ use std::{thread, vec};
 use bytes::Bytes;
 use essaim_jobs::split::{self, FramePart, FrameReader};
 use essaim_jobs::{Role, bounds};
+use essaim_os::file::AtOffset;
 use essaim_worker::{ChunkSpec, Failure, StopFlag};
 
 use super::{InputCutter, MAX_CHUNK_BYTES, split_failed};
@@ -101,7 +102,7 @@ impl InputCutter<'_> {
             return if is_last { self.push_inline(&std::mem::take(short)) } else { Ok(()) };
         }
         let mut write = || {
-            (&*frame_file.file).write_all(bytes)?;
+            frame_file.file.write_all_at(bytes, frame_file.end)?;
             frame_file.end += bytes.len() as u64;
             if is_last {
                 let offset = frame_file.end - len;

@@ -9,7 +9,7 @@ use std::path::Path;
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::split::{self, InputSize, Parameters};
 use essaim_jobs::{BlobRef, FileName};
-use essaim_os::file::{bytes_of_name, name_of_bytes};
+use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use serde_json::json;
 
 use super::parameters::check_arguments;
@@ -42,14 +42,25 @@ impl InputCutter<'_> {
     /// get. `input` contains the values of one chunk.
     fn report_file(&self, input: &[u8]) {
         let spec = &self.trial.spec;
-        if spec.values == 0 && spec.native.is_some() {
+        let mut values = input.split(|byte| *byte == b'\t').map(name_of_bytes);
+        if let Some(value) = values.clone().find(|value| !wildcard_matches(value).is_empty()) {
+            let message = format!(
+                "essaim: the program gets the value {} as it is; for the files that match it, \
+                 write it without `:::`, and add --per-file",
+                shown(&value)
+            );
+            return self.reporter.report(
+                message,
+                "wildcard-value",
+                json!({ "value": shown(&value) }),
+            );
+        } else if spec.values == 0 && spec.native.is_some() {
             let message = "essaim: the program gets each value on standard input; to pass it as an \
                            argument, add `-- {}`, and to send a file, name it with --per-file";
             return self.reporter.report(message, "value-on-stdin", json!({}));
         } else if spec.values == 0 || !spec.data.files().is_empty() {
             return;
         }
-        let mut values = input.split(|byte| *byte == b'\t').map(name_of_bytes);
         if let Some(file) = values.find(|value| Path::new(value).is_file()) {
             let message = format!(
                 "essaim: {} is a file, and the program gets only its name; to send the file, too, \
@@ -100,11 +111,10 @@ impl InputCutter<'_> {
         if spec.values == 0 {
             return Ok(None);
         }
-        let argument =
-            name_for_program(name).into_owned().try_into().map_err(|error: TooLong| {
-                let hint = "change to the folder of the files, or leave out the placeholders";
-                Error::of(&error, hint).in_context(shown(name)).wrong_use()
-            })?;
+        let argument = name_for_program(name).try_into().map_err(|error: TooLong| {
+            let hint = "change to the folder of the files, or leave out the placeholders";
+            Error::of(&error, hint).in_context(shown(name)).wrong_use()
+        })?;
         check_arguments(&spec.argv, spec.values, bytes_of_name(name), self.draft.chunks() as u32)?;
         Ok(Some(argument))
     }

@@ -10,13 +10,14 @@ use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
 use essaim_jobs::{OutFile, bounds};
+use essaim_os::file::{identify, persist};
 
 use super::sink::new_beside;
 use super::{OutputError, copy, not_written, unreadable};
 use crate::blob::{Blob, PIECE};
 use crate::node::{ChunkLabels, Segment};
 use crate::report::Error;
-use crate::run::used_files::UsedFiles;
+use crate::run::used_files::{UsedFiles, check_name, check_names};
 
 /// Checks that files can be written into a folder. The folder must exist.
 ///
@@ -84,23 +85,44 @@ impl ChunkFiles {
                 continue;
             }
             let folder = if inside.is_empty() { inside } else { inside + "/" };
-            for (path, file) in files {
-                if let Some(rest) = path.strip_prefix(&folder) {
-                    self.write_inside(&destination, rest, file)?;
-                }
+            let below =
+                files.iter().filter_map(|(path, it)| Some((path.strip_prefix(&folder)?, it)));
+            self.write_folder(&destination, below)?;
+        }
+        Ok(())
+    }
+
+    /// Writes files into a folder. Fails if the disk takes two of their paths for the same, as many
+    /// do if only the letter case differs.
+    pub fn write_folder<'a>(
+        &self,
+        folder: &Path,
+        files: impl Iterator<Item = (&'a str, &'a Blob)>,
+    ) -> Result<(), OutputError> {
+        let identity = |path: &str| identify(&folder.join(path)).ok().map(|(id, _)| id);
+        let mut written = Vec::new();
+        for (path, content) in files {
+            self.write_inside(folder, path, content)?;
+            written.push((path, identity(path), content));
+        }
+        for (path, id, content) in written {
+            let full = folder.join(path);
+            if identity(path) != id && !has_content(&full, content)? {
+                let message = format!(
+                    "the program has written several files that this disk takes for {}",
+                    full.display()
+                );
+                let hint = "let the program choose names that differ in more than letter case";
+                return Err(OutputError::Refused(Error::new(message, hint)));
             }
         }
         Ok(())
     }
 
     /// Writes a file into a folder. The machine that has run the chunk has chosen `path`, which
-    /// begins at this folder. Therefore the path may not lead through a link, out of the folder.
-    pub fn write_inside(
-        &self,
-        folder: &Path,
-        path: &str,
-        content: &Blob,
-    ) -> Result<(), OutputError> {
+    /// begins at this folder. Therefore the path may not lead out of the folder, or to a device.
+    fn write_inside(&self, folder: &Path, path: &str, content: &Blob) -> Result<(), OutputError> {
+        path.split('/').try_for_each(check_name).map_err(OutputError::Refused)?;
         let path = folder.join(path);
         let mut above = path.ancestors().skip(1).take_while(|above| *above != folder);
         if let Some(link) = above.find(|above| above.is_symlink()) {
@@ -112,6 +134,7 @@ impl ChunkFiles {
 
     /// Writes a file, unless it has the same content already. Creates the folders that contain it.
     pub fn write(&self, path: &Path, content: &Blob) -> Result<(), OutputError> {
+        check_names(path).map_err(OutputError::Refused)?;
         self.check_unused(path)?;
         check_place(path).map_err(OutputError::Refused)?;
         replace(path, content).map_err(|error| match error {
@@ -147,7 +170,7 @@ fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
     }
     let mut file = new_beside(path).map_err(not_written)?;
     copy(content, &mut file)?;
-    file.persist(path).map(drop).map_err(|error| not_written(error.error))
+    persist(file, path).map_err(not_written)
 }
 
 /// True if the file exists and has exactly the given content.

@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::bounds;
+use essaim_os::file::refusal;
 
 use super::files::ChunkFiles;
 use super::labels::Labels;
@@ -72,9 +73,8 @@ impl Folder {
         if has_files {
             // An earlier job without output files may have left a file with the name of the folder.
             files.remove(&plain)?;
-            for (inside, file) in &written.as_ref().map_err(unreadable)?.files {
-                files.write_inside(&plain, inside, file)?;
-            }
+            let inside = written.as_ref().map_err(unreadable)?.files.iter();
+            files.write_folder(&plain, inside.map(|(path, file)| (path.as_str(), file)))?;
         }
         files.remove(&message)?;
         // An empty file would say nothing beside the others.
@@ -105,6 +105,8 @@ pub fn result_names(number: u32, label: Option<&str>) -> [String; 4] {
         let is_plain = |c: char| c.is_alphanumeric() || ".,-+=@%~".contains(c);
         let label = label.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();
         name = format!("{name}-{}", bounds::cut(label, MAX_LABEL_BYTES));
+        // Windows allows no dot at the end.
+        name.extend(refusal(&name).map(|_| '_'));
     }
     ["", ".stdout", ".stderr", ".err"].map(|extension| format!("{name}{extension}"))
 }

@@ -94,7 +94,8 @@ impl JobLog {
             let file = File::options().append(true).create(true).open(path)?;
             // An incomplete last line is removed. Other commands may be appending whole lines.
             if is_file && (!appends || ends_within_line(path)?) {
-                file.set_len(end)?;
+                // On Windows, a handle that appends cannot do this.
+                File::options().write(true).open(path)?.set_len(end)?;
             }
             Box::new(file)
         };

@@ -6,11 +6,12 @@ use std::io::{self, IsTerminal, LineWriter, Write};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::TerminalFilter;
-use essaim_os::file::{is_pipe, usual_permissions};
-use tempfile::{Builder, NamedTempFile};
+use essaim_os::file::{is_pipe, persist, successor};
+use tempfile::NamedTempFile;
 
 use super::{OutputError, not_written};
 use crate::report::{Error, Reporter, Writer};
+use crate::run::used_files::check_names;
 
 /// Destination of the output.
 pub enum Sink {
@@ -92,23 +93,30 @@ impl Sink {
                 "name a file with -o in a folder that you can write to",
             )
         };
+        let stream = || {
+            let to = File::options().write(true).open(path).map_err(refused)?;
+            let is_terminal = to.is_terminal();
+            Ok(Sink::stream(Box::new(to), is_terminal, reporter))
+        };
+        if is_pipe(path) {
+            return stream();
+        }
         match fs::metadata(path) {
             Ok(about) if about.is_dir() => {
                 let hint = "-o takes the name of a file; --results DIR writes one file per chunk \
                             into a folder";
                 Err(Error::new(format!("{shown} is a folder"), hint).wrong_use())
             }
-            Ok(about) if !about.is_file() => {
-                let to = File::options().write(true).open(path).map_err(refused)?;
-                let is_terminal = to.is_terminal();
-                Ok(Sink::stream(Box::new(to), is_terminal, reporter))
-            }
+            Ok(about) if !about.is_file() => stream(),
             Ok(_) => {
                 // A symbolic link remains, and its target is replaced.
                 let path = path.canonicalize().map_err(refused)?;
                 Ok(Sink::New(new_beside(&path).map_err(refused)?, path))
             }
-            Err(_) => Ok(Sink::New(new_beside(path).map_err(refused)?, path.to_owned())),
+            Err(_) => {
+                check_names(path)?;
+                Ok(Sink::New(new_beside(path).map_err(refused)?, path.to_owned()))
+            }
         }
     }
 
@@ -124,7 +132,7 @@ impl Sink {
         finished.map_err(not_written)?;
         if let Sink::New(file, path) = self {
             file.as_file().sync_all().map_err(not_written)?;
-            file.persist(path).map_err(|refused| not_written(refused.error))?;
+            persist(file, &path).map_err(not_written)?;
         }
         Ok(())
     }
@@ -133,12 +141,10 @@ impl Sink {
 /// Creates a temporary file in the same folder as `path`. The file is removed unless it is renamed
 /// to `path`. It has the permissions of the file that it will replace, if there is one.
 pub fn new_beside(path: &Path) -> io::Result<NamedTempFile> {
-    let replaced = fs::metadata(path).map(|about| about.permissions());
-    let mode = replaced.unwrap_or_else(|_| usual_permissions());
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // The error of the next line would name the temporary file.
     fs::metadata(dir)?;
-    Builder::new().prefix(".essaim-").permissions(mode).tempfile_in(dir)
+    successor(path, dir, ".essaim-")
 }
 
 impl Write for Sink {

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_jobs::BlobRef;
-use essaim_os::file::{identify, is_of_this_process};
+use essaim_os::file::{identify, is_of_this_process, try_lock};
 use serde::{Deserialize, Serialize};
 
-use super::Draft;
+use super::{Draft, move_files};
 use crate::store::inputs::{BlobLocation, Files, PAGES};
 use crate::store::{Home, saved_job};
 
@@ -69,10 +69,7 @@ impl Draft {
             return Err(io::Error::other(format!("your running node does not find {path}")));
         }
         let draft = Draft::new(home)?;
-        for entry in fs::read_dir(home.jobs_dir().join(dir))? {
-            let entry = entry?;
-            fs::rename(entry.path(), draft.dir.path().join(entry.file_name()))?;
-        }
+        move_files(&home.jobs_dir().join(dir), draft.dir.path())?;
         let paths = files.into_iter().map(|(path, _)| path.into()).collect();
         let files = Files::of(draft.dir.path().to_owned(), paths);
         let (page_refs, locations, chunks, bytes) = table;
@@ -87,7 +84,7 @@ impl Draft {
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
             if entry.file_name().to_string_lossy().starts_with(saved_job::DRAFT)
                 && age().is_some_and(|age| age > ABANDONED)
-                && File::open(entry.path().join(PAGES)).is_ok_and(|pages| pages.try_lock().is_ok())
+                && File::open(entry.path().join(PAGES)).is_ok_and(|pages| try_lock(&pages).is_ok())
             {
                 // The folder is deleted in any case when the home is opened again.
                 let _ = fs::remove_dir_all(entry.path());

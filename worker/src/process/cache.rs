@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use essaim_os::file::identify_open;
+use essaim_os::file::{identify_open, rename, try_lock, try_lock_shared, unlock};
 use essaim_os::private;
 
 use crate::engine;
@@ -71,7 +71,7 @@ impl Drop for Draft {
             let _ = fs::remove_file(&self.path);
         }
         // A process that is just being started may still have a copy of the handle.
-        let _ = self.file.unlock();
+        unlock(&self.file);
     }
 }
 
@@ -135,13 +135,14 @@ impl Cache {
         let path = self.path(name);
         let file = File::open(&path).ok()?;
         // Without a lock, the file may be removed, and stays readable on most file systems.
-        let _ = file.try_lock_shared();
+        let _ = try_lock_shared(&file);
         if !private::is_written_by_this_user(&file) {
             let _ = fs::remove_file(path);
             return None;
         }
-        // A file that cannot be marked as used is only removed sooner.
-        let _ = file.set_modified(SystemTime::now());
+        // A file that cannot be marked as used is only removed sooner. Windows needs a writer for it.
+        let mark = |file: &File| file.set_modified(SystemTime::now());
+        let _ = mark(&file).or_else(|_| mark(&private::options().open(&path)?));
         Some(file)
     }
 
@@ -151,7 +152,7 @@ impl Cache {
         let path = self.dir.join(format!("{name}.{number}.{UNDER_WAY}"));
         self.create()?;
         let file = private::options().read(false).create(true).truncate(false).open(&path)?;
-        match file.try_lock() {
+        match try_lock(&file) {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Ok(None),
             Err(TryLockError::Error(error)) => return Err(error),
@@ -179,10 +180,10 @@ impl Cache {
         // The file system's own time stamps lag behind those that `find` sets.
         draft.file.set_modified(SystemTime::now())?;
         // If the user has deleted the folder meanwhile, the open file still serves this process.
-        draft.is_kept = fs::rename(&draft.path, self.path(&draft.name)).is_ok();
+        draft.is_kept = rename(&draft.path, &self.path(&draft.name)).is_ok();
         let file = draft.reader.try_clone()?;
         drop(draft);
-        let _ = file.try_lock_shared();
+        let _ = try_lock_shared(&file);
         self.make_room();
         Ok(file)
     }
@@ -228,7 +229,7 @@ impl Cache {
 fn remove_unused(path: &Path) -> bool {
     // The file stays locked until it is removed.
     let file = File::options().write(true).open(path);
-    let is_used = |file: &File| matches!(file.try_lock(), Err(TryLockError::WouldBlock));
+    let is_used = |file: &File| matches!(try_lock(file), Err(TryLockError::WouldBlock));
     !file.as_ref().is_ok_and(is_used) && fs::remove_file(path).is_ok()
 }
 
@@ -284,7 +285,7 @@ mod tests {
         let draft = begin(cache, program);
         draft.writer().unwrap().write_all(&vec![program; bytes]).unwrap();
         // Closing is not enough: a process that another test is starting has a copy of the handle.
-        cache.keep(draft).unwrap().unlock().unwrap();
+        unlock(&cache.keep(draft).unwrap());
     }
 
     fn used(cache: &Cache, program: u8, seconds: u64) {
@@ -297,7 +298,7 @@ mod tests {
     fn the_least_recently_used_goes_first_and_what_is_in_use_stays() {
         let dir = tempfile::tempdir().unwrap();
         let cache = Cache::open(dir.path(), 250).unwrap();
-        let find = |program| cache.find(&name(id(program))).inspect(|file| file.unlock().unwrap());
+        let find = |program| cache.find(&name(id(program))).inspect(unlock);
         put(&cache, 1, 100);
         put(&cache, 2, 100);
         used(&cache, 1, 1_000);

@@ -3,15 +3,17 @@
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use essaim_os::process::{Death, Resource, cpu_time, death, describe_end, limit, set_suspended};
+use essaim_os::confine::Purpose;
+use essaim_os::process::{Death, Resource, death, describe_end, limit};
 
 use super::ProcessConfig;
 use super::cache::{self, Cache, Entry};
 use super::child::{self, cannot_compile};
+use super::handle::Handle;
 use crate::error::ProgramError;
 use crate::input::Input;
 use crate::message::ProgramId;
@@ -52,8 +54,8 @@ struct State {
     cancelled: bool,
     /// True while no core may work for the program. The compiler process is suspended.
     suspended: bool,
-    child: Option<Child>,
-    /// Clock of the compiler process at its start, as returned by [`cpu_time`].
+    child: Option<Handle>,
+    /// Clock of the compiler process at its start.
     started: Duration,
     /// CPU time that the compiler process has used, as far as known.
     used: Duration,
@@ -80,7 +82,7 @@ impl Cancel {
     /// Returns the CPU time that the compiler process has used.
     pub(super) fn used(&self) -> Duration {
         let mut state = self.state();
-        if let Some(clock) = state.child.as_ref().map(|child| cpu_time(child.id())) {
+        if let Some(clock) = state.child.as_ref().map(|child| child.clock().read()) {
             // The clock of a process that has just ended is 0.
             state.used = state.used.max(clock.saturating_sub(state.started));
         }
@@ -103,10 +105,7 @@ impl Cancel {
     pub(super) fn stop(&self) {
         let mut state = self.state();
         state.stops += 1;
-        if let Some(child) = &mut state.child {
-            // The process may have ended by itself.
-            let _ = child.kill();
-        }
+        state.child.iter_mut().for_each(Handle::kill);
     }
 
     /// Returns the number of calls of [`Cancel::stop`].
@@ -116,7 +115,7 @@ impl Cancel {
 
     /// Returns the process ID of the compiler process, if it is running.
     pub(super) fn process(&self) -> Option<u32> {
-        self.state().child.as_ref().map(Child::id)
+        self.state().child.as_ref().map(|it| it.child.id())
     }
 
     /// Sets the CPU time that the compiler process seems to have used.
@@ -136,17 +135,14 @@ impl Cancel {
         let mut state = self.state();
         state.suspended = suspended;
         if let Some(child) = &mut state.child {
-            set_suspended(child, suspended);
+            child.set_suspended(suspended);
         }
     }
 
     pub(super) fn cancel(&self) {
         let mut state = self.state();
         state.cancelled = true;
-        if let Some(child) = &mut state.child {
-            // The process may have ended by itself.
-            let _ = child.kill();
-        }
+        state.child.iter_mut().for_each(Handle::kill);
     }
 }
 
@@ -202,17 +198,19 @@ fn run(
     let mut words = vec![child::COMPILE.to_owned(), program.mode.word().to_owned()];
     words.extend(numbers);
     let mut command = config.launch.command(&words);
-    let mut child = command.stdin(Stdio::piped()).stdout(to).stderr(Stdio::piped()).spawn()?;
-    let (stdin, stderr) = (child.stdin.take(), child.stderr.take());
-    let (pid, started) = (child.id(), cpu_time(child.id()));
+    command.stdin(Stdio::piped()).stdout(to).stderr(Stdio::piped());
+    let purpose = Purpose::Compile { seconds, memory_bytes: terms.memory_bytes };
+    let mut child = Handle::start(command, purpose, nice)?;
+    let (stdin, stderr) = (child.child.stdin.take(), child.child.stderr.take());
+    let (clock, started) = (child.clock(), child.clock().read());
     {
         let mut state = cancel.state();
         (state.started, state.needed) = (started, needed);
         if state.cancelled {
-            child.kill()?;
+            child.kill();
         }
         if state.suspended {
-            set_suspended(&mut child, true);
+            child.set_suspended(true);
         }
         state.child = Some(child);
     }
@@ -226,10 +224,10 @@ fn run(
     let child = {
         let mut state = cancel.state();
         // The clock of a process that has just ended is 0.
-        state.used = state.used.max(cpu_time(pid).saturating_sub(started));
+        state.used = state.used.max(clock.read().saturating_sub(started));
         state.child.take()
     };
-    let status = child.ok_or_else(|| io::Error::other("the compiler is gone"))?.wait()?;
+    let status = child.ok_or_else(|| io::Error::other("the compiler is gone"))?.child.wait()?;
     match sent {
         // A process that ended early reports the reason by its exit status.
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error),

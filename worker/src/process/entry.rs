@@ -52,7 +52,7 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn end(ran: Result<(), Broken>) -> ExitCode {
     let Err(broken) = ran else { return ExitCode::SUCCESS };
     // If the node is gone, the message has no reader.
-    let _ = to_parent().and_then(|node| frame::write(node, &Message::Broken(broken)));
+    let _ = to_parent().and_then(|node| frame::write(&node, &Message::Broken(broken)));
     ExitCode::FAILURE
 }
 

@@ -1,8 +1,10 @@
 //! Handle of a sandbox process. One for native programs stands for a whole tree of processes.
 
-use std::process::{Child, ExitStatus};
+use std::io;
+use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
+use essaim_os::confine::{Leash, Purpose};
 use essaim_os::{native, process};
 
 /// Sandbox process that was started, and that nobody has waited for.
@@ -10,6 +12,7 @@ use essaim_os::{native, process};
 pub(super) struct Handle {
     pub(super) child: Child,
     pub(super) is_native: bool,
+    _leash: Leash,
 }
 
 /// Clock that shows the CPU time of a sandbox process.
@@ -20,6 +23,13 @@ pub(super) struct Clock {
 }
 
 impl Handle {
+    /// Starts a sandbox process for WebAssembly, whose nice value is `nice`.
+    pub(super) fn start(mut command: Command, purpose: Purpose, nice: u8) -> io::Result<Handle> {
+        let mut child = command.spawn()?;
+        let leash = Leash::attach(&child, purpose, nice).inspect_err(|_| drop(child.kill()))?;
+        Ok(Handle { child, is_native: false, _leash: leash })
+    }
+
     pub(super) fn clock(&self) -> Clock {
         Clock { pid: self.child.id(), is_native: self.is_native }
     }

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use essaim_os::channel::ToChild;
-use essaim_os::process::{Death, HAS_CPU_TIME, Resource, death, describe_end, limit};
+use essaim_os::confine::Purpose;
+use essaim_os::process::{Death, Resource, death, describe_end, has_cpu_time, limit};
 
 use super::child::{self, Broken, Message};
 use super::conversation::{Process, Sorted, now_under_way, send, sort};
@@ -108,23 +109,24 @@ fn serve(shared: &Arc<Shared>, worker: usize) {
 fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broken> {
     let failed = |why: &str| Broken::from(format!("a sandbox process cannot be started: {why}"));
     let cannot = |error: io::Error| failed(&error.to_string());
-    let (ours, theirs) = ToChild::new().map_err(cannot)?;
+    let (mut ours, theirs) = ToChild::new().map_err(cannot)?;
     let service = batch.service;
     let mode = service.program.mode.word().to_owned();
-    let nice = shared.config.nice_for(Some(service.author)).to_string();
+    let nice = shared.config.nice_for(Some(service.author));
     let is_native = batch.spec.native.is_some();
     let (purpose, memory_bytes) = match is_native {
         true => (runner::RUN, shared.config.total_bytes),
         false => (child::RUN, shared.config.memory_bytes),
     };
-    let words = [purpose.to_owned(), mode, nice, memory_bytes.to_string()];
+    let words = [purpose.to_owned(), mode, nice.to_string(), memory_bytes.to_string()];
     let mut command = shared.config.launch.command(&words);
     let compiled = batch.compiled.try_clone().map_err(cannot)?;
-    let child = command.stdin(theirs).stdout(compiled).spawn().map_err(cannot)?;
+    command.stdin(theirs).stdout(compiled);
     // The command holds the process's end of the socket: once the command is dropped, the stream
     // ends with the process.
-    drop(command);
-    let child = Handle { child, is_native };
+    let mut child = Handle::start(command, Purpose::Run { memory_bytes }, nice).map_err(cannot)?;
+    child.is_native = is_native;
+    ours.connect(&child.child).map_err(cannot)?;
     let clock = child.clock();
     // The start counts for the author, whose chunks may need a new process each.
     let charged = clock.read();
@@ -236,8 +238,8 @@ fn handle_reports(
 /// of the process.
 fn charge(queue: &mut Queue, worker: usize, process: &mut Process, cpu: Duration) {
     let used = cpu.saturating_sub(process.charged);
-    if !HAS_CPU_TIME && !queue.workers[worker].may_run() {
-        // The clock of these systems goes on while the process is suspended.
+    if !has_cpu_time() && !queue.workers[worker].may_run() {
+        // Such a clock goes on while the process is suspended.
         process.charged = cpu;
         if let Some((_, base, _)) = &mut process.started {
             *base += used;
@@ -368,8 +370,8 @@ fn refuse(shared: &Shared, worker: usize, why: &str) {
 /// Ends a sandbox process, and returns its exit status if the process existed. The rest of its CPU
 /// time is charged to its author. Otherwise, chunks would cost nothing if they are stopped early.
 fn end_process(shared: &Shared, worker: usize, process: Option<&Process>) -> Option<ExitStatus> {
-    // The clocks of other systems go on while a process has no chunks.
-    if let Some(process) = process.filter(|_| HAS_CPU_TIME) {
+    // A wall clock goes on while a process has no chunks.
+    if let Some(process) = process.filter(|_| has_cpu_time()) {
         let rest = process.clock.read().saturating_sub(process.charged);
         shared.queue().charge_chunk(worker, process.service.author, rest);
     }

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin, VARIABLE};
 use essaim_jobs::output::archive_path;
 use essaim_jobs::{Role, manifest};
-use essaim_os::channel::{FromParent, to_parent};
-use essaim_os::file::AtOffset;
+use essaim_os::channel::{FromParent, ToParent, to_parent};
+use essaim_os::file::{AtOffset, try_lock};
 use essaim_os::native::{self as system, Confined, Rules, Running};
 use essaim_os::process::{Death, death, describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
@@ -61,7 +61,7 @@ struct Runner {
     /// Program that serves many chunks, and the description of its command. It is suspended between
     /// them.
     server: Option<(Running, String)>,
-    node: File,
+    node: ToParent,
     /// Lock that keeps [`scratch::sweep`] from the folder.
     _lock: File,
 }
@@ -111,7 +111,7 @@ impl Runner {
         system::open_scratch(&host.scratch)?;
         let folder = private::temporary_folder(&host.scratch, scratch::PROCESS_FOLDER)?;
         let lock = File::open(folder.path())?;
-        lock.try_lock()?;
+        try_lock(&lock)?;
         let [tree, work, temporary] =
             ["program", "own/work", "own/tmp"].map(|it| folder.path().join(it));
         system::share_new_files();

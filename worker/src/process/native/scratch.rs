@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use essaim_jobs::archive::{Index, malformed};
 use essaim_jobs::manifest::check_names;
-use essaim_os::file::{FileId, bytes_on_disk, identify_open};
+use essaim_os::file::{FileId, bytes_on_disk, identify_open, try_lock};
 use essaim_os::native::{create_file, remove_all, stamp};
 
 use crate::input::{Input, Stretch};
@@ -175,7 +175,7 @@ pub(super) fn is_old(folder: &Path) -> bool {
 /// Removes the folders of sandbox processes that were killed together with their keepers.
 pub(super) fn sweep(scratch: &Path) {
     for entry in fs::read_dir(scratch).into_iter().flatten().flatten() {
-        let is_free = |folder: &Path| File::open(folder).is_ok_and(|it| it.try_lock().is_ok());
+        let is_free = |folder: &Path| File::open(folder).is_ok_and(|it| try_lock(&it).is_ok());
         let (is_ours, folder) =
             (entry.file_name().to_string_lossy().starts_with(PROCESS_FOLDER), entry.path());
         if is_ours && is_old(&folder) && is_free(&folder) {

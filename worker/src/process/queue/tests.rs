@@ -423,10 +423,14 @@ fn the_users_chunks_on_claimed_cores_keep_to_the_memory() {
 #[test]
 fn a_kill_that_comes_too_late_does_not_protect_the_next_process() {
     // Without a signal, the process ends with its input.
-    let start = || Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+    let start = || {
+        let mut cat = Command::new("cat");
+        cat.stdin(Stdio::piped());
+        Handle::start(cat, essaim_os::confine::Purpose::Run { memory_bytes: 0 }, 0).unwrap()
+    };
     let mut worker = WorkerState { core: Some(Core::Lent), ..WorkerState::default() };
     for ticket in [1, 2] {
-        worker.attach(Handle { child: start(), is_native: false });
+        worker.attach(start());
         worker.kill(ticket, Failure::Stopped);
         let status = worker.child.take().unwrap().child.wait().unwrap();
         assert_eq!(status.signal(), Some(libc::SIGKILL), "process {ticket}");

@@ -1,0 +1,114 @@
+//! Native programs on systems that cannot confine them. [`support`] refuses, so that a node starts
+//! none, and each way to start one fails.
+
+use std::convert::Infallible;
+use std::fs::{File, Metadata};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus};
+use std::time::Duration;
+
+use crate::native::{Rules, Support, Usage};
+
+const REASON: &str = "only Linux can do that";
+
+fn refused<T>() -> io::Result<T> {
+    Err(io::Error::new(ErrorKind::Unsupported, REASON))
+}
+
+/// Returns the reason why this system cannot confine native programs.
+pub fn support() -> Result<Support, &'static str> {
+    Err(REASON)
+}
+
+/// Confined process. There is none.
+#[derive(Debug)]
+pub struct Confined(Infallible);
+
+impl Confined {
+    /// Fails.
+    pub fn new(_: &Rules, _: Support) -> Result<Confined, String> {
+        Err(REASON.to_owned())
+    }
+
+    /// Cannot be called.
+    pub fn start(&self, _: Command, _: &str) -> io::Result<Running> {
+        match self.0 {}
+    }
+}
+
+/// Running program. There is none.
+#[derive(Debug)]
+#[allow(missing_docs, reason = "as on Linux")]
+pub struct Running {
+    pub stdin: Option<File>,
+    pub stdout: Option<File>,
+    pub stderr: Option<File>,
+    never: Infallible,
+}
+
+impl Running {
+    /// Cannot be called.
+    pub fn wait(&self, _: bool, _: Duration) {
+        match self.never {}
+    }
+
+    /// Cannot be called.
+    pub fn ended(&mut self) -> Option<(ExitStatus, bool)> {
+        match self.never {}
+    }
+}
+
+/// Fails.
+pub fn keep(_: &Path, _: Support) -> io::Result<()> {
+    refused()
+}
+
+/// Fails.
+pub fn scratch_path(_: Option<&Path>) -> io::Result<PathBuf> {
+    refused()
+}
+
+/// Fails.
+pub fn open_scratch(_: &Path) -> io::Result<()> {
+    refused()
+}
+
+/// Fails.
+pub fn create_file(_: &Path, _: bool) -> io::Result<File> {
+    refused()
+}
+
+/// Fails.
+pub fn remove_all(_: &Path) -> io::Result<()> {
+    refused()
+}
+
+/// Ends a process that could not become a keeper.
+pub fn dismiss(keeper: &mut Child) {
+    let _ = keeper.kill();
+}
+
+/// Returns zeros.
+pub fn stamp(_: &Metadata) -> [i128; 5] {
+    [0; 5]
+}
+
+/// Returns zeros.
+pub fn usage(_: u32, _: u64) -> Usage {
+    Usage::default()
+}
+
+/// Returns zero.
+pub fn reaped_cpu() -> Duration {
+    Duration::ZERO
+}
+
+/// Does nothing.
+pub fn share_new_files() {}
+
+/// Does nothing.
+pub fn suspend_descendants(_: u32, _: bool) {}
+
+/// Does nothing.
+pub fn end_descendants() {}

@@ -1,0 +1,276 @@
+//! Files, by their handles.
+
+use std::ffi::OsString;
+use std::fs::{self, File, Metadata, TryLockError};
+use std::io::{self, ErrorKind, IsTerminal, Read};
+use std::os::windows::ffi::OsStringExt;
+use std::os::windows::fs::{FileExt, OpenOptionsExt};
+use std::os::windows::io::AsRawHandle;
+use std::path::{Component, Path, PathBuf, Prefix, absolute};
+use std::ptr::{null, null_mut};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use tempfile::{Builder, NamedTempFile};
+use windows_sys::Win32::Foundation::{
+    ERROR_ACCESS_DENIED, ERROR_LOCK_VIOLATION, ERROR_SHARING_VIOLATION,
+};
+use windows_sys::Win32::Storage::FileSystem::{
+    BY_HANDLE_FILE_INFORMATION, FILE_FLAG_BACKUP_SEMANTICS, FILE_READ_ATTRIBUTES, FILE_TYPE_CHAR,
+    FILE_TYPE_DISK, FILE_TYPE_PIPE, GetDiskFreeSpaceExW, GetFileInformationByHandle, GetFileType,
+    GetFinalPathNameByHandleW, LOCKFILE_EXCLUSIVE_LOCK, LOCKFILE_FAIL_IMMEDIATELY, LockFileEx,
+    UnlockFile,
+};
+use windows_sys::Win32::System::IO::{DeviceIoControl, OVERLAPPED};
+use windows_sys::Win32::System::Pipes::PeekNamedPipe;
+
+use super::error::is_among;
+use super::{check, names, private, wide};
+use crate::file::{AtOffset, FileId};
+
+/// Upper half of the offset of the byte that stands for a whole file in locks. Windows refuses to
+/// read and write locked bytes, and no file is that long.
+const LOCKED: u32 = 1 << 30;
+/// Time for which a virus scanner or an indexer may have a new file open.
+const SCANNING: Duration = Duration::from_secs(2);
+/// Request that lets a file have parts that occupy no space (`FSCTL_SET_SPARSE`).
+const SET_SPARSE: u32 = 0x0009_00c4;
+
+impl AtOffset for File {
+    fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
+        self.seek_read(into, at)
+    }
+
+    fn read_exact_at(&self, mut into: &mut [u8], mut at: u64) -> io::Result<()> {
+        while !into.is_empty() {
+            match self.seek_read(into, at)? {
+                0 => return Err(ErrorKind::UnexpectedEof.into()),
+                len => (into, at) = (&mut into[len..], at + len as u64),
+            }
+        }
+        Ok(())
+    }
+
+    fn write_all_at(&self, mut bytes: &[u8], mut at: u64) -> io::Result<()> {
+        while !bytes.is_empty() {
+            match self.seek_write(bytes, at)? {
+                0 => return Err(ErrorKind::WriteZero.into()),
+                len => (bytes, at) = (&bytes[len..], at + len as u64),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn kind(file: &File) -> u32 {
+    // SAFETY: the handle is open.
+    unsafe { GetFileType(file.as_raw_handle()) }
+}
+
+/// Reads some bytes from a file, a pipe or the console, and returns their number. Fails with
+/// [`ErrorKind::WouldBlock`] if none arrive in a pipe within `timeout`.
+pub fn read_within(
+    mut file: &File,
+    into: &mut [u8],
+    timeout: Option<Duration>,
+) -> io::Result<usize> {
+    let (began, kind) = (Instant::now(), kind(file));
+    if kind == FILE_TYPE_CHAR && file.is_terminal() {
+        // The standard library converts the text to UTF-8, whatever the code page is.
+        return io::stdin().read(into);
+    }
+    // A pipe that another program has made has no event to wait for.
+    while let Some(timeout) = timeout.filter(|_| kind == FILE_TYPE_PIPE && is_empty(file)) {
+        match began.elapsed() {
+            waited if waited >= timeout => return Err(ErrorKind::WouldBlock.into()),
+            waited if waited < Duration::from_millis(1) => std::thread::yield_now(),
+            waited => std::thread::sleep((waited / 8).min(Duration::from_millis(20))),
+        }
+    }
+    file.read(into)
+}
+
+/// True if a pipe has no bytes, and has not ended.
+fn is_empty(pipe: &File) -> bool {
+    let (handle, mut bytes) = (pipe.as_raw_handle(), 0);
+    // SAFETY: the call writes only to `bytes`.
+    let is_open =
+        unsafe { PeekNamedPipe(handle, null_mut(), 0, null_mut(), &raw mut bytes, null_mut()) };
+    is_open != 0 && bytes == 0
+}
+
+/// Waits until the content of a file is safe on the disk. The names in a folder need no such call:
+/// NTFS has them in its journal, which it writes before any later file is safe.
+pub fn sync(path: &Path) -> io::Result<()> {
+    if fs::metadata(path)?.is_dir() {
+        return Ok(());
+    }
+    File::options().write(true).open(path)?.sync_all()
+}
+
+/// Renames a file, and replaces any file with the new name.
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    let began = Instant::now();
+    let is_in_use =
+        |error: &io::Error| is_among(error, &[ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION]);
+    loop {
+        match fs::rename(from, to) {
+            Err(error) if is_in_use(&error) && began.elapsed() < SCANNING => {
+                std::thread::sleep(began.elapsed() / 2 + Duration::from_millis(1));
+            }
+            renamed => return renamed,
+        }
+    }
+}
+
+/// Creates a temporary file in `folder` that is to take the place of `path`. It has the access list
+/// of any new file there.
+pub fn successor(_path: &Path, folder: &Path, prefix: &str) -> io::Result<NamedTempFile> {
+    Builder::new().prefix(prefix).tempfile_in(folder)
+}
+
+/// Lets the parts of a file that were never written occupy no space, if the disk can do so.
+pub fn allow_holes(file: &File) {
+    let (handle, mut len) = (file.as_raw_handle(), 0);
+    // SAFETY: the call writes only to `len`.
+    unsafe {
+        DeviceIoControl(handle, SET_SPARSE, null(), 0, null_mut(), 0, &raw mut len, null_mut())
+    };
+}
+
+/// Takes the exclusive lock of a file, unless another handle has a lock. Locks hinder no access.
+pub fn try_lock(file: &File) -> Result<(), TryLockError> {
+    lock(file, LOCKFILE_EXCLUSIVE_LOCK)
+}
+
+/// Takes a shared lock of a file, unless another handle has the exclusive one.
+pub fn try_lock_shared(file: &File) -> Result<(), TryLockError> {
+    lock(file, 0)
+}
+
+fn lock(file: &File, flags: u32) -> Result<(), TryLockError> {
+    let (mut place, flags) = (OVERLAPPED::default(), flags | LOCKFILE_FAIL_IMMEDIATELY);
+    place.Anonymous.Anonymous.OffsetHigh = LOCKED;
+    // SAFETY: the call does not wait, so it does not use `place` afterwards.
+    match check(unsafe { LockFileEx(file.as_raw_handle(), flags, 0, 1, 0, &raw mut place) }) {
+        Err(error) if is_among(&error, &[ERROR_LOCK_VIOLATION]) => Err(TryLockError::WouldBlock),
+        locked => locked.map_err(TryLockError::Error),
+    }
+}
+
+/// Releases the lock of a file, if this handle has one.
+pub fn unlock(file: &File) {
+    // SAFETY: the handle is open.
+    unsafe { UnlockFile(file.as_raw_handle(), 0, LOCKED, 1, 0) };
+}
+
+/// Opens the regular file `path` inside `folder`, if other users have access to it and to the
+/// folders on the way. Follows no link and no `..`.
+pub fn open_shared(folder: &Path, path: &Path) -> io::Result<File> {
+    let folder = folder.canonicalize()?;
+    let mut full = folder.clone();
+    for part in path.components() {
+        let Component::Normal(name) = part else { return Err(ErrorKind::InvalidInput.into()) };
+        full.push(name);
+        if names::refusal(&name.to_string_lossy()).is_some() || full.is_symlink() {
+            return Err(ErrorKind::InvalidInput.into());
+        }
+        private::access_of_others(&full)?.ok_or(ErrorKind::PermissionDenied)?;
+    }
+    let file = File::open(full)?;
+    // A link may have taken the place of a folder meanwhile.
+    let is_inside = final_path(&file).is_some_and(|path| path.starts_with(folder));
+    if is_inside { Ok(file) } else { Err(ErrorKind::InvalidInput.into()) }
+}
+
+/// Returns the path of an open file, in the form of [`fs::canonicalize`].
+fn final_path(file: &File) -> Option<PathBuf> {
+    let mut units = vec![0; 1 << 15];
+    // SAFETY: the call writes at most the given number of units.
+    let len = unsafe {
+        GetFinalPathNameByHandleW(file.as_raw_handle(), units.as_mut_ptr(), units.len() as u32, 0)
+    };
+    let units = units.get(..len as usize).filter(|units| !units.is_empty())?;
+    Some(OsString::from_wide(units).into())
+}
+
+/// Returns the path of an open file on a disk, as people write it.
+pub(super) fn path_of(file: &File) -> Option<PathBuf> {
+    let path = final_path(Some(file).filter(|file| is_regular(file))?)?;
+    let text = path.to_str()?.replacen(r"\\?\UNC\", r"\\", 1);
+    Some(text.trim_start_matches(r"\\?\").into())
+}
+
+/// Opens a file or a folder, only with the rights `access`.
+pub(super) fn open_for(path: &Path, access: u32) -> io::Result<File> {
+    File::options().access_mode(access).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
+}
+
+/// Returns the identity and the metadata of a file or folder. Follows links.
+pub fn identify(path: &Path) -> io::Result<(FileId, Metadata)> {
+    if is_pipe(path) {
+        return Err(ErrorKind::InvalidInput.into());
+    }
+    identify_open(&open_for(path, FILE_READ_ATTRIBUTES)?)
+}
+
+/// Returns the identity and the metadata of an open file. Pipes and devices have none.
+pub fn identify_open(file: &File) -> io::Result<(FileId, Metadata)> {
+    if kind(file) != FILE_TYPE_DISK {
+        return Err(ErrorKind::InvalidInput.into());
+    }
+    let mut about = BY_HANDLE_FILE_INFORMATION::default();
+    // SAFETY: the call writes only to `about`.
+    check(unsafe { GetFileInformationByHandle(file.as_raw_handle(), &raw mut about) })?;
+    let number = u64::from(about.nFileIndexHigh) << 32 | u64::from(about.nFileIndexLow);
+    Ok((FileId { disk: about.dwVolumeSerialNumber.into(), number }, file.metadata()?))
+}
+
+/// True if `path` is a named pipe, or a device such as `NUL`. Does not open it.
+pub fn is_pipe(path: &Path) -> bool {
+    let is_device = |first| match first {
+        // `\\.\C:\` is a disk.
+        Component::Prefix(prefix) => {
+            matches!(prefix.kind(), Prefix::DeviceNS(name) if !name.as_encoded_bytes().ends_with(b":"))
+        }
+        _ => false,
+    };
+    absolute(path).is_ok_and(|path| path.components().next().is_some_and(is_device))
+}
+
+/// True if `file` is a file on a disk. The metadata of a pipe would claim that, too.
+pub fn is_regular(file: &File) -> bool {
+    identify_open(file).is_ok_and(|(_, about)| about.is_file())
+}
+
+/// True if `file` is a device that delivers a stream of bytes, such as the console.
+pub fn is_device(file: &File) -> bool {
+    kind(file) == FILE_TYPE_CHAR
+}
+
+/// True if `path` leads to another place in each process, like `CON`.
+pub fn is_of_this_process(path: &Path) -> bool {
+    is_pipe(path)
+}
+
+/// Returns the length of a file in bytes.
+pub fn bytes_on_disk(about: &Metadata) -> u64 {
+    about.len()
+}
+
+/// Returns the time at which a file was last written.
+pub fn touched(about: &Metadata) -> SystemTime {
+    about.modified().unwrap_or(UNIX_EPOCH)
+}
+
+/// Returns the space that this user may still use on the disk of a folder, in bytes.
+pub fn free_bytes(dir: &Path) -> io::Result<u64> {
+    let (dir, mut free) = (wide(dir.join("")), 0);
+    // SAFETY: the name ends with a zero, and the call writes only to `free`.
+    check(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, null_mut(), null_mut()) })?;
+    Ok(free)
+}
+
+/// Returns `None`: Windows does not tell which process has locked a file.
+pub fn lock_holder(_path: &Path) -> Option<u32> {
+    None
+}

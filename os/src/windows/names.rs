@@ -1,0 +1,100 @@
+//! Names of files: their encoding, separators, letter case, wildcards, and those that are reserved.
+//! The rules are those of Microsoft's "Naming Files, Paths, and Namespaces".
+
+use std::borrow::Cow;
+use std::ffi::{OsStr, OsString};
+use std::os::windows::ffi::OsStringExt;
+
+use glob::MatchOptions;
+
+/// True if two names that differ only in letter case usually lead to the same file.
+pub const IGNORES_CASE: bool = true;
+
+/// Names that lead to a device in every folder, with any extension.
+const DEVICES: [&str; 6] = ["CON", "PRN", "AUX", "NUL", "CONIN$", "CONOUT$"];
+
+/// Returns the bytes of a file name or a command-line argument. They need not be UTF-8.
+pub fn bytes_of_name(name: &OsStr) -> &[u8] {
+    name.as_encoded_bytes()
+}
+
+/// Returns the name whose [`bytes_of_name`] are given. Other bytes are replaced by U+FFFD.
+pub fn name_of_bytes(mut bytes: &[u8]) -> OsString {
+    let mut units = Vec::new();
+    while let Some(text) = bytes.utf8_chunks().next().map(|chunk| chunk.valid()) {
+        units.extend(text.encode_utf16());
+        let unit;
+        (unit, bytes) = match &bytes[text.len()..] {
+            [] => break,
+            // Half of a surrogate pair, in WTF-8.
+            [0xed, high @ 0xa0..=0xbf, low @ 0x80..=0xbf, rest @ ..] => {
+                (0xd000 | u16::from(high & 0x3f) << 6 | u16::from(low & 0x3f), rest)
+            }
+            [_, rest @ ..] => (0xfffd, rest),
+        };
+        units.push(unit);
+    }
+    OsString::from_wide(&units)
+}
+
+/// Returns a path of this machine with slashes between its names, as programs and peers expect it.
+pub fn with_slashes(path: &str) -> Cow<'_, str> {
+    path.replace('\\', "/").into()
+}
+
+/// Returns the reason why no file can have a name, if there is one.
+pub fn refusal(name: &str) -> Option<&'static str> {
+    let stem = name.split('.').next().unwrap_or(name).trim_end_matches(' ').to_ascii_uppercase();
+    let port = stem.strip_prefix("COM").or_else(|| stem.strip_prefix("LPT"));
+    let is_digit = |it: char| it.is_ascii_digit() || "¹²³".contains(it);
+    if name.contains(|it| it < ' ' || r#"<>:"/\|?*"#.contains(it)) {
+        Some(r#"Windows allows none of < > : " \ | ? * and no control character in a name"#)
+    } else if name.ends_with(['.', ' ']) {
+        Some("Windows allows no dot and no space at the end of a name")
+    } else if DEVICES.contains(&&*stem) || port.is_some_and(|it| it.parse().is_ok_and(is_digit)) {
+        Some("on Windows, this name stands for a device")
+    } else {
+        None
+    }
+}
+
+/// Returns the files that a word with `*` or `?` stands for, sorted by their bytes. The shells of
+/// Windows leave that to each program. As on Unix, no wildcard matches a leading dot.
+pub fn wildcard_matches(word: &OsStr) -> Vec<OsString> {
+    let Some(word) = word.to_str().filter(|word| word.contains(['*', '?'])) else {
+        return Vec::new();
+    };
+    let options =
+        MatchOptions { case_sensitive: false, require_literal_leading_dot: true, ..<_>::default() };
+    // Names may contain brackets.
+    let found = glob::glob_with(&word.replace('[', "[[]"), options).into_iter().flatten();
+    // A folder that cannot be read stays in the list, so that the caller reports it.
+    let found = found.map(|path| path.unwrap_or_else(|error| error.path().to_owned()));
+    let mut found: Vec<OsString> = found.map(Into::into).collect();
+    found.sort_unstable();
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_devices_streams_and_other_folders_are_refused() {
+        let devices = ["CON", "nul", "Nul.txt", "aux .tar.gz", "COM1", "lpt²", "conout$"];
+        let others = ["a:b", r"..\x", "C:", "a.", "a ", "a?", "a\n"];
+        for name in devices.into_iter().chain(others) {
+            assert!(refusal(name).is_some(), "{name}");
+        }
+        for name in ["CONE", "a.CON", "COM", "COM10", ".a", "a b", "é~1"] {
+            assert_eq!(refusal(name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_name_that_is_no_unicode_survives_as_bytes() {
+        let name = OsString::from_wide(&[0x61, 0xd800, 0xe9, 0xdfff]);
+        assert_eq!(name_of_bytes(bytes_of_name(&name)), name);
+        assert_eq!(name_of_bytes(b"a\xffb\xed"), "a\u{fffd}b\u{fffd}");
+    }
+}
