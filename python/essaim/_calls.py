@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from . import _copies, _notices
+from . import _copies, _notices, _system
 from ._copies import Arguments, Copy
 from ._files import DataFile
 from ._guest import sections
@@ -48,8 +48,9 @@ class Context(NamedTuple):
         return cls(_notices.filters(), os.getcwd() if options.files or options.outputs else "/")
 
     def places(self, options: Options) -> tuple:
-        home = os.path.expanduser("~") if options.files or options.outputs else ""
-        return tuple(Places(self.folder, home, options.files, options.outputs, tuple(options.data)))
+        home = _system.guest_path(os.path.expanduser("~")) if options.files or options.outputs else ""
+        files, outputs = (tuple(map(_system.guest_path, paths)) for paths in [options.files, options.outputs])
+        return tuple(Places(_system.guest_path(self.folder), home, files, outputs, tuple(options.data)))
 
 
 class Batch(NamedTuple):

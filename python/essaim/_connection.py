@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from . import _system
 from ._errors import BrokenSwarm, CallFailed, SwarmError
 from ._files import DataFile
 
@@ -63,7 +64,9 @@ def command() -> str:
     folders = [sysconfig.get_path("scripts"), sysconfig.get_path("scripts", sysconfig.get_preferred_scheme("user"))]
     # `pip install --target` puts commands there.
     folders.append(str(Path(__file__).parent.with_name("bin")))
-    found = os.environ.get("ESSAIM") or shutil.which("essaim", path=os.pathsep.join(folders)) or shutil.which("essaim")
+    # For a bare name, Windows would search the working folder first.
+    paths = (os.path.join(folder, _system.COMMAND) for folder in [*folders, *os.get_exec_path()])
+    found = os.environ.get("ESSAIM") or next(filter(None, map(shutil.which, paths)), None)
     if not found:
         raise BrokenSwarm("the command `essaim` is missing", "install essaim again, or set the variable ESSAIM to its path")
     return found
@@ -87,9 +90,8 @@ class Connection:
     def __init__(self, options: Sequence[str]) -> None:
         pipe = subprocess.PIPE
         try:
-            # A session of its own keeps Ctrl-C, and the end of a notebook's kernel, from the node.
             self._process = subprocess.Popen(
-                [command(), "serve", "--stdio", *options], stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True
+                [command(), "serve", "--stdio", *options], stdin=pipe, stdout=pipe, stderr=pipe, **_system.APART
             )
         except OSError as error:
             raise BrokenSwarm(f"cannot start {command()}: {error.strerror}", "install essaim again") from None
@@ -97,12 +99,12 @@ class Connection:
         self._tags, self._lines = itertools.count(1), []
         try:
             # Properties of the node, such as its `home` and the number of its `cores`.
-            self.node = self._next_event()
+            self.node = _system.interruptibly(self._next_event)
         except BaseException:
             self._process.kill()
             raise
         if not self.node:
-            raise BrokenSwarm(self._process.communicate()[1].decode(errors="replace").strip().removeprefix("essaim: "))
+            raise BrokenSwarm(self._last_messages().strip().removeprefix("essaim: "))
 
     def listen(self, on_event: Callable[[dict], object]) -> None:
         """Starts a thread that passes each event to `on_event`, with its bytes as `data`. The last event is `closed`."""
@@ -115,16 +117,16 @@ class Connection:
     def run_once(cls, options: Sequence[str], job: JobRequest, parts: Sequence[bytes]) -> bytes:
         """Runs a job of one chunk in a node of its own, and returns the output.
 
-        Starts no thread, which Python refuses while it waits for calls at its exit.
+        Outside of the main thread, it starts no thread, which Python refuses while it waits for calls at its exit.
         """
         connection = cls(options)
         try:
             connection.submit(job, [parts])
-            while (event := connection._next_event()) and event["event"] == "started":
+            while (event := _system.interruptibly(connection._next_event)) and event["event"] == "started":
                 pass
         finally:
             connection._process.kill()
-            messages = connection._process.communicate()[1].decode(errors="replace")
+            messages = connection._last_messages()
         if not event:
             raise BrokenSwarm(f"the node that prepares the interpreter has ended\n{messages}".strip(), "run `essaim doctor`")
         if event["event"] != "output":
@@ -143,16 +145,24 @@ class Connection:
         """Sends a request, and returns its tag. If the node has ended, the event `closed` follows instead of an answer."""
         fields = {"request": name, "tag": next(self._tags), **fields}
         encoded = json.dumps(fields).encode()
-        with contextlib.suppress(BrokenPipeError):
+        # Windows reports a broken pipe as an invalid argument.
+        with contextlib.suppress(OSError):
             self._process.stdin.writelines([len(encoded).to_bytes(4, "little"), encoded, *parts])
             self._process.stdin.flush()
         return fields["tag"]
 
     def close(self) -> None:
         """Lets the node leave the swarm, and waits for its end. Peers continue the jobs that were not released."""
-        with contextlib.suppress(BrokenPipeError):
+        with contextlib.suppress(OSError):
             self._process.stdin.close()
         self._events.join()
+
+    def _last_messages(self) -> str:
+        """Waits for the end of a node to which no thread listens, and returns its messages."""
+        with contextlib.suppress(OSError):
+            self._process.stdin.close()
+        with self._process:
+            return self._process.stderr.read().decode(errors="replace")
 
     def _next_event(self) -> dict | None:
         read = self._process.stdout.read
@@ -189,4 +199,4 @@ def _disconnect_child() -> None:
                 os.dup2(nowhere.fileno(), connection._process.stdin.fileno(), inheritable=False)
 
 
-os.register_at_fork(after_in_child=_disconnect_child)
+_system.after_fork(_disconnect_child)

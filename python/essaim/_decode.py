@@ -24,6 +24,7 @@ import uuid
 import zoneinfo
 from collections.abc import Callable
 
+from . import _system
 from ._guest import arrays, data, rebuild, records, sparse
 
 # Maximum size of an integer, except in the builders that only store their arguments. Division takes quadratic time.
@@ -117,7 +118,7 @@ _BUILDERS: dict[str, tuple[Callable, str]] = {
     "timezone": (lambda offset, name: datetime.timezone(offset, *name), "timedelta [str]"),
     "decimal": (decimal.Decimal, "str"),
     "fraction": (fractions.Fraction, "int int"),
-    "path": (rebuild.path, "bool str"),
+    "path": (_system.path_of_result, "bool str"),
     "namespace": (lambda attributes: types.SimpleNamespace(**_names(attributes)), "dict"),
     "uuid": (lambda number: uuid.UUID(int=number), "int"),
     "dtype": (arrays.dtype, "str|list"),

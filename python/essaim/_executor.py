@@ -15,7 +15,7 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 
-from . import _check, _copies
+from . import _check, _copies, _system
 from ._calls import Context, Item, Mapped, Settings
 from ._check import Outcome
 from ._copies import Copy
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 _INLINE_BYTES = 64 << 10
 
 
-class Future(concurrent.futures.Future[T]):
+class Future(_system.Future[T]):
     """Result of `Swarm.submit`. It can be awaited, and cancelled until the result has arrived."""
 
     def __await__(self) -> Generator[Any, None, T]:

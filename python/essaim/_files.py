@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import builtins
 import contextlib
-import fcntl
 import hashlib
 import os
 import shutil
@@ -14,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Generic, NamedTuple, TypeVar
 
+from . import _system
 from ._errors import CannotSend, SwarmError
 from ._guest import rebuild
 
@@ -96,7 +96,7 @@ def _digest(data: bytes) -> str:
 
 def folder(name: str) -> Path:
     """Returns a folder in this package's cache, which only this user can read."""
-    base = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "essaim")
+    base = _system.cache_folder()
     with writing(base):
         for path in [base, base / "python", base / "python" / name]:
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -115,21 +115,17 @@ def writing(path: Path):
 
 def write(path: Path, data: bytes) -> None:
     """Creates a file that other processes, and this one after a crash, see whole or not at all."""
-    with writing(path), tempfile.NamedTemporaryFile(dir=path.parent, prefix=".") as draft:
-        draft.write(data)
-        draft.flush()
-        os.fsync(draft.fileno())
-        with contextlib.suppress(FileExistsError):
-            os.link(draft.name, path)
-
-
-def try_lock(file: IO | int) -> bool:
-    """Locks a file until it is closed, or until this process ends. Returns false if another one has the lock."""
-    try:
-        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
+    with writing(path):
+        handle, name = tempfile.mkstemp(dir=path.parent, prefix=".")
+        try:
+            with builtins.open(handle, "wb") as draft:
+                draft.write(data)
+                draft.flush()
+                os.fsync(handle)
+            with contextlib.suppress(FileExistsError):
+                _system.publish(name, path)
+        finally:
+            Path(name).unlink(missing_ok=True)
 
 
 def delete_abandoned(parent: Path, prefix: str = "") -> None:
@@ -139,9 +135,11 @@ def delete_abandoned(parent: Path, prefix: str = "") -> None:
         with contextlib.suppress(OSError):
             if entry.stat().st_mtime < time.time() - KEPT_SECONDS:
                 with contextlib.ExitStack() as stack:
-                    stack.callback(os.close, handle := os.open(entry, os.O_RDONLY))
-                    if try_lock(handle):
-                        shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
+                    stack.callback(os.close, handle := _system.open_for_lock(entry))
+                    is_free = _system.try_lock(handle)
+                # Windows deletes no open file.
+                if is_free:
+                    shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
 
 
 class Store:
@@ -151,8 +149,8 @@ class Store:
         delete_abandoned(parent := folder("objects"))
         with writing(parent):
             self.folder = Path(tempfile.mkdtemp(dir=parent))
-        self._handle = os.open(self.folder, os.O_RDONLY)
-        try_lock(self._handle)
+        self._handle = _system.open_for_lock(self.folder)
+        _system.try_lock(self._handle)
 
     def add(self, data: bytes) -> DataFile:
         """Returns a file with the given content."""

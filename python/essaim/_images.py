@@ -141,7 +141,7 @@ class Images:
     def _snapshot(self, entry: str, data: list[DataFile], parts: list[bytes]) -> tuple[memoryview, dict]:
         """Runs the interpreter in a node without peers. Returns its memory, and its report."""
         job = JobRequest("python", str(self.program), data, self._memory, seconds=3_600, invoke=entry)
-        with tempfile.TemporaryDirectory(dir=_files.folder("objects")) as home:
+        with tempfile.TemporaryDirectory(dir=_files.folder("objects"), ignore_cleanup_errors=True) as home:
             alone = ["--home", home, "--swarm", secrets.token_hex(8), *ALONE]
             try:
                 output = memoryview(Connection.run_once(alone, job, [*parts, sections.trailer(parts)]))

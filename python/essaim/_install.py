@@ -20,7 +20,7 @@ def main(wanted: str) -> None:
     names: list[Any] = installed if wanted == "all" else [wanted]
     try:
         for name in names:
-            with tempfile.TemporaryDirectory(dir=_files.folder("objects")) as home:
+            with tempfile.TemporaryDirectory(dir=_files.folder("objects"), ignore_cleanup_errors=True) as home:
                 Swarm(secrets.token_hex(8), python=name, home=home, node_options=ALONE).shutdown()
             tell(f"the {name} Python is ready")
     except SwarmError as error:

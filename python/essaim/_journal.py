@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import IO
 
-from . import _files
+from . import _files, _system
 from ._errors import SwarmError
 
 
@@ -26,8 +26,8 @@ class Journal:
     def create(cls, id: str, description: dict) -> Journal:
         path = _files.folder("maps") / id
         with _files.writing(path):
-            journal = cls(path, path.open("x"))
-        _files.try_lock(journal._file)
+            journal = cls(path, path.open("x", encoding="utf-8", newline=""))
+        _system.try_lock(journal._file.fileno())
         journal._append(description)
         return journal
 
@@ -38,8 +38,8 @@ class Journal:
         if len(found) != 1:
             message = f"{'several maps begin with' if found else 'this machine has no unfinished map'} {id!r}"
             raise SwarmError(message, "swarm.jobs() lists the maps that can be attached")
-        journal = cls(found[0], found[0].open("r+"))
-        if not _files.try_lock(journal._file):
+        journal = cls(found[0], found[0].open("r+", encoding="utf-8", newline=""))
+        if not _system.try_lock(journal._file.fileno()):
             journal.close()
             raise SwarmError(f"another Swarm follows the map {id!r}", "read its results there, or end that process")
         return journal
@@ -76,8 +76,12 @@ class Journal:
             self._file.close()
 
     def delete(self) -> None:
-        self._path.unlink(missing_ok=True)
+        # Windows deletes no open file. An empty journal is not listed, although its lock is free.
+        with contextlib.suppress(OSError, ValueError):
+            self._file.truncate(0)
         self.close()
+        with contextlib.suppress(OSError):
+            self._path.unlink()
 
 
 def _entries(file: IO[str]) -> list[dict]:
@@ -97,8 +101,7 @@ def abandoned() -> list[dict]:
     """Returns the descriptions of the maps that no process follows."""
     found = []
     for path in _paths():
-        with contextlib.suppress(OSError), path.open() as file:
-            # The lock is also free if the map has just ended.
-            if _files.try_lock(file) and path.exists():
+        with contextlib.suppress(OSError), path.open(encoding="utf-8") as file:
+            if _system.try_lock(file.fileno()):
                 found += _entries(file)[:1]
     return found

@@ -10,17 +10,18 @@ import re
 import sys
 import zipfile
 from collections.abc import Iterable, Iterator
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from types import ModuleType
 
+from . import _system
 from ._errors import CannotSend
 from ._interpreters import Interpreter
 
 _COMPILED = (*importlib.machinery.EXTENSION_SUFFIXES, ".so", ".dylib")
-# Folder of the standard library.
-_STANDARD = Path(re.__file__).resolve().parents[1 if hasattr(re, "__path__") else 0]
+# Folders of the standard library.
+_STANDARD = [Path(re.__file__).resolve().parents[1 if hasattr(re, "__path__") else 0], *_system.EXTENSION_FOLDERS]
 # End of the hint for a package that the interpreter lacks.
-NATIVE_HINT = 'on machines of your own, Swarm(python="native") runs your own interpreter, with all of its packages'
+NATIVE_HINT = 'on Linux machines of your own, Swarm(python="native") runs your own interpreter, with all of its packages'
 _IMPORT = re.compile(r"^(?:import|from) (\w+)", re.MULTILINE)
 
 
@@ -57,7 +58,7 @@ class Modules:
     def _choose(self, package: str) -> Way:
         if self._is_built_in(package):
             file = getattr(sys.modules.get(package), "__file__", None)
-            if file and not _is_installed(Path(file)) and not Path(file).resolve().is_relative_to(_STANDARD):
+            if file and not _is_installed(Path(file)) and not any(map(Path(file).resolve().is_relative_to, _STANDARD)):
                 raise CannotSend(f"your module {file} has the name of another module in the sandbox", "rename it")
             return Way.BUILT_IN
         if package in ("numpy", "pandas", "scipy", "sklearn"):
@@ -116,7 +117,8 @@ def exists(package: str) -> bool:
 
 def _files(places: Iterable[Path]) -> Iterator[Path]:
     for place in places:
-        for file in sorted(place.rglob("*")) if place.is_dir() else [place]:
+        # Paths themselves are sorted without regard to letter case on Windows.
+        for file in sorted(place.rglob("*"), key=lambda file: file.parts) if place.is_dir() else [place]:
             # Hidden files, such as `.env`, may contain secrets.
             is_wanted = not any(part.startswith(".") or part == "__pycache__" for part in file.relative_to(place.parent).parts)
             if is_wanted and file.is_file():
@@ -129,7 +131,7 @@ def _dependencies(package: str) -> set[str]:
     found = set()
     for name, module in list(sys.modules.items()):
         if _top(name) == package and str(getattr(module, "__file__", "")).endswith(".py"):
-            found.update(_IMPORT.findall(Path(module.__file__).read_text(errors="replace")))
+            found.update(_IMPORT.findall(Path(module.__file__).read_text("utf-8", errors="replace")))
             # These are the imports in `try` and `if` blocks that have run.
             for value in vars(module).values():
                 if issubclass(type(value), ModuleType):
@@ -145,10 +147,17 @@ def package_files(packages: Iterable[str]) -> Iterator[tuple[str, bytes]]:
         for place in _places(package):
             # Many packages look their version up there.
             for file in sorted(place.parent.glob(f"{package}-*.dist-info/METADATA")):
-                yield str(file.relative_to(place.parent)), file.read_bytes()
+                yield file.relative_to(place.parent).as_posix(), file.read_bytes()
             for file in _files([place]):
                 if not file.name.endswith(_COMPILED):
-                    yield str(Path(package, file.relative_to(place)) if place.is_dir() else file.name), file.read_bytes()
+                    yield f"{package}/{file.relative_to(place).as_posix()}" if place.is_dir() else file.name, file.read_bytes()
+
+
+def _entry(name: str) -> zipfile.ZipInfo:
+    entry = zipfile.ZipInfo(name)
+    # This number stands for Unix. The default depends on the system.
+    entry.create_system = 3
+    return entry
 
 
 def archive(files: Iterable[tuple[str, bytes]]) -> bytes:
@@ -158,8 +167,8 @@ def archive(files: Iterable[tuple[str, bytes]]) -> bytes:
         folders = set()
         for name, content in files:
             # A package without `__init__.py` is found only by the entry of its folder.
-            for folder in sorted({f"{parent}/" for parent in Path(name).parents[:-1]} - folders):
+            for folder in sorted({f"{parent}/" for parent in PurePosixPath(name).parents[:-1]} - folders):
                 folders.add(folder)
-                to.writestr(zipfile.ZipInfo(folder), b"")
-            to.writestr(zipfile.ZipInfo(name), content)
+                to.writestr(_entry(folder), b"")
+            to.writestr(_entry(name), content)
     return data.getvalue()

@@ -14,6 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import Any
 
+from . import _system
 from ._errors import DifferenceWarning, printable
 from ._guest.notices import MOST, Filter
 from ._guest.paths import is_below
@@ -67,13 +68,18 @@ def _matters(kind: str, path: str, sent: Sequence[str], own: Set[str]) -> bool:
 
     `sent` is the option `files`, and `own` has the paths that exist because the call's batch has written them.
     """
+    if kind in ("lost", "removed"):
+        return True
+    if not _system.is_local(here := _system.host_path(path)):
+        return False
     if kind == "listed":
-        with contextlib.suppress(OSError, ValueError), os.scandir(os.path.abspath(path)) as entries:
-            return not all(is_below(entry.path, sent) or entry.path in own for entry in entries)
+        roots = list(map(_system.guest_path, sent))
+        with contextlib.suppress(OSError, ValueError), os.scandir(os.path.abspath(here)) as entries:
+            return not all(is_below(one := _system.guest_path(entry.path), roots) or one in own for entry in entries)
         return False
     if kind == "not-written":
-        return os.path.isdir(os.path.dirname(path) or ".")
-    return kind != "missed" or (os.path.exists(path) and path not in own)
+        return os.path.isdir(os.path.dirname(here) or ".")
+    return os.path.exists(here) and path not in own
 
 
 class Notices:
@@ -146,8 +152,9 @@ class Notices:
 
     def _of_path(self, kind: str, path: str) -> None:
         # A sandbox without the options `files` and `outputs` works in its root folder.
-        is_relative = kind == "lost" and not os.path.isdir("/" + path.lstrip("/").partition("/")[0])
+        top = _system.host_path("/" + path.lstrip("/").partition("/")[0])
+        is_relative = kind == "lost" and _system.is_local(top) and not os.path.isdir(top)
         (text, hint), group = _PATHS[kind], (kind, os.path.dirname(path))
         if self._per_folder[group] < _PER_FOLDER:
-            name = repr(path[is_relative:_LENGTH])
+            name = repr(_system.host_path(path[is_relative:_LENGTH]))
             self._per_folder[group] += self.differs(f"{text.format(name)}\n  hint: {hint}")

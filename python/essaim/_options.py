@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar, Literal
 
+from . import _system
 from ._guest.paths import OWN, is_below
 
 _UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30}
@@ -99,6 +100,7 @@ class Options:
         needs = tuple(new.needs) if isinstance(new.needs, Iterable) and not isinstance(new.needs, str) else (new.needs,)
         new = dataclasses.replace(new, needs=needs)
         is_relative = all(isinstance(name, str) and not {"", ".", "..", "essaim"} & set(name.split("/")) for name in new.data)
+        is_relative = is_relative and all(_system.guest_path(name) == name for name in new.data)
         for name, is_right, rule in [
             ("timeout", isinstance(new.timeout, (int, float)) and 0 < new.timeout <= _MOST_SECONDS, "seconds, up to 7 days"),
             ("retries", isinstance(new.retries, int) and 0 <= new.retries < 2**32, "a number from 0 on"),
@@ -158,12 +160,14 @@ def _paths(option: str, given: object) -> tuple[str, ...]:
         raise ValueError(f'the option `{option}` must be a list of paths such as ["images"], and not {given!r:.200}')
     names = list(map(os.path.expanduser, names))
     for name in names:
-        path, problem = os.path.abspath(name), None
+        path, problem = _system.guest_path(os.path.abspath(name)), None
         if is_below(path, OWN) or path == "/":
             problem = "the sandbox has that folder itself"
         elif set(name) & set("*?\0") and not os.path.exists(name):
             problem = "patterns are not expanded; name the folder, or use glob.glob"
-        elif option == "outputs" and name.endswith("/"):
+        elif reason := _system.refusal(path):
+            problem = f"choose another name; {reason}"
+        elif option == "outputs" and name.endswith(("/", os.sep)):
             try:
                 os.makedirs(name, exist_ok=True)
             except OSError as error:

@@ -9,11 +9,13 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+import posixpath
 import secrets
 import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
+from . import _system
 from ._errors import BadResult, SwarmError, printable
 from ._guest.paths import is_below
 from ._unpack import split_report
@@ -25,28 +27,59 @@ _MOST = 100_000
 def save(output: bytes, roots: Sequence[str], peer: str, created: set[str]) -> None:
     """Saves the files in the output of a chunk below `roots`. Raises `SwarmError` if one cannot be saved.
 
-    Adds the paths that are new to `created`, and removes the others from it.
+    Adds the paths that are new to `created`, as the sandbox has them, and removes the others from it.
     """
     try:
         _, report, buffers = split_report(output)
         files = [(path, way, None if at is None else buffers[at]) for path, way, at in report.get("files", ())]
-        real = [os.path.realpath(root) for root in roots]
+        named, real = list(map(_system.guest_path, roots)), list(map(_real, roots))
         if len(files) > _MOST:
             raise ValueError(f"it has more than {_MOST:,} files")
         for path, *_ in files:
+            is_named = posixpath.normpath(path) == path and is_below(path, named)
+            if is_named and (reason := _system.refusal(path)):
+                raise SwarmError(f"cannot save {path!r:.500}: {reason}", "let the function choose another name")
             # A link of the user must not lead out of the named folders either.
-            if os.path.abspath(path) != path or not is_below(path, roots) or not is_below(os.path.realpath(path), real):
+            if not is_named or not is_below(_real(_system.host_path(path)), real):
                 raise ValueError(f"{path!r} is not among the outputs")
+    except SwarmError:
+        raise
     except Exception as error:
         message = f"the files from {peer} are refused: {printable(str(error), 500)}"
         raise BadResult(message, "if a link leads out of a folder, name its target in `outputs`, too") from None
+    listings: dict[str, set[str]] = {}
     for path, way, content in files:
-        (created.discard if os.path.exists(path) else created.add)(path)
+        here = _system.host_path(path)
+        (created.discard if os.path.exists(here) else created.add)(path)
         try:
-            _save(Path(os.path.realpath(path)), way, content)
+            if _system.IGNORES_CASE and (content is not None or path not in named):
+                _check_spelling(path, named, listings)
+            _save(Path(os.path.realpath(here)), way, content)
         except OSError as error:
-            hint = "check the free space, and your rights to the folder"
-            raise SwarmError(f"cannot save {path!r}: {error.strerror}", hint) from None
+            hint = "check the free space, your rights to the folder, and that no other program locks the file"
+            raise SwarmError(f"cannot save {here!r}: {error.strerror}", hint) from None
+
+
+def _real(path: str) -> str:
+    return _system.guest_path(os.path.realpath(path))
+
+
+def _check_spelling(path: str, roots: Sequence[str], listings: dict[str, set[str]]) -> None:
+    """Raises `SwarmError` if a path, or a folder between it and its root, exists under another spelling.
+
+    `listings` has the names in the folders that were read so far.
+    """
+    folder, name = os.path.split(here := _system.host_path(path))
+    if not os.path.lexists(here):
+        listings.get(folder, set()).add(name)
+    else:
+        if folder not in listings:
+            listings[folder] = set(os.listdir(folder))
+        if name not in listings[folder]:
+            message = f"cannot save {here!r}: its folder has another name that this system takes for the same"
+            raise SwarmError(message, "use names that differ in more than letter case, or delete the other file")
+    if is_below(parent := posixpath.dirname(path), roots) and parent not in roots:
+        _check_spelling(parent, roots, listings)
 
 
 def _save(path: Path, way: object, content: memoryview | None) -> None:

@@ -25,7 +25,7 @@ from collections import Counter
 from concurrent.futures import Future
 from dataclasses import dataclass
 
-from . import _classes, _modules, _source
+from . import _classes, _modules, _source, _system
 from ._classes import Call
 from ._errors import CannotSend, DifferenceWarning, warn_of_generator
 from ._files import DataFile, Reference
@@ -141,6 +141,9 @@ class Pickler(pickle.Pickler):
         kind = type(value)
         if kind is Call:
             return NotImplemented
+        for reduce in _system.REDUCERS:
+            if (reduced := reduce(value)) is not NotImplemented:
+                return reduced
         if kind is types.FunctionType:
             return NotImplemented if self._is_sent_by_name(value) else self._reduce_function(value)
         if issubclass(kind, type):

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from . import _files
+from . import _files, _system
 from ._errors import CannotSend
 from ._files import DataFile
 from ._wasm import unsigned
@@ -27,25 +27,30 @@ _ENTRY_BYTES = 32
 
 
 class _Entry(NamedTuple):
-    """File, or folder if its path ends with a slash. `version` changes with the content."""
+    """File, or folder if its path ends with a slash. The path is that in the sandbox. `version` changes with the content."""
 
     path: str
     length: int = 0
     version: tuple[int, ...] = ()
 
 
+def _folder(path: str) -> _Entry:
+    return _Entry(_system.guest_path(path).rstrip("/") + "/")
+
+
 def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()) -> Iterator[_Entry]:
     """Lists a file or a folder. Follows links, except those that lead nowhere or to a folder that contains them."""
     about = os.stat(path)
     if stat.S_ISDIR(about.st_mode):
-        if (identity := (about.st_dev, about.st_ino)) not in above:
-            yield _Entry(os.path.join(path, ""))
+        # Some network drives of Windows give all folders the number 0.
+        if (identity := (about.st_dev, about.st_ino)) not in above or not about.st_ino:
+            yield _folder(path)
             for entry in list(os.scandir(path)):
                 if entry.is_dir() or (has_files and entry.is_file()):
                     yield from _entries(entry.path, has_files, (*above, identity))
     elif stat.S_ISREG(about.st_mode):
         _files.check_length(about.st_size + (8 << 10), f"the file {path}")
-        yield _Entry(path, about.st_size, (about.st_ino, about.st_mtime_ns, about.st_ctime_ns))
+        yield _Entry(_system.guest_path(path), about.st_size, (about.st_ino, about.st_mtime_ns, about.st_ctime_ns))
     else:
         raise CannotSend(f"{path} is neither a file nor a folder", "copy its content into a file")
 
@@ -53,7 +58,7 @@ def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()
 def _listing(files: Sequence[str], outputs: Sequence[str]) -> list[_Entry]:
     found: set[_Entry] = set()
     folders = [path if os.path.isdir(path) else os.path.dirname(path) for path in outputs]
-    found.update(_Entry(os.path.join(path, "")) for path in folders)
+    found.update(map(_folder, folders))
     for path in [*files, *filter(os.path.isdir, outputs)]:
         for entry in _entries(path, path in files):
             found.add(entry)
@@ -102,7 +107,7 @@ class Snapshot:
             with archive:
                 for path, length, _ in group:
                     # What another program appends meanwhile is left out.
-                    content = Path(path).read_bytes()[:length] if length else b""
+                    content = Path(_system.host_path(path)).read_bytes()[:length] if length else b""
                     with _files.writing(folder):
                         archive.write(content)
                     index.append((path, len(content)))

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import CancelledError, TimeoutError
 from typing import NamedTuple
 
-from . import _files
+from . import _files, _system
 from ._errors import SwarmError
 from ._unpack import Outcome, Unpacker
 
@@ -38,7 +38,7 @@ class Results:
         self._parts: dict[int, Part] = {}
         self._arrivals: dict[int, int] = {}
         self._arrived = self._memory_bytes = 0
-        self._file = None
+        self._file, self._file_lock = None, threading.Lock()
         # Names and outcomes of the calls that have also run in this interpreter, by their numbers.
         self.native: dict[int, tuple[str, Outcome]] = {}
         self._broken: BaseException | None = None
@@ -76,9 +76,10 @@ class Results:
             if not self._file:
                 self._file = tempfile.TemporaryFile(dir=_files.folder("objects"))
                 weakref.finalize(self, self._file.close)
-            start = self._file.seek(0, os.SEEK_END)
-            self._file.write(output)
-            self._file.flush()
+            with self._file_lock:
+                start = self._file.seek(0, os.SEEK_END)
+                self._file.write(output)
+                self._file.flush()
         except (OSError, SwarmError):
             # The disk is full, and there may be enough memory.
             return output
@@ -107,7 +108,7 @@ class Results:
                 left = None if deadline is None else deadline - time.monotonic()
                 if left is not None and left <= 0:
                     raise TimeoutError()
-                self._changed.wait(left)
+                self._changed.wait(_system.wait_seconds(left))
 
     def read(self, part: Part) -> list[Outcome]:
         """Returns the outcomes of a part's calls."""
@@ -118,8 +119,10 @@ class Results:
         return self._unpacker.outcomes(output, len(numbers), peer, native)
 
     def _output(self, part: Part) -> bytes | BaseException:
-        output = part.output
-        return os.pread(self._file.fileno(), len(output), output.start) if isinstance(output, range) else output
+        if not isinstance(output := part.output, range):
+            return output
+        with self._file_lock:
+            return _system.read_at(self._file.fileno(), output.start, len(output))
 
     def tell_differences(self) -> None:
         """Warns of what has differed, unless all results were read or cancelled. A map may run only to write files."""

@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, InvalidStateError
 
-from . import _files
+from . import _files, _system
 from ._calls import Mapped
 from ._dispatcher import Dispatcher
 from ._errors import BrokenSwarm, tell
@@ -155,7 +155,8 @@ class Session:
             # The callback of a future may shut the swarm down.
             if dispatcher.thread is threading.current_thread():
                 return
-            dispatcher.thread.join()
+            while dispatcher.thread.is_alive():
+                dispatcher.thread.join(_system.wait_seconds(None))
         _sessions.discard(self)
 
     def has_futures(self) -> bool:
@@ -175,4 +176,4 @@ def _end_all() -> None:
 
 
 # A forked process has none of the threads.
-os.register_at_fork(after_in_child=_sessions.clear)
+_system.after_fork(_sessions.clear)

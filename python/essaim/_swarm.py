@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from . import _html, _journal, _modules
+from . import _html, _journal, _modules, _system
 from ._calls import Context, Mapped
 from ._errors import SwarmError, tell
 from ._executor import Executor
@@ -103,7 +103,7 @@ class Swarm(Executor):
         Interpreter: CPython 3.13 with the standard library, or CPython 3.15 with numpy, pandas, scipy, scikit-learn and
         more. The latter needs the extra ``scientific`` of this package. Both are WebAssembly. With "native", a copy of this
         interpreter and of its packages runs at full speed, on this machine and on those of a private swarm that run
-        ``essaim join --native``. ``native=True`` means the same.
+        ``essaim join --native``. It needs Linux. ``native=True`` means the same.
     cpus : int, optional
         Number of this machine's cores that run calls; by default all. With 0, only peers do.
     peers : iterable of str
@@ -111,7 +111,8 @@ class Swarm(Executor):
     home : path-like, optional
         Folder for the node's keys and jobs.
     node_options : iterable of str
-        Further options of ``essaim serve``, such as ``["--internet"]``.
+        Further options of ``essaim serve``, such as ``["--internet"]``. With ``["--lend"]``, this machine also works for
+        others. On Windows and macOS, that needs a private swarm, or ``["--lend", "--unconfined"]``.
     initializer : callable, optional
         Function that runs once, in the sandbox of this machine. Each batch of calls starts with the global variables that
         it has left. Its result is cached, so its random numbers depend only on `seed`. The native Python runs it in each
@@ -165,6 +166,9 @@ class Swarm(Executor):
             python = "native" if python == "plain" else python
         if python not in (*INTERPRETERS, "native"):
             raise ValueError(f'python must be "plain", "scientific" or "native", and not {python!r}')
+        if python == "native" and not _system.HAS_NATIVE:
+            hint = 'leave it out, or use python="scientific"; both run on all systems'
+            raise ValueError(f'python="native" works only on Linux\n  hint: {hint}')
         if isinstance(swarm, int):
             raise TypeError(
                 f"the first argument is the name of a swarm\n  hint: for a number of cores, write Swarm(cpus={swarm})"

@@ -15,7 +15,7 @@ import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 
-from . import _check
+from . import _check, _system
 from ._check import Outcome
 from ._decode import Decoder
 from ._errors import BadResult, RemoteError, RemoteTraceback, printable, tell
@@ -193,4 +193,6 @@ class _Unpickler(pickle.Unpickler):
     def find_class(self, module: str, name: str) -> object:
         if (module, name) == (rebuild.__name__, "sent_class"):
             return self._sent_class
+        if (module, name) == (rebuild.__name__, "path"):
+            return _system.path_of_result
         return super().find_class(module, name)

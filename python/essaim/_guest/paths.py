@@ -7,18 +7,18 @@ Each chunk has a tree of files of its own. Changes are found by listing the tree
 from __future__ import annotations
 
 import builtins
+import functools
 import glob
 import hashlib
 import io
 import os
-import posix
 import stat
 import sys
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from . import notices
+from . import notices, windows
 
 # Folders of the sandbox itself, and those in which libraries look for what they can do without.
 OWN = ("/dev", "/essaim")
@@ -31,7 +31,7 @@ PASSING, MAIN = ("genericpath", "glob", "pathlib", "posixpath"), "essaim._guest.
 EVENTS = dict.fromkeys(["os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree"], "replace")
 EVENTS |= dict.fromkeys(["open", "os.truncate", "sqlite3.connect"], "update")
 # Functions that are not watched.
-_stat, _scandir = posix.stat, posix.scandir
+_stat, _scandir = os.stat, os.scandir
 
 
 class Places(NamedTuple):
@@ -94,7 +94,7 @@ class _Watched:
 
 def install() -> None:
     """Replaces the functions that look for files. Must precede the import of the user's modules."""
-    watched = _Watched(io.open)
+    posix, watched = sys.modules["posix"], _Watched(io.open)
     for module in [builtins, io, sys.modules["_io"]]:
         vars(module)["open"] = watched
     watched.__module__ = "io"
@@ -107,6 +107,15 @@ def install() -> None:
     globber = getattr(glob, "_StringGlobber", None)
     if globber and globber.scandir is _scandir:
         globber.scandir = os.scandir
+
+
+@functools.cache
+def _accept_windows() -> None:
+    """Lets the calls use the texts that a host with Windows has for its paths, such as those of `glob.glob`."""
+    for watched in [io.open, *vars(os).values()]:
+        if isinstance(watched, _Watched):
+            watched._function = windows.accepting(watched._function)
+    windows.install()
 
 
 def _identity(path: str) -> tuple[int, int, int] | None:
@@ -140,6 +149,8 @@ class Tree:
         # Way in which the host is to write a file (see `_outputs.py`), and the file's identity before the first change.
         self._touched: dict[str, tuple[int | str | None, object]] = {}
         if places.files or places.outputs:
+            if windows.has_root(places.folder):
+                _accept_windows()
             os.makedirs(places.folder, exist_ok=True)
             os.chdir(places.folder)
             for name in {name.partition("/")[0] for name in places.data}:
