@@ -13,6 +13,11 @@ const SIMD: &str = "-Ctarget-feature=+simd128 -Cllvm-args=-force-vector-interlea
 fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-changed=embedded");
+    // For tests that need Linux; see `os/build.rs`.
+    println!("cargo:rustc-check-cfg=cfg(linux)");
+    if env::var_os("DEP_ESSAIM_OS_LINUX").is_some() {
+        println!("cargo:rustc-cfg=linux");
+    }
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     let built = has_target().then(|| build(&out.join("examples"))).transpose()?;
     if built.is_none() {

@@ -9,5 +9,6 @@ fn main() {
     let is_plain = var("ESSAIM_PLAIN_UNIX").is_ok_and(|value| value == "1");
     if var("CARGO_CFG_TARGET_OS").is_ok_and(|system| system == "linux") && !is_plain {
         println!("cargo::rustc-cfg=linux");
+        println!("cargo::metadata=linux=1");
     }
 }

@@ -5,7 +5,7 @@
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use essaim_os::file::persist;
+use essaim_os::file::{persist, sync_open};
 use essaim_os::private;
 pub use essaim_os::private::{is_own_folder as is_own, new_folder, options, temporary_folder};
 use tempfile::NamedTempFile;
@@ -61,7 +61,7 @@ fn draft(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
     // On Windows, the file has got the access list of its folder, which may be any of the user's.
     restrict(draft.path());
     draft.write_all(bytes)?;
-    draft.as_file().sync_all()?;
+    sync_open(draft.as_file())?;
     Ok(draft)
 }
 

@@ -25,7 +25,7 @@ pub mod file {
     pub use crate::system::file::{
         allow_holes, bytes_on_disk, free_bytes, identify, identify_open, is_device,
         is_of_this_process, is_pipe, is_regular, lock_holder, open_shared, read_within, rename,
-        successor, sync, touched, try_lock, try_lock_shared, unlock,
+        successor, sync, sync_open, touched, try_lock, try_lock_shared, unlock,
     };
     pub use crate::system::names::{
         bytes_of_name, name_of_bytes, refusal, wildcard_matches, with_slashes,
@@ -181,8 +181,8 @@ pub mod signal {
 /// This process and its children: their start, limits, CPU time and end.
 pub mod process {
     pub use crate::system::process::{
-        CPU_TIME_STEP, apart_from_terminal, bare_command, close_window, cpu_time, death,
-        describe_end, has_cpu_time, is_single_threaded, limit, raise_file_limit, set_name,
+        CPU_TIME_STEP, apart_from_terminal, bare_command, begin_bare, close_window, cpu_time,
+        death, describe_end, has_cpu_time, is_single_threaded, limit, raise_file_limit,
         set_suspended, shell_status, this_executable, thread_cpu_nanos, with_main_stack,
     };
 
@@ -325,6 +325,12 @@ pub mod native {
         /// True if a thread runs, or waits for a core or the disk.
         pub is_busy: bool,
     }
+}
+
+/// Means for the tests of other crates, which run on all systems.
+#[doc(hidden)]
+pub mod testing {
+    pub use crate::system::testing::{signal, symlink};
 }
 
 /// Pages of this process's memory.

@@ -3,9 +3,9 @@
 use std::io::ErrorKind;
 
 use essaim_jobs::JobId;
+use essaim_os::socket::Connection;
 use serde_json::json;
 use tokio::io::AsyncReadExt;
-use tokio::net::UnixStream;
 
 use super::client::ask;
 use super::server::CONNECTION_TIMEOUT;
@@ -47,7 +47,7 @@ fn a_silent_client_does_not_keep_a_node_from_leaving() {
     let home = tempfile::tempdir().unwrap();
     block_on(async {
         let requests = listen(home.path()).unwrap();
-        let mut silent = UnixStream::connect(home.path().join(SOCKET)).await.unwrap();
+        let mut silent = Connection::connect(&home.path().join(SOCKET)).await.unwrap();
         let close = tokio::time::timeout(CONNECTION_TIMEOUT / 2, requests.close());
         close.await.expect("the node waits for a silent client");
         // The connection may not even have been accepted.

@@ -107,15 +107,15 @@ impl Display for Error {
 
 impl std::error::Error for Error {}
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
-    use rustix::io::Errno;
 
     use super::*;
     use crate::store::HomeError;
 
     #[test]
     fn too_many_open_files_have_one_hint_wherever_they_occur() {
+        use rustix::io::Errno;
         let hint = |code: Errno| {
             let error = HomeError::Io { path: "author.key".into(), source: code.into() };
             Error::of(&error, "check the folder").parts().1.to_owned()

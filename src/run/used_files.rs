@@ -226,7 +226,7 @@ fn resolved(path: &Path, links: &mut u8) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
+    use essaim_os::testing::symlink;
 
     use super::*;
 

@@ -280,8 +280,8 @@ fn parents(path: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use essaim_os::testing::symlink;
     use std::fs;
-    use std::os::unix::fs::symlink;
 
     use super::*;
 

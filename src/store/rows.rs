@@ -162,8 +162,6 @@ pub(super) struct CachedJob {
 
 #[cfg(test)]
 mod tests {
-    use std::ffi::OsStr;
-    use std::os::unix::ffi::OsStrExt;
 
     use super::*;
 
@@ -171,7 +169,10 @@ mod tests {
     struct Paths(#[serde(with = "path_bytes")] Vec<PathBuf>);
 
     #[test]
+    #[cfg(unix)]
     fn paths_are_stored_as_bytes_in_the_same_form_as_text() {
+        use std::ffi::OsStr;
+        use std::os::unix::ffi::OsStrExt;
         let text = vec!["/a/b".to_owned(), "input-0".to_owned()];
         let paths = Paths(text.iter().map(PathBuf::from).collect());
         assert_eq!(encode(&paths), encode(&text));

@@ -2,7 +2,6 @@
 //! the same fuel. The number of threads, the cache of compiled programs and optimization make no
 //! difference.
 
-#![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::fs;

@@ -63,7 +63,7 @@ fn the_time_for_reading_an_archive_counts_for_the_chunk() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_process_has_the_data_files_of_one_job_at_a_time() {
     let mut node = Node::start();
     let mut job = node.load_with(NOTHING, limits(|_| {}), folders(65_000, 0)).unwrap();
@@ -117,12 +117,14 @@ fn chunks_of_a_job_without_data_do_not_keep_the_data_files_of_an_ended_job_open(
     let data = vec![DataFile::of("data".into(), locked).unwrap()];
     let job = node.load_with(NOTHING, limits(|_| {}), data).unwrap();
     assert!(node.run(job, "").unwrap().is_empty());
-    assert!(file.as_file().try_lock().is_err());
+    assert!(essaim_os::file::try_lock(file.as_file()).is_err());
     node.forget_job(job);
     let other = node.job_of(job, Vec::new());
     assert!(node.run(other, "").unwrap().is_empty());
     let (pause, patience) = (Duration::from_millis(10), Duration::from_secs(30));
-    until_every(pause, patience, "the file is closed", || file.as_file().try_lock().is_ok());
+    until_every(pause, patience, "the file is closed", || {
+        essaim_os::file::try_lock(file.as_file()).is_ok()
+    });
 }
 
 #[test]

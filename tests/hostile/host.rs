@@ -35,7 +35,7 @@ fn no_path_leads_out_of_the_mounted_files() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("secret"), "secret").unwrap();
     fs::write(dir.path().join("data"), "data of the job").unwrap();
-    std::os::unix::fs::symlink("secret", dir.path().join("link")).unwrap();
+    essaim_os::testing::symlink("secret", dir.path().join("link")).unwrap();
     let file = |path: &str| Arc::new(File::open(dir.path().join(path)).unwrap());
     let mut node = Node::start();
     let data = vec![DataFile::of("folder/data".into(), file("data")).unwrap()];

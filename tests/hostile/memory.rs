@@ -123,7 +123,7 @@ fn a_suspended_chunk_that_holds_all_memory_is_resumed() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_program_gets_the_memory_of_removed_files_only_once() {
     let mut node = Node::start();
     let little = limits(|l| l.memory_bytes = 256 << 20);

@@ -131,7 +131,7 @@ fn a_large_table_is_refused() {
 fn a_file_printed_in_parts_is_complete() {
     let content: Vec<u8> = (0..(3_u32 << 20) + 5).map(|n| (n * 7 + n / 251) as u8).collect();
     let file = tempfile::tempfile().unwrap();
-    std::os::unix::fs::FileExt::write_all_at(&file, &content, 0).unwrap();
+    essaim_os::file::AtOffset::write_all_at(&file, &content, 0).unwrap();
     let file = Arc::new(file);
     let stretch =
         |offset: u64, len: u64| Input::File(Stretch::new(Arc::clone(&file), offset, len, None));

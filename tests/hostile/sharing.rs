@@ -1,6 +1,6 @@
 //! Programs of several authors on one machine: nobody is shut out, and strangers come last.
 
-#![cfg_attr(not(target_os = "linux"), allow(unused, reason = "only Linux lists processes"))]
+#![cfg_attr(not(linux), allow(unused, reason = "only Linux lists processes"))]
 
 use essaim_jobs::AuthorId;
 use essaim_test_support::{process, sandbox_processes, until};
@@ -40,7 +40,7 @@ fn an_endless_chunk_shuts_out_no_other_author() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn chunks_that_are_stopped_early_count_for_their_author() {
     let mut node = Node::start();
     node.author = author(1);
@@ -64,7 +64,7 @@ fn chunks_that_are_stopped_early_count_for_their_author() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn only_the_programs_of_strangers_have_the_lowest_priority() {
     let mut node = Node::with(|config| (config.cpus, config.nice) = (2, 19));
     spin(&mut node, 1_000);
@@ -74,7 +74,7 @@ fn only_the_programs_of_strangers_have_the_lowest_priority() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_compiler_is_suspended_while_the_node_lends_no_cores() {
     let dir = tempfile::tempdir().unwrap();
     // A compiler that never ends.

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 use essaim_test_support::{Process, process, until, with_signals};
 use essaim_test_support::{World, guest, run};
 
@@ -108,7 +108,7 @@ fn a_program_of_the_person_is_measured() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_signal_ends_a_benchmark_with_its_workers_and_files() {
     let world = World::new("bench-signal");
     let files = world.dir.path().join("files");

@@ -73,7 +73,7 @@ fn ended_jobs_and_caches_of_all_homes_go_and_everything_else_stays() {
     let outside = user.plant("outside/mine");
     let caches = ["1/blobs/blob", "2/http/uploads/upload", "2/compiled/old/program.cwasm"]
         .map(|path| user.plant(&format!("data/essaim/{path}")));
-    std::os::unix::fs::symlink(user.path("outside"), user.path("data/essaim/1/blobs/link"))
+    essaim_os::testing::symlink(user.path("outside"), user.path("data/essaim/1/blobs/link"))
         .unwrap();
     for path in ["1/kept/job/job", "1/lost/outputs", "1/notes.txt", "python.wasm"] {
         user.plant(&format!("data/essaim/{path}"));
@@ -119,7 +119,7 @@ fn a_running_node_deletes_outputs_and_keeps_its_other_files() {
     until("the worker runs the program", || {
         user.runs("status", &[]).well().values()[0]["jobs"][0]["running"] == 1
     });
-    let is_used = |path: &PathBuf| File::open(path).unwrap().try_lock().is_err();
+    let is_used = |path: &PathBuf| essaim_os::file::try_lock(&File::open(path).unwrap()).is_err();
     let mut used = Vec::new();
     until("the worker uses the compiled program", || {
         used = programs().filter(|path| path.extension().unwrap() == "cwasm").collect();

@@ -1,7 +1,6 @@
 //! Tests of the cache of compiled programs, which the nodes of one user on one machine share.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use essaim_test_support::{World, guest, run};
@@ -31,7 +30,7 @@ fn the_nodes_of_one_user_compile_a_program_once() {
     assert_eq!(files.len(), 2, "{files:?}");
     // The old files stay under other names, so that no new file can have their numbers.
     let numbers = || {
-        let number = |file: &PathBuf| fs::metadata(file).unwrap().ino();
+        let number = |file: &PathBuf| essaim_os::file::identify(file).unwrap().0;
         files.iter().map(number).collect::<Vec<_>>()
     };
     for (number, file) in files.iter().enumerate() {
@@ -57,7 +56,7 @@ fn without_a_cache_folder_a_home_keeps_its_compiled_programs() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn if_a_node_dies_while_it_compiles_a_program_another_one_does_so() {
     use std::process::Stdio;
 

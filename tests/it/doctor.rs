@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use serde_json::Value;
@@ -52,14 +51,16 @@ fn a_healthy_machine_passes_all_checks() {
     };
     assert!(words("peers").contains("1 of them lend"), "{}", words("peers"));
     assert!(words("cores").contains("lends 1"), "{}", words("cores"));
-    #[cfg(target_os = "linux")]
+    #[cfg(linux)]
     assert!(words("home").contains(&format!("process {}", worker.process())), "{}", words("home"));
     // The doctor leaves nothing behind and starts no second node in the home.
     assert!(worker.sandboxes().is_empty());
 }
 
 #[test]
+#[cfg(unix)]
 fn a_readable_key_and_a_taken_port_are_reported() {
+    use std::os::unix::fs::PermissionsExt;
     let world = World::new("doctor-bad");
     let home = world.dir.path().join("home");
     fs::create_dir(&home).unwrap();
@@ -89,7 +90,7 @@ fn a_readable_key_and_a_taken_port_are_reported() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_full_disk_is_reported() {
     let world = World::new("doctor-full");
     let Some(disk) = crate::full::Disk::new(&world) else { return };

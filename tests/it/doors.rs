@@ -1,8 +1,7 @@
 //! The same jobs through every door: the command with a node of its own and as a client, HTTP with
 //! words and with typed options, Python's protocol, the Rust library, and the control socket.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::net::UnixStream;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -162,9 +161,12 @@ async fn host_program() {
 
 /// Sends a spec to the control socket of a home, and returns the last event.
 fn send(home: &Path, spec: &Value) -> Value {
-    let mut node = UnixStream::connect(home.join("control")).unwrap();
-    writeln!(node, "{}", json!({ "run": spec })).unwrap();
-    serde_json::from_str(&BufReader::new(node).lines().last().unwrap().unwrap()).unwrap()
+    let mut events = String::new();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut node = essaim::control::connect(home, &json!({ "run": spec })).await.unwrap();
+        tokio::io::AsyncReadExt::read_to_string(&mut node, &mut events).await.unwrap();
+    });
+    serde_json::from_str(events.lines().last().unwrap()).unwrap()
 }
 
 fn socket(world: &World, home: &Path, spec: &Value) -> Answer {

@@ -180,7 +180,7 @@ pub fn large_program() -> String {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_peer_compiles_a_large_program() {
     let world = World::new("why-compiles");
     let (worker, _) = worker(&world, "worker", &[]);
@@ -296,7 +296,7 @@ fn a_chunk_runs_for_long_at_one_peer() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn the_authors_disk_is_full() {
     let world = World::new("why-full");
     let Some(disk) = crate::full::Disk::new(&world) else { return };

@@ -229,7 +229,7 @@ fn a_disk_that_fills_during_spooling_or_saving_damages_nothing() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_run_succeeds_if_its_disk_refuses_all_writes_after_the_last_output() {
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
 

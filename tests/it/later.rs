@@ -89,7 +89,7 @@ impl Begun {
 
     /// Submits the job on a terminal of its own. Returns the terminal, its events, the name of the
     /// job, and the process ID of the command.
-    #[cfg(target_os = "linux")]
+    #[cfg(linux)]
     fn submit_on_terminal(&self) -> (Process, Events, String, u32) {
         let mut terminal = crate::terminal::on_terminal(&self.job());
         terminal.stdin(Stdio::null()).stdout(Stdio::piped());
@@ -153,7 +153,7 @@ fn a_job_left_by_ctrl_c_continues_and_runs_no_chunk_twice() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn every_signal_that_ends_a_command_leaves_its_job_to_the_peers() {
     for signal in ["TERM", "HUP"] {
         let begun = Begun::new("signal");
@@ -174,7 +174,7 @@ fn every_signal_that_ends_a_command_leaves_its_job_to_the_peers() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_command_started_with_nohup_ignores_the_end_of_its_terminal() {
     let begun = Begun::new("nohup");
     let command = with_signals("--ignore-signal=HUP", &begun.job());
@@ -185,7 +185,7 @@ fn a_command_started_with_nohup_ignores_the_end_of_its_terminal() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_lost_terminal_leaves_a_job_to_the_peers() {
     let begun = Begun::new("terminal");
     let (mut terminal, _events, job, command) = begun.submit_on_terminal();
@@ -200,7 +200,7 @@ fn a_lost_terminal_leaves_a_job_to_the_peers() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_second_ctrl_c_cancels_a_job_that_its_peers_have_taken_over() {
     let begun = Begun::new("twice");
     let (mut terminal, events, job, command) = begun.submit_on_terminal();

@@ -58,7 +58,7 @@ fn large_inputs_and_outputs_are_not_held_in_memory() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn an_idle_worker_has_no_threads_for_sandbox_processes_without_a_core() {
     let world = World::new("threads");
     let worker = Worker::start(world.alone("join"));

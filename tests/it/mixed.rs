@@ -127,7 +127,7 @@ fn a_job_that_needs_an_ability_goes_only_to_peers_that_have_it() {
 
 #[test]
 #[ignore = "needs the releases"]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_worker_of_a_release_takes_no_part_in_a_native_job() {
     let world = crate::native::private("older");
     let mut old = Worker::start(of_release("81c17053", &world.alone("join")));

@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::uses::refused;
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 use essaim_test_support::{Process, process, until, with_signals};
 use essaim_test_support::{World, run};
 
@@ -149,7 +149,7 @@ fn a_missing_compiler_is_not_taken_for_a_missing_target() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_signal_during_a_build_ends_cargo() {
     use std::os::unix::fs::PermissionsExt;
 

@@ -17,7 +17,7 @@ pub fn tell(world: &World, verb: &str, home: &std::path::Path) -> Value {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_paused_node_stops_its_chunks_and_a_resumed_one_finishes_the_job() {
     let world = World::new("owner");
     let home = world.dir.path().join("worker");
@@ -133,7 +133,7 @@ fn the_status_shows_the_progress_that_a_chunk_reports() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn a_killed_sandbox_process_fails_no_chunk() {
     let world = World::new("sandbox");
     let worker = Worker::start(world.alone("join"));

@@ -1,7 +1,6 @@
 //! Tests that other users of the machine cannot read the files of a node.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use essaim_test_support::{Worker, World, guest, run, until};
 
@@ -28,8 +27,8 @@ fn other_users_can_read_nothing_that_nodes_write() {
     while let Some(path) = left.pop() {
         // The running worker may delete a temporary file meanwhile.
         let Ok(about) = fs::symlink_metadata(&path) else { continue };
-        let mode = about.permissions().mode();
-        assert_eq!(mode & 0o077, 0, "{} has mode {mode:o}", path.display());
+        let Ok(access) = essaim_os::private::access_of_others(&path) else { continue };
+        assert_eq!(access, None, "{}", path.display());
         if about.is_dir() {
             left.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
         }

@@ -144,7 +144,7 @@ fn the_new_program_runs_and_is_the_one_shown() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn the_native_commands_run() {
     let machine = Machine::new();
     crate::native::open_folder(&machine.world, "");

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::io::Read;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -96,7 +95,9 @@ fn tagged_lines_begin_with_the_input_of_their_chunk() {
 }
 
 #[test]
+#[cfg(unix)]
 fn an_output_file_gets_its_name_only_when_it_is_complete() {
+    use std::os::unix::fs::PermissionsExt;
     let author = Author::new("out");
     let out = author.path("out");
     author.runs(&["-o", &author.text("out")], "echo", &["a", "b"]).well();
@@ -116,7 +117,7 @@ fn an_output_file_gets_its_name_only_when_it_is_complete() {
         failed.stderr
     );
     assert_eq!(fs::read_dir(author.0.dir.path()).unwrap().count(), before);
-    std::os::unix::fs::symlink(&out, author.path("link")).unwrap();
+    essaim_os::testing::symlink(&out, author.path("link")).unwrap();
     author.runs(&["--out", &author.text("link")], "echo", &["c"]).well();
     assert_eq!(fs::read(&out).unwrap(), b"c\n", "the target of the link");
     assert!(author.path("link").is_symlink());
@@ -161,8 +162,7 @@ fn results_are_one_file_per_chunk_named_after_its_input() {
         "{found:?}"
     );
     // An unchanged output is not written again; an output of a changed chunk replaces the old one.
-    let inode =
-        || std::os::unix::fs::MetadataExt::ino(&fs::metadata(dir.join("000000-a")).unwrap());
+    let inode = || essaim_os::file::identify(&dir.join("000000-a")).unwrap().0;
     let before = inode();
     fs::write(dir.join("000001-b_.._c"), "spoilt\n").unwrap();
     author.runs(&options, "picky", &["a", "b/../c", "x"]);
@@ -345,9 +345,7 @@ fn a_run_resumes_a_saved_job_that_is_the_same() {
     let stood = author.jobs()[0]["job"].clone();
     let other = run(&mut command("1", &["a", "b", "x"]), b"").well();
     assert_eq!(other.event("resumed")["again"], false, "a job with another input was resumed");
-    let inode = || {
-        std::os::unix::fs::MetadataExt::ino(&fs::metadata(author.path("results/000001-b")).unwrap())
-    };
+    let inode = || essaim_os::file::identify(&author.path("results/000001-b")).unwrap().0;
     let before = inode();
     let ran = run(&mut command("1", &all), b"").well();
     let resumed = ran.event("resumed");

@@ -5,8 +5,8 @@
 //! later, can fetch the data from the holder and from the author. Only the taker runs the program,
 //! which prints the data.
 
+use essaim_os::file::AtOffset;
 use std::fs;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;

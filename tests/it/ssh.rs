@@ -237,7 +237,7 @@ async fn host_program() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 fn hosts_opt_in_to_the_native_job_for_which_they_are_started() {
     let lab = Lab::new(&["one"]);
     let mut command = lab.verb("run");

@@ -1,7 +1,5 @@
 //! Tests of private swarms, and of the commands `essaim swarm` and `essaim pair`.
 
-use std::os::unix::fs::PermissionsExt;
-
 use essaim_test_support::{Worker, World, guest, run, spawn, wait_for};
 use serde_json::{Value, json};
 
@@ -51,8 +49,7 @@ fn a_key_is_created_shown_and_replaced() {
     let after = shown();
     assert_eq!(after["swarm"], "lab");
     assert_ne!(after["fingerprint"], before["fingerprint"]);
-    let mode = std::fs::metadata(&file).unwrap().permissions().mode();
-    assert_eq!(mode & 0o777, 0o600, "others can read the key");
+    assert_eq!(essaim_os::private::access_of_others(&file).unwrap(), None);
 }
 
 #[test]

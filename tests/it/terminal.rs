@@ -77,7 +77,7 @@ fn has_bar(text: &str) -> bool {
     text.contains(['█', '░'])
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 #[test]
 fn a_terminal_shows_all_of_an_output_and_no_old_progress_bar() {
     let world = World::new("open-line");
@@ -106,7 +106,7 @@ fn a_terminal_shows_all_of_an_output_and_no_old_progress_bar() {
     }
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 #[test]
 fn ctrl_c_leaves_no_progress_bar_behind() {
     let world = World::new("ctrl-c");
@@ -160,7 +160,7 @@ fn a_name_can_neither_control_the_terminal_nor_fake_a_message() {
     assert!(!ran.stderr.contains(['\u{202e}', '\u{9b}']), "{:?}", ran.stderr);
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 #[test]
 fn an_unknown_option_cannot_control_the_terminal() {
     let mut command = World::new("terminal").bare("run");
@@ -171,7 +171,7 @@ fn an_unknown_option_cannot_control_the_terminal() {
     assert!(!shown.contains("\x1b]"), "{shown:?}");
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 #[test]
 fn only_a_terminal_receives_filtered_output() {
     let world = World::new("terminal");
@@ -188,7 +188,7 @@ fn only_a_terminal_receives_filtered_output() {
     assert_eq!(String::from_utf8(shown.stdout).unwrap(), "one\t\x1b[31mred\x1b[0m\r\n");
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 #[test]
 fn the_messages_of_the_compiler_have_their_colours() {
     let world = World::new("colours");

@@ -94,7 +94,7 @@ fn missing_data_and_invalid_names_of_data() {
     // The folder contains itself.
     let folder = world.dir.path().join("folder");
     std::fs::create_dir(&folder).unwrap();
-    std::os::unix::fs::symlink(&folder, folder.join("link")).unwrap();
+    essaim_os::testing::symlink(&folder, folder.join("link")).unwrap();
     refused(&mut with(&[folder.to_str().unwrap()]), 1, &["folder/link", "leads back"]);
 }
 

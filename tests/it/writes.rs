@@ -1,9 +1,9 @@
 //! Tests that no option replaces a file that its command uses, and that a refused command changes no
 //! file.
 
+use essaim_os::testing::symlink;
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -193,7 +193,7 @@ fn the_output_of_a_stored_job_replaces_nothing_that_the_job_has_read() {
         }
         work.refuses(verb, &format!("{files} -o new --joblog new"), "would replace it");
         work.refuses(verb, &format!("{numbered} --results results"), "would replace it");
-        if cfg!(target_os = "linux") {
+        if cfg!(linux) {
             work.refuses(verb, &format!("{redirected} -o old"), "would replace it");
         }
     }

@@ -6,7 +6,6 @@
 //! `ESSAIM_KILL_ROUNDS` the number of rounds in `cargo test`. A seed determines what is killed and
 //! when, but not what the processes do at that instant: repeat a failed round several times.
 
-#![cfg(unix)]
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

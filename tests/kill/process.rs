@@ -1,7 +1,6 @@
 //! Process whose output and messages are kept in files, so that they survive its death.
 
 use std::fs::File;
-use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus};
 
@@ -9,15 +8,13 @@ use serde_json::Value;
 
 use essaim_test_support::until;
 
-/// Number of the signal SIGKILL.
-const KILL: i32 = 9;
-
 /// Process that a test can kill at any instant. It is killed when dropped.
 pub struct Process {
     child: Child,
     stdout: PathBuf,
     stderr: PathBuf,
     status: Option<ExitStatus>,
+    was_killed: bool,
 }
 
 impl Process {
@@ -29,7 +26,7 @@ impl Process {
         command
             .stdout(File::create_new(&stdout).unwrap())
             .stderr(File::create_new(&stderr).unwrap());
-        Process { child: command.spawn().unwrap(), stdout, stderr, status: None }
+        Process { child: command.spawn().unwrap(), stdout, stderr, status: None, was_killed: false }
     }
 
     /// Returns the standard output of the process so far.
@@ -95,7 +92,7 @@ impl Process {
 
     /// Returns true if [`Process::kill`] ended the process.
     pub fn was_killed(&self) -> bool {
-        self.status.is_some_and(|status| status.signal() == Some(KILL))
+        self.was_killed
     }
 
     /// Kills the process like `kill -9`; returns false if it had already ended.
@@ -103,6 +100,8 @@ impl Process {
         if self.is_alive() {
             self.child.kill().unwrap();
             self.status = Some(self.child.wait().unwrap());
+            // The process may just have ended by itself.
+            self.was_killed = !self.succeeded();
         }
         self.was_killed()
     }

@@ -40,9 +40,10 @@ fn judge(barrier: Barrier, program: &str) -> Check {
                            may not find this one, but it can dial them";
             Check::warning("firewall", message, hint)
         }
-        Barrier::LocalNetwork { is_refused: Some(false) } => {
-            Check::ok("firewall", "macOS lets essaim use the local network")
-        }
+        Barrier::LocalNetwork { is_refused: Some(false) } => Check::ok(
+            "firewall",
+            "macOS lets this terminal use the local network; the service needs a permission of its own",
+        ),
         Barrier::LocalNetwork { is_refused: Some(true) } => {
             Check::warning("firewall", "macOS keeps essaim out of the local network", permission)
         }

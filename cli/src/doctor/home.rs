@@ -214,8 +214,6 @@ fn disk(dir: &Path, free: u64, limit: u64) -> Check {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-    use std::os::unix::fs::PermissionsExt;
-
     use super::super::State;
     use super::*;
 
@@ -229,7 +227,9 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn a_home_in_a_folder_that_users_share_is_worth_a_warning() {
+        use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(used(dir.path()).state, State::Ok);
         fs::write(dir.path().join("another user's file"), "").unwrap();
@@ -240,7 +240,9 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn a_key_that_other_users_can_read_is_bad_and_so_is_a_file_that_is_no_key() {
+        use std::os::unix::fs::PermissionsExt;
         let home = tempfile::tempdir().unwrap();
         let states = || keys(home.path()).iter().map(|check| check.state).collect::<Vec<_>>();
         assert_eq!(states(), [State::Ok]);

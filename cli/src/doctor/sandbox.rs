@@ -33,13 +33,12 @@ fn judge(protection: &Protection) -> Check {
     Check::warning("sandbox", message, join(|gap| &gap.hint))
 }
 
-#[cfg(test)]
+#[cfg(all(test, linux))]
 mod tests {
     use super::super::State;
     use super::*;
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn the_protection_of_the_system_is_named() {
         let judge = |landlock, is_root| judge(&Protection { landlock, seccomp: true, is_root });
         assert!(judge(Some(6), false).message.contains("Landlock (version 6)"));

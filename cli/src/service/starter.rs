@@ -1,6 +1,8 @@
 //! launchd and the Task Scheduler, which start `essaim service run` on macOS and on Windows.
 
 use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
 
 use essaim_os::private::user_name;
 
@@ -47,7 +49,7 @@ impl Starter {
     pub fn start(self, entry: &Path) -> Result<(), Fail> {
         let entry = entry.to_string_lossy();
         match self {
-            Starter::Launchd => run("launchctl", &["bootstrap", &domain(), &entry]),
+            Starter::Launchd => bootstrap(&entry),
             Starter::TaskScheduler => {
                 run("schtasks", &["/Create", "/F", "/TN", &name(), "/XML", &entry])
                     .and_then(|_| run("schtasks", &["/Run", "/TN", &name()]))
@@ -71,6 +73,15 @@ impl Starter {
             _ => Ok(()),
         }
     }
+}
+
+/// Loads a launch agent. launchd refuses that for some seconds after it has unloaded the agent.
+fn bootstrap(entry: &str) -> Result<String, Fail> {
+    let load = || run("launchctl", &["bootstrap", &domain(), entry]);
+    let again = (0..15).find_map(|_| load().inspect_err(|_| sleep(Duration::from_secs(1))).ok());
+    again.map_or_else(load, Ok).map_err(|fail| {
+        Fail::new(fail.parts().0, "log in at the screen of this Mac, and run this command again")
+    })
 }
 
 /// Returns launchd's name for the login session of this user.

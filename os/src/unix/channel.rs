@@ -13,7 +13,7 @@ use std::time::Duration;
 use rustix::io::{Errno, FdFlags, fcntl_setfd};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg, sockopt,
 };
 
 use super::stdio::stdin_file;
@@ -26,8 +26,8 @@ const FLAGS: (SendFlags, RecvFlags) = (SendFlags::NOSIGNAL, RecvFlags::CMSG_CLOE
 #[cfg(not(linux))]
 const FLAGS: (SendFlags, RecvFlags) = (SendFlags::empty(), RecvFlags::empty());
 
-/// Maximum number of bytes that are sent together with open files, except on Linux.
-const FIRST_BYTES: usize = 64;
+/// Length of the buffer of a socket on Linux, in bytes. macOS begins with 8 KiB.
+const BUFFER_BYTES: usize = 208 << 10;
 
 /// The parent's end of a channel. It receives bytes, but no files.
 #[derive(Debug)]
@@ -37,6 +37,11 @@ impl ToChild {
     /// Creates a channel. Returns this end, and the standard input with which the child must start.
     pub fn new() -> io::Result<(ToChild, Stdio)> {
         let (ours, theirs) = UnixStream::pair()?;
+        for socket in [&ours, &theirs].into_iter().filter(|_| cfg!(not(linux))) {
+            // A short buffer is only slower.
+            let _ = sockopt::set_socket_send_buffer_size(socket, BUFFER_BYTES);
+            let _ = sockopt::set_socket_recv_buffer_size(socket, BUFFER_BYTES);
+        }
         Ok((ToChild(ours), OwnedFd::from(theirs).into()))
     }
 
@@ -125,11 +130,10 @@ pub(super) fn send(
         return Err(io::Error::new(ErrorKind::InvalidInput, message));
     }
     #[cfg(target_os = "macos")]
-    rustix::net::sockopt::set_socket_nosigpipe(to, true).map_err(|_| ErrorKind::BrokenPipe)?;
-    // macOS refuses files with more bytes than its small buffer has room for, and does not wait.
-    let bytes = if cfg!(linux) { bytes } else { &bytes[..bytes.len().min(FIRST_BYTES)] };
+    sockopt::set_socket_nosigpipe(to, true).map_err(|_| ErrorKind::BrokenPipe)?;
     loop {
         match sendmsg(to, &[IoSlice::new(bytes)], &mut control, FLAGS.0) {
+            // macOS does not wait until its buffer has room for the files (XNU, `sosendcheck`).
             Err(Errno::MSGSIZE) => std::thread::sleep(Duration::from_millis(1)),
             sent => return Ok(sent?),
         }

@@ -12,7 +12,7 @@ pub fn is_out_of_files(error: &io::Error) -> bool {
 
 /// True if a file system has no locks, like some on a network.
 pub fn lacks_locks(error: &io::Error) -> bool {
-    Errno::from_io_error(error) == Some(Errno::NOLCK)
+    matches!(Errno::from_io_error(error), Some(Errno::NOLCK | Errno::NOTSUP))
 }
 
 /// True if a device no longer answers, like a terminal that was closed.

@@ -2,11 +2,14 @@
 
 use std::fs::{self, File, Metadata, Permissions, TryLockError};
 use std::io::{self, ErrorKind, Read};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Component, Path};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::event::{
+    FdSetElement, PollFd, PollFlags, Timespec, fd_set_insert, fd_set_num_elements, poll, select,
+};
 use rustix::fs::{Mode, OFlags};
 use tempfile::{Builder, NamedTempFile};
 
@@ -37,17 +40,37 @@ pub fn read_within(
     timeout: Option<Duration>,
 ) -> io::Result<usize> {
     let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
-    match poll(&mut [PollFd::new(file, PollFlags::IN)], timeout.as_ref())? {
-        0 => Err(ErrorKind::WouldBlock.into()),
-        _ => file.read(into),
-    }
+    let is_ready = match cfg!(linux) {
+        true => poll(&mut [PollFd::new(file, PollFlags::IN)], timeout.as_ref())? > 0,
+        false => select_one(file, timeout.as_ref())?,
+    };
+    if is_ready { file.read(into) } else { Err(ErrorKind::WouldBlock.into()) }
+}
+
+/// Waits until a file can be read. On macOS, `poll` would miss the end of a named pipe.
+#[allow(unsafe_code, reason = "`select` takes numbers instead of open files")]
+fn select_one(file: &File, timeout: Option<&Timespec>) -> io::Result<bool> {
+    let end = file.as_raw_fd() + 1;
+    let mut set = vec![FdSetElement::default(); fd_set_num_elements(1, end)];
+    fd_set_insert(&mut set, file.as_raw_fd());
+    // SAFETY: the only file in the set is open.
+    Ok(unsafe { select(end, Some(&mut set), None, None, timeout) }? > 0)
 }
 
 /// Waits until the content of a file, or the names in a folder, are safe on the disk.
 pub fn sync(path: &Path) -> io::Result<()> {
-    match File::open(path)?.sync_all() {
+    match sync_open(&File::open(path)?) {
         // Some file systems cannot sync folders.
         Err(error) if error.kind() == ErrorKind::InvalidInput && path.is_dir() => Ok(()),
+        synced => synced,
+    }
+}
+
+/// Waits until the content of a file that is open for writing is safe on the disk.
+pub fn sync_open(file: &File) -> io::Result<()> {
+    match file.sync_all() {
+        // On macOS, the standard library also empties the disk's own cache, which a share refuses.
+        Err(error) if error.raw_os_error() == Some(libc::ENOTSUP) => Ok(rustix::fs::fsync(file)?),
         synced => synced,
     }
 }
@@ -142,7 +165,9 @@ pub fn is_of_this_process(path: &Path) -> bool {
         "/proc/self",
         "/proc/thread-self",
     ];
+    // The terminals of macOS have names like `/dev/ttys003`.
     places.iter().any(|own| path.starts_with(own))
+        || path.to_string_lossy().starts_with("/dev/ttys")
 }
 
 /// Returns the length of a file in bytes, without the parts that were never written.
@@ -155,7 +180,7 @@ pub fn touched(about: &Metadata) -> SystemTime {
     UNIX_EPOCH + Duration::from_secs(about.ctime().try_into().unwrap_or(0))
 }
 
-/// Returns the space that this user may still use on the disk of a folder, in bytes.
+/// Returns the space that this user may still use on the disk of a file or folder, in bytes.
 pub fn free_bytes(dir: &Path) -> io::Result<u64> {
     let about = rustix::fs::statvfs(dir)?;
     Ok(about.f_bavail.saturating_mul(about.f_frsize))

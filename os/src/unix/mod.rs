@@ -17,3 +17,4 @@ pub mod process;
 pub mod signal;
 pub mod socket;
 pub mod stdio;
+pub mod testing;

@@ -11,7 +11,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::process::{Death, Resource};
 
-/// Maximum number of open files on macOS, which refuses a higher one whatever it reports.
+/// Maximum number of open files on macOS, whatever it reports. Some versions refuse more.
 const OPEN_FILES: u64 = 10_240;
 
 /// Step by which CPU times grow. It is too small to matter.
@@ -46,8 +46,23 @@ pub fn apart_from_terminal(command: &mut Command) {
 /// Does nothing: the system opens no window for a process.
 pub fn close_window() {}
 
-/// Sets the name of this process in `ps` and `top`. Must be called by the first thread.
-pub fn set_name(name: &CStr) {
+/// Completes the start of a process of [`bare_command`], and sets its name in `ps` and `top`. Must be
+/// called by the first thread, before it opens a file.
+#[allow(unsafe_code, reason = "nothing in this process owns the files that it closes")]
+pub fn begin_bare(name: &CStr) {
+    // macOS has no call that creates a pipe and keeps it from children at once. So this process may
+    // have inherited those that another thread has made for another child.
+    let open = cfg!(not(linux)).then(|| std::fs::read_dir("/dev/fd").ok()).flatten();
+    let open = open.into_iter().flatten().flatten();
+    let open: Vec<i32> = open.filter_map(|it| it.file_name().to_str()?.parse().ok()).collect();
+    for file in open.into_iter().filter(|file| *file > libc::STDERR_FILENO) {
+        // SAFETY: the files of the system's libraries have the flag that inherited ones lack.
+        unsafe {
+            if libc::fcntl(file, libc::F_GETFD) == 0 {
+                libc::close(file);
+            }
+        }
+    }
     // Linux takes the name from the path of the executable, not from the command line.
     #[cfg(linux)]
     let _ = rustix::thread::set_name(name);
@@ -154,15 +169,20 @@ pub fn cpu_time(pid: u32) -> Duration {
 #[cfg(target_os = "macos")]
 #[allow(unsafe_code, reason = "sysinfo makes several more calls for the same number")]
 pub fn cpu_time(pid: u32) -> Duration {
-    let mut tick = mach2::mach_time::mach_timebase_info { numer: 1, denom: 1 };
-    // SAFETY: the structures consist of numbers, and the calls write only to them.
+    // The kernel counts in ticks of the processor. Under Rosetta, `mach_timebase_info` has others.
+    static TICKS_PER_SECOND: std::sync::LazyLock<u64> = std::sync::LazyLock::new(|| {
+        let (name, mut rate, mut len) = (c"hw.tbfrequency", 1_000_000_000_u64, size_of::<u64>());
+        let (into, none) = ((&raw mut rate).cast(), std::ptr::null_mut());
+        // SAFETY: the call writes at most `len` bytes to `rate`.
+        unsafe { libc::sysctlbyname(name.as_ptr(), into, &raw mut len, none, 0) };
+        rate.max(1)
+    });
+    // SAFETY: the structure consists of numbers, and the call writes only to it.
     let usage = unsafe {
         let mut usage: libc::rusage_info_v2 = std::mem::zeroed();
         libc::proc_pid_rusage(pid.cast_signed(), libc::RUSAGE_INFO_V2, (&raw mut usage).cast());
-        mach2::mach_time::mach_timebase_info(&raw mut tick);
         usage
     };
-    // A tick is a nanosecond only on Intel's processors.
     let ticks = u128::from(usage.ri_user_time) + u128::from(usage.ri_system_time);
-    Duration::from_nanos((ticks * u128::from(tick.numer) / u128::from(tick.denom.max(1))) as u64)
+    Duration::from_nanos((ticks * 1_000_000_000 / u128::from(*TICKS_PER_SECOND)) as u64)
 }

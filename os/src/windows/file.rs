@@ -107,6 +107,11 @@ pub fn sync(path: &Path) -> io::Result<()> {
     File::options().write(true).open(path)?.sync_all()
 }
 
+/// Waits until the content of a file that is open for writing is safe on the disk.
+pub fn sync_open(file: &File) -> io::Result<()> {
+    file.sync_all()
+}
+
 /// Renames a file, and replaces any file with the new name.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     let began = Instant::now();
@@ -227,7 +232,7 @@ pub fn identify_open(file: &File) -> io::Result<(FileId, Metadata)> {
 
 /// True if `path` is a named pipe, or a device such as `NUL`. Does not open it.
 pub fn is_pipe(path: &Path) -> bool {
-    let is_device = |first| match first {
+    let is_device = |first: Component<'_>| match first {
         // `\\.\C:\` is a disk.
         Component::Prefix(prefix) => {
             matches!(prefix.kind(), Prefix::DeviceNS(name) if !name.as_encoded_bytes().ends_with(b":"))
@@ -262,9 +267,10 @@ pub fn touched(about: &Metadata) -> SystemTime {
     about.modified().unwrap_or(UNIX_EPOCH)
 }
 
-/// Returns the space that this user may still use on the disk of a folder, in bytes.
+/// Returns the space that this user may still use on the disk of a file or folder, in bytes.
 pub fn free_bytes(dir: &Path) -> io::Result<u64> {
-    let (dir, mut free) = (wide(dir.join("")), 0);
+    let dir = dir.parent().filter(|_| dir.is_file()).unwrap_or(dir);
+    let (dir, mut free) = (wide(absolute(dir.join("."))?.join("")), 0);
     // SAFETY: the name ends with a zero, and the call writes only to `free`.
     check(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, null_mut(), null_mut()) })?;
     Ok(free)

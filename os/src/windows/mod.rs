@@ -16,6 +16,7 @@ mod security;
 pub mod signal;
 pub mod socket;
 pub mod stdio;
+pub mod testing;
 
 use std::ffi::OsStr;
 use std::io;

@@ -76,7 +76,8 @@ pub fn restrict_open(file: &File) -> io::Result<()> {
     // SAFETY: the handle is open, and the call returns a new one.
     let file =
         unsafe { owned(ReOpenFile(file.as_raw_handle(), READ_CONTROL | WRITE_DAC, shared, 0)) }?;
-    Descriptor::of_file(false)?.apply(file.as_handle())
+    let has_lists = Access::of(file.as_handle())?.owner.is_some();
+    if has_lists { Descriptor::of_file(false)?.apply(file.as_handle()) } else { Ok(()) }
 }
 
 /// Names another account that has access to a file or folder, if there is one.

@@ -30,8 +30,8 @@ const STACK_BYTES: usize = 8 << 20;
 
 #[link(name = "ntdll")]
 unsafe extern "system" {
-    fn NtSuspendProcess(process: HANDLE) -> i32;
-    fn NtResumeProcess(process: HANDLE) -> i32;
+    pub(super) fn NtSuspendProcess(process: HANDLE) -> i32;
+    pub(super) fn NtResumeProcess(process: HANDLE) -> i32;
 }
 
 /// Calls the main function of a program, with a stack of 8 MiB.
@@ -78,7 +78,7 @@ pub fn close_window() {
 }
 
 /// Does nothing: a process has the name of its executable.
-pub fn set_name(_name: &CStr) {}
+pub fn begin_bare(_name: &CStr) {}
 
 /// Returns true: Windows starts threads in every process, and confinement binds all of them.
 pub fn is_single_threaded() -> bool {

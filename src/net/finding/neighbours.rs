@@ -134,7 +134,8 @@ impl Questions {
 
     /// Asks in each of the `networks` in which nobody has asked for the time `pause`.
     fn ask(&mut self, now: Instant, networks: &HashSet<IpAddr>, pause: Duration) {
-        let mut packet = [0; 512];
+        // The longest packet of multicast DNS. Windows takes a shorter buffer for an error.
+        let mut packet = [0; 9_000];
         for socket in &self.sockets {
             for _ in 0..limits::MDNS_PACKETS {
                 let Ok((len, from)) = socket.recv_from(&mut packet) else { break };

@@ -244,6 +244,7 @@ async fn pass_file(
 }
 
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use std::io::Write;
 

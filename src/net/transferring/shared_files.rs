@@ -127,9 +127,6 @@ impl SharedFiles {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::{self, Permissions};
-    use std::os::unix::fs::{PermissionsExt, symlink};
-    use std::process::Command;
 
     use futures::FutureExt;
     use tokio::sync::RwLock;
@@ -137,7 +134,11 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(unix)]
     fn no_path_leads_out_of_the_folder() {
+        use std::fs::{self, Permissions};
+        use std::os::unix::fs::{PermissionsExt, symlink};
+        use std::process::Command;
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         fs::create_dir_all(at("shared/texts")).unwrap();

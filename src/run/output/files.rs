@@ -193,9 +193,7 @@ fn has_content(path: &Path, bytes: &Blob) -> Result<bool, OutputError> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::Permissions;
-    use std::os::unix::fs::{PermissionsExt, symlink};
-    use std::os::unix::net::UnixListener;
+    use essaim_os::testing::symlink;
 
     use super::*;
 
@@ -209,7 +207,11 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn only_a_file_is_replaced_and_keeps_its_permissions() {
+        use std::fs::Permissions;
+        use std::os::unix::fs::PermissionsExt;
+        use std::os::unix::net::UnixListener;
         let dir = tempfile::tempdir().unwrap();
         let [file, socket] = ["file", "socket"].map(|name| dir.path().join(name));
         fs::write(&file, "old").unwrap();
@@ -228,6 +230,18 @@ mod tests {
             );
         }
         assert!(fs::metadata(&socket).is_ok_and(|about| !about.is_file()));
+    }
+
+    #[test]
+    fn two_files_that_the_disk_takes_for_one_are_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let [one, two] = ["1", "2"].map(|text| Blob::Memory(text.into()));
+        let write = |other| {
+            ChunkFiles::default().write_folder(dir.path(), [("a", &one), (other, &two)].into_iter())
+        };
+        assert!(write("b").is_ok() && write("a").is_err());
+        let ignores_case = dir.path().join("B").exists();
+        assert_eq!(write("A").is_err(), ignores_case);
     }
 
     #[test]

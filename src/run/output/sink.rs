@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal, LineWriter, Write};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::TerminalFilter;
-use essaim_os::file::{is_pipe, persist, successor};
+use essaim_os::file::{is_of_this_process, is_pipe, persist, successor, sync_open};
 use tempfile::NamedTempFile;
 
 use super::{OutputError, not_written};
@@ -111,6 +111,10 @@ impl Sink {
             Ok(_) => {
                 // A symbolic link remains, and its target is replaced.
                 let path = path.canonicalize().map_err(refused)?;
+                // On macOS, `/dev/stdout` leads to no other path.
+                if is_of_this_process(&path) {
+                    return stream();
+                }
                 Ok(Sink::New(new_beside(&path).map_err(refused)?, path))
             }
             Err(_) => {
@@ -131,7 +135,7 @@ impl Sink {
         };
         finished.map_err(not_written)?;
         if let Sink::New(file, path) = self {
-            file.as_file().sync_all().map_err(not_written)?;
+            sync_open(file.as_file()).map_err(not_written)?;
             persist(file, &path).map_err(not_written)?;
         }
         Ok(())

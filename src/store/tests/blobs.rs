@@ -63,6 +63,7 @@ fn a_blob_written_in_parts_equals_the_one_put_at_once() {
 }
 
 #[test]
+#[cfg(unix)]
 fn an_abandoned_blob_takes_no_disk_space() {
     use std::os::unix::fs::MetadataExt;
     let dir = tempfile::tempdir().unwrap();

@@ -224,7 +224,7 @@ fn a_lending_node_shows_its_terms_and_obeys_the_page() {
     assert_eq!(server.post("/node/resume")["paused"], false);
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 #[test]
 fn large_bodies_pass_in_little_memory() {
     const MIB: usize = 1 << 20;
@@ -344,7 +344,7 @@ fn the_largest_range_is_split() {
     server.submit("nothing", json!({ "range": format!("0..{}", u64::MAX) }));
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(linux)]
 #[test]
 fn the_server_works_again_after_its_disk_has_refused_a_write() {
     use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};

@@ -3,7 +3,6 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::os::unix::fs::PermissionsExt;
 
 use essaim_test_support::{World, run};
 use serde_json::json;
@@ -281,7 +280,7 @@ fn the_token_is_new_private_and_gone_with_the_server() {
     assert!(server.host.starts_with("127.0.0.1:"));
     assert_eq!(std::fs::read_to_string(&server.token_file).unwrap(), server.token);
     for file in std::fs::read_dir(server.token_file.parent().unwrap()).unwrap() {
-        assert_eq!(file.unwrap().metadata().unwrap().permissions().mode() & 0o077, 0);
+        assert_eq!(essaim_os::private::access_of_others(&file.unwrap().path()).unwrap(), None);
     }
     let open = || run(world.author("open").arg("--print"), b"");
     assert_eq!(

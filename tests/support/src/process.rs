@@ -1,16 +1,7 @@
 //! Information about running processes, read from the system. On systems without `/proc` no process
 //! is found.
 
-use std::process::Command;
-
-/// Sends a signal, such as `INT`, to a process.
-///
-/// # Panics
-/// Panics if `kill` cannot be run.
-pub fn signal(process: u32, signal: &str) -> bool {
-    let mut kill = Command::new("kill");
-    kill.arg(format!("-{signal}")).arg(process.to_string()).status().unwrap().success()
-}
+pub use essaim_os::testing::signal;
 
 /// Returns the child processes of a process, with their states. A state is one letter; `T` is
 /// stopped.

@@ -97,6 +97,7 @@ impl World {
             .env("XDG_CONFIG_HOME", self.dir.path().join("config"))
             .env("XDG_CACHE_HOME", self.dir.path().join("cache"))
             .env("ESSAIM_SCRATCH", self.dir.path())
+            .env("ESSAIM_UNCONFINED", "1")
             .env("NO_COLOR", "1");
         for name in ["ESSAIM_HOME", "ESSAIM_SWARM", "ESSAIM_PYTHON"] {
             command.env_remove(name);

@@ -255,9 +255,7 @@ fn of_this_engine(root: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::Permissions;
     use std::io::{Read, Write};
-    use std::os::unix::fs::{MetadataExt, PermissionsExt};
     use std::sync::mpsc::sync_channel;
 
     use super::*;
@@ -331,7 +329,9 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn other_users_cannot_read_a_compiled_program() {
+        use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let cache = Cache::open(dir.path(), 250).unwrap();
         put(&cache, 1, 100);
@@ -340,7 +340,10 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn a_file_that_others_can_write_is_not_used() {
+        use std::fs::Permissions;
+        use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let cache = Cache::open(dir.path(), 1_000).unwrap();
         put(&cache, 1, 100);
@@ -418,7 +421,7 @@ mod tests {
         // The file of the faster process stays, since others may use it already.
         let kept = [second, first].map(|draft| {
             draft.writer().unwrap().write_all(b"code").unwrap();
-            cache.keep(draft).unwrap().metadata().unwrap().ino()
+            identify_open(&cache.keep(draft).unwrap()).unwrap().0
         });
         assert_eq!(kept[0], kept[1]);
         assert!(cache.files(UNDER_WAY).is_empty() && is_compiled(dir.path(), id(1)));

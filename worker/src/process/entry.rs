@@ -22,7 +22,7 @@ use crate::engine::Mode;
 pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     // A panic message has no reader, and a program must not cause many.
     std::panic::set_hook(Box::new(|_| {}));
-    essaim_os::process::set_name(c"essaim");
+    essaim_os::process::begin_bare(c"essaim");
     let words: Vec<String> =
         words.into_iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let number = |at: usize| words.get(at).and_then(|word| word.parse::<u64>().ok());

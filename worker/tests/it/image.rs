@@ -1,7 +1,7 @@
 //! Programs that start from a memory image.
 
+use essaim_os::file::AtOffset;
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use essaim_worker::{DataFile, Failure, JobSpec, ProgramError};

@@ -158,8 +158,6 @@ impl Mappings {
 
 #[cfg(test)]
 mod tests {
-    use std::io::ErrorKind;
-    use std::net::TcpListener;
 
     use essaim_test_support::router::{Mapped, MockRouter, OUTER_IP, Quirk};
 
@@ -227,6 +225,8 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_neighbour_cannot_send_this_node_to_another_host() {
+        use std::io::ErrorKind;
+        use std::net::TcpListener;
         // The node connects to the named port, but at the machine that has answered.
         let same = TcpListener::bind((HERE, 0)).unwrap();
         let port = same.local_addr().unwrap().port();

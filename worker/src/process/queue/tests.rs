@@ -2,9 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-use std::os::unix::process::ExitStatusExt;
-use std::process::{Command, Stdio};
-
 use essaim_jobs::{AuthorId, Limits};
 
 use super::*;
@@ -421,7 +418,9 @@ fn the_users_chunks_on_claimed_cores_keep_to_the_memory() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_kill_that_comes_too_late_does_not_protect_the_next_process() {
+    use std::process::{Command, Stdio};
     // Without a signal, the process ends with its input.
     let start = || {
         let mut cat = Command::new("cat");
@@ -433,7 +432,7 @@ fn a_kill_that_comes_too_late_does_not_protect_the_next_process() {
         worker.attach(start());
         worker.kill(ticket, Failure::Stopped);
         let status = worker.child.take().unwrap().child.wait().unwrap();
-        assert_eq!(status.signal(), Some(libc::SIGKILL), "process {ticket}");
+        assert_eq!(essaim_os::process::shell_status(status), Some(128 + 9), "process {ticket}");
         assert_eq!(worker.killed, Some((ticket, Failure::Stopped)));
     }
 }
