@@ -37,6 +37,8 @@ _STORED = frozenset("record sparse keyed_sparse".split())
 # Maximum length of a range in the builders whose library may turn it into an array.
 _EXPANDED_ITEMS = 256
 _EXPANDING = frozenset("masked generator legacy_generator multi_index categorical record".split())
+# Builders whose second argument can name a time zone, which is a file.
+_ZONED = frozenset("time datetime times timestamp".split())
 # Processor time for filling the sets and dictionaries of an output, in seconds: a fixed part, and a part per byte.
 _KEYS_SECONDS, _KEYS_SECONDS_PER_BYTE = 2, 1e-6
 # Number of plain keys that are inserted between two looks at the clock.
@@ -200,6 +202,8 @@ class Decoder:
         build, kinds = self._builders[name]
         if not all(_fits(*pair) for pair in zip(parts, kinds.split(), strict=True)):
             raise ValueError(f"an argument of `{name}` has a wrong type")
+        if name in _ZONED and type(parts[1]) is str and _system.refusal(f"/zones/{parts[1]}"):
+            raise ValueError("the name of a time zone is not valid")
         value = build(*parts)
         if is_operand and name == "int" and value.bit_length() > _OPERAND_BITS:
             raise ValueError("an integer has too many digits for its place")

@@ -18,6 +18,7 @@ from . import _system
 from ._errors import DifferenceWarning, printable
 from ._guest.notices import MOST, Filter
 from ._guest.paths import is_below
+from ._guest.windows import has_root
 
 # Maximum number of characters of a peer's warning.
 _LENGTH = 4_000
@@ -153,7 +154,7 @@ class Notices:
     def _of_path(self, kind: str, path: str) -> None:
         # A sandbox without the options `files` and `outputs` works in its root folder.
         top = _system.host_path("/" + path.lstrip("/").partition("/")[0])
-        is_relative = kind == "lost" and _system.is_local(top) and not os.path.isdir(top)
+        is_relative = kind == "lost" and not has_root(path) and _system.is_local(top) and not os.path.isdir(top)
         (text, hint), group = _PATHS[kind], (kind, os.path.dirname(path))
         if self._per_folder[group] < _PER_FOLDER:
             name = repr(_system.host_path(path[is_relative:_LENGTH]))

@@ -5,6 +5,7 @@ import json
 import os
 import secrets
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -20,6 +21,31 @@ from essaim._connection import command
 # The cache keeps the compiled interpreters from one run of the tests to the next.
 CACHE = Path(os.environ.get("ESSAIM_TEST_CACHE") or Path(__file__).parents[2] / "target" / "python-cache")
 
+IS_WINDOWS = sys.platform == "win32"
+windows = pytest.mark.skipif(not IS_WINDOWS, reason="optional: only for Windows")
+# Beginning of a script. After its call of `await_ctrl_c`, `interrupt` presses Ctrl-C for it.
+CTRL_C = """
+import ctypes, os, signal, sys, threading
+
+def await_ctrl_c():
+    # A shell lets the processes in its background ignore Ctrl-C.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    if sys.platform == "win32":
+        ctypes.windll.kernel32.SetConsoleCtrlHandler(None, False)
+        # Only a process in the script's console can press the key there.
+        threading.Thread(target=lambda: os.read(0, 1) and os.kill(0, signal.CTRL_C_EVENT), daemon=True).start()
+"""
+
+
+def interrupt(process):
+    """Presses Ctrl-C for a script that begins with `CTRL_C`."""
+    print(file=process.stdin, flush=True) if IS_WINDOWS else process.send_signal(signal.SIGINT)
+
+
+def unix(need):
+    """Returns the mark of a test that Windows skips."""
+    return pytest.mark.skipif(IS_WINDOWS, reason=f"needs Unix: {need}")
+
 
 def pytest_terminal_summary(terminalreporter):
     terminalreporter.write_line(f"tested: {essaim.__path__[0]} with {command()}")
@@ -30,7 +56,10 @@ def _folders():
     CACHE.mkdir(parents=True, exist_ok=True)
     shutil.rmtree(CACHE / "essaim" / "python" / "maps", ignore_errors=True)
     # Nodes share compiled programs only with homes on the same disk. The path of a socket must be short.
-    with tempfile.TemporaryDirectory(dir=CACHE) as data, tempfile.TemporaryDirectory() as runtime:
+    with (
+        tempfile.TemporaryDirectory(dir=CACHE, ignore_cleanup_errors=IS_WINDOWS) as data,
+        tempfile.TemporaryDirectory(ignore_cleanup_errors=IS_WINDOWS) as runtime,
+    ):
         settings = Path(data, "config", "essaim", "essaim.toml")
         settings.parent.mkdir(parents=True)
         settings.write_text('listen = ["127.0.0.1:0"]\n')
@@ -97,7 +126,7 @@ def worker(start, tmp_path_factory):
         environment = os.environ | ({"XDG_RUNTIME_DIR": str(tmp_path_factory.mktemp("run"))} if stranger else {})
         # A node in a default home would be the `Swarm`'s own.
         options = ["--cpus", "1", "--on-battery", "--nice", "0", "--home", tmp_path_factory.mktemp("home", numbered=True)]
-        process = start(command(), "join", "--json", *options, env=environment)
+        process = start(command(), "join", "--json", *options, env=environment | {"ESSAIM_UNCONFINED": "1"})
         joined = json.loads(process.stderr.readline())
         process.peer, process.home, process.address = joined["peer"][:8], joined["home"], joined["addresses"][0]
         return process
@@ -111,8 +140,9 @@ def script(start, tmp_path):
 
     def script(text):
         path = tmp_path / f"script_{secrets.token_hex(4)}.py"
-        path.write_text(text)
-        return start(sys.executable, "-u", path)
+        path.write_text(text, "utf-8")
+        # On Windows, Ctrl-C reaches all processes of a console, so the script gets its own.
+        return start(sys.executable, "-u", path, creationflags=subprocess.CREATE_NO_WINDOW if IS_WINDOWS else 0)
 
     return script
 

@@ -357,7 +357,7 @@ def test_without_any_core_the_user_learns_why_nothing_happens(capsys):
         ({"data": {"a": "no/such/file"}}, FileNotFoundError, "no/such/file"),
         ({"packages": ["no_such_package"]}, ModuleNotFoundError, "no_such_package"),
         ({"cpus": -1}, BrokenSwarm, "--cpus"),
-        ({"home": "/dev/null/home"}, BrokenSwarm, "hint"),
+        ({"home": f"{__file__}/home"}, BrokenSwarm, "hint"),
         ({"cores": 2}, ValueError, 'python="native"'),
         ({"allow_network": True}, ValueError, 'python="native"'),
     ],

@@ -126,7 +126,7 @@ def test_a_module_that_is_passed_on_travels_whole_and_one_with_a_known_name_is_r
 def test_only_the_function_is_sent_and_not_its_file(swarm, module, tmp_path):
     secretive = module("secretive", "PASSWORD = 'hunter2'\ndef f(x):\n    return x\n")
     sent = swarm._session.packer.pack(secretive.f).data
-    assert b"return x" in sent and b"hunter2" not in sent and bytes(tmp_path) not in sent
+    assert b"return x" in sent and b"hunter2" not in sent and tmp_path.name.encode() not in sent
 
 
 @pytest.mark.skipif(sys.version_info < (3, 13), reason="optional: the guest knows all syntax of this version")

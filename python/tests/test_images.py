@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from conftest import until
+from conftest import unix, until
 
 from essaim import _progress
 from essaim._images import Images
@@ -42,6 +42,7 @@ def use_files():
         shutil.rmtree(top)
 
 
+@unix("links")
 def test_relative_paths_and_links_work_as_here(swarm):
     assert swarm.submit(use_files).result() == use_files()
 

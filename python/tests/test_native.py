@@ -24,6 +24,8 @@ from essaim._connection import command
 from essaim._guest import sections
 from essaim._native import layers, status
 
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux: the native mode")
+
 
 @pytest.fixture(scope="module")
 def key(_folders, tmp_path_factory):

@@ -4,6 +4,7 @@ import concurrent.futures
 import importlib.util
 import multiprocessing
 import secrets
+import sys
 import warnings
 
 import pytest
@@ -11,6 +12,7 @@ from native_workloads import WORKLOADS, prepare, take_outputs
 
 from essaim import DifferenceWarning, Swarm
 
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux: the native mode")
 if not all(map(importlib.util.find_spec, ["matplotlib", "numba", "pandas", "PIL", "pyarrow", "sklearn", "xgboost"])):
     pytest.skip("optional: these tests need large libraries, which .ci/slow native installs", allow_module_level=True)
 

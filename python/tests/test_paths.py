@@ -9,14 +9,16 @@ import os
 import re
 import shutil
 import sqlite3
+import sys
 import tempfile
 import zipfile
 from os import listdir
 from pathlib import Path
 
 import pytest
+from conftest import IS_WINDOWS, unix
 
-from essaim import BadResult, CannotSend, DifferenceWarning, Swarm, SwarmError, _files, _outputs
+from essaim import BadResult, CannotSend, DifferenceWarning, Swarm, SwarmError, _files, _outputs, _system
 from essaim._guest import sections
 
 pytestmark = pytest.mark.filterwarnings("error::essaim.DifferenceWarning")
@@ -39,21 +41,26 @@ def write(path, text="new", mode="w"):
 
 
 def tree(root="."):
-    return {str(path): path.is_dir() or path.read_text() for path in Path(root).rglob("*")}
+    return {path.as_posix(): path.is_dir() or path.read_text() for path in Path(root).rglob("*")}
 
 
 def test_files_appear_at_their_paths(swarm, folder):
     Path("../above").write_text("above")
-    Path("in/link").symlink_to("../../above")
-    Path("in/loop").symlink_to(".")
     named = swarm.options(files=["in", Path("../above")], data={"extra/data": b"data"})
-    paths = ["in/a.txt", folder / "in/é b.txt", "../above", "in/link", "extra/data", "/extra/data"]
-    assert list(named.map(lambda path: Path(path).read_text(), paths)) == ["a", "b", "above", "above", "data", "data"]
-    assert named.submit(lambda: (os.getcwd(), listdir("in/empty"))).result() == (str(folder), [])
+    paths = ["in/a.txt", folder / "in/é b.txt", "../above", "extra/data", "/extra/data"]
+    assert list(named.map(lambda path: Path(path).read_text(), paths)) == ["a", "b", "above", "data", "data"]
+    assert named.submit(lambda: (os.getcwd(), listdir("in/empty"))).result() == (_system.guest_path(str(folder)), [])
     Path("in/a.txt").write_text("changed")
     assert named.submit(Path("in/a.txt").read_text).result() == "changed"
     with pytest.warns(DifferenceWarning, match="secret"), pytest.raises(FileNotFoundError):
         named.submit(Path("secret").read_text).result()
+
+
+@unix("links")
+def test_links_are_followed_except_in_a_circle(swarm):
+    Path("in/link").symlink_to("../secret")
+    Path("in/loop").symlink_to(".")
+    assert swarm.options(files="in").submit(Path("in/link").read_text).result() == "secret"
 
 
 def test_files_can_fill_several_archives(swarm, monkeypatch):
@@ -106,7 +113,7 @@ def test_outputs_arrive_although_nobody_reads_the_results(folder):
     with Swarm(cpus=2, outputs=["out", "log"]) as swarm:
         swarm.map(produce, range(30), chunksize=4)
     assert tree() == expected
-    assert os.stat("out/old/0").st_mode & 0o777 == 0o600
+    assert IS_WINDOWS or os.stat("out/old/0").st_mode & 0o777 == 0o600
 
 
 def test_a_call_reads_what_the_call_before_it_has_written(swarm):
@@ -171,7 +178,7 @@ def test_no_update_of_a_file_is_lost_between_batches(swarm):
 
 
 def test_copies_and_the_home_folder_work(swarm, folder, monkeypatch):
-    monkeypatch.setenv("HOME", str(folder / "home"))
+    monkeypatch.setenv("USERPROFILE" if IS_WINDOWS else "HOME", str(folder / "home"))
     copying = swarm.options(files="in", outputs="~/out/")
     for _ in range(2):
         copying.submit(lambda: shutil.copytree("in", Path("~/out/in").expanduser(), dirs_exist_ok=True)).result()
@@ -219,16 +226,16 @@ def test_a_look_at_an_output_is_reported_only_if_it_was_there_before(swarm):
 
 
 def test_a_lost_write_is_reported_although_nobody_reads_the_results():
-    with pytest.warns(DifferenceWarning, match="written '/usr/lost'"), Swarm(cpus=1) as swarm:
+    with pytest.warns(DifferenceWarning, match="written '.+usr.+lost'"), Swarm(cpus=1) as swarm:
         swarm.map(write, ["/usr/lost"])
 
 
 def test_other_differences_of_files_are_reported(swarm):
-    with pytest.warns(DifferenceWarning, match="could not write 'in/new'.*\n.*outputs="), pytest.raises(FileNotFoundError):
+    with pytest.warns(DifferenceWarning, match="could not write 'in.+new'.*\n.*outputs="), pytest.raises(FileNotFoundError):
         swarm.submit(lambda: open("in/new", "w")).result()
     with pytest.warns(DifferenceWarning, match="deleted or renamed .*a.txt"):
         swarm.options(files="in", outputs="in").submit(os.remove, "in/a.txt").result()
-    with pytest.warns(DifferenceWarning, match="deleted or renamed .*/work/in"):
+    with pytest.warns(DifferenceWarning, match="deleted or renamed .*work.+in"):
         swarm.options(files="in").submit(shutil.rmtree, "in").result()
     assert Path("in/a.txt").exists()
 
@@ -243,24 +250,41 @@ def test_scratch_files_and_missing_files_are_no_difference(swarm):
     assert swarm.options(files="in").submit(scratch).result() == (["a"], False, "difflib")
 
 
-def test_wrong_paths_are_refused(swarm):
+@pytest.mark.skipif(sys.platform != "linux", reason="needs Linux: a pipe in a folder, and a name that is not UTF-8")
+def test_files_that_cannot_be_sent_are_refused(swarm):
     os.mkfifo("pipe")
     Path(os.fsdecode(b"in/\xff")).touch()
     for name, reason in [("nowhere", "No such file"), ("pipe", "neither a file"), ("in", "not UTF-8")]:
         with pytest.raises(CannotSend, match=f"{reason}.*\n  hint"):
             swarm.map(abs, [1], files=[name])
-    for paths in [5, [None], [""], {"name": "secret"}, "/", "/dev/null", "in/*.txt", "a\0", "secret/"]:
+
+
+def test_wrong_paths_are_refused(swarm):
+    for paths in [5, [None], [""], {"name": "secret"}, os.devnull, "in/*.txt", "a\0", "secret/", *([] if IS_WINDOWS else "/")]:
         with pytest.raises(ValueError, match="the option `outputs`"):
             swarm.options(outputs=paths)
 
 
-@pytest.mark.parametrize("path", ["{}/secret", "{}/in/../secret", "{}/inside", "in/new", "{}/in/link/secret", "{}/in/\0", 5])
+@pytest.mark.parametrize(
+    "path",
+    [
+        "{}/secret",
+        "{}/in/../secret",
+        "{}/inside",
+        "in/new",
+        pytest.param("{}/in/link/secret", marks=unix("links")),
+        "{}/in/\0",
+        5,
+    ],
+)
 def test_a_peer_writes_nothing_outside_of_the_outputs(folder, path):
-    Path("in/link").symlink_to("..")
-    files = [[f"{folder}/in/a.txt", None, 0], [path.format(folder) if path != 5 else 5, None, 0]]
+    if "link" in str(path):
+        Path("in/link").symlink_to("..")
+    there = _system.guest_path(str(folder))
+    files = [[f"{there}/in/a.txt", None, 0], [path.format(there) if path != 5 else 5, None, 0]]
     parts = [json.dumps({"files": files}).encode(), b"lie"]
-    with pytest.raises(BadResult):
-        _outputs.save(b"".join([*parts, sections.trailer(parts)]), [f"{folder}/in"], "liar", set())
+    with pytest.raises(SwarmError if IS_WINDOWS else BadResult):
+        _outputs.save(b"".join([*parts, sections.trailer(parts)]), [str(folder / "in")], "liar", set())
     assert (Path("secret").read_text(), Path("in/a.txt").read_text()) == ("secret", "a")
 
 

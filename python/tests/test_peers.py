@@ -3,22 +3,18 @@
 import json
 import os
 import random
-import signal
 import tarfile
 from pathlib import Path
 
 import pytest
-from conftest import forever, spin, until
+from conftest import CTRL_C, forever, interrupt, spin, unix, until
 
-from essaim import BrokenSwarm, Swarm, SwarmError, _files, _journal
+from essaim import BrokenSwarm, Swarm, SwarmError, _files, _journal, _modules, _system
 from essaim._connection import command
 
 # Prints the identifier of a map when some of its calls have ended, and then waits for all.
-SLOW_MAP = """
-import dataclasses, signal, time, essaim
-
-# A shell lets the processes in its background ignore Ctrl-C.
-signal.signal(signal.SIGINT, signal.default_int_handler)
+SLOW_MAP = f"""{CTRL_C}
+import dataclasses, time, essaim
 
 @dataclasses.dataclass
 class Square:
@@ -32,11 +28,12 @@ with essaim.Swarm(cpus=0, trust="own") as swarm:
     job = swarm.map(slow, range(40), chunksize=1)
     while job.progress()[0] < 4:
         time.sleep(0.01)
+    await_ctrl_c()
     try:
         print(job.id)
         list(job)
     except KeyboardInterrupt:
-        {on_interrupt}
+        {{on_interrupt}}
 """
 ATTACH = """
 import dataclasses, essaim
@@ -88,8 +85,8 @@ def test_a_map_outlives_its_process(worker, script):
 
 
 def test_a_map_that_ends_while_the_maps_are_listed_is_not_among_them(monkeypatch):
-    journal, try_lock = _journal.Journal.create("ending", {"id": "ending"}), _files.try_lock
-    monkeypatch.setattr(_files, "try_lock", lambda file: journal.delete() or try_lock(file))
+    journal, try_lock = _journal.Journal.create("ending", {"id": "ending"}), _system.try_lock
+    monkeypatch.setattr(_system, "try_lock", lambda file: journal.delete() or try_lock(file))
     monkeypatch.setattr(_journal, "_paths", lambda: [journal._path])
     assert _journal.abandoned() == []
 
@@ -98,7 +95,7 @@ def test_ctrl_c_in_a_notebook_leaves_the_map_running(worker, script):
     worker()
     notebook = script(SLOW_MAP.format(on_interrupt="print(sum(square.value for square in swarm.attach(job.id)))"))
     id = notebook.stdout.readline().strip()
-    notebook.send_signal(signal.SIGINT)
+    interrupt(notebook)
     output, errors = notebook.communicate()
     assert output == f"{sum(n * n for n in range(40))}\n", (id, errors)
 
@@ -107,7 +104,7 @@ def test_ctrl_c_in_a_script_tells_how_to_get_the_results(worker, script):
     worker()
     first = script(SLOW_MAP.format(on_interrupt="raise"))
     id = first.stdout.readline().strip()
-    first.send_signal(signal.SIGINT)
+    interrupt(first)
     assert f'swarm.attach("{id}") continues' in first.communicate()[1]
     output, errors = script(ATTACH.format(cpus=0)).communicate()
     assert output.endswith("True []\n"), errors
@@ -118,7 +115,7 @@ def test_python_outlives_its_node():
     job = swarm.map(lambda n: n or forever(), [1, 0], chunksize=1)
     assert next(job) == 1
     future = swarm.submit(forever)
-    os.kill(swarm._session.dispatcher._connection._process.pid, signal.SIGKILL)
+    swarm._session.dispatcher._connection._process.kill()
     for wait in [future.result, lambda: next(job), lambda: swarm.submit(abs, 1)]:
         with pytest.raises(BrokenSwarm, match="hint"):
             wait()
@@ -134,12 +131,13 @@ def test_python_outlives_its_node():
 
 def test_calls_that_nobody_can_attach_end_with_their_process(script, tmp_path):
     home = tmp_path / "home"
-    process = script(f"import essaim\ndef f():\n  while True: pass\nessaim.Swarm(cpus=1, home='{home}').submit(f).result()")
+    process = script(f"import essaim\ndef f():\n  while True: pass\nessaim.Swarm(cpus=1, home=r'{home}').submit(f).result()")
     until(lambda: list(home.glob("jobs/[0-9a-f]*")))
     process.kill()
     until(lambda: not list(home.glob("jobs/*")))
 
 
+@unix("fork")
 def test_a_forked_process_does_not_keep_the_node_alive(script):
     text = "import essaim, os, sys\nwith essaim.Swarm(cpus=1): os.fork() or os._exit(len(sys.stdin.read()))\nprint('ended')"
     assert script(text).stdout.readline() == "ended\n"
@@ -179,6 +177,7 @@ def test_the_journal_of_a_release_is_read():
     assert about["swarm"] == "sample" and jobs[0][1][0] == range(1)
 
 
+@unix("a shell script stands for ssh")
 def test_hosts_work_through_ssh(tmp_path, monkeypatch):
     ssh = tmp_path / "ssh"
     ssh.write_text(f'#!/bin/sh\nwhile [ "$1" != -- ]; do shift; done\necho "$2" >{tmp_path}/host\nexec sh -c "$3"\n')
@@ -200,6 +199,7 @@ def test_the_command_compiles_an_interpreter_ahead_of_time(start, tmp_path):
     assert "hint: " in broken.communicate()[1] and broken.returncode == 1
 
 
+@pytest.mark.skipif(not _modules._is_installed(Path(_files.__file__)), reason="needs the installed wheel")
 def test_the_command_runs_scripts_with_the_interpreter_of_the_wheel(tmp_path, start, monkeypatch):
     monkeypatch.delenv("ESSAIM_PYTHON", raising=False)
     (tmp_path / "six.py").write_text("print(6 * int(input()))")
