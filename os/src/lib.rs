@@ -341,7 +341,7 @@ pub mod memory {
 /// Facts about this machine, and its sleep.
 pub mod machine {
     pub use crate::system::machine::{
-        Awake, SERVICES, barrier, load_per_core, loopback_id, on_battery, processor,
+        Awake, SERVICES, barrier, busy_times, load_per_core, loopback_id, on_battery, processor,
     };
 
     /// Program that starts services.

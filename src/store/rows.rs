@@ -161,6 +161,7 @@ pub(super) struct CachedJob {
 }
 
 #[cfg(test)]
+#[cfg_attr(not(unix), allow(dead_code, reason = "a test needs Unix"))]
 mod tests {
 
     use super::*;

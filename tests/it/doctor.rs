@@ -39,6 +39,8 @@ fn a_healthy_machine_passes_all_checks() {
     let ran = doctor(&world, &home, &["--peer", &worker.address]).well();
     let (checks, _) = checks(&ran);
     let named: Vec<&str> = checks.iter().map(|check| check["check"].as_str().unwrap()).collect();
+    let (firewall, named): (Vec<_>, Vec<_>) = named.into_iter().partition(|it| *it == "firewall");
+    assert_eq!(firewall.is_empty(), cfg!(linux));
     assert_eq!(
         named,
         [

@@ -4,6 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::net::UdpSocket;
 use std::path::Path;
+use std::time::Duration;
 
 pub use super::awake::Awake;
 #[cfg(not(target_os = "linux"))]
@@ -35,6 +36,11 @@ pub fn loopback_id() -> Option<Vec<u8>> {
     let boot = fs::read("/proc/sys/kernel/random/boot_id").ok().filter(|_| cfg!(linux))?;
     let network = fs::read_link("/proc/self/ns/net").ok()?;
     Some([boot, network.into_os_string().into_encoded_bytes()].concat())
+}
+
+/// Returns `None`: sysinfo tells the load of each processor.
+pub fn busy_times() -> Option<(Duration, Duration)> {
+    None
 }
 
 /// Returns the model of the processor. `None` if the system does not tell.

@@ -2,13 +2,18 @@
 
 use std::os::windows::io::{AsRawHandle, OwnedHandle};
 use std::path::Path;
+use std::time::Duration;
 
 use windows_registry::LOCAL_MACHINE;
+use windows_sys::Win32::Foundation::FILETIME;
 use windows_sys::Win32::System::Power::{
     PowerCreateRequest, PowerRequestSystemRequired, PowerSetRequest,
 };
-use windows_sys::Win32::System::Threading::{POWER_REQUEST_CONTEXT_SIMPLE_STRING, REASON_CONTEXT};
+use windows_sys::Win32::System::Threading::{
+    GetSystemTimes, POWER_REQUEST_CONTEXT_SIMPLE_STRING, REASON_CONTEXT,
+};
 
+use super::process::duration;
 use super::{owned, wide};
 pub use crate::battery::on_battery;
 use crate::machine::{Barrier, Services};
@@ -35,6 +40,17 @@ pub fn processor() -> Option<String> {
 /// Returns `None`: Windows keeps no average of the load.
 pub fn load_per_core() -> Option<f64> {
     None
+}
+
+/// Returns the time for which all processors have worked so far, and that for which they have existed.
+/// sysinfo would load the performance counters for this, which Wine lacks.
+pub fn busy_times() -> Option<(Duration, Duration)> {
+    let [mut idle, mut kernel, mut user] = [FILETIME::default(); 3];
+    // SAFETY: the call writes only to the variables.
+    unsafe { GetSystemTimes(&raw mut idle, &raw mut kernel, &raw mut user) };
+    // The kernel's time includes the idle time.
+    let all = duration(kernel) + duration(user);
+    Some((all.saturating_sub(duration(idle)), all))
 }
 
 /// Returns what the firewall does with connections to `program`.

@@ -135,8 +135,12 @@ fn time_of(handle: HANDLE, times: Times) -> Duration {
     let [mut start, mut end, mut kernel, mut user] = [FILETIME::default(); 4];
     // SAFETY: the call writes only to the variables, and not at all if it fails.
     unsafe { times(handle, &raw mut start, &raw mut end, &raw mut kernel, &raw mut user) };
-    let units = |it: FILETIME| u64::from(it.dwHighDateTime) << 32 | u64::from(it.dwLowDateTime);
-    Duration::from_nanos(100 * (units(kernel) + units(user)))
+    duration(kernel) + duration(user)
+}
+
+pub(super) fn duration(time: FILETIME) -> Duration {
+    let units = u64::from(time.dwHighDateTime) << 32 | u64::from(time.dwLowDateTime);
+    Duration::from_micros(units / 10)
 }
 
 /// Returns the CPU time that the calling thread has used so far, in nanoseconds.

@@ -5,8 +5,9 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use essaim_os::machine::busy_times;
 use essaim_worker::Workers;
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 
@@ -21,6 +22,8 @@ pub(super) struct LoadMeter {
     cores: u16,
     /// Time of the latest measurement.
     measured: Instant,
+    /// Result of [`busy_times`] at the latest measurement.
+    times: (Duration, Duration),
     /// Processor time used by each process of this node until the latest measurement, in
     /// milliseconds.
     used: HashMap<Pid, u64>,
@@ -31,7 +34,8 @@ impl LoadMeter {
     pub(super) fn new(workers: Arc<Workers>, cores: u16) -> io::Result<LoadMeter> {
         let (system, limits) = (System::new().map_err(io::Error::other)?, CpuLimits::below("/"));
         let (measured, used) = (Instant::now(), HashMap::new());
-        let mut meter = LoadMeter { system, limits, workers, cores, measured, used };
+        let mut meter =
+            LoadMeter { system, limits, workers, cores, measured, times: <_>::default(), used };
         // The first measurement covers an unknown time, and is discarded.
         meter.used_by_others();
         Ok(meter)
@@ -42,9 +46,15 @@ impl LoadMeter {
     pub(super) fn used_by_others(&mut self) -> f32 {
         let seconds = self.measured.elapsed().as_secs_f32().max(0.001);
         self.measured = Instant::now();
-        self.system.refresh_cpu_usage();
-        let busy = self.system.cpus().iter().map(|cpu| (cpu.name(), cpu.usage() / 100.0));
-        let supplies = self.limits.supplies(&busy.collect::<Vec<_>>(), seconds);
+        let busy = if let Some(now) = busy_times() {
+            let before = std::mem::replace(&mut self.times, now);
+            let all = now.1.saturating_sub(before.1).max(Duration::from_micros(1));
+            vec![("", now.0.saturating_sub(before.0).div_duration_f32(all)); self.cores.into()]
+        } else {
+            self.system.refresh_cpu_usage();
+            self.system.cpus().iter().map(|cpu| (cpu.name(), cpu.usage() / 100.0)).collect()
+        };
+        let supplies = self.limits.supplies(&busy, seconds);
         let own = self.own_seconds() / seconds;
         taken(self.cores, &supplies, own)
     }

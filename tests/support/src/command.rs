@@ -92,11 +92,15 @@ pub fn in_shell(script: &str, command: &Command) -> Command {
 }
 
 /// Returns a command that runs another one with an option of `env` for its signals. A test cannot
-/// know which signals it ignores itself.
+/// know which signals it ignores itself. Only the `env` of Linux has such options.
 #[must_use]
 pub fn with_signals(option: &str, command: &Command) -> Command {
-    let mut env = Command::new("env");
-    env.arg(option).arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
+    let mut env = Command::new(command.get_program());
+    if std::env::consts::OS == "linux" {
+        env = Command::new("env");
+        env.arg(option).arg(command.get_program());
+    }
+    env.args(command.get_args()).stdin(Stdio::null());
     copy_env(command, &mut env);
     env
 }

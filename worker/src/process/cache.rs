@@ -421,7 +421,7 @@ mod tests {
         // The file of the faster process stays, since others may use it already.
         let kept = [second, first].map(|draft| {
             draft.writer().unwrap().write_all(b"code").unwrap();
-            identify_open(&cache.keep(draft).unwrap()).unwrap().0
+            identify_open(&cache.keep(draft).unwrap()).unwrap().0.number
         });
         assert_eq!(kept[0], kept[1]);
         assert!(cache.files(UNDER_WAY).is_empty() && is_compiled(dir.path(), id(1)));
