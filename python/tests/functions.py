@@ -76,7 +76,7 @@ cases(method_caller=partial(operator.methodcaller("split", ","), "a,b"), of_libr
 
 # Globals and modules.
 cases(constant=lambda: LIMIT, counter=lambda: WORDS["a"], pattern=lambda: PATTERN.match("a12").groups())
-cases(module=lambda: math.sqrt(16), alias=lambda: root(9), submodule=lambda: os.path.join("a", "b"))
+cases(module=lambda: math.sqrt(16), alias=lambda: root(9), submodule=lambda: os.path.split("a/b"))
 cases(deep_submodule=lambda: xml.etree.ElementTree.fromstring("<a b='c'/>").attrib, packed=lambda: HEADER.pack(1, 2))
 cases(own_module=lambda: helpers.scaled(2) + helpers.SCALE, own_function=lambda: scaled(5), own_class=lambda: Box([1]))
 cases(same_class=lambda: isinstance(Box(1), helpers.Box), proxy=lambda: FROZEN["a"], new_type=lambda: UserId(3))

@@ -226,7 +226,7 @@ def test_a_look_at_an_output_is_reported_only_if_it_was_there_before(swarm):
 
 
 def test_a_lost_write_is_reported_although_nobody_reads_the_results():
-    with pytest.warns(DifferenceWarning, match="written '.+usr.+lost'"), Swarm(cpus=1) as swarm:
+    with pytest.warns(DifferenceWarning, match="written '.*usr.+lost'"), Swarm(cpus=1) as swarm:
         swarm.map(write, ["/usr/lost"])
 
 
