@@ -26,8 +26,7 @@ fn change_folder() -> String {
 
 /// Joins words to a command line, with quotes around those that a shell would change.
 fn quoted<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
-    // Only words with a zero byte cannot be quoted, and no argument has one.
-    shlex::try_join(words).unwrap_or_default()
+    words.into_iter().map(essaim_os::file::quoted).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
         let file = std::path::absolute(&file).unwrap_or(file).display().to_string();
         let message = format!(
             "essaim: made a private swarm for the occasion; to use it: essaim run --swarm {} …",
-            shlex::try_quote(&file).unwrap_or_default()
+            essaim_os::file::quoted(&file)
         );
         console.report(message, "occasion", json!({ "file": file }));
     }

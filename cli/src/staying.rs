@@ -118,7 +118,7 @@ impl Running {
         let message =
             format!("the running node {}in {home} stays in {swarm}", label.unwrap_or_default());
         let hint = if self.can_finish {
-            let home = shlex::try_quote(&home).unwrap_or_default();
+            let home = essaim_os::file::quoted(&home);
             format!("to move it, end it with `essaim stop --home {home}`, and start it again")
         } else {
             "its jobs go on in that swarm; to move it, end its command and start it again"

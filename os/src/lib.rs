@@ -24,11 +24,12 @@ pub mod file {
 
     pub use crate::system::file::{
         allow_holes, bytes_on_disk, free_bytes, identify, identify_open, is_device,
-        is_of_this_process, is_pipe, is_regular, lock_holder, open_shared, read_within, rename,
-        successor, sync, sync_open, touched, try_lock, try_lock_shared, unlock,
+        is_of_this_process, is_pipe, is_regular, lock_holder, open_shared, read_within,
+        remove_folder, rename, successor, sync, sync_open, touched, try_lock, try_lock_shared,
+        unlock,
     };
     pub use crate::system::names::{
-        bytes_of_name, name_of_bytes, refusal, wildcard_matches, with_slashes,
+        bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches, with_slashes,
     };
 
     /// Gives a temporary file its final name, and replaces any file with this name, even an open one.

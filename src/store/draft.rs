@@ -110,9 +110,15 @@ impl Draft {
 
     /// Creates an empty draft in a home folder that another process may be using.
     pub(crate) fn in_home(home: &Path) -> io::Result<Draft> {
+        Draft::with_files(home, None)
+    }
+
+    /// Creates a draft that takes over the files in the folder `other`, if one is given.
+    fn with_files(home: &Path, other: Option<&Path>) -> io::Result<Draft> {
         let dir = private_files::temporary_folder(&home.join(JOBS), saved_job::DRAFT)?;
-        let pages =
-            private_files::options().create_new(true).open(dir.path().join(inputs::PAGES))?;
+        other.map_or(Ok(()), |other| move_files(other, dir.path()))?;
+        let pages = dir.path().join(inputs::PAGES);
+        let pages = private_files::options().create_new(other.is_none()).open(pages)?;
         // See `Draft::sweep`. A disk without locks cannot have a home.
         let _ = try_lock(&pages);
         Ok(Draft {

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, JobId, Leaf};
-use essaim_os::file::sync;
+use essaim_os::file::{remove_folder, sync};
 use tracing::warn;
 
 use super::BlobCache;
@@ -346,7 +346,7 @@ fn is_collected(log: &Log, sealed: &ChunkSet) -> bool {
 }
 
 fn remove(dir: &Path) {
-    if let Err(error) = fs::remove_dir_all(dir)
+    if let Err(error) = remove_folder(dir)
         && error.kind() != io::ErrorKind::NotFound
     {
         warn!(%error, dir = %dir.display(), "the files of a job cannot be deleted");

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use essaim_jobs::JobId;
-use essaim_os::file::{rename, sync};
+use essaim_os::file::{remove_folder, rename, sync};
 
 use super::backup::{Backup, path, unless_missing};
 use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE};
@@ -27,7 +27,7 @@ pub(super) fn sweep_jobs(home: &Path, store: &Store) -> Result<(), StoreError> {
     for entry in fs::read_dir(home.join(JOBS))? {
         let entry = entry?;
         if !names.iter().any(|name| entry.file_name() == name.as_str()) {
-            fs::remove_dir_all(entry.path())?;
+            remove_folder(&entry.path())?;
         }
     }
     Ok(())

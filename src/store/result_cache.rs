@@ -15,7 +15,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::{JobId, Limits, Manifest, decode, encode};
-use essaim_os::file::{free_bytes, sync};
+use essaim_os::file::{free_bytes, remove_folder, sync};
 
 use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
 use super::layout::{OUTPUTS, PAST, job_dir};
@@ -169,7 +169,7 @@ pub(super) fn cache_dir(dir: &Path) -> PathBuf {
 /// Deletes the files of a cached job. A file that cannot be deleted now is deleted when the home is
 /// opened again.
 fn remove_files(past: &Path, job: JobId) {
-    match fs::remove_dir_all(folder(past, job)) {
+    match remove_folder(&folder(past, job)) {
         Err(error) if error.kind() != ErrorKind::NotFound => {
             tracing::warn!(%error, "the files of a cached job remain until the home is opened again");
         }
@@ -195,7 +195,7 @@ pub(super) fn sweep(store: &Store, home: &Path) -> Result<(), StoreError> {
         if !path.is_dir() {
             fs::remove_file(path)?;
         } else if !here.iter().any(|job| path == folder(&dir, *job)) {
-            fs::remove_dir_all(path)?;
+            remove_folder(&path)?;
         }
     }
     make_room(store, home, 0).map(drop)

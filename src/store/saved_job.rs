@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Signed};
+use essaim_os::file::remove_folder;
 
 use super::home::read_key;
 use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM, shortened};
@@ -252,7 +253,7 @@ impl SavedJob {
         if !is_kept {
             home.store().remove_job(job)?;
         }
-        match fs::remove_dir_all(home.job_dir(job)) {
+        match remove_folder(&home.job_dir(job)) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 tracing::warn!(%error, "the files of a job remain until the home is opened again");
             }

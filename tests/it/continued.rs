@@ -73,11 +73,8 @@ fn the_same_command_continues_its_job() {
         let first = author.interrupts(words);
         assert_eq!(author.interrupts(words), first, "{words}");
         assert_eq!(author.unfinished(), 1);
-        let ran = run(
-            in_shell(r#"exec "$@" < text"#, &author.verb("run", words)).current_dir(&author.folder),
-            b"",
-        )
-        .well();
+        let text = fs::File::open(author.folder.join("text")).unwrap();
+        let ran = Ran::from(author.verb("run", words).stdin(text).output().unwrap()).well();
         let resumed = ran.event("resumed");
         assert_eq!((&resumed["job"], &resumed["again"]), (&first.into(), &true.into()), "{words}");
         let printed = String::from_utf8(ran.stdout).unwrap();
@@ -150,7 +147,10 @@ fn attach_writes_where_the_run_would_have_written() {
     let author = Author::new("remembers");
     let job = author.interrupts("-o out --joblog log echo.wat ::: a b");
     let ran = author.attaches(&job, "");
-    assert!(ran.event("destination")["path"].as_str().unwrap().ends_with("work/out"));
+    assert!(
+        std::path::Path::new(ran.event("destination")["path"].as_str().unwrap())
+            .ends_with("work/out")
+    );
     assert_eq!((ran.stdout.len(), author.read("out")), (0, "a\nb\n".into()));
     assert_eq!(author.read("log").lines().count(), 3);
     assert_eq!(run(&mut author.verb("results", &job), b"").well().stdout, b"a\nb\n");

@@ -212,6 +212,7 @@ fn a_wrong_input_is_reported_once_and_before_the_job_begins() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_failed_chunk_of_a_text_is_found_in_its_file() {
     /// Number of lines per chunk. Each line has eight bytes.
     const LINES: u32 = 1 << 17;

@@ -111,7 +111,7 @@ fn a_plus_appends_and_a_continued_job_adds_no_line_twice() {
     assert_eq!(author.statuses(), ["1 0 0", "1 0 0", "2 0 0", "2 0 0", "3 0 0"]);
     assert!(!author.0.dir.path().join("+log").exists());
     author.parallel_runs("--resume", "0 0 0 0").inspect(|ran| assert_eq!(ran, "4"));
-    let printed = author.runs("--joblog - -o /dev/null", "0").well().stdout;
+    let printed = author.runs("--joblog - -o elsewhere", "0").well().stdout;
     assert!(printed.starts_with(b"Seq\t") && printed.ends_with(b"\t0\t0\tstatus 0\n"));
 }
 

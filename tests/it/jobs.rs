@@ -51,6 +51,7 @@ fn counted_by_unix(text: &Path) -> Vec<u8> {
 }
 
 #[test]
+#[cfg(unix)]
 fn two_workers_count_the_words_of_a_real_text_exactly() {
     let world = World::new("words");
     let text = world.file("text", real_text(12 << 20));

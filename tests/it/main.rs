@@ -87,4 +87,5 @@ mod upgrades;
 mod uses;
 #[cfg(linux)]
 mod wine;
+#[cfg(unix)]
 mod writes;

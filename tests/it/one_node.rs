@@ -36,6 +36,7 @@ fn slow(world: &World) -> (Command, Vec<u8>) {
 }
 
 #[test]
+#[cfg(linux)]
 fn a_run_uses_the_running_node_with_its_own_folder_files_and_streams() {
     let world = World::new("one-files");
     let node = Worker::start(command(&world, "join"));

@@ -86,7 +86,8 @@ fn files(folder: &Path) -> Vec<(String, Vec<u8>)> {
             if path.is_dir() {
                 folders.push(path);
             } else {
-                let name = path.strip_prefix(folder).unwrap().to_str().unwrap().to_owned();
+                let name = path.strip_prefix(folder).unwrap().to_str().unwrap();
+                let name = essaim_os::file::with_slashes(name).into_owned();
                 files.push((name, fs::read(path).unwrap()));
             }
         }

@@ -261,6 +261,7 @@ fn two_nodes_in_one_home() {
 }
 
 #[test]
+#[cfg(linux)]
 fn a_home_that_is_not_a_folder() {
     let world = World::new("uses");
     let home = std::path::Path::new("/dev/full");

@@ -51,6 +51,7 @@ const GUESTS: &str = "Jobs of other people";
 #[derive(Debug, Parser)]
 #[command(
     name = "essaim",
+    bin_name = "essaim",
     version,
     about = "Run a program on many machines at once, without a central server.",
     after_help = "\

@@ -80,6 +80,11 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)
 }
 
+/// Deletes a folder with all that it contains, even if some of its files are open.
+pub fn remove_folder(path: &Path) -> io::Result<()> {
+    fs::remove_dir_all(path)
+}
+
 /// Creates a temporary file in `folder` that is to take the place of `path`. It has the permissions
 /// of that file, or else those of an ordinary new one.
 pub fn successor(path: &Path, folder: &Path, prefix: &str) -> io::Result<NamedTempFile> {

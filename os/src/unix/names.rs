@@ -22,6 +22,12 @@ pub fn with_slashes(path: &str) -> Cow<'_, str> {
     path.into()
 }
 
+/// Returns a word as a person types it in a shell of this system.
+pub fn quoted(word: &str) -> Cow<'_, str> {
+    // Only a word with a zero byte cannot be quoted, and no argument has one.
+    shlex::try_quote(word).unwrap_or_default()
+}
+
 /// Returns the reason why no file can have a name, if there is one.
 pub fn refusal(_name: &str) -> Option<&'static str> {
     None

@@ -127,6 +127,26 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
+/// Deletes a folder with all that it contains, even if some of its files are open. Except on NTFS,
+/// those stay until they are closed. The folder then follows within a minute, or stays empty.
+pub fn remove_folder(path: &Path) -> io::Result<()> {
+    match fs::remove_dir_all(path) {
+        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
+            // The call above may have ended at a folder inside.
+            fs::read_dir(path)?.flatten().for_each(|it| drop(fs::remove_file(it.path())));
+            let (path, mut pauses) =
+                (path.to_owned(), (0..16).map(|it| Duration::from_millis(1 << it)));
+            let later = move || {
+                while let Some(pause) = pauses.next().filter(|_| fs::remove_dir(&path).is_err()) {
+                    std::thread::sleep(pause);
+                }
+            };
+            std::thread::Builder::new().spawn(later).map(drop)
+        }
+        removed => removed,
+    }
+}
+
 /// Creates a temporary file in `folder` that is to take the place of `path`. It has the access list
 /// of any new file there.
 pub fn successor(_path: &Path, folder: &Path, prefix: &str) -> io::Result<NamedTempFile> {

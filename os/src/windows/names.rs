@@ -42,6 +42,18 @@ pub fn with_slashes(path: &str) -> Cow<'_, str> {
     path.replace('\\', "/").into()
 }
 
+/// Returns a word as a person types it in a shell of this system.
+pub fn quoted(word: &str) -> Cow<'_, str> {
+    if !word.is_empty()
+        && word.chars().all(|it| it.is_alphanumeric() || r"\/:._-=+*?~".contains(it))
+    {
+        return word.into();
+    }
+    // A backslash before the last quotation mark would make it a part of the word.
+    let end = &word[word.trim_end_matches('\\').len()..];
+    format!("\"{}{end}\"", word.replace('"', "\"\"")).into()
+}
+
 /// Returns the reason why no file can have a name, if there is one.
 pub fn refusal(name: &str) -> Option<&'static str> {
     let stem = name.split('.').next().unwrap_or(name).trim_end_matches(' ').to_ascii_uppercase();

@@ -11,7 +11,7 @@ use essaim_jobs::BlobRef;
 use essaim_os::file::{identify, is_of_this_process, try_lock};
 use serde::{Deserialize, Serialize};
 
-use super::{Draft, move_files};
+use super::Draft;
 use crate::store::inputs::{BlobLocation, Files, PAGES};
 use crate::store::{Home, saved_job};
 
@@ -68,8 +68,7 @@ impl Draft {
             let path = Path::new(path).display();
             return Err(io::Error::other(format!("your running node does not find {path}")));
         }
-        let draft = Draft::new(home)?;
-        move_files(&home.jobs_dir().join(dir), draft.dir.path())?;
+        let draft = Draft::with_files(home.dir(), Some(&home.jobs_dir().join(dir)))?;
         let paths = files.into_iter().map(|(path, _)| path.into()).collect();
         let files = Files::of(draft.dir.path().to_owned(), paths);
         let (page_refs, locations, chunks, bytes) = table;

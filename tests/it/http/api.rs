@@ -365,6 +365,7 @@ fn the_server_works_again_after_its_disk_has_refused_a_write() {
 }
 
 #[test]
+#[cfg(unix)]
 fn saved_files_and_pasted_tables_are_read_as_by_the_command() {
     let world = World::new("http");
     let server = Server::new(&world);

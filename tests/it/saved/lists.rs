@@ -126,6 +126,7 @@ fn only_long_values_in_placeholders_need_a_newer_worker() {
 }
 
 #[test]
+#[cfg(linux)]
 fn twenty_million_values_are_refused_in_little_memory() {
     let person = Person::new();
     person.save("list", "1\n".repeat(20_000_000));

@@ -136,10 +136,16 @@ pub fn run(command: &mut Command, input: &[u8]) -> Ran {
         })
         .unwrap();
     writer.join().unwrap();
-    Ran {
-        stdout: output.stdout,
-        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-        status: output.status.code().unwrap_or(-1),
+    output.into()
+}
+
+impl From<Output> for Ran {
+    fn from(output: Output) -> Ran {
+        Ran {
+            stdout: output.stdout,
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+            status: output.status.code().unwrap_or(-1),
+        }
     }
 }
 
