@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use essaim_test_support::{
-    Ran, Worker, World, guest, in_shell, process, run, spawn, submitted, wait_for, with_signals,
+    Ran, Worker, World, guest, process, run, spawn, submitted, wait_for, with_signals,
 };
 
 /// Author with a folder for its commands, and another one.

@@ -137,13 +137,14 @@ fn names_of_files_fill_placeholders() {
     let other = author.chunks(&["--per-file", &args, &worker, "--", "{/.}", "{#}"], "");
     assert_eq!(other, "args\nworker\n1\nhoney");
     let named = author.chunks(&["--per-file", "--arg0", "bees", &args, &none, "--", "{}"], "");
-    assert_eq!(named, format!("bees\n{none}\n"));
+    assert_eq!(named, format!("bees\n{}\n", essaim_os::file::with_slashes(&none)));
 }
 
 #[test]
 fn options_that_exclude_one_another_are_refused() {
     let world = World::new("both");
     let (echo, text) = (path(&guest("echo")), path(&world.file("text", "a\n")));
+    let long = path(&world.file("long", "x".repeat(70_000)));
     let cases: [(&[&str], &[&str]); 17] = [
         (&["--block", "1", "--lines", "1", &echo, &text], &["both", "--block", "--lines"]),
         (
@@ -161,7 +162,7 @@ fn options_that_exclude_one_another_are_refused() {
         (&[&echo, "{}", ":::", "1"], &["`{}` is no INPUT", "after `--`"]),
         (&[&echo, &text, "--", "-f{}"], &["`-f{}`", "`:::: FILE`", "--per-file", r"`\{}`"]),
         (&["-N", "2", &echo, &text], &["--max-args", "`:::: -`"]),
-        (&["--colsep", ",", &echo, ":::", &"x".repeat(70_000)], &["70000 bytes", "--per-file"]),
+        (&["--colsep", ",", &echo, "::::", &long], &["70000 bytes", "--per-file"]),
         (&["--delimiter", r"\q", &echo, &text], &[r"`\q` is not a valid delimiter"]),
         (&[&echo, ":::", "1", "--", "{2}"], &["`{2}`", "1 values"]),
         (&[&echo, "::::", &path(&world.file("none", ""))], &["no values in"]),

@@ -3,9 +3,11 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use essaim_test_support::{Worker, World, guest, process, root, run, spawn, until, wait_for};
+use essaim_test_support::{
+    Worker, World, guest, process, root, run, spawn, submitted, until, with_signals,
+};
 use serde_json::{Value, json};
 use sysinfo::{Pid, ProcessStatus, ProcessesToUpdate, System};
 
@@ -13,7 +15,8 @@ use crate::uses::refused;
 
 /// Returns the command `essaim run` in the folder `work` of a world, with `words` before the program.
 fn job(world: &World, words: &str, program: &str) -> Command {
-    let (mut command, work) = (world.author("run"), world.dir.path().join("work"));
+    let [home, work] = ["author", "work"].map(|name| world.dir.path().join(name));
+    let mut command = world.at(&home, "run");
     fs::create_dir_all(&work).unwrap();
     command.current_dir(work).args(words.split_whitespace()).arg(guest(program));
     command
@@ -43,7 +46,9 @@ fn a_name_that_a_program_chooses_reaches_no_device_no_stream_and_no_other_folder
                 if place.contains('=') { place.into() } else { format!("{place} --collect /") };
             let mut command = job(&world, &words, "scribe");
             command.args([":::", name]);
-            if cfg!(unix) {
+            if name.contains('\\') {
+                refused(&mut command, 1, &["because of its name"]);
+            } else if cfg!(unix) {
                 run(&mut command, b"").well();
                 assert!(files(&work).iter().any(|it| it.ends_with(&format!("/{name}"))), "{name}");
             } else {
@@ -79,7 +84,7 @@ fn wildcards_and_backslashes_mean_what_they_mean_in_the_shell_of_the_system() {
     command.args([r"in [1]\*.jpg", "--", "{}", "/copy"]);
     let values = run(job(&world, "", "echo").args([":::", "in*"]), b"").well();
     assert_eq!(values.stdout, b"in*\n");
-    assert_eq!(values.stderr.contains("wildcard-value"), !cfg!(unix));
+    assert_eq!(values.stderr.contains("gets the value in* as it is"), !cfg!(unix));
     if cfg!(unix) {
         refused(&mut command, 1, &["there is no file"]);
     } else {
@@ -94,7 +99,7 @@ fn all_bytes_pass_through_standard_input_and_output_and_files() {
     let world = World::new("bytes");
     let bytes: Vec<u8> =
         b"\r\n\n\x1a\0".iter().copied().chain(0..=255).cycle().take(300_000).collect();
-    let cat = |words| job(&world, words, "cat");
+    let cat = |words| job(&world, words, "through");
     assert!(run(&mut cat("--format raw --block 64KiB"), &bytes).well().stdout == bytes);
     let file = world.file("input", &bytes);
     run(cat("--per-file -o output").arg(file), b"").well();
@@ -106,7 +111,7 @@ fn all_bytes_pass_through_standard_input_and_output_and_files() {
 
 /// Starts a worker, and returns all that it says until it has left.
 fn said(mut join: Command) -> String {
-    let (mut child, events) = spawn(join.env_remove("ESSAIM_UNCONFINED").arg("--lifetime=2s"));
+    let (mut child, events) = spawn(join.env_remove("ESSAIM_UNCONFINED").arg("--for=2s"));
     let lines: Vec<String> = events.iter().map(|event| event["line"].to_string()).collect();
     assert!(child.wait().unwrap().success(), "{lines:?}");
     lines.concat()
@@ -166,6 +171,26 @@ fn a_sandbox_process_ends_with_its_killed_node_even_if_it_is_suspended() {
     }
 }
 
+#[test]
+fn closing_the_terminal_hands_a_job_over_like_ctrl_c() {
+    let world = World::new("closed");
+    let home = world.dir.path().join("worker");
+    let worker = Worker::start(world.at(&home, "join"));
+    let words = format!("--json --cpus 0 --block 1 --peer {}", worker.address);
+    let mut command =
+        with_signals("--default-signal=HUP", job(&world, &words, "slow").arg("0..40"));
+    let (mut author, events) = spawn(command.stdout(Stdio::null()));
+    let id = submitted(&events);
+    let ran = || status(&world, &home)["chunks_run"].as_u64();
+    until("the worker has begun", || ran() > Some(0));
+    assert!(process::signal(author.id(), "HUP"));
+    assert_eq!(author.wait().unwrap().code(), Some(130));
+    until("the worker has run all chunks", || ran() >= Some(40));
+    let attached = run(world.author("attach").args([&id, "--peer", &worker.address]), b"").well();
+    let expected: String = (0..40).map(|at| format!("{at}..{}\n", at + 1)).collect();
+    assert_eq!(String::from_utf8(attached.stdout).unwrap(), expected);
+}
+
 #[cfg(unix)]
 #[test]
 fn a_machine_stays_awake_for_its_own_job_and_not_for_that_of_another() {
@@ -185,8 +210,9 @@ fn a_machine_stays_awake_for_its_own_job_and_not_for_that_of_another() {
     let mut join = marked("join", "author");
     join.args(["--peer", &worker.address]);
     let _node = Worker::start(join);
-    let (_job, events) = spawn(job(&world, "--timeout 1h", "loop").args([":::", "1", "2", "3"]));
-    let id = wait_for(&events, "submitted")["job"].as_str().unwrap().to_owned();
+    let (_job, events) =
+        spawn(job(&world, "--json --cpus 1 --block 1 --timeout 1h", "loop").arg("0..20"));
+    let id = submitted(&events);
     until("the machine is kept awake", || mark("author").is_ok_and(|it| it.ends_with(" cat\n")));
     let home = world.dir.path().join("worker");
     until("the worker helps", || status(&world, &home)["jobs"][0]["running"] == 1);

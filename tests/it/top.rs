@@ -98,6 +98,7 @@ fn shell(home: &Path, shell: &str) -> Command {
 }
 
 #[test]
+#[cfg(unix)]
 fn completions_and_manual_pages_are_written_to_the_users_folders() {
     let completions = [
         ("/bin/bash", ".local/share/bash-completion/completions/essaim"),

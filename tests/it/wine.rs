@@ -26,7 +26,9 @@ fn verb(world: &World, on: On, name: &str, verb: &str) -> Command {
         On::Windows => (vec!["wine".into(), std::env::var_os("ESSAIM_WINDOWS").unwrap()], "Z:"),
     };
     let mut command = Command::new(&program[0]);
-    command.args(&program[1..]).args(plain.get_args()).args(["--no-mdns", "--json"]);
+    command.args(&program[1..]).args(plain.get_args()).arg("--no-mdns");
+    // `Worker` adds the option itself.
+    command.args((verb != "join").then_some("--json"));
     for kind in ["RUNTIME_DIR", "DATA_HOME", "CONFIG_HOME", "CACHE_HOME"] {
         let folder = world.dir.path().join(name).join(kind);
         command.env(format!("XDG_{kind}"), format!("{drive}{}", folder.display()));
@@ -152,7 +154,8 @@ fn after_ctrl_c_the_worker_goes_on_and_attach_fetches_the_results() {
         let ((values, expected), out) = (numbers(60), world.dir.path().join("out"));
         let mut job = remote(&world, pair.0, &worker);
         job.arg(guest("slow")).arg(":::").args(values).stdout(fs::File::create(&out).unwrap());
-        let (mut author, _events) = spawn(&mut job);
+        let (mut author, events) = spawn(&mut job);
+        let id = essaim_test_support::submitted(&events);
         until("the worker has results", || fs::metadata(&out).unwrap().len() > 0);
         // Wine makes Ctrl-C of the signal.
         assert!(process::signal(author.id(), "INT"));
@@ -162,7 +165,7 @@ fn after_ctrl_c_the_worker_goes_on_and_attach_fetches_the_results() {
             status[0]["chunks_run"].as_u64() >= Some(60)
         });
         let mut attach = verb(&world, pair.0, "author", "attach");
-        attach.args(["--cpus", "0", "--peer", &worker.address, "-o", "all"]);
+        attach.args([&id, "--cpus", "0", "--peer", &worker.address, "-o", "all"]);
         run(&mut attach, b"").well();
         assert!(fs::read(world.dir.path().join("all")).unwrap() == expected);
     }

@@ -24,7 +24,7 @@
 //! fails for being slow: the times are printed, with the load of the processor, which may limit 17
 //! peers on one machine.
 
-#![cfg(target_os = "linux")]
+#![cfg(linux)]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod costs;

@@ -4,7 +4,7 @@
 //!
 //! `cargo test --release --test programs -- --nocapture` also prints the table of that folder's
 //! README.
-#![cfg(target_os = "linux")]
+#![cfg(linux)]
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test, and its table")]
 
 use std::env;

@@ -134,6 +134,9 @@ pub fn remove_folder(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
             // The call above may have ended at a folder inside.
             fs::read_dir(path)?.flatten().for_each(|it| drop(fs::remove_file(it.path())));
+            if fs::remove_dir(path).is_ok() {
+                return Ok(());
+            }
             let (path, mut pauses) =
                 (path.to_owned(), (0..16).map(|it| Duration::from_millis(1 << it)));
             let later = move || {

@@ -31,7 +31,8 @@ pub fn options() -> OpenOptions {
 /// Creates a folder and its missing parents for this user alone. An existing folder keeps its
 /// access list.
 pub fn new_folder(path: &Path) -> io::Result<()> {
-    let path = absolute(path)?;
+    // An empty path stands for the current folder.
+    let path = absolute(Path::new(".").join(path))?;
     let (Some(parent), Some(name), false) = (path.parent(), path.file_name(), path.is_dir()) else {
         return fs::metadata(path).map(drop);
     };

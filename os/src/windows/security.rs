@@ -15,8 +15,8 @@ use windows_sys::Win32::Security::Authorization::{
 use windows_sys::Win32::Security::{
     ACCESS_ALLOWED_ACE, DACL_SECURITY_INFORMATION, GetAce, GetSecurityDescriptorDacl,
     GetTokenInformation, OWNER_SECURITY_INFORMATION, PROTECTED_DACL_SECURITY_INFORMATION, PSID,
-    SECURITY_ATTRIBUTES, TOKEN_INFORMATION_CLASS, TOKEN_QUERY, TOKEN_USER, TokenElevation,
-    TokenUser,
+    SECURITY_ATTRIBUTES, SetKernelObjectSecurity, TOKEN_INFORMATION_CLASS, TOKEN_QUERY, TOKEN_USER,
+    TokenElevation, TokenUser,
 };
 use windows_sys::Win32::Storage::FileSystem::{
     FILE_APPEND_DATA, FILE_WRITE_DATA, WRITE_DAC, WRITE_OWNER,
@@ -143,7 +143,9 @@ impl Descriptor {
         // SAFETY: the list is a part of this descriptor.
         unsafe {
             check(GetSecurityDescriptorDacl(self.0.0, is_present, &raw mut list, is_default))?;
-            of_number(SetSecurityInfo(file, SE_FILE_OBJECT, what, none, none, list, null()))
+            // This passes the list on to the files of a folder. Wine adds that of the parent to it.
+            of_number(SetSecurityInfo(file, SE_FILE_OBJECT, what, none, none, list, null()))?;
+            check(SetKernelObjectSecurity(file, DACL_SECURITY_INFORMATION, self.0.0))
         }
     }
 }

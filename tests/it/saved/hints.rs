@@ -80,6 +80,7 @@ const FOLLOWED: &[(&str, bool, &str, &str, &str)] = &[
 ];
 
 #[test]
+#[cfg(unix)]
 fn every_hint_about_gnu_parallel_leads_to_the_right_output() {
     let person = Person::new();
     person.save("zeros", "a\0b\0");

@@ -28,6 +28,7 @@ fn every_form_of_a_list_gives_the_same_values_and_file_names() {
 }
 
 #[test]
+#[cfg(linux)]
 fn the_entries_of_a_list_are_bytes() {
     let person = Person::new();
     let prints = |line| person.run(line, "").well().stdout;

@@ -41,7 +41,9 @@ fn a_tilde_in_any_path_of_the_settings_is_the_home_folder() {
     let settings = "home = '~/store'\n[run]\nout = '$HOME/out'\njoblog = '+~/log'\n\
                     data = ['t=~/table']\nout-file = ['~/copy=/out']\n";
     let mut command = person.0.bare("run");
-    command.env("HOME", home.path()).env("ESSAIM_CONFIG", person.save("s.toml", settings));
+    command
+        .envs(["HOME", "USERPROFILE"].map(|name| (name, home.path())))
+        .env("ESSAIM_CONFIG", person.save("s.toml", settings));
     command
         .current_dir(person.0.dir.path())
         .arg("--no-mdns")

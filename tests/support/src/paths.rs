@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 #[must_use]
 pub fn root() -> PathBuf {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
-    manifest.ancestors().nth(2).unwrap_or(manifest).to_owned()
+    // Under Wine, the path has no drive.
+    std::path::absolute(manifest.ancestors().nth(2).unwrap_or(manifest)).unwrap()
 }
 
 /// Returns the folder of an example.
