@@ -30,8 +30,9 @@ impl Meter {
         let before = std::mem::replace(self, Meter::start());
         let cpu = Duration::from_nanos(self.cpu_nanos.saturating_sub(before.cpu_nanos));
         let wall = self.wall - before.wall;
-        // Within one step of a coarse clock, the wall-clock time is the best estimate.
-        let cpu = wall.clamp(cpu.saturating_sub(CPU_TIME_STEP), cpu + CPU_TIME_STEP);
+        // The wall clock is finer than a coarse CPU clock, unless the thread has waited for a core.
+        let has_waited = wall > cpu + CPU_TIME_STEP;
+        let cpu = if has_waited { cpu } else { wall.max(cpu.saturating_sub(CPU_TIME_STEP)) };
         Spent {
             cpu_micros: (cpu.as_nanos() as u64).saturating_add(500) / 1_000,
             wall_micros: u64::try_from(wall.as_micros()).unwrap_or(u64::MAX),
