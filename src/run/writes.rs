@@ -382,6 +382,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn a_folder_that_refuses_files_is_found_before_the_job_starts() {
         let out_files = vec![file("/out", "/dev/null/new/{#}")];
         let options = RunOptions { out_files, ..RunOptions::new("program.wasm".into()) };

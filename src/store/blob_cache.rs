@@ -183,7 +183,7 @@ impl BlobCache {
         self.check(payer, name.len)?;
         let blob = self.open_files(&mut state, name)?;
         let space = Arc::new(Space { cache: Arc::clone(self), payer });
-        let stored = bytes_on_disk(&fs::metadata(&blob.paths()[0])?);
+        let stored = bytes_on_disk(&blob.paths()[0], &fs::metadata(&blob.paths()[0])?);
         self.budget.reserve(payer, stored, &space)?;
         blob.occupy(Arc::<Space>::downgrade(&space));
         self.evict(&mut state, payer, Some(name))?;
@@ -319,7 +319,7 @@ impl BlobCache {
                 bytes: 0,
                 used: SystemTime::UNIX_EPOCH,
             });
-            idle.bytes += bytes_on_disk(&about);
+            idle.bytes += bytes_on_disk(&path, &about);
             idle.used = idle.used.max(about.modified()?);
             idle.paths.push(path);
         }

@@ -172,7 +172,7 @@ fn files(folder: &Path) -> Vec<(PathBuf, u64)> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
     let found = entries.flat_map(|entry| match entry.metadata() {
         Ok(about) if about.is_dir() => files(&entry.path()),
-        Ok(about) if about.is_file() => vec![(entry.path(), bytes_on_disk(&about))],
+        Ok(about) if about.is_file() => vec![(entry.path(), bytes_on_disk(&entry.path(), &about))],
         _ => Vec::new(),
     });
     found.collect()

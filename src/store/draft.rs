@@ -73,7 +73,6 @@ struct Copies {
 /// its folder.
 #[derive(Debug)]
 pub struct Draft {
-    dir: TempDir,
     /// Files of the home's HTTP server, among which are the uploads.
     http: HttpFiles,
     pages: BufWriter<File>,
@@ -97,6 +96,8 @@ pub struct Draft {
     has_blobs: bool,
     chunks: u64,
     bytes: u64,
+    /// Folder of the draft. It comes last, so that its files are closed when it is deleted.
+    dir: TempDir,
 }
 
 impl Draft {

@@ -6,8 +6,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use essaim_jobs::bounds::NAME_BYTES;
 use essaim_jobs::{BlobId, BlobRef};
-use essaim_os::file::{persist, touched};
+use essaim_os::file::{persist, refusal, touched};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::layout::HTTP;
@@ -182,7 +183,8 @@ impl UploadNames {
     /// Returns [`io::ErrorKind::NotFound`] if there is no such upload, and
     /// [`io::ErrorKind::InvalidFilename`] if `name` is not the name of a file without a folder.
     pub fn add(&mut self, id: BlobId, name: &str) -> io::Result<PathBuf> {
-        if Path::new(name).file_name().is_none_or(|file| file != name) || name.contains('\0') {
+        let is_refused = name.contains('\0') || name.len() > NAME_BYTES || refusal(name).is_some();
+        if is_refused || Path::new(name).file_name().is_none_or(|file| file != name) {
             return Err(io::ErrorKind::InvalidFilename.into());
         }
         // Several files may have the same name, so each has a folder. No file has a slash in its
@@ -217,6 +219,7 @@ mod tests {
             let refused = names.add(blob.id, name).unwrap_err();
             assert_eq!(refused.kind(), io::ErrorKind::InvalidFilename, "{name:?}");
         }
+        assert_eq!(names.add(blob.id, "CON").is_ok(), cfg!(unix));
         assert_eq!(names.add(BlobId([0; 32]), "x").unwrap_err().kind(), io::ErrorKind::NotFound);
     }
 }

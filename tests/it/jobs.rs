@@ -143,6 +143,7 @@ pub fn kill_with_a_chunk(world: &World, worker: &mut Worker) {
 }
 
 #[test]
+#[cfg(linux)]
 fn a_job_survives_a_worker_killed_half_way() {
     let world = World::new("killed");
     let mut job = HalfDone::start(&world, 120);

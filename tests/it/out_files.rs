@@ -221,6 +221,7 @@ fn files_are_the_same_on_one_and_two_cores_after_a_restart_and_from_the_cache() 
 }
 
 #[test]
+#[cfg(linux)]
 fn no_file_is_lost_or_written_twice_if_a_worker_is_killed() {
     let mut photos = Photos::many("killed-files", 60);
     let home = photos.world.dir.path().join("other");

@@ -176,7 +176,7 @@ pub fn is_of_this_process(path: &Path) -> bool {
 }
 
 /// Returns the length of a file in bytes, without the parts that were never written.
-pub fn bytes_on_disk(about: &Metadata) -> u64 {
+pub fn bytes_on_disk(_path: &Path, about: &Metadata) -> u64 {
     about.len().min(about.blocks() * 512)
 }
 

@@ -15,8 +15,9 @@ use windows_sys::Win32::Foundation::{
     ERROR_ACCESS_DENIED, ERROR_LOCK_VIOLATION, ERROR_SHARING_VIOLATION,
 };
 use windows_sys::Win32::Storage::FileSystem::{
-    BY_HANDLE_FILE_INFORMATION, FILE_FLAG_BACKUP_SEMANTICS, FILE_READ_ATTRIBUTES, FILE_TYPE_CHAR,
-    FILE_TYPE_DISK, FILE_TYPE_PIPE, GetDiskFreeSpaceExW, GetFileInformationByHandle, GetFileType,
+    BY_HANDLE_FILE_INFORMATION, FILE_FLAG_BACKUP_SEMANTICS, FILE_READ_ATTRIBUTES,
+    FILE_STANDARD_INFO, FILE_TYPE_CHAR, FILE_TYPE_DISK, FILE_TYPE_PIPE, FileStandardInfo,
+    GetDiskFreeSpaceExW, GetFileInformationByHandle, GetFileInformationByHandleEx, GetFileType,
     GetFinalPathNameByHandleW, LOCKFILE_EXCLUSIVE_LOCK, LOCKFILE_FAIL_IMMEDIATELY, LockFileEx,
     UnlockFile,
 };
@@ -280,9 +281,16 @@ pub fn is_of_this_process(path: &Path) -> bool {
     is_pipe(path)
 }
 
-/// Returns the length of a file in bytes.
-pub fn bytes_on_disk(about: &Metadata) -> u64 {
-    about.len()
+/// Returns the length of a file in bytes, without the parts that were never written.
+pub fn bytes_on_disk(path: &Path, about: &Metadata) -> u64 {
+    let mut sizes = FILE_STANDARD_INFO::default();
+    let (into, len) = ((&raw mut sizes).cast(), size_of::<FILE_STANDARD_INFO>() as u32);
+    // SAFETY: the call writes only to `sizes`.
+    let is_told = open_for(path, FILE_READ_ATTRIBUTES).is_ok_and(|file| unsafe {
+        GetFileInformationByHandleEx(file.as_raw_handle(), FileStandardInfo, into, len) != 0
+    });
+    // The list of a folder has the length that an open file had some time ago.
+    if is_told { sizes.EndOfFile.min(sizes.AllocationSize).cast_unsigned() } else { about.len() }
 }
 
 /// Returns the time at which a file was last written.

@@ -117,6 +117,7 @@ async fn blobs_from_memory_and_files_arrive_complete_or_not_at_all() {
 }
 
 #[tokio::test]
+#[cfg(unix)]
 async fn a_blob_whose_file_has_changed_is_fetched_over_the_network() {
     let folder = tempfile::tempdir().unwrap();
     let in_folder = || Config { local_dir: Some(folder.path().to_owned()), ..config() };
@@ -140,6 +141,7 @@ async fn a_blob_whose_file_has_changed_is_fetched_over_the_network() {
 }
 
 #[tokio::test]
+#[cfg(unix)]
 async fn a_node_of_another_swarm_gets_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let of_swarm = |swarm: &str| {

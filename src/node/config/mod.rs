@@ -99,12 +99,14 @@ impl Config {
         if !self.terms.lends_to_others() {
             return Ok(None);
         }
+        let sandbox = self.sandbox.clone();
+        let checked = tokio::task::spawn_blocking(move || launching::check(&sandbox)).await;
+        let protection =
+            checked.map_err(|error| StartError::Sandbox(io::Error::other(error)))??;
         if !self.swarm.is_private() {
             launching::check_public()?;
         }
-        let sandbox = self.sandbox.clone();
-        let checked = tokio::task::spawn_blocking(move || launching::check(&sandbox)).await;
-        checked.unwrap_or_else(|error| Err(StartError::Sandbox(io::Error::other(error)))).map(Some)
+        Ok(Some(protection))
     }
 }
 

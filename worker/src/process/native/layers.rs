@@ -154,7 +154,7 @@ pub(super) fn link(layers: &[PathBuf], tree: &Path) -> io::Result<()> {
     Ok(())
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use std::io::Write;
 

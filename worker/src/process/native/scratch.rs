@@ -196,7 +196,7 @@ pub(super) fn size(folder: &Path) -> u64 {
     while let Some(folder) = left.pop() {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let Ok(about) = entry.metadata() else { continue };
-            bytes += bytes_on_disk(&about);
+            bytes += bytes_on_disk(&entry.path(), &about);
             left.extend(about.is_dir().then(|| entry.path()));
         }
     }
