@@ -107,7 +107,8 @@ impl Display for Error {
 
 impl std::error::Error for Error {}
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests {
 
     use super::*;
