@@ -17,6 +17,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
+      - run: sudo apt-get update && sudo apt-get install --yes gcc-mingw-w64-x86-64-win32
       - run: packaging/build
       - run: packaging/try
       - uses: actions/upload-artifact@v4

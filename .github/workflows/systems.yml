@@ -48,6 +48,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
+      - run: sudo apt-get update && sudo apt-get install --yes gcc-mingw-w64-x86-64-win32
       - run: packaging/build windows macos-aarch64 macos-x86_64
       - uses: actions/upload-artifact@v4
         with:
