@@ -222,7 +222,7 @@ pub mod process {
 /// priority, and on Linux also files, sockets, processes, and every system call that running
 /// WebAssembly does not need.
 ///
-/// The parent attaches a [`Leash`](confine::Leash). The process itself takes two steps: the first
+/// The parent holds a [`Leash`](confine::Leash). The process itself takes two steps: the first
 /// binds only threads that are started later, and the second forbids starting threads.
 pub mod confine {
     pub use crate::system::confine::{

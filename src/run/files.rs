@@ -48,7 +48,10 @@ pub fn check(name: &OsStr, hint: &str) -> Result<(), Error> {
 /// Returns an error if the file does not exist, or cannot be reached.
 pub fn metadata(name: &OsStr, hint: &str) -> Result<Metadata, Error> {
     fs::metadata(name).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => Error::new(format!("there is no file {}", shown(name)), hint),
+        // On Windows, a wildcard that matches nothing is no valid name.
+        ErrorKind::NotFound | ErrorKind::InvalidFilename => {
+            Error::new(format!("there is no file {}", shown(name)), hint)
+        }
         _ => unreadable(name, &error),
     })
 }

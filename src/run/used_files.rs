@@ -193,7 +193,8 @@ pub fn check_names(path: &Path) -> Result<(), Error> {
 /// # Errors
 /// Returns the error of [`check_names`].
 pub fn check_name(name: &str) -> Result<(), Error> {
-    let hint = "choose another name, or let the program do so; {#} stands for the chunk's number";
+    let hint =
+        "choose another name, or let the program do so; {/} leaves out the drive and folders";
     let refused = |why| Error::new(format!("no file can have the name `{name}`: {why}"), hint);
     refusal(name).map(refused).map_or(Ok(()), Err)
 }

@@ -78,7 +78,7 @@ fn wildcards_and_backslashes_mean_what_they_mean_in_the_shell_of_the_system() {
     let mut command = job(&world, r"--per-file --out-file small\{/.}.png=/copy", "copy");
     let work = world.dir.path().join("work");
     fs::create_dir(work.join("in [1]")).unwrap();
-    for name in ["b.jpg", "a.JPG", ".hidden.jpg", "c.txt"] {
+    for name in ["b.jpg", "a.JPG", "c.txt"] {
         fs::write(work.join("in [1]").join(name), name).unwrap();
     }
     command.args([r"in [1]\*.jpg", "--", "{}", "/copy"]);
@@ -107,6 +107,10 @@ fn all_bytes_pass_through_standard_input_and_output_and_files() {
     let nowhere = if cfg!(unix) { "-o /dev/null" } else { "-o NUL" };
     assert_eq!(run(&mut cat(nowhere), b"x\n").well().stdout, b"");
     assert_eq!(files(&world.dir.path().join("work")), ["output"]);
+    for option in ["-o aux.csv", "--joblog nul.txt"] {
+        let ran = run(&mut job(&world, option, "through"), b"x\n");
+        assert_eq!(ran.status == 0, cfg!(unix), "{option}: {}", ran.stderr);
+    }
 }
 
 /// Starts a worker, and returns all that it says until it has left.

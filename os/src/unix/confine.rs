@@ -1,7 +1,7 @@
 //! Confinement by resource limits, and on Linux by Landlock and seccomp.
 
 use std::io;
-use std::process::Child;
+use std::process::{Child, Command};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -23,9 +23,9 @@ pub const LIMITS: &str = "its priority is limited";
 pub struct Leash(());
 
 impl Leash {
-    /// Does nothing.
-    pub fn attach(_child: &Child, _purpose: Purpose, _nice: u8) -> io::Result<Leash> {
-        Ok(Leash(()))
+    /// Starts a sandbox process.
+    pub fn start(command: &mut Command, _: Purpose, _nice: u8) -> io::Result<(Child, Leash)> {
+        Ok((command.spawn()?, Leash(())))
     }
 }
 

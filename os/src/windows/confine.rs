@@ -3,7 +3,7 @@
 
 use std::io;
 use std::os::windows::io::{AsRawHandle, OwnedHandle};
-use std::process::Child;
+use std::process::{Child, Command};
 use std::ptr::null;
 
 use windows_sys::Win32::System::JobObjects::{
@@ -17,6 +17,7 @@ use windows_sys::Win32::System::Threading::{
     BELOW_NORMAL_PRIORITY_CLASS, GetCurrentProcess, IDLE_PRIORITY_CLASS, SetPriorityClass,
 };
 
+use super::process::STARTING;
 use super::{check, owned, security};
 use crate::confine::Purpose;
 
@@ -47,9 +48,9 @@ pub struct Leash {
 }
 
 impl Leash {
-    /// Limits the memory, the CPU time and the priority of a child that has got no program yet, and
-    /// forbids it to start processes.
-    pub fn attach(child: &Child, purpose: Purpose, nice: u8) -> io::Result<Leash> {
+    /// Starts a sandbox process. Before it gets its program, its memory, its CPU time and its
+    /// priority are limited, and it can start no process.
+    pub fn start(command: &mut Command, purpose: Purpose, nice: u8) -> io::Result<(Child, Leash)> {
         let mut limits = JOBOBJECT_EXTENDED_LIMIT_INFORMATION {
             // Windows refuses a limit beyond the address space.
             ProcessMemoryLimit: purpose.most_bytes().min(1 << 46) as usize,
@@ -81,9 +82,12 @@ impl Leash {
             // This may need a privilege. The child lowers its priority, too.
             let _ = set(&limits);
         }
+        let _starting = STARTING.read();
+        let mut child = command.spawn()?;
         // SAFETY: both handles are open.
-        check(unsafe { AssignProcessToJobObject(job.as_raw_handle(), child.as_raw_handle()) })?;
-        Ok(Leash { _job: job })
+        check(unsafe { AssignProcessToJobObject(job.as_raw_handle(), child.as_raw_handle()) })
+            .inspect_err(|_| drop(child.kill()))?;
+        Ok((child, Leash { _job: job }))
     }
 }
 

@@ -254,7 +254,8 @@ pub fn identify_open(file: &File) -> io::Result<(FileId, Metadata)> {
     Ok((FileId { disk: about.dwVolumeSerialNumber.into(), number }, file.metadata()?))
 }
 
-/// True if `path` is a named pipe, or a device such as `NUL`. Does not open it.
+/// True if `path` is a named pipe, or names a device on purpose. `aux.csv` leads to one, too, but is
+/// meant as a file. Does not open it.
 pub fn is_pipe(path: &Path) -> bool {
     let is_device = |first: Component<'_>| match first {
         // `\\.\C:\` is a disk.
@@ -263,7 +264,8 @@ pub fn is_pipe(path: &Path) -> bool {
         }
         _ => false,
     };
-    absolute(path).is_ok_and(|path| path.components().next().is_some_and(is_device))
+    let is_named = |name: &&str| path.as_os_str().eq_ignore_ascii_case(name);
+    ["NUL", "CON"].iter().any(is_named) || path.components().next().is_some_and(is_device)
 }
 
 /// True if `file` is a file on a disk. The metadata of a pipe would claim that, too.

@@ -39,7 +39,7 @@ pub fn name_of_bytes(mut bytes: &[u8]) -> OsString {
 
 /// Returns a path of this machine with slashes between its names, as programs and peers expect it.
 pub fn with_slashes(path: &str) -> Cow<'_, str> {
-    path.replace('\\', "/").into()
+    path.replacen(r"\\?\UNC\", r"\\", 1).trim_start_matches(r"\\?\").replace('\\', "/").into()
 }
 
 /// Returns a word as a person types it in a shell of this system.
@@ -71,15 +71,24 @@ pub fn refusal(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the files that a word with `*` or `?` stands for, sorted by their bytes. The shells of
-/// Windows leave that to each program. As on Unix, no wildcard matches a leading dot.
+/// Windows leave that to each program.
 pub fn wildcard_matches(word: &OsStr) -> Vec<OsString> {
     let Some(word) = word.to_str().filter(|word| word.contains(['*', '?'])) else {
         return Vec::new();
     };
-    let options =
-        MatchOptions { case_sensitive: false, require_literal_leading_dot: true, ..<_>::default() };
-    // Names may contain brackets.
-    let found = glob::glob_with(&word.replace('[', "[[]"), options).into_iter().flatten();
+    // Names may contain brackets, and the library ignores the case only of ASCII.
+    let piece = |it: char| match (it.to_lowercase().to_string(), it.to_uppercase().to_string()) {
+        _ if it == '[' => "[[]".to_owned(),
+        (lower, upper) if !it.is_ascii() && lower != upper && upper.chars().count() == 1 => {
+            format!("[{lower}{upper}]")
+        }
+        _ => it.to_string(),
+    };
+    // `*.*` stands for all files, even those without a dot.
+    let word = word.strip_suffix(".*").filter(|rest| rest.ends_with('*')).unwrap_or(word);
+    let options = MatchOptions { case_sensitive: false, ..<_>::default() };
+    let found = glob::glob_with(&word.chars().map(piece).collect::<String>(), options);
+    let found = found.into_iter().flatten();
     // A folder that cannot be read stays in the list, so that the caller reports it.
     let found = found.map(|path| path.unwrap_or_else(|error| error.path().to_owned()));
     let mut found: Vec<OsString> = found.map(Into::into).collect();
@@ -101,6 +110,17 @@ mod tests {
         for name in ["CONE", "a.CON", "COM", "COM10", ".a", "a b", "é~1"] {
             assert_eq!(refusal(name), None, "{name}");
         }
+    }
+
+    #[test]
+    fn wildcards_match_what_windows_matches() {
+        let dir = tempfile::tempdir().unwrap();
+        for name in [".a.txt", "README", "Été.txt", "été2.TXT"] {
+            std::fs::write(dir.path().join(name), "").unwrap();
+        }
+        let count = |word| wildcard_matches(dir.path().join(word).as_os_str()).len();
+        assert_eq!(["*.*", "*.txt", "ÉtÉ*", "?", "README"].map(count), [4, 3, 2, 0, 0]);
+        assert_eq!([r"\\?\C:\a", r"\\?\UNC\b\c"].map(with_slashes), ["C:/a", "//b/c"]);
     }
 
     #[test]

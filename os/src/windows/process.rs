@@ -6,7 +6,7 @@ use std::os::windows::io::AsRawHandle;
 use std::os::windows::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, RwLock};
 use std::time::{Duration, Instant};
 
 use windows_sys::Win32::Foundation::{
@@ -28,18 +28,25 @@ pub const CPU_TIME_STEP: Duration = Duration::from_micros(15_625);
 /// Length of the first thread's stack on Linux, in bytes. Windows gives it an eighth of that.
 const STACK_BYTES: usize = 8 << 20;
 
+/// Lock that threads share while they start a sandbox process. If this process ended meanwhile, the
+/// child would stay, suspended and without its job object.
+pub(super) static STARTING: RwLock<()> = RwLock::new(());
+
 #[link(name = "ntdll")]
 unsafe extern "system" {
     pub(super) fn NtSuspendProcess(process: HANDLE) -> i32;
     pub(super) fn NtResumeProcess(process: HANDLE) -> i32;
 }
 
-/// Calls the main function of a program, with a stack of 8 MiB.
+/// Calls the main function of a program, with a stack of 8 MiB. No sandbox process starts afterwards.
 pub fn with_main_stack<T: Send + 'static>(main: fn() -> T) -> T {
-    match std::thread::Builder::new().name("main".into()).stack_size(STACK_BYTES).spawn(main) {
-        Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
-        Err(_) => main(),
-    }
+    let ended =
+        match std::thread::Builder::new().name("main".into()).stack_size(STACK_BYTES).spawn(main) {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            Err(_) => main(),
+        };
+    std::mem::forget(STARTING.write());
+    ended
 }
 
 /// Returns the path of the running executable.

@@ -25,8 +25,7 @@ pub(super) struct Clock {
 impl Handle {
     /// Starts a sandbox process for WebAssembly, whose nice value is `nice`.
     pub(super) fn start(mut command: Command, purpose: Purpose, nice: u8) -> io::Result<Handle> {
-        let mut child = command.spawn()?;
-        let leash = Leash::attach(&child, purpose, nice).inspect_err(|_| drop(child.kill()))?;
+        let (child, leash) = Leash::start(&mut command, purpose, nice)?;
         Ok(Handle { child, is_native: false, _leash: leash })
     }
 
