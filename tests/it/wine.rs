@@ -130,18 +130,15 @@ fn a_killed_worker_loses_nothing() {
         let (world, mut worker) = paired(pair);
         let ((values, expected), out) = (numbers(60), world.dir.path().join("out"));
         let mut job = remote(&world, pair.0, &worker);
-        job.arg(guest("slow")).arg(":::").args(values).stdout(fs::File::create(&out).unwrap());
-        let mut heir = verb(&world, pair.0, "author", "join");
-        let (mut author, _events) = spawn(&mut job);
+        // The heir is on the author's machine, and lends nothing until the worker is dead.
+        let heir = Worker::start(verb(&world, pair.0, "author", "join"));
+        run(&mut verb(&world, pair.0, "author", "pause"), b"").well();
+        job.args(["--peer", &heir.address]).arg(guest("slow")).arg(":::").args(values);
+        let (mut author, _events) = spawn(job.stdout(fs::File::create(&out).unwrap()));
         until("the worker has results", || fs::metadata(&out).unwrap().len() > 0);
-        heir.args(["--peer", &worker.address]);
-        let _heir = Worker::start(heir);
-        until("the other worker helps", || {
-            let status = run(&mut verb(&world, pair.0, "author", "status"), b"").values();
-            status.iter().any(|node| node["chunks_run"].as_u64() > Some(0))
-        });
         worker.kill();
         assert!(fs::read(&out).unwrap().len() < expected.len());
+        run(&mut verb(&world, pair.0, "author", "resume"), b"").well();
         assert!(author.wait().unwrap().success() && fs::read(&out).unwrap() == expected);
     }
 }
