@@ -67,7 +67,7 @@ fn instance(name: &str, is_first: bool) -> io::Result<NamedPipeServer> {
     let descriptor = Descriptor::of_pipe()?;
     let (mut options, mut attributes) = (ServerOptions::new(), descriptor.attributes());
     options.first_pipe_instance(is_first).reject_remote_clients(true);
-    // What does not fit into the buffer is lost if this process ends.
+    // Written bytes that do not fit into the pipe's buffer are lost if this process ends.
     options.out_buffer_size(1 << 20);
     // SAFETY: the descriptor outlives the call.
     unsafe { options.create_with_security_attributes_raw(name, (&raw mut attributes).cast()) }

@@ -23,7 +23,7 @@ pub(super) struct Clock {
 }
 
 impl Handle {
-    /// Starts a sandbox process for WebAssembly, whose nice value is `nice`.
+    /// Starts a sandbox process with the nice value `nice`. The caller marks a native one.
     pub(super) fn start(mut command: Command, purpose: Purpose, nice: u8) -> io::Result<Handle> {
         let (child, leash) = Leash::start(&mut command, purpose, nice)?;
         Ok(Handle { child, is_native: false, _leash: leash })
