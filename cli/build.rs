@@ -1,5 +1,6 @@
-//! Build script that compiles the built-in examples to WebAssembly. Without a compiler for
-//! WebAssembly, they are empty files, and `essaim run` says how to get them.
+//! Build script that compiles the built-in examples to WebAssembly, and the library that runs chunks
+//! in a browser. Without a compiler for WebAssembly, they are empty files, and essaim says how to get
+//! them.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,16 +20,18 @@ fn main() -> io::Result<()> {
         println!("cargo:rustc-cfg=linux");
     }
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
-    let built = has_target().then(|| build(&out.join("examples"))).transpose()?;
-    if built.is_none() {
+    // Clippy links no command.
+    let is_linked = env::var_os("CLIPPY_ARGS").is_none();
+    let built = (is_linked && has_target()).then(|| build(&out)).transpose()?;
+    if is_linked && built.is_none() {
         println!(
-            "cargo:warning=essaim is built without its examples: run `rustup target add {TARGET}` \
-             and build again"
+            "cargo:warning=essaim is built without its examples and --invite: run `rustup target \
+             add {TARGET}` and build again"
         );
         // Cargo reruns the script on each build while a watched file is missing.
         println!("cargo:rerun-if-changed=no-such-file");
     }
-    for name in EXAMPLES.map(|name| format!("{name}.wasm")) {
+    for name in EXAMPLES.iter().chain(&["essaim_tab"]).map(|name| format!("{name}.wasm")) {
         let program = built.as_ref().map(|folder| fs::read(folder.join(&name))).transpose()?;
         fs::write(out.join(name), program.unwrap_or_default())?;
     }
@@ -42,34 +45,51 @@ fn has_target() -> bool {
     printed.is_ok_and(|it| Path::new(String::from_utf8_lossy(&it.stdout).trim()).is_dir())
 }
 
-/// Builds the examples as one package in `folder`, and returns the folder with the programs.
-fn build(folder: &Path) -> io::Result<PathBuf> {
-    let copy = |from: &Path, to: &str| {
-        let to = folder.join(to);
-        fs::create_dir_all(to.parent().unwrap_or(folder))
-            .and_then(|()| fs::write(to, fs::read(from)?))
-    };
-    let embedded = Path::new("embedded");
-    copy(&embedded.join("examples.toml"), "Cargo.toml")?;
-    copy(&embedded.join("essaim-guest.toml"), "essaim-guest/Cargo.toml")?;
-    for file in fs::read_dir(embedded.join("essaim-guest"))? {
-        let file = file?;
-        copy(&file.path(), &format!("essaim-guest/src/{}", file.file_name().display()))?;
-    }
+/// Builds the examples and the library below `out`, and returns the folder with the modules.
+fn build(out: &Path) -> io::Result<PathBuf> {
+    let (examples, tab, target) = (out.join("examples"), out.join("tab"), out.join("target"));
+    copy("embedded/examples.toml", &examples.join("Cargo.toml"))?;
+    copy_crate("essaim-guest", &examples.join("essaim-guest"))?;
     for name in EXAMPLES {
-        copy(&embedded.join(format!("{name}.rs")), &format!("src/bin/{name}.rs"))?;
+        copy(format!("embedded/{name}.rs"), &examples.join(format!("src/bin/{name}.rs")))?;
     }
-    // The versions are those of the workspace, or of the published package.
-    if let Some(lock) = ["Cargo.lock", "../Cargo.lock"].map(Path::new).iter().find(|it| it.exists())
-    {
-        copy(lock, "Cargo.lock")?;
+    copy_crate("essaim-tab", &tab)?;
+    for name in ["essaim-jobs", "essaim-wasi"] {
+        copy_crate(name, &tab.join(name))?;
     }
-    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["build", "--release", "--target", TARGET, "--target-dir", "target"]);
-    // The flags and wrappers of the outer build are meant for another processor, or for clippy.
-    cargo.env_remove("CARGO_ENCODED_RUSTFLAGS").env_remove("RUSTC_WORKSPACE_WRAPPER");
-    if !cargo.env("RUSTFLAGS", SIMD).current_dir(folder).stdout(io::stderr()).status()?.success() {
-        return Err(io::Error::other("the examples do not build"));
+    for package in [examples, tab] {
+        // The versions are those of the workspace, or of the published package.
+        if let Some(lock) = ["Cargo.lock", "../Cargo.lock"].iter().find(|it| Path::new(it).exists())
+        {
+            copy(lock, &package.join("Cargo.lock"))?;
+        }
+        let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+        cargo.args(["build", "--release", "--target", TARGET, "--target-dir"]).arg(&target);
+        // The flags and wrappers of the outer build are meant for another processor.
+        cargo.env_remove("CARGO_ENCODED_RUSTFLAGS").env_remove("RUSTC_WORKSPACE_WRAPPER");
+        cargo.env("RUSTFLAGS", SIMD).current_dir(&package).stdout(io::stderr());
+        if !cargo.status()?.success() {
+            return Err(io::Error::other(format!("{} does not build", package.display())));
+        }
     }
-    Ok(folder.join(format!("target/{TARGET}/release")))
+    Ok(target.join(TARGET).join("release"))
+}
+
+/// Copies the manifest and the sources of a crate in `embedded` to the folder `to`.
+fn copy_crate(name: &str, to: &Path) -> io::Result<()> {
+    copy(format!("embedded/{name}.toml"), &to.join("Cargo.toml"))?;
+    copy(format!("embedded/{name}"), &to.join("src"))
+}
+
+/// Copies a file or a folder. A file that is the same keeps its time, so cargo need not compile it.
+fn copy(from: impl AsRef<Path>, to: &Path) -> io::Result<()> {
+    if from.as_ref().is_dir() {
+        let copy_entry = |entry: fs::DirEntry| copy(entry.path(), &to.join(entry.file_name()));
+        return fs::read_dir(from)?.try_for_each(|entry| copy_entry(entry?));
+    }
+    let content = fs::read(from)?;
+    if fs::read(to).is_ok_and(|before| before == content) {
+        return Ok(());
+    }
+    fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| fs::write(to, content))
 }

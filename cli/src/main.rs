@@ -16,6 +16,7 @@ mod fail;
 mod homes;
 mod http;
 mod interrupts;
+mod invite;
 mod jobs;
 mod join;
 mod lending;
@@ -44,6 +45,7 @@ mod swarm;
 mod terminal;
 mod top;
 mod ulimits;
+mod web;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -160,6 +162,7 @@ async fn run(
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
         Command::Serve(serve) => serve::serve(console, options, &serve).await,
         Command::Open(open) => http::open(console, options, &open).await,
+        Command::Invite(args) => invite::invite(console, &options.homes()?, &args).await,
         Command::New { path } => new::new(console, &path),
         Command::Install(install) => programs::install(console, options, &install).await,
         Command::Programs(_) => programs::list(console, options),
@@ -185,10 +188,12 @@ async fn run(
     }
 }
 
-/// Runs the job of `essaim run`, perhaps with a page on which the user can watch it.
+/// Runs the job of `essaim run`, perhaps with a page on which the user can watch it, and with a link
+/// for browsers.
 async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Result<(), Fail> {
     let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
-    let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
+    let (machine, invite, mut tabs) = (run.machine.resolved(console), run.invite.clone(), None);
+    let has_page = listener.is_some() || invite.terms().is_some();
     let hosts = run.machine.ssh.hosts()?;
     let terms = run.machine.native.terms();
     let mut run = run.options(&options.swarm_with(&hosts))?;
@@ -198,9 +203,11 @@ async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Res
     }
     let show = async |service: &Service| {
         server = http::show(console, listener, service, options, Owner::Command).await?;
-        Ok(())
+        tabs = service.node().map(|node| node.tabs().clone());
+        invite::open(console, service, &invite).await.map(drop)
     };
     let done = run::run(console, options, (machine, hosts), run, has_page.then_some(show)).await;
+    tabs.inspect(|tabs| invite::report_work(console, &tabs.status().tabs));
     if let Some(server) = server {
         server.close().await;
     }

@@ -20,7 +20,7 @@ use serde_json::json;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::{count, size};
-use crate::{native, node_failure, peer_label, ulimits};
+use crate::{invite, native, node_failure, peer_label, ulimits};
 
 /// Name of a private swarm that is made for one occasion.
 const OCCASION: &str = "occasion";
@@ -212,6 +212,7 @@ impl NodeOptions {
         let node = self.start(home, machine.sandbox, machine.terms()).await?;
         report_gaps(console, &node);
         let service = Service::start(node.clone(), &self.swarm, None)?;
+        invite::start(console, &service);
         report_unreached(console, &node);
         Ok(service)
     }

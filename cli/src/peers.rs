@@ -13,10 +13,11 @@ use super::args::Peers;
 use super::console::{Console, print};
 use super::fail::Fail;
 use super::format::{coarse_duration, count, size};
+use super::invite::{self, Wish};
 use super::node::{NodeOptions, report_unreached};
-use super::peer_label::{peer_label, peer_name};
+use super::peer_label::{label_of, peer_label, peer_name};
 use essaim::net::Found;
-use essaim::node::{self, Node, PeerReputation, Terms};
+use essaim::node::{self, Node, PeerReputation, TabReport, Terms};
 use essaim::sandbox::Kind;
 use essaim::service::Storage;
 
@@ -57,10 +58,44 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     }
     own.extend(found.keys().copied().filter(node::runs_here));
     report_distrusted(console, &known);
-    if found.is_empty() {
+    let mut tabs = Vec::new();
+    for home in options.homes()? {
+        tabs.extend(invite::ask(&home, &Wish::Show).await?.into_iter().flat_map(|it| it.tabs));
+    }
+    tabs.retain(|tab| tab.cores > 0 || tab.banned);
+    if !found.is_empty() {
+        list(console, &found, &known, &own)?;
+    } else if tabs.is_empty() {
         return Err(no_lenders(options, connected));
     }
-    list(console, &found, &known, &own)
+    list_tabs(console, &tabs)
+}
+
+/// Prints one line per browser that works for a node of this user. In JSON, a browser also has the
+/// fields of a peer that apply to it.
+fn list_tabs(console: Console, tabs: &[TabReport]) -> Result<(), Fail> {
+    let label = |tab: &TabReport| label_of(&tab.tab, &tab.name);
+    let width = tabs.iter().map(|tab| label(tab).chars().count()).max().unwrap_or(0).max(10);
+    let row = |[name, cores, device, chunks, trust, address]: [&str; 6]| {
+        print(format!("{name:<width$} {cores:>5}  {device:<8} {chunks:>8}  {trust:<11} {address}"))
+    };
+    if !console.is_json() && !tabs.is_empty() {
+        row(["BROWSER", "CORES", "DEVICE", "CHUNKS", "TRUST", "ADDRESS"])?;
+    }
+    for tab in tabs {
+        let trust = if tab.banned { "banned".to_owned() } else { format!("{} right", tab.right) };
+        if console.is_json() {
+            let mut fields = json!(tab);
+            (fields["peer"], fields["route"]) = (json!(tab.tab), json!("browser"));
+            (fields["trusted"], fields["mine"]) = (json!(!tab.banned), json!(false));
+            print(fields)?;
+        } else {
+            let (cores, device) = (tab.cores.to_string(), tab.device.to_string());
+            let (chunks, address) = (tab.accepted.to_string(), tab.address.to_string());
+            row([&label(tab), &cores, &device, &chunks, &trust, &address])?;
+        }
+    }
+    Ok(())
 }
 
 /// Searches for peers that lend cores until no new ones appear, for the time `within` at most.

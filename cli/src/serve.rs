@@ -7,6 +7,7 @@ use crate::console::Console;
 use crate::fail::Fail;
 use crate::http::{self, Listener};
 use crate::interrupts::Interrupts;
+use crate::invite::{self, Wish};
 use crate::node::{self, NodeOptions};
 use crate::resident::{Resident, Until};
 
@@ -24,10 +25,14 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     {
         let mut interrupts = Interrupts::listen();
         page.report(console);
+        let has_invited = invite::open(console, &service, &serve.invite).await?;
         tokio::select! {
             _ = interrupts.next() => {}
             // The node has ended.
             _ = visit.read_u8() => {}
+        }
+        if has_invited {
+            invite::ask(service.home().dir(), &Wish::Revoke).await?;
         }
         return Ok(());
     }
@@ -36,6 +41,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let options = &options.for_jobs(&home, &hosts)?;
     let resident =
         Resident::start(console, options, home, machine.sandbox, machine.terms()).await?;
+    invite::open(console, &resident.service, &serve.invite).await?;
     node::add_hosts(console, &resident.service, hosts, Vec::new()).await?;
     resident.stay(Some(listener), Until::default()).await
 }

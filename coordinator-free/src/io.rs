@@ -72,6 +72,13 @@ pub enum Input {
     Down(NodeId),
     /// The number of chunks that this node may run at once has changed.
     Threads(u16),
+    /// The number of cores that helpers add to this node's threads has changed. A helper, such as a
+    /// browser, is a stranger behind this node: the node answers for its results, and has them pass
+    /// an [`Auditor`](crate::Auditor) first. Helpers check no results of other members.
+    Helpers(u16),
+    /// A helper has run a chunk, whose result is not believed yet. The chunk stays with this member,
+    /// but leaves its place at the worker to another one. [`Input::Finished`] follows later.
+    Withheld(ChunkIndex),
     /// The job's author has moved to the given node. The caller has checked the author's signature
     /// on that.
     Author(NodeId),

@@ -13,8 +13,8 @@ mod server;
 pub use answer::{answer, apply};
 pub use client::{cancel, connect, explain, jobs, lending, outcomes, snapshot};
 pub use message::{JobLending, JobSummary, Lending, LendingRequest, NodeStatus, Request, Response};
-pub(crate) use server::listen_also;
 pub use server::{Call, Requests, listen};
+pub(crate) use server::{listen_also, respond};
 
 /// Connection to the control socket, at either end.
 pub type Connection = tokio::io::BufReader<essaim_os::socket::Connection>;

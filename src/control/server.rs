@@ -12,8 +12,9 @@ use tokio::task::{JoinHandle, JoinSet};
 
 use super::{Connection, REQUEST_BYTES, Request, Response, SOCKET};
 
-/// Keys of the requests whose connections last longer: a client, a job, and a page.
-const OTHERS: [&str; 3] = ["client", "run", "page"];
+/// Keys of the requests whose connections last longer: a client, a job, a page, and a link for
+/// browsers.
+const OTHERS: [&str; 4] = ["client", "run", "page", "invite"];
 /// Maximum duration of a connection to the control socket.
 pub(super) const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before the control socket accepts connections again after an error. No file descriptor may
@@ -128,7 +129,12 @@ async fn serve(
             (Err(_), _) => Response::Malformed { message: error.to_string() },
         },
     };
-    let mut line = serde_json::to_vec(&response)?;
+    respond(&mut connection, &response).await
+}
+
+/// Writes the response to a request.
+pub(crate) async fn respond(connection: &mut Connection, response: &Response) -> io::Result<()> {
+    let mut line = serde_json::to_vec(response)?;
     line.push(b'\n');
     connection.write_all(&line).await
 }

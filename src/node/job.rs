@@ -118,6 +118,13 @@ impl JobState {
         (results + outputs * ENTRY_BYTES) as u64
     }
 
+    /// True if this node may start chunks of the job. It has compiled the program, has room for the
+    /// results, and its user is not leaving the job to other nodes.
+    pub fn may_run(&self) -> bool {
+        let is_left = |author: &AuthorSide| author.handing.is_some() || author.trouble.is_some();
+        self.ready && !self.is_full && !self.author.as_ref().is_some_and(is_left)
+    }
+
     /// True if the job was restored from the disk, and its author has not returned since.
     pub fn is_restored(&self) -> bool {
         self.safekeeping.as_ref().is_some_and(|keeping| keeping.is_restored)

@@ -13,6 +13,7 @@
 //! | `event_loop` | passes events to the jobs' state machines, and carries out their actions |
 //! | `authoring`, `lending` | the author's side of a job, and the side of a node that works for others |
 //! | `observing`, `running` | describes the node and its jobs; feeds the worker pool, and stores its outputs |
+//! | `tabs` | lets browsers run chunks for this node, and checks their results |
 
 mod authoring;
 pub(crate) mod config;
@@ -25,6 +26,7 @@ mod observing;
 mod running;
 mod segment;
 mod submitting;
+mod tabs;
 mod tuning;
 pub mod wire;
 
@@ -56,6 +58,10 @@ pub use segment::Segment;
 pub(crate) use submitting::opening::NOTICES;
 pub use submitting::opening::{mounted, saved_progress};
 pub use submitting::submission::{Submission, SubmitError};
+pub use tabs::messages::{Device, Farewell, TAB_MESSAGE_BYTES, TabHello};
+pub use tabs::offer::{ALLOW_BROWSERS, BROWSERS};
+pub use tabs::port::{TabPort, TabStatus};
+pub use tabs::roster::TabReport;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -108,6 +114,7 @@ pub struct Node {
     /// Protection of the sandbox processes; `None` if the node runs no programs of other people.
     protection: Option<Protection>,
     native: Option<Arc<Host>>,
+    tabs: TabPort,
 }
 
 impl Node {
@@ -171,7 +178,7 @@ impl Node {
         let (requests, requested) = watch::channel(OwnerRequest::Lend);
         let claims = watch::Sender::default();
         let alarm = Alarm::new();
-        let event_loop = EventLoop::new(Parts {
+        let (event_loop, tabs) = EventLoop::new(Parts {
             alarm: alarm.clone(),
             net: net.clone(),
             swarm,
@@ -209,6 +216,7 @@ impl Node {
             alarm,
             protection,
             native,
+            tabs,
         })
     }
 
@@ -225,6 +233,13 @@ impl Node {
     #[must_use]
     pub fn protection(&self) -> Option<&Protection> {
         self.protection.as_ref()
+    }
+
+    /// Returns the handle through which browsers lend their cores to the node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tabs(&self) -> &TabPort {
+        &self.tabs
     }
 
     /// Returns the home folder of the node.

@@ -15,6 +15,7 @@ use super::options::{DataOption, InputOptions, RunOptions};
 use super::spec::{JobSpec, OPTIONS, OptionKind, Options, current};
 use super::{native, values};
 use crate::net::SwarmName;
+use crate::node::ALLOW_BROWSERS;
 use crate::report::Error;
 use crate::saved::text::decode_string;
 
@@ -295,6 +296,7 @@ fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
         "no-run-if-empty" => run.input.skips_empty = switch()?,
         "arg0" => run.arg0 = Some(values::program_name(word)?),
         "env" => run.env.push(values::variable(word)?),
+        "allow-browsers" => run.env.extend(switch()?.then(|| (ALLOW_BROWSERS.into(), "1".into()))),
         "invoke" => run.invoke = Some(word.to_owned()),
         "strict" => run.strict = switch()?,
         "timeout" => run.limits.millis = values::chunk_time(word)?.as_millis() as u64,

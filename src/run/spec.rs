@@ -101,7 +101,7 @@ impl JobSpec {
 /// | `memory`, `max-output`, `block`, `records` | bytes, such as `65536` or `64KiB` |
 /// | `lines`, `max-args`, `fuel`, `retries`, `copies`, `cores` | whole number |
 /// | `per-file`, `csv`, `no-run-if-empty`, `strict`, `no-reduce`, `no-cache` | `true` or `false` |
-/// | `native`, `speculate`, `cache` | `true` or `false` |
+/// | `native`, `speculate`, `cache`, `allow-browsers` | `true` or `false` |
 /// | `trust`, `halt`, `ok`, `invoke`, `arg0`, `delimiter`, `colsep` | text |
 /// | `format`, `header`, `recstart`, `recend`, `encoding`, `trim` | text |
 /// | `env`, `out-file`, `collect`, `needs` | any number of texts |
@@ -162,7 +162,7 @@ pub enum OptionKind {
 }
 
 /// Names of all [`Options`].
-pub const OPTIONS: [(&str, OptionKind); 39] = {
+pub const OPTIONS: [(&str, OptionKind); 40] = {
     use OptionKind::{Number, Size, Switch, Text, Texts};
     [
         // These two change the defaults of later ones.
@@ -187,6 +187,7 @@ pub const OPTIONS: [(&str, OptionKind); 39] = {
         ("format", Text),
         ("arg0", Text),
         ("env", Texts),
+        ("allow-browsers", Switch),
         ("invoke", Text),
         ("strict", Switch),
         ("timeout", Text),

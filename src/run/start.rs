@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use essaim_jobs::Diagnostic;
 use serde_json::json;
 
 use super::combine::CombineJobs;
@@ -89,6 +90,12 @@ impl Plan {
             "cut": cut.size.fields(),
         });
         reporter.report(format!("essaim: {text}"), "submitted", fields);
+        if service.invites() && service.node().is_none() && !job.manifest.is_native() {
+            let message = "the running node has invited browsers: whoever has its link can read the \
+                           program and the inputs of this job";
+            let hint = "`essaim invite --revoke` ends the link";
+            reporter.warn(&Diagnostic::new(message, hint), "browsers-read");
+        }
         report_earlier_work(&reporter, &job, options.resume);
         let source = cut.rest.map(input::Reader::start).transpose().map_err(Error::no_thread)?;
         let (combine, combiner) = combine

@@ -161,11 +161,13 @@ pub struct Threads {
     pub count: u32,
     /// True if a peer on another machine is connected.
     pub are_elsewhere: bool,
+    /// True if browsers may come, whose results are checked in any job.
+    pub are_invited: bool,
 }
 
 impl From<u16> for Threads {
     fn from(count: u16) -> Threads {
-        Threads { count: count.into(), are_elsewhere: false }
+        Threads { count: count.into(), are_elsewhere: false, are_invited: false }
     }
 }
 
@@ -179,7 +181,8 @@ impl ThreadCount {
     /// Starts counting the cores of peers in the background.
     pub fn start(service: &Service) -> ThreadCount {
         let (service, own) = (service.clone(), service.cores());
-        let (found, known) = watch::channel(Threads::from(own));
+        let (found, known) =
+            watch::channel(Threads { are_invited: service.invites(), ..own.into() });
         let search = tokio::spawn(async move {
             loop {
                 let are_elsewhere = service.has_distant_peers().await;
@@ -273,7 +276,9 @@ impl Trial<'_> {
         let threads = (self.threads)();
         // Distant peers connect only after the trial, but those of earlier jobs are known.
         let has_met = |home: &Storage| home.reputations().is_ok_and(|peers| !peers.is_empty());
-        if self.is_audited && (threads.are_elsewhere || self.home.is_some_and(has_met)) {
+        if threads.are_invited
+            || self.is_audited && (threads.are_elsewhere || self.home.is_some_and(has_met))
+        {
             sizer.expect_checks();
         }
         let ChunkSize { block, nanos, is_measured } = sizer.choose(threads.count);

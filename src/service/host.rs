@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use coordinator_free::message::Reason;
@@ -65,6 +65,8 @@ pub struct Host {
     stage: watch::Sender<Stage>,
     pub guests: mpsc::Sender<Guest>,
     arrivals: tokio::sync::Mutex<mpsc::Receiver<Guest>>,
+    /// Channel for requests that concern the invitation of browsers, if the command answers them.
+    pub inviter: OnceLock<mpsc::Sender<Guest>>,
     socket: Mutex<Option<JoinHandle<()>>>,
     /// Workers that this node has started by ssh.
     hosts: Mutex<Vec<Hosts>>,
@@ -79,7 +81,7 @@ impl Host {
     ) -> Result<Arc<Host>, Error> {
         let (dir, terms) = (node.home().dir(), node.terms());
         let (others, connections) = mpsc::channel(1);
-        let requests = control::listen_also(dir, network.is_some().then_some(others));
+        let requests = control::listen_also(dir, Some(others));
         let requests = requests.map_err(|error| {
             let message = format!("no socket for its owner in {}: {error}", dir.display());
             Error::new(message, "make room there, or name another folder with --home DIR")
@@ -92,6 +94,7 @@ impl Host {
             cpus: terms.cpus,
             memory_bytes: terms.memory_bytes,
             lends: terms.whose == Whose::Anyones,
+            invites: false,
             network,
         };
         let (guests, arrivals) = mpsc::channel(1);
@@ -104,6 +107,7 @@ impl Host {
             stage: watch::Sender::new(Stage::Running),
             guests,
             arrivals: arrivals.into(),
+            inviter: OnceLock::new(),
             socket: Mutex::default(),
             hosts: Mutex::default(),
         });
@@ -117,7 +121,9 @@ impl Host {
     pub async fn answer(&self, call: Call) -> Vec<u8> {
         let (node, net) = (&self.node, self.node.net());
         match call {
-            Call::About | Call::Open(..) => reply(Ok(&self.about)),
+            Call::About | Call::Open(..) => {
+                reply(Ok(About { invites: node.tabs().status().is_invited, ..self.about.clone() }))
+            }
             Call::Home(call) => blocking(|| storage::answer(node.home(), call)),
             Call::Cancel(job) => {
                 node.cancel(job).await;
@@ -128,7 +134,9 @@ impl Host {
             Call::PeerCores => {
                 // A job is planned while its hosts are starting.
                 let expected: u32 = lock(&self.hosts).iter().map(Hosts::expected_cores).sum();
-                reply(Ok(if expected > 0 { expected } else { net.estimate_cores().await }))
+                let peers = if expected > 0 { expected } else { net.estimate_cores().await };
+                let tabs = node.tabs().status().tabs;
+                reply(Ok(tabs.iter().fold(peers, |sum, tab| sum.saturating_add(tab.cores.into()))))
             }
             Call::HasDistantPeers => {
                 reply(Ok(net.peers().await.iter().any(|peer| !runs_here(&peer.node))))

@@ -18,7 +18,7 @@ use crate::store::{ChunkSizeKey, Code, Draft, DraftParcel, Home, IndexPart, JobF
 use crate::store::{StoreError, StoredChunkSize};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/1");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/2");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -37,6 +37,8 @@ pub struct About {
     pub memory_bytes: u64,
     /// True if the node runs other people's jobs.
     pub lends: bool,
+    /// True if browsers can work for the node through a link.
+    pub invites: bool,
     /// Options with which the node finds and serves peers, in a form that clients compare with
     /// their own. `None` if the node accepts no clients.
     pub network: Option<Vec<String>>,

@@ -18,6 +18,7 @@ use std::time::Duration;
 use essaim_jobs::{JobId, NodeId};
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::mpsc;
 
 use self::host::Host;
 use self::messages::{Call, Opening, reply_of};
@@ -219,6 +220,22 @@ impl Service {
             Some(host) => host.guest().await,
             None => std::future::pending().await,
         }
+    }
+
+    /// Returns the requests that concern the invitation of browsers, for a node in this process.
+    /// They end with the node. Only the first caller receives any.
+    #[must_use]
+    pub fn invitation_requests(&self) -> mpsc::Receiver<Guest> {
+        let (inviter, requests) = mpsc::channel(1);
+        let _ = self.host.as_ref().map(|host| host.inviter.set(inviter));
+        requests
+    }
+
+    /// True if browsers can work for the node through a link. For the node of another process, this
+    /// was so when the connection was made.
+    #[must_use]
+    pub fn invites(&self) -> bool {
+        self.node().map_or(self.about.invites, |node| node.tabs().status().is_invited)
     }
 
     /// Asks the owner of a node in this process to end it; see [`Service::finishing`].

@@ -13,13 +13,19 @@ use super::host::{Guest, Host};
 use super::messages::{Call, Continuing, OpenedJob, Opening, PROTOCOL, Update};
 use super::messages::{receive, reply, send, unpack};
 use super::opened::Opened;
-use crate::control::Connection;
+use crate::control::{self, Connection, Response};
 use crate::node::Progress;
 use crate::report::Error;
 use crate::store::{Draft, IndexPart, JobFiles, Outputs};
 
 /// Answers a connection whose first line is `request`.
 pub async fn serve(host: Arc<Host>, (request, mut client): Guest) -> io::Result<()> {
+    let is_invitation = request.get("invite").is_some();
+    if let Some(inviter) = host.inviter.get().filter(|_| is_invitation) {
+        return inviter.send((request, client)).await.map_err(io::Error::other);
+    } else if is_invitation || host.about.network.is_none() {
+        return control::respond(&mut client, &Response::NotApplicable).await;
+    }
     let Some(protocol) = request.get("client") else {
         return host.guests.send((request, client)).await.map_err(io::Error::other);
     };

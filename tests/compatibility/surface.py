@@ -26,6 +26,9 @@ HERE = Path(__file__).parent
 CRATES = ["essaim", "essaim-jobs", "essaim-guest"]
 # rustdoc names these types by a private module, which no program can name. The records have their first places.
 MOVED = {
+    "essaim_wasi::data::DataFile": "essaim_worker::sandbox::data::DataFile",
+    "essaim_wasi::limits::StopFlag": "essaim_worker::limits::StopFlag",
+    "essaim_wasi::spec::JobSpec": "essaim_worker::sandbox::JobSpec",
     "essaim::node::lending::hours::Moment": "essaim::node::hours::Moment",
     "coordinator_free::io::Checks": "coordinator_free::verification::Checks",
 }

@@ -14,9 +14,8 @@ use wasmtime::{
 };
 
 use crate::error::{EngineError, bounded};
-use crate::limits::{OnTurn, ProcessLimits, TABLE_ELEMENTS, TABLES};
-use crate::sandbox::guest::Guest;
-use crate::sandbox::linker::linker;
+use crate::limits::{Hosted, OnTurn, ProcessLimits, TABLE_ELEMENTS, TABLES};
+use crate::linker::linker;
 use crate::stack::{PROGRAM_STACK_BYTES, THREAD_STACK_BYTES};
 
 /// Version of wasmtime, the WebAssembly engine. The crate has no constant for it. A test compares
@@ -127,7 +126,7 @@ pub struct Engine(pub(crate) Arc<Inner>);
 
 pub(crate) struct Inner {
     pub(crate) wasmtime: wasmtime::Engine,
-    pub(crate) linker: Linker<Guest>,
+    pub(crate) linker: Linker<Hosted>,
     pub(crate) config: EngineConfig,
     pulse: Arc<Pulse>,
     ticker: Thread,

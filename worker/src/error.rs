@@ -3,6 +3,7 @@
 
 pub use essaim_jobs::output::STDERR_BYTES;
 use essaim_jobs::{FailureKind, FailureNote, Limit, Resource, bounds};
+use essaim_wasi::ChunkError;
 use serde::{Deserialize, Serialize};
 
 use crate::feature::Feature;
@@ -470,6 +471,21 @@ impl Failure {
             | Failure::NotLoaded
             | Failure::QueueFull { .. }
             | Failure::Internal { .. } => (FailureKind::Worker, None),
+        }
+    }
+}
+
+impl From<ChunkError> for Failure {
+    fn from(error: ChunkError) -> Failure {
+        match error {
+            ChunkError::Arguments(message) => Failure::Arguments { message: bounded(message) },
+            ChunkError::OutFile { message, stderr } => {
+                Failure::OutFile { message: bounded(message), stderr }
+            }
+            ChunkError::OutputTooLarge { bytes, stderr } => {
+                Failure::OutputTooLarge { bytes, stderr }
+            }
+            ChunkError::Unreadable(message) => Failure::Internal { message: bounded(message) },
         }
     }
 }

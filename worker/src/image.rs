@@ -2,25 +2,22 @@
 //! libraries. The program's code is compiled once for all of its images.
 //!
 //! A program asks for an image by exporting its memory as [`EXPORT`]. The image is the job's data
-//! file [`FILE`], which contains the memory from address 0 on. The file is mapped copy-on-write: a
+//! file [`Data::image`], which contains the memory from address 0 on. The file is mapped copy-on-write: a
 //! chunk pays only for the pages that it uses, and no other chunk sees its changes. On Windows, each
 //! chunk gets a copy.
 
 use std::io;
 
 use essaim_os::memory::replace_pages;
+use essaim_wasi::{Breach, Data, DataFile};
 use wasmparser::{Parser, Payload};
 use wasmtime::{Instance, Memory, Store};
 
 use crate::error::ProgramError;
-use crate::limits::Breach;
-use crate::sandbox::guest::Guest;
-use crate::sandbox::{Data, DataFile};
+use crate::limits::Hosted;
 
 /// Name under which a program exports the memory that begins with an image.
 const EXPORT: &str = "essaim_image";
-/// Name of the data file that contains the image.
-const FILE: &str = "essaim/image";
 /// Length of a page of WebAssembly memory, in bytes. It is a multiple of the system's page length.
 const PAGE_BYTES: u64 = 64 << 10;
 
@@ -54,12 +51,12 @@ pub(crate) fn check(binary: &[u8]) -> Result<(), ProgramError> {
 /// # Errors
 /// Returns the error of `run`, or an error if the image exceeds a limit or cannot be read.
 pub(crate) fn with_image(
-    store: &mut Store<Guest>,
+    store: &mut Store<Hosted>,
     instance: Instance,
     data: &Data,
-    run: impl FnOnce(&mut Store<Guest>) -> wasmtime::Result<()>,
+    run: impl FnOnce(&mut Store<Hosted>) -> wasmtime::Result<()>,
 ) -> wasmtime::Result<()> {
-    let image = data.files().iter().find(|file| file.name == FILE);
+    let image = data.image();
     let memory = image.and_then(|_| instance.get_memory(&mut *store, EXPORT));
     let (Some(image), Some(memory)) = (image, memory) else { return run(store) };
     let missing = image.len.div_ceil(PAGE_BYTES).saturating_sub(memory.size(&*store));
@@ -88,7 +85,7 @@ fn read(file: &DataFile, mut into: &mut [u8], mut at: u64) -> io::Result<()> {
 /// File that is mapped over the beginning of a program's memory. Dropping the value puts pages of
 /// zeros there, which the engine expects when it reuses the memory.
 struct Mapping<'a> {
-    store: &'a mut Store<Guest>,
+    store: &'a mut Store<Hosted>,
     memory: Memory,
     start: *mut u8,
     len: usize,
@@ -98,12 +95,12 @@ struct Mapping<'a> {
 impl<'a> Mapping<'a> {
     /// Maps the first `len` bytes of `image`. The memory must have at least this length.
     fn new(
-        store: &'a mut Store<Guest>,
+        store: &'a mut Store<Hosted>,
         memory: Memory,
         image: &DataFile,
         len: usize,
     ) -> io::Result<Mapping<'a>> {
-        let file = image.file.0.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let file = image.file.file().ok_or(io::ErrorKind::NotFound)?;
         let mapping = Mapping { start: memory.data_ptr(&*store), store, memory, len };
         // SAFETY: the memory has at least `len` bytes, and no program runs in it now.
         unsafe { replace_pages(mapping.start, len, Some(file)) }?;

@@ -3,6 +3,7 @@
 //! that the program declares.
 
 use essaim_jobs::Roles;
+use essaim_wasi::WASI;
 use wasm_encoder::{RawSection, SectionId};
 use wasmparser::{BinaryReaderError, ExternalKind, FuncType, Parser, Payload, TypeRef, ValType};
 use wasmtime::Module;
@@ -12,7 +13,6 @@ use crate::error::{ProgramError, bounded};
 use crate::feature::Feature;
 use crate::image;
 use crate::module::{START, compile_error, declared, is_entry, link_error, to_binary};
-use crate::sandbox::WASI;
 
 /// Properties of a checked WebAssembly program that can run on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]

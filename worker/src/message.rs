@@ -3,12 +3,11 @@
 
 use bytes::Bytes;
 use essaim_jobs::Role;
+use essaim_wasi::{Chunk, Input, JobSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Mode;
 use crate::error::{Failure, ProgramError};
-use crate::input::Input;
-use crate::sandbox::JobSpec;
 
 /// Identifier of a compiled program: its hash and its compilation mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -82,30 +81,6 @@ pub enum Request {
         /// Identifier of the program to forget.
         program: ProgramId,
     },
-}
-
-/// Chunk to be run by a worker, with its input.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Chunk {
-    /// Unique number (ticket) that identifies the chunk in reports. Chosen by the sender of the
-    /// request, and unique among submitted chunks.
-    pub ticket: u64,
-    /// Number of the chunk, passed to the program as `ESSAIM_CHUNK`.
-    pub chunk: u32,
-    /// Name of the input file, if the program gets it as an argument. It replaces the placeholders
-    /// in the job's arguments, and the program finds its input in a file with this name. Without a
-    /// name, the input replaces the placeholders.
-    pub file: Option<String>,
-    /// Data that the program reads from standard input.
-    pub input: Input,
-}
-
-impl Chunk {
-    /// Creates a chunk whose input is not a file with a name.
-    #[must_use]
-    pub fn new(ticket: u64, chunk: u32, input: impl Into<Input>) -> Chunk {
-        Chunk { ticket, chunk, file: None, input: input.into() }
-    }
 }
 
 /// Report from a worker to its node.

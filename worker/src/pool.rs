@@ -6,6 +6,7 @@
 //! with the reports that wait.
 
 use essaim_jobs::Role;
+use essaim_wasi::{Chunk, Input, JobSpec, Output, Progress, StopFlag, with_values};
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,18 +15,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::admission::Lanes;
-use crate::arguments::with_values;
 use crate::engine::{Engine, Mode};
 use crate::error::{EngineError, Failure, ProgramError, bounded};
-use crate::input::Input;
-use crate::limits::{OnTurn, StopFlag};
-use crate::message::{Chunk, Compilation, ProgramId, Report, Request};
+use crate::limits::OnTurn;
+use crate::message::{Compilation, ProgramId, Report, Request};
 use crate::meter::{Meter, Spent};
 use crate::module::PROGRAM_BYTES;
 use crate::program::{Gave, Program};
-use crate::progress::Progress;
-use crate::sandbox::JobSpec;
-use crate::sandbox::out_files::Output;
 use crate::stack::THREAD_STACK_BYTES;
 
 /// Maximum number of programs loaded or being compiled in a worker.
@@ -454,7 +450,8 @@ impl Shared {
             let (ticket, stop) = (chunk.ticket, &self.stops[me]);
             outbox.begin(ticket);
             let (on_turn, progress) = (Some(on_turn.clone()), outbox.progress.clone());
-            let result = with_values(&work.spec, work.role, &chunk).and_then(|job| {
+            let result = with_values(&work.spec, work.role, &chunk).map_err(Failure::from);
+            let result = result.and_then(|job| {
                 work.program.execute(&job, work.role, chunk, stop, on_turn, progress)
             });
             let Spent { cpu_micros, wall_micros } = meter.lap();

@@ -8,6 +8,10 @@ use std::{fmt, iter};
 
 use bytes::Bytes;
 use essaim_jobs::{Role, Roles};
+use essaim_wasi::{
+    Breach, Chunk, ChunkSpec, Guest, Input, JobSpec, Output, Progress, Sink, Source, Stdio,
+    StopFlag,
+};
 use wasmtime::{
     Extern, ExternType, Instance, InstancePre, Module, ModuleExport, Store, Trap, UpdateDeadline,
     WasmBacktrace,
@@ -16,27 +20,24 @@ use wasmtime::{
 use crate::engine::{Engine, Interrupt};
 use crate::error::{Failure, ProgramError, bounded};
 use crate::image::{self, with_image};
-use crate::input::Input;
 use crate::inspect;
-use crate::limits::{Breach, OnTurn, StopFlag, Watch, is_of_the_system};
-use crate::message::Chunk;
+use crate::limits::{Hosted, OnTurn, Watch, is_of_the_system};
 use crate::meter::{Meter, thread_cpu};
 use crate::module::{INITIALIZE, START, compile_error, declared, is_entry, link_error, to_binary};
-use crate::progress::Progress;
-use crate::sandbox::guest::Guest;
-use crate::sandbox::out_files::Output;
-use crate::sandbox::{ChunkSpec, JobSpec, Sink, Source, Stdio, in_large_pages};
 use crate::stack::on_large_stack;
 
 /// Minimum input length for the use of large memory pages, in bytes. For less, neither the call nor
 /// clearing a large page pays off.
 const LARGE_BYTES: u64 = 4 << 20;
+/// Maximum amount of a program's memory requested as large pages, in bytes. Each guest reserves
+/// this much, unless the process has little address space.
+const ADVISED_BYTES: usize = 1 << 30;
 
 /// WebAssembly program that is compiled and ready to run. Cheap to clone.
 #[derive(Clone)]
 pub struct Program {
     engine: Engine,
-    pre: InstancePre<Guest>,
+    pre: InstancePre<Hosted>,
     /// Function [`START`]. A library has none.
     start: Option<ModuleExport>,
     roles: Roles,
@@ -167,8 +168,8 @@ impl Program {
         let sink = Sink::Buffer { bytes: Vec::new(), most: job.limits.output_bytes };
         let stdio = Stdio::new(input.into(), sink);
         let deadline = thread_cpu().checked_add(Duration::from_millis(job.limits.millis));
-        let watch = Watch { stop: stop.clone(), deadline, on_turn, progress };
-        self.guarded(job, ChunkSpec { role, chunk }, file, stdio, watch)
+        let watch = Watch { stop: stop.clone(), deadline, on_turn };
+        self.guarded(job, ChunkSpec { role, chunk }, file, stdio, (watch, progress))
     }
 
     /// Runs one chunk whose input and output are streamed in pieces. Memory holds the guest and one
@@ -190,13 +191,8 @@ impl Program {
         let source =
             Source::Pieces { rest: Box::new(stdin), piece: Bytes::new(), stop: stop.clone() };
         let stdio = Stdio::new(source, Sink::Writer(Box::new(stdout)));
-        let watch = Watch {
-            stop: stop.clone(),
-            deadline: None,
-            on_turn: None,
-            progress: Progress::default(),
-        };
-        measured(|| self.guarded(job, chunk, None, stdio, watch))
+        let watch = Watch { stop: stop.clone(), deadline: None, on_turn: None };
+        measured(|| self.guarded(job, chunk, None, stdio, (watch, Progress::default())))
     }
 
     /// Runs a chunk, and reports a panic as a failure of the chunk. A panic would be a defect of
@@ -207,7 +203,7 @@ impl Program {
         chunk: ChunkSpec,
         file: Option<(String, Input)>,
         stdio: Stdio,
-        watch: Watch,
+        watch: (Watch, Progress),
     ) -> Result<Gave, Failure> {
         let run = || self.instantiate_and_call(job, chunk, file, stdio, watch);
         catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
@@ -224,7 +220,7 @@ impl Program {
         chunk: ChunkSpec,
         file: Option<(String, Input)>,
         stdio: Stdio,
-        watch: Watch,
+        (watch, progress): (Watch, Progress),
     ) -> Result<Gave, Failure> {
         self.check_function(job.invoke.as_deref()).map_err(|_| Failure::NoFunction {
             name: bounded(job.invoke.as_deref().unwrap_or(START)),
@@ -241,36 +237,36 @@ impl Program {
             },
         })?;
         let inner = &self.engine.0;
-        let mut guest = Guest::new(job, chunk, stdio, inner.config.memory_bytes, watch);
+        let mut guest = Guest::new(job, chunk, stdio, inner.config.memory_bytes, progress);
         if let Some((name, input)) = file {
-            let added = guest.files.add_input(&name, input);
-            added.map_err(|_| Failure::Arguments { message: no_place(&name) })?;
+            guest.add_input(&name, input)?;
         }
-        let mut store = Store::new(&inner.wasmtime, guest);
-        store.limiter(|guest| &mut guest.memory);
+        let mut store = Store::new(&inner.wasmtime, Hosted(guest));
+        store.limiter(|hosted| hosted);
         let tank = job.limits.fuel.unwrap_or(u64::MAX);
         if inner.config.mode.metered {
             store.set_fuel(tank).map_err(|error| Failure::Internal { message: bounded(error) })?;
         }
         if inner.config.interrupt == Interrupt::Checks {
             store.set_epoch_deadline(1);
-            store.epoch_deadline_callback(|store| {
-                store.data().watch.look().map_err(wasmtime::Error::new)?;
+            store.epoch_deadline_callback(move |_| {
+                watch.look().map_err(wasmtime::Error::new)?;
                 Ok(UpdateDeadline::Continue(1))
             });
         }
 
         let result = (|| {
             let instance = self.pre.instantiate(&mut store)?;
-            if store.data().stdio.left() >= LARGE_BYTES
+            if store.data().0.stdio.left() >= LARGE_BYTES
                 && let Some(memory) = instance.get_memory(&mut store, "memory")
             {
-                in_large_pages(&memory, &store);
+                // Large pages save page faults and address lookups.
+                essaim_os::memory::prefer_large_pages(memory.data_ptr(&store), ADVISED_BYTES);
             }
             with_image(&mut store, instance, &job.data, |store| self.call(store, instance, job))
         })();
         let fuel = store.get_fuel().ok().map(|left| tank - left);
-        let guest = store.data_mut();
+        let Hosted(guest) = store.data_mut();
         if guest.memory.has_worn_process() {
             self.engine.wear();
         }
@@ -288,7 +284,7 @@ impl Program {
     /// Calls the function of an instance that runs the job's chunks.
     fn call(
         &self,
-        store: &mut Store<Guest>,
+        store: &mut Store<Hosted>,
         instance: Instance,
         job: &JobSpec,
     ) -> wasmtime::Result<()> {
@@ -327,14 +323,9 @@ fn measured(run: impl FnOnce() -> Result<Gave, Failure> + Send) -> Result<Outcom
     })
 }
 
-/// Returns the message for an input file that cannot stand among the files of its program.
-fn no_place(name: &str) -> String {
-    bounded(format!("the program cannot find its input as `{name}`: its data files are in the way"))
-}
-
 /// Calls an exported function of a program. A result other than 0 ends the run like an exit with
 /// this status.
-fn invoke(store: &mut Store<Guest>, instance: Instance, name: &str) -> wasmtime::Result<()> {
+fn invoke(store: &mut Store<Hosted>, instance: Instance, name: &str) -> wasmtime::Result<()> {
     if let Ok(initialize) = instance.get_typed_func::<(), ()>(&mut *store, INITIALIZE) {
         initialize.call(&mut *store, ())?;
     }
@@ -375,10 +366,22 @@ fn failure(
             }),
             Breach::Sink(error) => Some(Failure::Sink { message: bounded(error) }),
             Breach::HostMemory => Some(Failure::HostMemory { bytes: host_memory_bytes }),
+            Breach::Pointer => Some(of_trap(error, guest, job, host_memory_bytes)),
         };
     }
+    Some(of_trap(error, guest, job, host_memory_bytes))
+}
+
+/// Converts an error of the engine, or an invalid argument of a host function, into a failure.
+fn of_trap(
+    error: &wasmtime::Error,
+    guest: &Guest,
+    job: &JobSpec,
+    host_memory_bytes: u64,
+) -> Failure {
+    let (stderr, limits) = (guest.stdio.stderr(), &job.limits);
     let trap = error.downcast_ref::<Trap>();
-    Some(match trap {
+    match trap {
         Some(Trap::OutOfFuel) => {
             Failure::OutOfFuel { fuel: limits.fuel.unwrap_or(u64::MAX), stderr }
         }
@@ -392,7 +395,7 @@ fn failure(
         }
         _ if is_of_the_system(error) => Failure::HostMemory { bytes: host_memory_bytes },
         _ => Failure::Internal { message: bounded(format!("{error:#}")) },
-    })
+    }
 }
 
 /// Describes a WebAssembly trap and the functions in which it occurred, innermost first. Names that

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("run jobs", &["run", "attach", "results", "cancel"]),
     ("watch jobs", &["jobs", "top", "explain", "serve", "open"]),
     ("lend this machine", &["join", "status", "pause", "resume", "stop", "service"]),
-    ("connect machines", &["peers", "pair", "swarm", "bench"]),
+    ("connect machines", &["peers", "pair", "invite", "swarm", "bench"]),
     ("manage programs", &["new", "install", "programs", "uninstall"]),
     ("maintain essaim", &["doctor", "config", "clean", "shell"]),
 ];

@@ -6,6 +6,7 @@ mod global;
 mod help;
 mod hosts;
 pub mod http;
+pub mod invite;
 mod mistakes;
 mod native;
 mod parsing;
@@ -28,6 +29,7 @@ use self::global::GENERAL;
 pub use self::global::Global;
 pub use self::hosts::{ClusterArgs, SshArgs};
 use self::http::{HttpArgs, Open};
+use self::invite::{Invite, InviteArgs};
 use self::native::{NATIVE, NativeArgs, Tags, tags};
 pub use self::parsing::{Parsed, parse};
 use self::programs::{Install, ListPrograms, Uninstall};
@@ -142,6 +144,7 @@ pub enum Command {
     Shell(Setup),
     Serve(Serve),
     Open(Open),
+    Invite(Invite),
     /// Show which jobs use this machine's cores at the moment
     ///
     /// If the machine lends fewer cores than it could, the command shows the reason. It also shows
@@ -263,6 +266,8 @@ pub struct Join {
     pub cluster: ClusterArgs,
     #[command(flatten)]
     pub http: HttpArgs,
+    #[command(flatten)]
+    pub invite: InviteArgs,
     /// Options that were given on the command line or in the environment.
     #[arg(skip)]
     pub typed: Typed,
@@ -282,6 +287,8 @@ pub struct Serve {
     pub stdio: bool,
     #[command(flatten)]
     pub http: HttpArgs,
+    #[command(flatten)]
+    pub invite: InviteArgs,
     #[command(flatten)]
     pub machine: ThisMachine,
 }

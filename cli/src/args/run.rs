@@ -12,6 +12,7 @@ use essaim_jobs::{ExitStatuses, Halt, OutFile};
 use regex::bytes::Regex;
 
 use super::http::HttpArgs;
+use super::invite::InviteArgs;
 use super::native::NativeJobArgs;
 use super::values::{
     Delimiter, block, chunk_memory, chunk_output, chunk_time, column_separator, data, delimiter,
@@ -154,6 +155,7 @@ pub enum TrustArg {
     after_long_help = format!("{EXAMPLES}{MORE_EXAMPLES}\n\n{TOPICS}"),
     // Otherwise, the program would be taken for the address.
     mut_arg("http", |http| http.require_equals(true).conflicts_with_all(["detach", "dry_run"])),
+    mut_group("InviteArgs", |invite| invite.conflicts_with_all(["detach", "dry_run"])),
     // Here, `--cores` is an option of its own.
     mut_arg("cpus", |cpus| cpus.alias(None)),
     mut_arg("native", |native| native.help(NATIVE).long_help(format!("{NATIVE}\n\n{MORE_NATIVE}")))
@@ -199,6 +201,8 @@ pub struct Run {
     pub native: NativeJobArgs,
     #[command(flatten)]
     pub http: HttpArgs,
+    #[command(flatten)]
+    pub invite: InviteArgs,
     /// Input values from the command line, in the syntax of GNU parallel (`::: 1 2 3`).
     #[arg(skip)]
     pub parameters: Option<Vec<OsString>>,
@@ -522,6 +526,12 @@ pub struct JobArgs {
     /// say here. The command exits as soon as another machine has taken over the job.
     #[arg(long)]
     pub detach: bool,
+    /// Let the other machines of a private swarm pass the job on to the browsers that they invite
+    ///
+    /// Whoever has the link of such a machine can then read the program and the inputs. The program
+    /// sees the environment variable ESSAIM_ALLOW_BROWSERS=1.
+    #[arg(long)]
+    pub allow_browsers: bool,
     /// Delete the job on other machines if this machine stays disconnected for TIME
     ///
     /// The longest possible time is 30 days.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::format::{self, coarse_duration, count, size};
 use crate::jobs::remedy;
 use crate::peer_label::label_of;
-use essaim::node::{Cause, Finding};
+use essaim::node::{BROWSERS, Cause, Finding};
 
 /// Maximum number of peers named in an explanation.
 const NAMED_PEERS: usize = 4;
@@ -45,6 +45,9 @@ pub fn sentence(found: &Finding) -> String {
         },
         Cause::DiskFull => format!("the disk of {who} is full"),
         Cause::OtherVersion => format!("{who} runs another version of essaim"),
+        Cause::Refuses if found.peers == [BROWSERS.to_string()] => {
+            "invited browsers do not take part in the job".to_owned()
+        }
         Cause::Refuses => format!("{who} does not take part in the job"),
         Cause::ChunkFails if found.peers.is_empty() => format!("{chunk} failed"),
         Cause::ChunkFails => format!("{chunk} failed {place}"),

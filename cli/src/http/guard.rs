@@ -11,28 +11,21 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use essaim_jobs::BlobId;
 
-use super::connections::Connection;
 use super::problem::Problem;
+use crate::web::connections::Connection;
+use crate::web::{HEADERS, is_same};
 
 /// Beginning of all paths that need the token.
 pub const API: &str = "/api/v1";
 /// Methods that the server accepts. Only the first two change nothing.
 const METHODS: [Method; 4] = [Method::GET, Method::HEAD, Method::POST, Method::DELETE];
-/// Headers of all responses. The page may load only its own files, may not turn text into markup,
-/// and no other site may embed a response.
-const HEADERS: [(&str, &str); 6] = [
-    (
-        "content-security-policy",
-        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
-         connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-         require-trusted-types-for 'script'",
-    ),
-    ("x-content-type-options", "nosniff"),
-    ("cross-origin-resource-policy", "same-origin"),
-    ("cross-origin-opener-policy", "same-origin"),
-    ("referrer-policy", "no-referrer"),
-    ("cache-control", "no-store"),
-];
+/// Policy of all responses. The page may load only its own files, and may not turn text into markup.
+const POLICY: (&str, &str) = (
+    "content-security-policy",
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
+     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+     require-trusted-types-for 'script'",
+);
 
 /// Secrets of a server, and the names under which it answers.
 pub struct Guard {
@@ -158,11 +151,6 @@ fn values(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     headers.get_all(name).into_iter().map(|value| value.to_str().unwrap_or_default())
 }
 
-/// Compares a text with a secret. Hashes are compared in constant time.
-fn is_same(given: &str, secret: &str) -> bool {
-    blake3::hash(given.as_bytes()) == blake3::hash(secret.as_bytes())
-}
-
 /// Passes a request on if it is allowed, and adds the protective headers to the response.
 pub async fn guard(
     State(guard): State<Arc<Guard>>,
@@ -179,7 +167,7 @@ pub async fn guard(
         StatusCode::METHOD_NOT_ALLOWED => Some(("allow", "GET, HEAD, POST, DELETE")),
         _ => None,
     };
-    for (name, value) in HEADERS.into_iter().chain(required) {
+    for (name, value) in HEADERS.into_iter().chain([POLICY]).chain(required) {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     response

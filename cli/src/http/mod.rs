@@ -5,7 +5,6 @@
 //! `monitor`, which observes the node for all clients together.
 
 mod api;
-mod connections;
 mod elsewhere;
 mod guard;
 mod monitor;
@@ -41,6 +40,7 @@ use crate::args::http::HttpArgs;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::NodeOptions;
+use crate::web::connections;
 
 pub use self::open::open;
 pub use self::visits::{Visits, visit};

@@ -1,8 +1,6 @@
 //! Files of the page. They are part of the command, so the page needs no network.
 
 use axum::Router;
-use axum::http::header;
-use axum::routing::get;
 
 /// Lists files in the folder `page`, each with its content.
 macro_rules! files {
@@ -13,6 +11,7 @@ macro_rules! files {
 const FILES: &[(&str, &[u8])] = files![
     "api.js",
     "app.js",
+    "browsers.js",
     "cells.js",
     "charts.js",
     "chunks.js",
@@ -46,20 +45,5 @@ const FILES: &[(&str, &[u8])] = files![
 
 /// Returns the routes of the files.
 pub fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    let theme = ("theme.css", essaim_bench::html::THEME.as_bytes());
-    FILES.iter().copied().chain([theme]).fold(Router::new(), |router, (name, content)| {
-        let path = format!("/{}", name.trim_end_matches("index.html"));
-        router.route(&path, get(async move || ([(header::CONTENT_TYPE, kind(name))], content)))
-    })
-}
-
-/// Returns the media type of a file.
-fn kind(name: &str) -> &'static str {
-    match name.rsplit('.').next() {
-        Some("html") => "text/html; charset=utf-8",
-        Some("css") => "text/css; charset=utf-8",
-        Some("js" | "mjs") => "text/javascript; charset=utf-8",
-        Some("svg") => "image/svg+xml",
-        _ => "text/plain; charset=utf-8",
-    }
+    crate::web::files("", FILES)
 }

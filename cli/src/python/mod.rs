@@ -47,7 +47,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let settings = settings(&options.swarm_with(&hosts))?;
     let listener = Listener::bind_if_wanted(&serve.http).await?;
     let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();
-    let may_share = listener.is_none() && hosts.is_empty();
+    let may_share = listener.is_none() && hosts.is_empty() && serve.invite.terms().is_none();
     let (service, options) = match if may_share { options.running(machine, 0).await } else { None }
     {
         Some(service) => (service, options.clone()),
@@ -60,6 +60,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let options = &options;
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
     let page = http::show(console, listener, &service, options, Owner::Command).await?;
+    crate::invite::open(console, &service, &serve.invite).await?;
     let (mut requests, mut interrupts) = (read_requests()?, Interrupts::listen());
     let ready = json!({
         "version": env!("CARGO_PKG_VERSION"),

@@ -36,6 +36,9 @@ pub(crate) struct Chunks {
     grants: PendingGrants,
     /// Unfinished chunks that were handed to the worker.
     flight: BTreeMap<ChunkIndex, InFlight>,
+    /// Chunks that a helper of this node has run, and whose results the node does not believe yet.
+    /// They may be in the queue or at the worker again.
+    withheld: ChunkSet,
     /// Chunks already run by this member whose outputs are not final yet. Some of them were run for
     /// another holder.
     done: ChunkSet,
@@ -71,6 +74,7 @@ impl Chunks {
             urgent: ChunkSet::new(),
             grants: PendingGrants::default(),
             flight: BTreeMap::new(),
+            withheld: ChunkSet::new(),
             done: ChunkSet::new(),
             failed: ChunkSet::new(),
             fresh: VecDeque::new(),
@@ -296,6 +300,10 @@ impl Chunks {
             stop.extend(self.flight.range(range).map(|(chunk, _)| *chunk));
         }
         stop.iter().for_each(|chunk| self.drop_flight(*chunk));
+        if !self.withheld.is_empty() {
+            stop.extend(self.withheld.intersection(chunks).iter());
+            intervals::subtract(&mut self.withheld, chunks);
+        }
         self.blocked_stale = true;
         stop
     }
@@ -388,7 +396,8 @@ impl Chunks {
 
     /// True if this member is leaving and has no running or granted chunks left.
     pub(crate) fn has_left(&self) -> bool {
-        self.is_leaving() && self.flight.is_empty() && self.grants.len() == 0
+        let is_idle = self.flight.is_empty() && self.withheld.is_empty();
+        self.is_leaving() && is_idle && self.grants.len() == 0
     }
 
     /// Checks that the chunk sets and counters are consistent.
@@ -403,7 +412,7 @@ impl Chunks {
         let owned = self.flight.iter().filter(|(_, f)| f.owned).map(|(chunk, _)| *chunk).collect();
         let granted = self.grants.chunks();
         let kept = intervals::union([&self.queue, &self.deferred, &granted, &owned]);
-        let lost = self.held.difference(&intervals::union([&kept, &self.done]));
+        let lost = self.held.difference(&intervals::union([&kept, &self.done, &self.withheld]));
         assert!(lost.is_empty(), "held and nowhere: {lost:?}");
         let strange = kept.difference(&self.held);
         assert!(strange.is_empty(), "kept and not held: {strange:?}");

@@ -126,7 +126,7 @@ impl Chunks {
     }
 
     fn run_unheld(&mut self, now: Duration, chunks: &ChunkSet, most: u32) -> Vec<ChunkIndex> {
-        let known = intervals::union([&self.failed, &self.held, &self.done]);
+        let known = intervals::union([&self.failed, &self.held, &self.done, &self.withheld]);
         let wanted = chunks.difference(&known);
         let new = wanted.iter().filter(|chunk| !self.flight.contains_key(chunk));
         let taken: Vec<ChunkIndex> = new.take(most as usize).collect();
@@ -157,9 +157,27 @@ impl Chunks {
         first.map_or(Duration::ZERO, |first| now.saturating_sub(first))
     }
 
-    /// Returns the unfinished chunks at the worker.
+    /// Returns the unfinished chunks at the worker, and those whose results it withholds.
     pub(crate) fn at_worker(&self) -> impl Iterator<Item = ChunkIndex> {
-        self.flight.keys().copied()
+        self.flight.keys().copied().chain(self.withheld.iter())
+    }
+
+    /// Records that the worker withholds the result of `chunk`, and has room for another one.
+    pub(crate) fn withhold(&mut self, chunk: ChunkIndex) {
+        if self.flight.contains_key(&chunk) {
+            self.drop_flight(chunk);
+            self.withheld.add(chunk);
+        }
+    }
+
+    /// Returns the number of chunks whose results the worker withholds.
+    pub(crate) fn withheld(&self) -> u64 {
+        self.withheld.len()
+    }
+
+    /// True if chunks wait to be handed to the worker.
+    pub(crate) fn has_more_for_worker(&self) -> bool {
+        self.queue.len() > u64::from(self.blocked)
     }
 
     /// Returns the number of unfinished chunks at the worker.
@@ -192,6 +210,7 @@ impl Chunks {
     /// Records that the worker has run `chunk`. Returns false if the chunk was run before.
     pub(crate) fn finished(&mut self, chunk: ChunkIndex, failed: bool) -> bool {
         self.drop_flight(chunk);
+        self.withheld.discard(chunk);
         if self.done.contains(chunk) {
             return false;
         }

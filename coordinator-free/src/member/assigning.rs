@@ -125,6 +125,7 @@ impl Member {
     /// Lets the author's idle threads run chunks that are taking too long at other members.
     pub(super) fn help_others(&mut self) {
         let idle = usize::from(self.chunks.threads()).saturating_sub(self.chunks.in_flight());
+        let idle = idle.min(self.own_threads().into());
         if idle == 0 || self.chunks.queued() > 0 || self.ctx.now < self.helped + HELP_GAP {
             return;
         }

@@ -6,7 +6,7 @@ use essaim_jobs::{ChunkIndex, ChunkSet, NodeId};
 
 use super::Member;
 use crate::intervals;
-use crate::io::{ChunkView, Holder, MemberView, View};
+use crate::io::{Checks, ChunkView, Holder, MemberView, View};
 use crate::ledger::{Ledger, Rejection};
 use crate::message::{Load, Record};
 
@@ -44,6 +44,8 @@ impl Member {
             });
         }
         let votes = self.author.as_ref().map_or(0, |author| author.len());
+        let checks = self.author.as_ref().map(|author| author.verification.checks());
+        let checks = checks.unwrap_or_default();
         let kept = [
             self.chunks.in_flight(),
             self.chunks.grants().len(),
@@ -57,11 +59,7 @@ impl Member {
             rejected: self.rejected,
             kept: kept.iter().sum::<usize>() as u64,
             members,
-            checks: self
-                .author
-                .as_ref()
-                .map(|author| author.verification.checks())
-                .unwrap_or_default(),
+            checks: Checks { held: checks.held + self.chunks.withheld(), ..checks },
         }
     }
 
@@ -134,6 +132,25 @@ impl Member {
     #[must_use]
     pub fn load(&self) -> Load {
         self.chunks.load()
+    }
+
+    /// Returns the number of this node's own threads, without those of helpers.
+    #[must_use]
+    pub fn own_threads(&self) -> u16 {
+        self.chunks.threads() - self.helpers
+    }
+
+    /// True if this node's run of a chunk decides about the results of others. No helper may run
+    /// such a chunk.
+    #[must_use]
+    pub fn is_deciding(&self, chunk: ChunkIndex) -> bool {
+        self.chunks.is_urgent(chunk)
+    }
+
+    /// True if this member holds chunks that it has not handed to the worker yet.
+    #[must_use]
+    pub fn has_more_for_worker(&self) -> bool {
+        self.chunks.has_more_for_worker()
     }
 
     /// Returns the chunks that this node's worker has received and not finished.

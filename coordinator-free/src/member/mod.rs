@@ -68,6 +68,8 @@ pub struct Member {
     helped: Duration,
     /// Time since which the author's node has had an idle thread and no chunks of its own.
     idle_since: Option<Duration>,
+    /// Number of the threads in `chunks` that belong to helpers; see [`Input::Helpers`].
+    helpers: u16,
     /// True while only the author assigns chunks to members.
     supervised: bool,
     ended: bool,
@@ -112,6 +114,7 @@ impl Member {
             had_chunks: false,
             helped: now,
             idle_since: None,
+            helpers: 0,
             supervised: false,
             ended: false,
             rejected: 0,
@@ -179,8 +182,16 @@ impl Member {
             Input::Down(peer) => self.ctx.disconnected(peer),
             Input::Origin { peer, place, is_own } => self.ctx.note_origin(peer, place, is_own),
             Input::Threads(threads) => {
-                self.set_threads(threads);
+                self.set_threads(threads, self.helpers);
                 self.gossip.lease_moved();
+            }
+            Input::Helpers(cores) => {
+                self.set_threads(self.own_threads(), cores);
+                self.gossip.lease_moved();
+            }
+            Input::Withheld(chunk) => {
+                self.chunks.withhold(chunk);
+                self.gossip.load_changed();
             }
             Input::Kept { chunk, leaf } => self.on_kept(chunk, leaf),
             Input::Author(node) => self.author_moves(node),
@@ -363,8 +374,9 @@ impl Member {
         self.gossip.hello(&mut self.ctx, &self.chunks);
     }
 
-    fn set_threads(&mut self, threads: u16) {
-        self.chunks.set_threads(threads);
+    fn set_threads(&mut self, threads: u16, helpers: u16) {
+        self.helpers = helpers.min(u16::MAX - threads);
+        self.chunks.set_threads(threads + self.helpers);
         if let Some(author) = &mut self.author {
             author.verification.set_threads(&mut self.ctx, threads);
             self.follow_votes();
@@ -375,7 +387,7 @@ impl Member {
     /// more threads.
     fn leave(&mut self) {
         if self.ctx.is_author() {
-            self.set_threads(0);
+            self.set_threads(0, 0);
         } else {
             self.chunks.leave();
             self.hand_back();

@@ -11,6 +11,7 @@
 //!
 //! The rule, its constants and its limits are explained in `docs/trust.md`.
 
+mod auditor;
 mod ballot;
 mod belief;
 mod checks;
@@ -31,6 +32,7 @@ use essaim_jobs::{BlobId, ChunkIndex, ChunkSet, Leaf, NodeId, Trust};
 use crate::config::Config;
 use crate::context::Context;
 use crate::io::Checks;
+pub use auditor::{Auditor, Standing, Verdict};
 use ballot::{Ballot, VOTES, Vote};
 use credibility::Credibility;
 use level::Level;

@@ -14,7 +14,7 @@ use crate::context::Context;
 
 /// Number of passed checks per wrong result that a member needs to avoid a ban. A single wrong
 /// result leads to no ban.
-const GOOD_FOR_STRIKE: u32 = 40;
+pub(super) const GOOD_FOR_STRIKE: u32 = 40;
 /// Number of passed checks per wrong result needed to avoid a ban, if every result is checked. Good
 /// results are counted sooner then.
 const QUORUM_GOOD_FOR_STRIKE: u32 = 20;

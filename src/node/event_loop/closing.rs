@@ -18,7 +18,6 @@ use crate::node::authoring::handover::{Answer, Handed, Handover};
 use crate::node::authoring::job_handle::End;
 use crate::node::job::JobState;
 use crate::node::observing::outcome::{self, LocalEnd};
-use crate::node::running::assets::program_of;
 use crate::node::running::prefetch::ticket;
 use crate::node::tuning::TUNING;
 use crate::node::wire::{Direct, keep_time};
@@ -56,7 +55,8 @@ impl EventLoop {
         let tickets = state.member.at_worker().map(|chunk| ticket(state.number, chunk)).collect();
         self.ctx.node.pool.submit(Request::Stop { tickets });
         self.payers.set(state.number, None);
-        self.programs.release(&self.ctx, program_of(&state.manifest));
+        self.programs.release(&self.ctx, &state);
+        self.tabs.on_close(state.number);
         if self.leaving && statement.is_none() {
             saving::save_finally(&self.ctx, &mut state).await;
         } else if let Some(keeping) = state.safekeeping.take() {

@@ -94,11 +94,17 @@ impl EventLoop {
             }
             Command::Snapshot(reply) => {
                 // The receiver may be gone.
-                let _ = reply.send(snapshots::snapshot(&self.ctx, &self.status, &self.standby));
+                let _ = reply.send(snapshots::snapshot(
+                    &self.ctx,
+                    &self.status,
+                    &self.standby,
+                    &self.tabs,
+                ));
             }
             Command::OpenJobs(cells, reply) => {
                 // The receiver may be gone.
-                let _ = reply.send(snapshots::open_jobs(&self.ctx, &self.standby, cells));
+                let _ =
+                    reply.send(snapshots::open_jobs(&self.ctx, &self.standby, &self.tabs, cells));
             }
             Command::Work(reply) => {
                 // The receiver may be gone.

@@ -83,15 +83,14 @@ impl Cores {
     /// regularly, because this depends on the number of chunks that this node's user has.
     pub(super) fn share_threads(&mut self, ctx: &mut Context, accounts: &Accounts) {
         self.weigh_authors(ctx, accounts);
-        let is_ready = |state: &&JobState| state.ready && !state.is_full && !is_left(state);
-        let ready: Vec<&JobState> = ctx.jobs.states().filter(is_ready).collect();
+        let ready: Vec<&JobState> = ctx.jobs.states().filter(|state| state.may_run()).collect();
         let needs: Vec<Need> =
             ready.iter().map(|state| need(ctx, state, self.lent().cores, self.claimed)).collect();
         let threads = shares(self.lent().cores, self.claimed, &needs, &self.weights);
         let changed: Vec<(JobId, u16)> = ready
             .iter()
             .zip(threads)
-            .filter(|(state, threads)| state.member.load().threads != *threads)
+            .filter(|(state, threads)| state.member.own_threads() != *threads)
             .map(|(state, threads)| (state.location.job, threads))
             .collect();
         for (job, threads) in changed {
@@ -119,11 +118,6 @@ fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {
         fitting: fitting_chunks(ctx.node.memory_bytes, limit).min(at_once),
         is_over: state.is_author_absent() && state.member.has_all_results(),
     }
-}
-
-/// True if this node's user is leaving the job to other nodes.
-fn is_left(state: &JobState) -> bool {
-    state.author.as_ref().is_some_and(|author| author.handing.is_some() || author.trouble.is_some())
 }
 
 /// Returns how many chunks each job may run at the same time. The jobs of this node's user get all

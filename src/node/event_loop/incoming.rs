@@ -147,6 +147,7 @@ impl EventLoop {
                 }
             }
             PoolEvent::Finished { number, results, cpu_micros, wall_micros } => {
+                self.tabs.on_finished(number, &results, cpu_micros);
                 self.status.on_finished(&results);
                 self.work.add(&self.ctx, number, results.len(), cpu_micros);
                 outputs::on_finished(&mut self.ctx, number, results, cpu_micros, wall_micros);
@@ -167,6 +168,7 @@ impl EventLoop {
                 }
             }
             PoolEvent::NoRoom { number, chunk, error } => {
+                self.tabs.on_stopped(number, &[chunk]);
                 if let Some(job) = self.ctx.jobs.by_number(number)
                     && let Some(state) = self.ctx.jobs.get_mut(&job)
                     && state.member.at_worker().any(|other| other == chunk)
@@ -264,6 +266,7 @@ impl EventLoop {
     }
 
     fn on_input_lost(&mut self, LostInput { number, chunk, lack }: LostInput) {
+        self.tabs.on_stopped(number, &[chunk]);
         let Some(job) = self.ctx.jobs.by_number(number) else { return };
         if let Lack::Disk(error) = &lack
             && let Some(error) = NoRoom::of(error)

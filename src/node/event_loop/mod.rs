@@ -18,6 +18,7 @@
 //! | [`WorkLog`] | the work that this node has done, by day, author and program |
 //! | [`Cores`] | the lent and the claimed cores, and the authors' weights |
 //! | [`Standby`] | the reasons that keep this node from working, and who knows them |
+//! | [`Tabs`] | the browsers that work for this node, and their chunks |
 //! | [`StatusBoard`], [`Diagnoses`] | counters, problems and bottlenecks |
 
 mod absent_author;
@@ -44,6 +45,7 @@ mod snapshots;
 mod spans;
 mod standby;
 mod status;
+mod tabs;
 
 pub use command::Command;
 
@@ -69,6 +71,7 @@ use crate::node::lending::power::Power;
 use crate::node::observing::status::Status;
 use crate::node::running::prefetch::InputBudgets;
 use crate::node::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
+use crate::node::tabs::port::{TabEvent, TabPort};
 use crate::node::tuning::TUNING;
 use crate::node::wire::Ownership;
 use crate::store::{Account, Blobs, ClosedJob, Store};
@@ -84,6 +87,7 @@ use restoring::DormantJobs;
 use search::Search;
 use standby::Standby;
 use status::StatusBoard;
+use tabs::Tabs;
 
 /// Maximum number of worker report batches per iteration of the event loop.
 const REPORTS: usize = 256;
@@ -132,6 +136,9 @@ pub struct EventLoop {
     standby: Standby,
     status: StatusBoard,
     diagnoses: Diagnoses,
+    tabs: Tabs,
+    /// Queue of events that concern tabs.
+    tab_events: mpsc::Receiver<TabEvent>,
     /// Authors whose shares of the disk the outputs of the worker pool use.
     payers: Payers,
     /// Queue of events from the worker pool.
@@ -168,7 +175,8 @@ impl Timers {
 }
 
 impl EventLoop {
-    pub fn new(parts: Parts) -> Result<EventLoop, EngineError> {
+    /// Creates an event loop, and the handle through which browsers work for it.
+    pub fn new(parts: Parts) -> Result<(EventLoop, TabPort), EngineError> {
         let Parts {
             alarm,
             net,
@@ -196,7 +204,9 @@ impl EventLoop {
         let payers = Payers::default();
         let (reporter, reports, disk) =
             Reporter::new(Arc::clone(&blobs), payers.clone(), gauges.clone());
-        let native = sandbox.native();
+        let (native, reporter) = (sandbox.native(), Arc::new(reporter));
+        let (port, tab_events, tab_status) = TabPort::new();
+        let tabs = Tabs::new(port.events.clone(), tab_status, Arc::clone(&reporter));
         let pool = Arc::new(Workers::new(sandbox, move |reports| reporter.take(reports))?);
         let is_crowded = Arc::new(AtomicBool::new(false));
         let lent = if cpus == 0 {
@@ -239,7 +249,7 @@ impl EventLoop {
             jobs: JobTable::default(),
             peers: Peers::new(own_nodes),
         };
-        Ok(EventLoop {
+        let event_loop = EventLoop {
             ctx,
             announcer: Announcer::default(),
             search: Search::default(),
@@ -252,10 +262,13 @@ impl EventLoop {
             standby: Standby::new(lent, is_crowded, disk.clone()),
             status: StatusBoard::new(status, disk, gauges),
             diagnoses: Diagnoses::default(),
+            tabs,
+            tab_events,
             payers,
             reports,
             leaving: false,
-        })
+        };
+        Ok((event_loop, port))
     }
 
     /// Runs the event loop until the node leaves the swarm or an essential task fails. The loop
@@ -269,7 +282,7 @@ impl EventLoop {
         self.restore().await;
         let mut timers = Timers::new();
         let mut leave_by = None;
-        let mut reports = Vec::new();
+        let (mut reports, mut tab_events) = (Vec::new(), Vec::new());
         // True if nothing has happened since the latest report of the status.
         let mut is_current = false;
         loop {
@@ -295,6 +308,9 @@ impl EventLoop {
                         return alarm.raise(NodeFailure::Reports);
                     }
                     reports.drain(..).flatten().for_each(|event| self.on_pool_event(event));
+                }
+                _ = self.tab_events.recv_many(&mut tab_events, REPORTS) => {
+                    tab_events.drain(..).for_each(|event| self.tabs.on_event(&mut self.ctx, event));
                 }
                 event = self.ctx.tasks.next() => self.on_task_event(event).await,
                 command = commands.recv() => match command {
@@ -326,6 +342,9 @@ impl EventLoop {
             }
             self.ctx.jobs.tick(self.ctx.node.now());
             self.carry_out_all().await;
+            if self.tabs.advance(&mut self.ctx, &mut self.programs, self.tab_events.is_empty()) {
+                self.carry_out_all().await;
+            }
             if self.leaving {
                 let by = *leave_by.get_or_insert_with(|| Instant::now() + TUNING.leave_within);
                 if self.ctx.jobs.is_empty() || by <= Instant::now() {
@@ -356,6 +375,7 @@ impl EventLoop {
         }
         kept::limit(&mut self.ctx);
         self.cores.share_threads(&mut self.ctx, &self.accounts);
+        self.tabs.publish(&mut self.ctx);
         self.status.refresh(&mut self.ctx, self.cores.lent());
         self.cores.advertise(&self.ctx, &self.status).await;
         // The report has just found out which authors are present.
@@ -390,6 +410,7 @@ impl EventLoop {
 
     /// Saves what the next run of this node needs.
     async fn stop(mut self) {
+        self.tabs.publish(&mut self.ctx);
         for job in self.ctx.jobs.ids() {
             if let Some(mut state) = self.ctx.jobs.remove(&job) {
                 saving::save_finally(&self.ctx, &mut state).await;
@@ -427,7 +448,12 @@ impl EventLoop {
                     self.announcer.greet(&self.ctx.node, &self.ctx.jobs).await;
                 }
                 Output::Ended { reason, word } => return Some((reason, word)),
-                other => outputs::carry_out(&mut self.ctx, job, other),
+                other => {
+                    if let (Output::Stop(chunks), Some(state)) = (&other, self.ctx.jobs.get(&job)) {
+                        self.tabs.on_stopped(state.number, chunks);
+                    }
+                    outputs::carry_out(&mut self.ctx, job, other);
+                }
             }
         }
         None

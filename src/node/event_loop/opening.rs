@@ -8,7 +8,7 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tuning};
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, NodeId, Signed};
-use essaim_worker::{Author, Request};
+use essaim_worker::Author;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument, info, warn};
@@ -23,7 +23,7 @@ use crate::node::lending::safekeeping::Safekeeping;
 use crate::node::lending::weights::Place;
 use crate::node::observing::outcome;
 use crate::node::observing::snapshot::Traffic;
-use crate::node::running::assets::{Assets, program_of, spec};
+use crate::node::running::assets::{Assets, spec};
 use crate::node::running::postponed::Postponed;
 use crate::node::running::prefetch::{Prefetch, PrefetchConfig};
 use crate::node::running::source::{Holders, Source};
@@ -144,17 +144,9 @@ impl EventLoop {
         let refusal =
             native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
         let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
-        if will_run {
-            let program = program_of(&manifest);
-            let verified = assets.held.iter().filter(|_| manifest.is_native());
-            self.programs.retain(program, verified.map(|blob| blob.pieces()).collect());
-            let mut spec = spec(&manifest, assets.data);
-            if author.is_some() {
-                spec.author = Author::Own;
-            }
-            // The job comes first, because the priority of the compiler depends on its author.
-            self.ctx.node.pool.submit(Request::Job { job: u64::from(number), program, spec });
-            self.ctx.node.pool.submit(Request::Load { program, bytes: assets.program });
+        let mut spec = spec(&manifest, assets.data);
+        if author.is_some() {
+            spec.author = Author::Own;
         }
         let keep = self.ctx.node.admission.keep(&manifest.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
@@ -197,6 +189,10 @@ impl EventLoop {
             is_full: false,
             author,
         };
+        if will_run {
+            self.programs.load(&self.ctx, &state, &assets.program, &spec);
+        }
+        self.tabs.on_open(&self.ctx, &state, assets.program, spec);
         if let Some(dormant) = dormant {
             dormant.resume(&mut state, self.ctx.node.me, self.ctx.node.now());
         }

@@ -1,15 +1,16 @@
 //! Programs that a node keeps beyond the ends of their jobs, because the next job may have the same.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::BlobRef;
-use essaim_worker::{ProgramId, Request};
+use essaim_worker::{Input, JobSpec, ProgramId, Request};
 use tokio::time::Instant;
 
 use super::context::Context;
 use crate::blob::Pieces;
+use crate::node::job::JobState;
 use crate::node::running::assets::program_of;
 use crate::node::tuning::TUNING;
 
@@ -21,6 +22,8 @@ const MAX_RECENT: usize = 4;
 /// Programs of earlier jobs.
 #[derive(Default)]
 pub(super) struct Programs {
+    /// Numbers of the jobs that the worker pool has.
+    loaded: HashSet<u32>,
     idle: IdlePrograms,
     /// Small programs of other people's latest jobs, the most recently used one last. Their authors
     /// would have to send them to every peer again. Large programs are in the cache on the disk.
@@ -45,17 +48,26 @@ impl Programs {
         self.recent.iter().find(|(other, _)| *other == name).map(|(_, program)| program.clone())
     }
 
-    /// Keeps a compiled program in the worker pool, because a job needs it. `verified` are blobs
-    /// that its next job is likely to have, too.
-    pub(super) fn retain(&mut self, program: ProgramId, verified: Vec<Arc<dyn Pieces>>) {
+    /// Gives a job and its program to the worker pool, unless the pool has the job already.
+    pub(super) fn load(&mut self, ctx: &Context, state: &JobState, bytes: &Input, spec: &JobSpec) {
+        if !self.loaded.insert(state.number) {
+            return;
+        }
+        let (job, program) = (state.number.into(), program_of(&state.manifest));
+        let verified = state.held.iter().filter(|_| state.manifest.is_native());
         self.idle.remove(program);
-        self.verified.insert(program, verified);
+        self.verified.insert(program, verified.map(|blob| blob.pieces()).collect());
+        // The job comes first, because the priority of the compiler depends on its author.
+        ctx.node.pool.submit(Request::Job { job, program, spec: spec.clone() });
+        ctx.node.pool.submit(Request::Load { program, bytes: bytes.clone() });
     }
 
-    /// Marks a program as idle if no other job uses the program.
-    pub(super) fn release(&mut self, ctx: &Context, program: ProgramId) {
+    /// Marks the program of a closed job as idle if no other job uses the program.
+    pub(super) fn release(&mut self, ctx: &Context, state: &JobState) {
+        self.loaded.remove(&state.number);
+        let program = program_of(&state.manifest);
         let is_used = ctx.jobs.states().any(|other| program_of(&other.manifest) == program);
-        if ctx.node.cpus > 0
+        if self.verified.contains_key(&program)
             && !is_used
             && let Some(program) = self.idle.add(program, Instant::now())
         {

@@ -8,6 +8,7 @@ use essaim_jobs::{NodeId, bounds};
 use super::context::Context;
 use super::standby::Standby;
 use super::status::{StatusBoard, printable};
+use super::tabs::Tabs;
 use crate::node::authoring::job_handle::OpenJob;
 use crate::node::job::JobState;
 use crate::node::observing::snapshot::{
@@ -16,7 +17,12 @@ use crate::node::observing::snapshot::{
 };
 
 /// Takes a snapshot of this node and its jobs.
-pub(super) fn snapshot(ctx: &Context, status: &StatusBoard, standby: &Standby) -> Snapshot {
+pub(super) fn snapshot(
+    ctx: &Context,
+    status: &StatusBoard,
+    standby: &Standby,
+    tabs: &Tabs,
+) -> Snapshot {
     let status = status.current();
     let jobs = ctx.jobs.len().max(1);
     let (members, cells) = ((MEMBERS / jobs).max(LEAST_MEMBERS), (CELLS / jobs).max(LEAST_CELLS));
@@ -33,23 +39,27 @@ pub(super) fn snapshot(ctx: &Context, status: &StatusBoard, standby: &Standby) -
         jobs: ctx
             .jobs
             .states()
-            .map(|state| job(ctx, standby, state, members, cells as u32))
+            .map(|state| job(ctx, (standby, tabs), state, members, cells as u32))
             .collect(),
     }
 }
 
 /// Returns the jobs of this node's user, each with at most `cells` chunk ranges.
-pub(super) fn open_jobs(ctx: &Context, standby: &Standby, cells: u32) -> Vec<OpenJob> {
+pub(super) fn open_jobs(ctx: &Context, standby: &Standby, tabs: &Tabs, cells: u32) -> Vec<OpenJob> {
     let open = |state: &JobState| {
         let (segment, progress) = (state.segment()?, state.author.as_ref()?.progress.subscribe());
-        Some(OpenJob { segment, progress, snapshot: job(ctx, standby, state, MEMBERS, cells) })
+        Some(OpenJob {
+            segment,
+            progress,
+            snapshot: job(ctx, (standby, tabs), state, MEMBERS, cells),
+        })
     };
     ctx.jobs.states().filter(|state| !state.manifest.is_auxiliary()).filter_map(open).collect()
 }
 
 fn job(
     ctx: &Context,
-    standby: &Standby,
+    (standby, tabs): (&Standby, &Tabs),
     state: &JobState,
     max_members: usize,
     max_cells: u32,
@@ -57,8 +67,14 @@ fn job(
     let mut view = state.member.view();
     // This node stays first in the list.
     view.members[1..].sort_by_key(|member| Reverse((member.alive, member.held)));
-    let more = view.members.len().saturating_sub(max_members);
+    let mut tabs = tabs.members(state.number);
+    let more = (view.members.len() + tabs.len()).saturating_sub(max_members);
     view.members.truncate(max_members);
+    let mut members: Vec<_> =
+        view.members.iter().map(|it| member(ctx, standby, state, it)).collect();
+    tabs.iter().for_each(|tab| without(&mut members[0], tab));
+    tabs.sort_by_key(|tab| !tab.alive);
+    members.extend(tabs.into_iter().take(max_members - members.len()));
     let cells = state.member.map(max_cells);
     JobSnapshot {
         job: state.manifest.id().to_string(),
@@ -69,7 +85,7 @@ fn job(
         sealed: cells.iter().map(|cell| cell.sealed).sum(),
         seconds: state.opened.elapsed().as_secs(),
         traffic: state.traffic,
-        members: view.members.iter().map(|it| member(ctx, standby, state, it)).collect(),
+        members,
         more,
         cells: cells.into_iter().map(|cell| cell_of(cell, &view.members)).collect(),
     }
@@ -100,6 +116,14 @@ fn member(
         rate: if load.chunk_micros == 0 { 0.0 } else { rate(load.chunk_micros) },
         delay: delay.map(|notice| bounds::cut(notice.text.message, DELAY_BYTES)),
     }
+}
+
+/// Subtracts the part of a tab from the figures of this node, which include it.
+fn without(me: &mut MemberSnapshot, tab: &MemberSnapshot) {
+    me.cores = me.cores.saturating_sub(tab.cores);
+    me.running = me.running.saturating_sub(tab.running);
+    me.held = me.held.saturating_sub(tab.held);
+    me.sealed = me.sealed.map(|all| all.saturating_sub(tab.sealed.unwrap_or(0)));
 }
 
 fn name_of(ctx: &Context, node: &NodeId) -> String {

@@ -6,12 +6,12 @@
 //! ([`InputBudgets`]).
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkInput, FileName, Manifest, Page, bounds, decode};
 use essaim_worker::{Chunk, Input, Request, Stretch, Workers};
-use futures::future::{AbortHandle, AbortRegistration, Abortable};
+use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
 use tokio::sync::{Mutex as AsyncMutex, mpsc};
 use tracing::Instrument;
@@ -20,6 +20,7 @@ use super::budget::{Budget, Permit};
 use super::source::{LARGE_BYTES, Lack, Source};
 use crate::blob::Blob;
 use crate::node::failure::Watch;
+use crate::node::tabs::port::TabEvent;
 
 /// Maximum number of inputs fetched for one job at the same time.
 const FETCHES: usize = 8;
@@ -73,12 +74,16 @@ impl Wanted {
     }
 }
 
+/// Channel that receives the chunks of a job instead of the worker pool, once tabs work on the job.
+type Detour = Arc<OnceLock<mpsc::Sender<TabEvent>>>;
+
 /// Handle of the task that prefetches the inputs of one job. The task stops when the handle is
 /// dropped.
 #[derive(Debug)]
 pub struct Prefetch {
     batches: mpsc::Sender<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
+    detour: Detour,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -129,13 +134,23 @@ impl Prefetch {
     #[must_use]
     pub fn start(config: PrefetchConfig, guard: Watch) -> Prefetch {
         let (batches, incoming) = mpsc::channel(config.window);
-        let wanted = Wanted::default();
-        let prefetching = run(config, incoming, wanted.clone()).in_current_span();
+        let (wanted, detour) = (Wanted::default(), Detour::default());
+        let prefetching = run(config, incoming, wanted.clone(), detour.clone()).in_current_span();
         let task = tokio::spawn(async move {
             let _guard = guard;
             prefetching.await;
         });
-        Prefetch { batches, wanted, task }
+        Prefetch { batches, wanted, detour, task }
+    }
+
+    /// Sends all further chunks to the node's tabs, which pass some on to the worker pool.
+    pub fn divert(&self, tabs: mpsc::Sender<TabEvent>) {
+        self.detour.get_or_init(|| tabs);
+    }
+
+    /// True if no input is being fetched.
+    pub fn is_idle(&self) -> bool {
+        self.wanted.lock().is_empty()
     }
 
     /// Queues the inputs of `chunks` for prefetching, in the given order. Returns false if the
@@ -170,6 +185,7 @@ async fn run(
     config: PrefetchConfig,
     incoming: mpsc::Receiver<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
+    detour: Detour,
 ) {
     let table = Arc::new(Table {
         manifest: Arc::clone(&config.manifest),
@@ -204,6 +220,8 @@ async fn run(
         .ready_chunks(BATCH);
     let mut inputs = std::pin::pin!(inputs);
     while let Some(batch) = inputs.next().await {
+        // With the place reserved, a chunk is either wanted or in the queue of the event loop.
+        let place = OptionFuture::from(detour.get().map(mpsc::Sender::reserve)).await;
         let mut chunks = Vec::with_capacity(batch.len());
         for (chunk, input) in batch.into_iter().flatten() {
             // The chunk may have been dropped while its input waited for earlier ones.
@@ -226,11 +244,11 @@ async fn run(
                 }
             }
         }
-        config.pool.submit(Request::Run {
-            job: u64::from(config.number),
-            role: config.manifest.role,
-            chunks,
-        });
+        let (job, role) = (config.number, config.manifest.role);
+        match place {
+            Some(Ok(place)) => place.send(TabEvent::Fetched(job, chunks)),
+            _ => config.pool.submit(Request::Run { job: job.into(), role, chunks }),
+        }
     }
 }
 

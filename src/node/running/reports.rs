@@ -135,6 +135,26 @@ impl Reporter {
     /// Handles a batch of reports from the worker pool. Blocks the pool's thread while the queue of
     /// events is full.
     pub fn take(&self, reports: Vec<Report>) {
+        let done = self.convert(reports);
+        // The pool answers some requests on the event loop's own thread, which must not block.
+        if tokio::runtime::Handle::try_current().is_ok() {
+            let _ = self.sender.try_send(done);
+        } else {
+            let _ = self.sender.blocking_send(done);
+        }
+    }
+
+    /// Handles a batch of reports as [`Reporter::take`] does, but blocks no thread of the runtime.
+    pub async fn take_later(self: Arc<Reporter>, reports: Vec<Report>) {
+        let sender = self.sender.clone();
+        if let Ok(done) = tokio::task::spawn_blocking(move || self.convert(reports)).await {
+            // The event loop may have ended.
+            let _ = sender.send(done).await;
+        }
+    }
+
+    /// Stores the outputs in a batch of reports, and returns the events for the event loop.
+    fn convert(&self, reports: Vec<Report>) -> Vec<PoolEvent> {
         let mut done = Vec::new();
         let mut finished = BTreeMap::<u32, Finished>::new();
         let mut finish = |ticket, leaf, cpu, wall| {
@@ -206,12 +226,7 @@ impl Reporter {
             debug!(number, chunks = ?results.iter().map(|(chunk, _)| chunk.0).collect::<Vec<_>>(), "ran");
             done.push(PoolEvent::Finished { number, results, cpu_micros, wall_micros });
         }
-        // The pool answers some requests on the event loop's own thread, which must not block.
-        if tokio::runtime::Handle::try_current().is_ok() {
-            let _ = self.sender.try_send(done);
-        } else {
-            let _ = self.sender.blocking_send(done);
-        }
+        done
     }
 
     /// Converts the output of a chunk into a result that can be sent to peers. A large output is

@@ -11,18 +11,17 @@ use essaim_os::channel::{FromParent, to_parent};
 use essaim_os::confine::{self, Purpose};
 use essaim_os::file::AtOffset;
 use essaim_os::stdio::stdout_file;
+use essaim_wasi::{Chunk, Data, DataFile, Handle, Input};
 use serde::{Deserialize, Serialize};
 
 use super::frame;
 use crate::engine::{EngineConfig, Interrupt, Mode, Unstarted};
 use crate::error::{ProgramError, bounded};
-use crate::input::{Handle, Input};
-use crate::message::{Chunk, ProgramId, Report, Request};
+use crate::message::{ProgramId, Report, Request};
 use crate::meter::Meter;
 use crate::module::PROGRAM_BYTES;
 use crate::pool::Pool;
 use crate::program::Program;
-use crate::sandbox::{Data, DataFile};
 
 /// First command-line argument of a sandbox process, which selects its purpose. The process runs
 /// chunks or compiles a program, unless it only checks its own protection.
@@ -161,7 +160,7 @@ pub(super) fn load(engine: &wasmtime::Engine, file: File) -> wasmtime::Result<wa
 fn with_inputs(chunks: &mut [Chunk], from: &mut FromParent) -> Result<(), String> {
     for chunk in chunks {
         if let Input::File(stretch) = &mut chunk.input {
-            stretch.file = Handle(Some(Arc::new(from.file().ok_or("a file did not come along")?)));
+            stretch.file = Handle::new(Arc::new(from.file().ok_or("a file did not come along")?));
         }
     }
     Ok(())
@@ -171,7 +170,7 @@ fn with_inputs(chunks: &mut [Chunk], from: &mut FromParent) -> Result<(), String
 fn with_files(data: &[DataFile], from: &mut FromParent) -> Result<Data, String> {
     let with_file = |data: &DataFile| {
         let file = from.file().ok_or("a file did not come along")?;
-        Ok(DataFile { file: Handle(Some(Arc::new(file))), ..data.clone() })
+        Ok(DataFile { file: Handle::new(Arc::new(file)), ..data.clone() })
     };
     data.iter().map(with_file).collect::<Result<Vec<_>, _>>().map(Data::from)
 }

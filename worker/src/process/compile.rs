@@ -9,16 +9,15 @@ use std::time::Duration;
 
 use essaim_os::confine::Purpose;
 use essaim_os::process::{Death, Resource, death, describe_end, limit};
+use essaim_wasi::{Author, Input};
 
 use super::ProcessConfig;
 use super::cache::{self, Cache, Entry};
 use super::child::{self, cannot_compile};
 use super::handle::Handle;
 use crate::error::ProgramError;
-use crate::input::Input;
 use crate::message::ProgramId;
 use crate::module::{PROGRAM_BYTES, leb128};
-use crate::sandbox::Author;
 
 /// Maximum length of an error message from a compiler process, in bytes.
 const SAID_BYTES: u64 = 64 << 10;
@@ -285,8 +284,9 @@ fn ended_early(config: &ProcessConfig, status: ExitStatus) -> ProgramError {
 mod tests {
     use std::sync::Arc;
 
+    use essaim_wasi::Stretch;
+
     use super::*;
-    use crate::input::Stretch;
 
     #[test]
     fn the_time_for_a_program_depends_on_its_code_and_not_on_its_data() {

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::native::Origin;
 use essaim_os::channel::{FILES, ToChild};
+use essaim_wasi::JobSpec;
 
 use super::child;
 use super::frame::{self, Reader};
@@ -16,7 +17,6 @@ use super::queue::{Batch, Item, Service, WorkerState};
 use super::shared::failed;
 use crate::error::Failure;
 use crate::message::{Report, Request};
-use crate::sandbox::JobSpec;
 
 /// CPU time after which a sandbox process reports that a chunk has started.
 const BEFORE_SAID: Duration = Duration::from_millis(20);
@@ -113,12 +113,15 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
             program: child::only_program(),
             spec: (*spec).clone(),
         })?;
-        to.send(&request, spec.data.files().iter().filter_map(|data| data.file.0.as_deref()))?;
+        to.send(&request, spec.data.files().iter().filter_map(|data| data.file.file()))?;
         process.jobs.insert(job, Arc::downgrade(&spec));
     }
     let files: Vec<_> =
-        chunks.iter().filter_map(|chunk| chunk.input.stretch()?.file.0.clone()).collect();
-    to.send(&frame::frame(&Request::Run { job, role, chunks })?, files.iter().map(|file| &**file))
+        chunks.iter().filter_map(|chunk| Some(chunk.input.stretch()?.file.clone())).collect();
+    to.send(
+        &frame::frame(&Request::Run { job, role, chunks })?,
+        files.iter().filter_map(essaim_wasi::Handle::file),
+    )
 }
 
 /// Actions resulting from the reports of a sandbox process.

@@ -73,10 +73,10 @@ mod tests {
     use std::fs;
     use std::path::PathBuf;
 
+    use essaim_wasi::{ChunkSpec, JobSpec, StopFlag};
+
     use super::*;
     use crate::engine::{EngineConfig, Mode};
-    use crate::limits::StopFlag;
-    use crate::sandbox::{ChunkSpec, JobSpec};
 
     /// Returns all files in the cache folder `root`.
     fn files(root: &Path) -> Vec<PathBuf> {

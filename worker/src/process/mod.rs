@@ -28,8 +28,9 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use essaim_wasi::Author;
+
 use self::native::Host;
-use crate::sandbox::Author;
 
 pub use cache::is_compiled;
 pub use entry::sandbox;

@@ -13,15 +13,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Role;
+use essaim_wasi::{Author, Chunk, Input, JobSpec};
 
 use super::compile::Cancel;
 use super::handle::Handle;
 use super::shares::{Shares, TURN};
 use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
-use crate::input::Input;
-use crate::message::{Chunk, ProgramId};
-use crate::sandbox::{Author, JobSpec};
+use crate::message::ProgramId;
 use compiling::Compiling;
 pub(super) use cores::Core;
 

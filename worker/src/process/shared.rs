@@ -6,6 +6,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Role;
+use essaim_wasi::Chunk;
 
 use super::ProcessConfig;
 use super::cache::{self, Cache};
@@ -13,7 +14,7 @@ use super::child::cannot_compile;
 use super::compile::{self, Terms};
 use super::queue::{Batch, Item, Loading, Next, Queue, Service, Uncompiled, Work};
 use crate::error::Failure;
-use crate::message::{Chunk, ProgramId, Report};
+use crate::message::{ProgramId, Report};
 use crate::pool::QUEUED;
 
 /// Interval between checks if a program may be compiled that has to wait for other authors.

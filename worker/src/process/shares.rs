@@ -11,8 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
 use essaim_jobs::AuthorId;
-
-use crate::sandbox::Author;
+use essaim_wasi::Author;
 
 /// Maximum time that a worker runs one program while others of the same author wait. Also the CPU
 /// time that a core at work counts in advance for its author.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 use essaim_jobs::AuthorId;
+use essaim_wasi::{Input, JobSpec};
 
 use super::cache::{Cache, is_compiled};
 use super::compile::Cancel;
@@ -16,10 +17,8 @@ use super::shared::Shared;
 use super::{ProcessConfig, worker};
 use crate::admission::Lanes;
 use crate::error::{EngineError, ProgramError, bounded};
-use crate::input::Input;
 use crate::message::{Compilation, ProgramId, Report, Request};
 use crate::pool::{JOBS, PROGRAMS};
-use crate::sandbox::JobSpec;
 
 /// Maximum number of programs compiled at the same time. One compiler is for this node's user, who
 /// never waits for others, and two are for everybody else.

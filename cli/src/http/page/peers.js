@@ -1,5 +1,6 @@
 // The view of the other machines in the swarm.
 
+import { Browsers } from "./browsers.js";
 import { capitalized, count, machineName, number, runningTime, short, size } from "./format.js";
 import { useResource } from "./hooks.js";
 import { Badge, Empty, Pending, Prose, Table, Title } from "./parts.js";
@@ -32,7 +33,8 @@ export function PeersView({ node }) {
       : peers.length === 0 ? html`<${NoPeers} node=${node} />`
       : html`<div class="card flush">
         <${Table} label="Peers" columns=${COLUMNS} rows=${peers} rowKey=${(peer) => peer.peer} />
-      </div>`}`;
+      </div>`}
+    <${Browsers} />`;
 }
 
 function NoPeers({ node }) {

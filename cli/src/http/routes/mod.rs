@@ -5,6 +5,7 @@ mod activity;
 mod chunks;
 mod events;
 mod fold;
+mod invitation;
 mod jobs;
 mod metrics;
 mod node;
@@ -93,6 +94,11 @@ pub fn router() -> Router<Arc<Api>> {
         .routes(routes!(node::resume_node))
         .routes(routes!(node::finish_node))
         .routes(routes!(node::list_peers))
+        .routes(routes!(
+            invitation::show_invitation,
+            invitation::invite_browsers,
+            invitation::revoke_invitation
+        ))
         .routes(routes!(uploads::upload_file))
         .routes(routes!(uploads::remove_file))
         .routes(routes!(jobs::list_jobs, submit::submit_job))

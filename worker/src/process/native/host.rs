@@ -9,13 +9,12 @@ use bytes::Bytes;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::{Native, Origin, platform};
 use essaim_os::native as system;
+use essaim_wasi::{Author, Input, JobSpec};
 use serde::{Deserialize, Serialize};
 
 use super::layers;
 use crate::error::{ProgramError, bounded};
-use crate::input::Input;
 use crate::process::Launch;
-use crate::sandbox::{Author, JobSpec};
 
 /// First command-line argument of a sandbox process that only looks for its [`Protection`].
 pub(crate) const CHECK: &str = "check-native";

@@ -13,49 +13,45 @@ use essaim_jobs::manifest::check_names;
 use essaim_jobs::{decode, encode};
 use essaim_os::native::scratch_path;
 use essaim_os::private::{is_own_folder, new_folder, temporary_folder};
+use essaim_wasi::{DataFile, Input, Layer, Stretch};
 
 use super::scratch::{is_old, write_file};
-use crate::input::{Input, Stretch};
-use crate::sandbox::{DataFile, Layer};
 
 /// Folder with the unpacked layers. In the folder of each, the files are named by their numbers.
 const LAYERS: &str = "layers";
 /// File that lists the files of a layer. Its time is that of the layer's latest use.
 const INDEX: &str = "index";
 
-impl Layer {
-    /// Returns the pieces of the parts that have `len` bytes from offset `at` on.
-    fn pieces(&self, mut at: u64, mut len: u64) -> Vec<Input> {
-        let piece = |part: &DataFile| {
-            let piece = Input::File(Stretch::of(part.file.clone(), part.len)).part(at, len);
-            (at, len) = (at.saturating_sub(part.len), len - piece.len());
-            piece
-        };
-        self.parts.iter().map(piece).filter(|piece| !piece.is_empty()).collect()
-    }
+/// Returns the pieces of the parts that have `len` bytes from offset `at` on.
+fn pieces(layer: &Layer, mut at: u64, mut len: u64) -> Vec<Input> {
+    let piece = |part: &DataFile| {
+        let piece = Input::File(Stretch::of(part.file.clone(), part.len)).part(at, len);
+        (at, len) = (at.saturating_sub(part.len), len - piece.len());
+        piece
+    };
+    layer.parts.iter().map(piece).filter(|piece| !piece.is_empty()).collect()
+}
 
-    fn len(&self) -> u64 {
-        self.parts.iter().map(|part| part.len).sum()
-    }
+fn len_of(layer: &Layer) -> u64 {
+    layer.parts.iter().map(|part| part.len).sum()
+}
 
-    fn unpack(&self, layers: &Path, folder: &Path) -> io::Result<()> {
-        let index = Index::read(self.len(), |at, len| {
-            let mut bytes = Vec::new();
-            self.pieces(at, len).iter().try_for_each(|piece| piece.write_to(&mut bytes))?;
-            Ok(bytes.into())
-        })?;
-        let names = index.0.iter().map(|entry| entry.path.as_str().trim_end_matches('/'));
-        check_names(names).map_err(|_| malformed())?;
-        let (draft, mut at) = (temporary_folder(layers, "draft")?, 0);
-        for (number, entry) in index.0.iter().enumerate() {
-            write_file(&draft.path().join(number.to_string()), &self.pieces(at, entry.len), true)?;
-            at += entry.len;
-        }
-        fs::write(draft.path().join(INDEX), encode(&index))?;
-        // Another node may have been faster.
-        fs::rename(draft.path(), folder)
-            .or_else(|error| read_index(folder).map(drop).or(Err(error)))
+fn unpack_one(layer: &Layer, layers: &Path, folder: &Path) -> io::Result<()> {
+    let index = Index::read(len_of(layer), |at, len| {
+        let mut bytes = Vec::new();
+        pieces(layer, at, len).iter().try_for_each(|piece| piece.write_to(&mut bytes))?;
+        Ok(bytes.into())
+    })?;
+    let names = index.0.iter().map(|entry| entry.path.as_str().trim_end_matches('/'));
+    check_names(names).map_err(|_| malformed())?;
+    let (draft, mut at) = (temporary_folder(layers, "draft")?, 0);
+    for (number, entry) in index.0.iter().enumerate() {
+        write_file(&draft.path().join(number.to_string()), &pieces(layer, at, entry.len), true)?;
+        at += entry.len;
     }
+    fs::write(draft.path().join(INDEX), encode(&index))?;
+    // Another node may have been faster.
+    fs::rename(draft.path(), folder).or_else(|error| read_index(folder).map(drop).or(Err(error)))
 }
 
 fn read_index(folder: &Path) -> io::Result<Index> {
@@ -71,7 +67,7 @@ pub(super) fn unpack(
     most: u64,
     is_own: bool,
 ) -> io::Result<Vec<PathBuf>> {
-    let (layers, bytes) = (scratch.join(LAYERS), wanted.iter().map(Layer::len).sum::<u64>());
+    let (layers, bytes) = (scratch.join(LAYERS), wanted.iter().map(len_of).sum::<u64>());
     if bytes > most && !is_own {
         return Err(io::Error::other(format!("it has {bytes} bytes, and --disk allows {most}")));
     }
@@ -88,7 +84,7 @@ pub(super) fn unpack(
     for (layer, folder) in missing {
         // A cleaner of temporary files may have removed the index alone.
         let _ = fs::remove_dir_all(folder);
-        layer.unpack(&layers, folder)?;
+        unpack_one(layer, &layers, folder)?;
     }
     Ok(folders)
 }

@@ -10,7 +10,7 @@ pub(super) mod runner;
 mod scratch;
 mod watch;
 
-pub use crate::sandbox::Layer;
+pub use essaim_wasi::Layer;
 pub use host::{Allowance, Host, Protection, Terms};
 pub use layers::remove_layers;
 pub use scratch::is_executable;

@@ -16,19 +16,16 @@ use essaim_os::file::{AtOffset, try_lock};
 use essaim_os::native::{self as system, Confined, Rules, Running};
 use essaim_os::process::{Death, death, describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
+use essaim_wasi::{Chunk, ChunkError, Input, JobSpec, Output, with_archive, with_values};
 
 use super::host::{Order, Place};
 use super::scratch::{self, Scratch};
 use super::watch::{self, Streams, THREADS, Watch};
 use super::{advice, layers, outputs};
-use crate::arguments::with_values;
 use crate::error::{Failure, bounded};
-use crate::input::Input;
-use crate::message::{Chunk, Report, Request};
+use crate::message::{Report, Request};
 use crate::process::child::{Broken, Message, framed, next_request};
 use crate::process::frame;
-use crate::sandbox::JobSpec;
-use crate::sandbox::out_files::{Output, with_archive};
 
 pub(crate) use super::host::CHECK;
 
@@ -226,13 +223,13 @@ impl Runner {
         let Some(status) = watch.follow(&mut program, input, began, &mut streams)? else {
             system::suspend_descendants(std::process::id(), true);
             self.server = Some((program, described));
-            return with_archive(
+            return Ok(with_archive(
                 streams.stdout,
                 Vec::new(),
                 |_, _| Ok(()),
                 &[],
                 limits.output_bytes,
-            );
+            )?);
         };
         system::end_descendants();
         if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
@@ -325,8 +322,8 @@ impl Runner {
         let read = |path: &str, into: &mut [u8]| {
             let read = File::open(self.scratch.folder.join(path))
                 .and_then(|mut file| file.read_exact(into));
-            let message = |error| bounded(format!("the file `{path}` cannot be read: {error}"));
-            read.map_err(|error| Failure::OutFile {
+            let message = |error| format!("the file `{path}` cannot be read: {error}");
+            read.map_err(|error| ChunkError::OutFile {
                 message: message(error),
                 stderr: stderr.text(),
             })

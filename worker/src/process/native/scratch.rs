@@ -11,9 +11,7 @@ use essaim_jobs::archive::{Index, malformed};
 use essaim_jobs::manifest::check_names;
 use essaim_os::file::{FileId, bytes_on_disk, identify_open, try_lock};
 use essaim_os::native::{create_file, remove_all, stamp};
-
-use crate::input::{Input, Stretch};
-use crate::sandbox::DataFile;
+use essaim_wasi::{DataFile, Input, Stretch};
 
 /// Beginning of the name of each sandbox process's folder.
 pub(super) const PROCESS_FOLDER: &str = "run-";
@@ -49,7 +47,7 @@ impl Scratch {
     pub(super) fn set_data(&mut self, files: &[DataFile]) -> io::Result<()> {
         let mut all = Vec::new();
         for DataFile { name, len, file } in files {
-            let (id, about) = identify_open(file.0.as_deref().ok_or_else(malformed)?)?;
+            let (id, about) = identify_open(file.file().ok_or_else(malformed)?)?;
             let (whole, changed) =
                 (Input::File(Stretch::of(file.clone(), *len)), about.modified()?);
             if !name.is_empty() {

@@ -9,11 +9,10 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::Limits;
 use essaim_os::native::{Running, reaped_cpu, usage};
+use essaim_wasi::{Input, Tail};
 
 use super::scratch;
 use crate::error::{Failure, bounded};
-use crate::input::Input;
-use crate::sandbox::Tail;
 
 /// Maximum number of processes and threads of a chunk.
 pub(super) const THREADS: u64 = 1_024;

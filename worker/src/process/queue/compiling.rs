@@ -4,11 +4,12 @@
 use std::fs::File;
 use std::time::Duration;
 
+use essaim_wasi::Author;
+
 use super::{Queue, SHUT_OUT, Uncompiled};
 use crate::error::ProgramError;
 use crate::message::ProgramId;
 use crate::process::compile::{Cancel, Terms};
-use crate::sandbox::Author;
 
 /// Maximum number of programs of other people that are compiled at the same time.
 const FOR_OTHERS: usize = 2;

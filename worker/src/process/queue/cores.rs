@@ -1,9 +1,10 @@
 //! Assignment of cores to sandbox processes. A lent core works for any author. If this node's user
 //! claims more cores than the node lends, the further ones work for the user alone.
 
+use essaim_wasi::Author;
+
 use super::{Item, Queue, Service, WorkerState};
 use crate::admission::Lane;
-use crate::sandbox::Author;
 
 /// Right of one sandbox process to run. Processes pass it on to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

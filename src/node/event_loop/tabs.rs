@@ -1,0 +1,356 @@
+//! Connects the tabs of a node to its jobs ([`crate::node::tabs`]). While no link is valid, the chunks
+//! of a job go straight to the worker pool, and cost nothing here.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coordinator_free::io::Input;
+use essaim_jobs::{ChunkIndex, Diagnostic, Leaf};
+use essaim_worker::{Chunk, JobSpec, Report, Request};
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use super::context::Context;
+use super::programs::Programs;
+use super::status::printable;
+use crate::node::job::JobState;
+use crate::node::observing::diagnosis::Cause;
+use crate::node::observing::diagnosis::standby::StandbyNotice;
+use crate::node::observing::snapshot::MemberSnapshot;
+use crate::node::running::prefetch::{of_ticket, ticket};
+use crate::node::running::reports::Reporter;
+use crate::node::tabs::dispatch::{Action, Dispatch, Part, Situation};
+use crate::node::tabs::messages::Farewell;
+use crate::node::tabs::offer::{self, BROWSERS, Offer, Prepared};
+use crate::node::tabs::port::{TabEvent, TabStatus};
+use crate::node::tabs::roster::{Answer, Roster};
+
+/// Maximum number of jobs that tabs work on at the same time. Further ones wait for their turn.
+const JOBS: usize = 8;
+
+/// Job that tabs may see, with the files that they need.
+struct Candidate {
+    program: essaim_worker::Input,
+    spec: JobSpec,
+    /// Reason why tabs cannot run the job.
+    obstacle: Option<Diagnostic>,
+}
+
+/// Tabs of this node, and the jobs that they work on. The keys are the jobs' numbers.
+pub(super) struct Tabs {
+    /// Number of the valid link.
+    link: Option<u64>,
+    roster: Roster,
+    candidates: BTreeMap<u32, Candidate>,
+    /// Jobs that have been chosen for tabs. A job has no dispatch while its program is converted.
+    chosen: BTreeMap<u32, Option<(Offer, Dispatch)>>,
+    /// Latest converted program. The next job often has the same.
+    recent: Option<Prepared>,
+    events: mpsc::Sender<TabEvent>,
+    status: watch::Sender<TabStatus>,
+    reporter: Arc<Reporter>,
+}
+
+impl Tabs {
+    pub(super) fn new(
+        events: mpsc::Sender<TabEvent>,
+        status: watch::Sender<TabStatus>,
+        reporter: Arc<Reporter>,
+    ) -> Tabs {
+        let (roster, candidates, chosen) = Default::default();
+        Tabs { link: None, roster, candidates, chosen, recent: None, events, status, reporter }
+    }
+
+    /// Notes a job that this node has opened, if its author lets tabs see it.
+    pub(super) fn on_open(
+        &mut self,
+        ctx: &Context,
+        state: &JobState,
+        program: essaim_worker::Input,
+        spec: JobSpec,
+    ) {
+        let manifest = &state.manifest;
+        let is_own = state.author.is_some() || manifest.author == ctx.node.owner();
+        if is_own || ctx.node.net.swarm().is_private() && offer::is_allowed(manifest) {
+            let obstacle = offer::obstacle(manifest);
+            self.candidates.insert(state.number, Candidate { program, spec, obstacle });
+        }
+    }
+
+    /// Forgets a job that this node has closed.
+    pub(super) fn on_close(&mut self, number: u32) {
+        self.candidates.remove(&number);
+        if let Some((_, dispatch)) = self.chosen.remove(&number).flatten() {
+            dispatch.end(&mut self.roster);
+        }
+    }
+
+    /// Forgets chunks that need no result any more, or that the worker will get again.
+    pub(super) fn on_stopped(&mut self, number: u32, chunks: &[ChunkIndex]) {
+        if let Some(Some((_, dispatch))) = self.chosen.get_mut(&number) {
+            chunks.iter().for_each(|chunk| dispatch.remove(*chunk, &mut self.roster));
+        }
+    }
+
+    /// Compares the results of this node's own cores with those of tabs.
+    pub(super) fn on_finished(&mut self, number: u32, results: &[(ChunkIndex, Leaf)], micros: u64) {
+        let cpu = Duration::from_micros(micros / results.len().max(1) as u64);
+        for (chunk, leaf) in results {
+            let Some(Some((_, dispatch))) = self.chosen.get_mut(&number) else { return };
+            if let Some(liar) = dispatch.on_finished((*chunk, leaf, cpu), &mut self.roster) {
+                let all = self.chosen.values_mut().flatten();
+                all.for_each(|(_, dispatch)| dispatch.distrust(liar, &self.roster));
+            }
+        }
+    }
+
+    pub(super) fn on_event(&mut self, ctx: &mut Context, event: TabEvent) {
+        // The receivers of the answers may be gone.
+        match event {
+            TabEvent::Link(link, done) => {
+                self.roster.tabs.values_mut().for_each(|tab| tab.dismiss(Farewell::Ended));
+                if link.is_some() {
+                    self.roster.forget_gone();
+                    "browsers"
+                        .parse()
+                        .into_iter()
+                        .for_each(|it| ctx.node.net.names().insert(BROWSERS, it));
+                }
+                (self.link, self.recent) = (link, None);
+                self.publish(ctx);
+                let _ = done.send(());
+            }
+            TabEvent::Hello(link, hello, address, seat, admitted) if self.link == Some(link) => {
+                let _ = self.roster.admit(hello, address, seat).map(|it| admitted.send(it));
+            }
+            TabEvent::Hello(..) => {}
+            TabEvent::Reply(connection, reply, payload) => {
+                let Some(tab) = self.roster.of_connection(connection) else { return };
+                let job = reply.job().and_then(|number| {
+                    Some((state_of(ctx, number)?, self.chosen.get_mut(&number)?.as_mut()?))
+                });
+                let is_expected = job.is_some_and(|(state, (_, dispatch))| {
+                    let is_deciding = |chunk| state.member.is_deciding(chunk);
+                    dispatch.on_reply((tab, reply, &payload), is_deciding, &mut self.roster)
+                });
+                if !is_expected {
+                    self.roster.tabs.entry(tab).and_modify(|tab| tab.on_stray());
+                }
+            }
+            TabEvent::Gone(connection) => {
+                if let Some(tab) = self.roster.of_connection(connection) {
+                    self.roster.tabs.entry(tab).and_modify(|tab| tab.dismiss(Farewell::Lost));
+                }
+            }
+            TabEvent::File(name, to) => {
+                let mut offers = self.chosen.values().flatten().filter(|_| self.link.is_some());
+                let _ = offers.find_map(|(offer, _)| offer.file(name)).map(|file| to.send(file));
+            }
+            TabEvent::Fetched(number, chunks) => self.on_fetched(ctx, number, chunks),
+            TabEvent::Prepared(number, prepared) => self.on_prepared(ctx, number, prepared),
+        }
+    }
+
+    fn on_fetched(&mut self, ctx: &Context, number: u32, chunks: Vec<Chunk>) {
+        if let (Some(state), Some(Some((_, dispatch)))) =
+            (state_of(ctx, number), self.chosen.get_mut(&number))
+        {
+            for chunk in chunks {
+                let index = of_ticket(chunk.ticket).1;
+                dispatch.add(index, chunk, state.member.is_deciding(index));
+            }
+        }
+    }
+
+    fn on_prepared(&mut self, ctx: &Context, number: u32, prepared: Result<Prepared, Diagnostic>) {
+        let (Some(state), Some(candidate)) =
+            (state_of(ctx, number), self.candidates.get_mut(&number))
+        else {
+            return;
+        };
+        match prepared {
+            Ok(program) => {
+                self.recent = Some(program.clone());
+                let offer = Offer::new(number, &state.manifest, &candidate.spec, program);
+                let dispatch = Dispatch::new(number, Arc::clone(&state.manifest), rand::random());
+                self.chosen.insert(number, Some((offer, dispatch)));
+                state.prefetch.divert(self.events.clone());
+            }
+            Err(obstacle) => {
+                candidate.obstacle = Some(obstacle);
+                self.chosen.remove(&number);
+            }
+        }
+    }
+
+    /// Chooses jobs for the tabs, and moves the chunks of the chosen ones. Returns false if there is
+    /// nothing to do. Unless the node `has_all_events`, chunks may be among those that wait.
+    pub(super) fn advance(
+        &mut self,
+        ctx: &mut Context,
+        programs: &mut Programs,
+        has_all_events: bool,
+    ) -> bool {
+        if self.link.is_some() {
+            self.choose(ctx, programs);
+        }
+        for (number, job) in &mut self.chosen {
+            let (Some(state), Some((offer, dispatch))) = (state_of(ctx, *number), job) else {
+                continue;
+            };
+            let (threads, id) = (state.member.own_threads(), state.location.job);
+            let situation = Situation {
+                now: Instant::now(),
+                threads,
+                may_check: state.may_run() && (threads > 0 || ctx.node.cpus == 0),
+                is_dry: has_all_events
+                    && !state.member.has_more_for_worker()
+                    && state.prefetch.is_idle(),
+            };
+            let helpers = dispatch.advance(&offer.order, situation, &mut self.roster);
+            if state.member.load().threads - threads != helpers {
+                ctx.input(id, Input::Helpers(helpers));
+            }
+            carry_out(ctx, *number, dispatch, &self.reporter);
+        }
+        !self.chosen.is_empty()
+    }
+
+    /// Converts the programs of further jobs for browsers, once this node has compiled them.
+    fn choose(&mut self, ctx: &Context, programs: &mut Programs) {
+        let mut known = Vec::new();
+        for (number, candidate) in &self.candidates {
+            if self.chosen.len() >= JOBS {
+                break;
+            }
+            let is_new = candidate.obstacle.is_none() && !self.chosen.contains_key(number);
+            let Some(state) = state_of(ctx, *number).filter(|_| is_new) else { continue };
+            // A node without cores compiles a program only for the checks.
+            programs.load(ctx, state, &candidate.program, &candidate.spec);
+            if !state.ready {
+                continue;
+            }
+            self.chosen.insert(*number, None);
+            let (name, number) = (Prepared::name_of(&state.manifest), *number);
+            if let Some(recent) = self.recent.clone().filter(|recent| recent.name == name) {
+                known.push((number, recent));
+                continue;
+            }
+            let (manifest, program) = (Arc::clone(&state.manifest), candidate.program.clone());
+            let events = self.events.clone();
+            tokio::task::spawn_blocking(move || {
+                // The node may have ended.
+                let _ = events
+                    .blocking_send(TabEvent::Prepared(number, Prepared::new(&manifest, &program)));
+            });
+        }
+        known.into_iter().for_each(|(number, it)| self.on_prepared(ctx, number, Ok(it)));
+    }
+
+    /// Publishes the state of the tabs, and tells the user's jobs why tabs do not run them.
+    pub(super) fn publish(&self, ctx: &mut Context) {
+        let is_invited = self.link.is_some();
+        if !is_invited && self.roster.tabs.is_empty() && !self.status.borrow().is_invited {
+            return;
+        }
+        let mut jobs = Vec::new();
+        for (number, candidate) in &self.candidates {
+            let obstacle = candidate.obstacle.clone().or_else(|| self.obstacle_of_tab(*number));
+            let notice = obstacle.filter(|_| is_invited);
+            let notice = notice.map(|text| StandbyNotice::new(Cause::Refuses, text));
+            let Some(state) = ctx.jobs.by_number(*number).and_then(|it| ctx.jobs.get_mut(&it))
+            else {
+                continue;
+            };
+            if candidate.obstacle.is_none() && !state.manifest.is_auxiliary() && jobs.len() < JOBS {
+                jobs.push(printable(&state.manifest.name));
+            }
+            if let Some(author) = &mut state.author {
+                author.evidence.on_standby(BROWSERS, notice, Instant::now());
+            }
+        }
+        let tabs = self.roster.tabs.values().map(|tab| tab.report()).collect();
+        self.status.send_replace(TabStatus { is_invited, tabs, jobs });
+    }
+
+    /// Returns the reason why a connected tab cannot run a job, if there is such a tab.
+    fn obstacle_of_tab(&self, number: u32) -> Option<Diagnostic> {
+        let (_, dispatch) = self.chosen.get(&number)?.as_ref()?;
+        dispatch.parts.iter().find_map(|(tab, part)| {
+            let (obstacle, tab) = (part.obstacle.as_ref()?, self.roster.tabs.get(tab)?.report());
+            let hint = "a newer browser, or a device with more memory, may be able to";
+            Some(Diagnostic::new(format!("{} cannot run it: {obstacle}", tab.label()), hint))
+        })
+    }
+
+    /// Describes the tabs that work on a job, or have worked, as if they were its members.
+    pub(super) fn members(&self, number: u32) -> Vec<MemberSnapshot> {
+        let Some(Some((_, dispatch))) = self.chosen.get(&number) else { return Vec::new() };
+        let member = |(tab, part): (&u32, &Part)| {
+            let report = self.roster.tabs.get(tab)?.report();
+            let cores = if part.is_able() { report.cores } else { 0 };
+            let loading = (report.cores > 0 && cores == 0).then(|| "loading the program".into());
+            Some(MemberSnapshot {
+                name: report.label(),
+                alive: report.cores > 0,
+                peer: report.tab,
+                cores,
+                running: part.queue.len().min(cores.into()) as u32,
+                held: (part.queue.len() + dispatch.undecided(*tab)) as u64,
+                sealed: Some(part.accepted),
+                rate: 0.0,
+                delay: part.obstacle.clone().or(loading),
+            })
+        };
+        dispatch.parts.iter().filter_map(member).collect()
+    }
+}
+
+fn state_of(ctx: &Context, number: u32) -> Option<&JobState> {
+    ctx.jobs.get(&ctx.jobs.by_number(number)?)
+}
+
+/// Carries out the actions of a job's dispatch.
+fn carry_out(ctx: &mut Context, number: u32, dispatch: &mut Dispatch, reporter: &Arc<Reporter>) {
+    let Some(job) = ctx.jobs.by_number(number) else { return };
+    let (mut chunks, mut fetched, mut accepted) = (Vec::new(), Vec::new(), Vec::new());
+    for action in dispatch.actions.drain(..) {
+        match action {
+            Action::Run(chunk) => chunks.push(chunk),
+            Action::Fetch(chunk) => fetched.push(chunk),
+            Action::Started(chunk) => ctx.input(job, Input::Started { chunk }),
+            Action::Withheld(chunk) => ctx.input(job, Input::Withheld(chunk)),
+            Action::Accept(chunk, answer) => accepted.push((chunk, answer)),
+        }
+    }
+    let Some(state) = ctx.jobs.get(&job) else { return };
+    if !chunks.is_empty() {
+        let role = state.manifest.role;
+        ctx.node.pool.submit(Request::Run { job: number.into(), role, chunks });
+    }
+    if !fetched.is_empty() && !state.prefetch.push(fetched.clone()) {
+        dispatch.actions.extend(fetched.into_iter().map(Action::Fetch));
+    }
+    if accepted.is_empty() {
+        return;
+    }
+    // The time that a tab claims would buy it influence.
+    let micros = dispatch.chunk_time.unwrap_or_default().as_micros() as u64;
+    let reporter = Arc::clone(reporter);
+    ctx.tasks.spawn_event(async move {
+        let finished = |(chunk, answer): &(ChunkIndex, Answer)| Report::Finished {
+            ticket: ticket(number, *chunk),
+            output: Bytes::copy_from_slice(answer.output()),
+            cpu_micros: micros,
+            wall_micros: micros,
+            fuel: None,
+            lost_files: false,
+            // Only the tab knows, so later jobs take the output only if they have the same limits.
+            met_limit: true,
+        };
+        reporter.take_later(accepted.iter().map(finished).collect()).await;
+        None
+    });
+}

@@ -1,0 +1,17 @@
+//! Tabs: browsers that lend their cores to this node through an invitation link. A tab is a worker
+//! behind the node, and no member of a job. It is a stranger in any swarm, so the node checks its
+//! results before they become the node's own. docs/browsers.md describes the rules.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | [`port`] | the connections of tabs, as the server of the link sees them |
+//! | [`dispatch`] | decides for one job which chunks run in tabs, and which at this node |
+//! | [`roster`] | the known tabs, and the limits on their number and memory |
+//! | [`offer`] | decides if tabs may run a job, and prepares its files |
+//! | [`messages`] | the messages between the node and a tab |
+
+pub mod dispatch;
+pub mod messages;
+pub mod offer;
+pub mod port;
+pub mod roster;

@@ -1,0 +1,98 @@
+//! Decides which jobs browsers can run faithfully, and prepares the files that they download.
+
+use bytes::Bytes;
+use essaim_jobs::{BlobId, Diagnostic, Manifest, NodeId, encode};
+use essaim_worker::{Input, JobSpec, Stretch, for_browsers};
+
+use super::messages::Order;
+
+/// Environment variable by which an author lets the members of a private swarm pass a job on to
+/// their browsers. Its value is `1`.
+pub const ALLOW_BROWSERS: &str = "ESSAIM_ALLOW_BROWSERS";
+/// Identifier that stands for all tabs where findings name a peer. No node has it.
+pub const BROWSERS: NodeId = NodeId([0; 32]);
+/// Maximum memory limit of a job for tabs, and maximum length of its data files, in bytes.
+const MEMORY_BYTES: u64 = 1 << 30;
+
+/// True if the author of a job has allowed members to pass it on to their browsers.
+pub fn is_allowed(manifest: &Manifest) -> bool {
+    let mut variables = manifest.variables().iter();
+    variables.any(|(name, value)| name.as_str() == ALLOW_BROWSERS && value.as_str() == "1")
+}
+
+/// Returns the reason why the options of a job keep it away from tabs, if there is one.
+pub fn obstacle(manifest: &Manifest) -> Option<Diagnostic> {
+    let options = &manifest.options;
+    let data = manifest.data.iter().fold(0, |sum: u64, mount| sum.saturating_add(mount.blob.len));
+    let (message, hint) = if manifest.is_native() {
+        ("a browser cannot run a native program", "run `essaim join --native` on other machines")
+    } else if options.limits.fuel.is_some() {
+        ("a browser cannot count instructions", "leave out --fuel")
+    } else if options.strict {
+        ("a browser cannot give all NaN values the same bits", "leave out --strict")
+    } else if options.assurance() > 1 {
+        ("only a sample of the browsers' results is checked", "leave out --copies and --trust")
+    } else if options.limits.memory_bytes > MEMORY_BYTES {
+        ("a browser gives a chunk at most 1 GiB of memory", "lower the limit: --memory 1GiB")
+    } else if data > MEMORY_BYTES {
+        ("a browser keeps at most 1 GiB of data files", "give the job less --data")
+    } else {
+        return None;
+    };
+    Some(Diagnostic::new(message, hint))
+}
+
+/// Program in the form for browsers, with the name under which they download it.
+#[derive(Clone, Debug)]
+pub struct Prepared {
+    pub name: BlobId,
+    pub bytes: Bytes,
+}
+
+impl Prepared {
+    /// Returns the name of a job's program in the form for browsers.
+    pub fn name_of(manifest: &Manifest) -> BlobId {
+        BlobId::of(&encode(&(manifest.program, manifest.options.limits.memory_bytes)))
+    }
+
+    /// Converts the program of a job. Blocks.
+    pub fn new(manifest: &Manifest, program: &Input) -> Result<Prepared, Diagnostic> {
+        let bytes = for_browsers(program, manifest.options.limits.memory_bytes);
+        let hint = "compile the program without that feature, or add machines with `essaim join`";
+        let bytes = bytes.map_err(|error| Diagnostic::new(error, hint))?.into();
+        Ok(Prepared { name: Prepared::name_of(manifest), bytes })
+    }
+}
+
+/// Job as tabs receive it.
+#[derive(Debug)]
+pub struct Offer {
+    /// Order that introduces the job to a tab.
+    pub order: Order,
+    /// Program and data files by name.
+    files: Vec<(BlobId, Input)>,
+}
+
+impl Offer {
+    /// Describes the job with the number `job` in the worker pool.
+    pub fn new(job: u32, manifest: &Manifest, spec: &JobSpec, program: Prepared) -> Offer {
+        let names = manifest.data.iter().map(|mount| mount.blob.id);
+        let data = spec.data.files().iter().map(|it| Stretch::of(it.file.clone(), it.len));
+        let mut files: Vec<_> = names.zip(data.map(Input::File)).collect();
+        let order = Order::Job {
+            job,
+            entry: spec.invoke.clone(),
+            program: program.name.to_string(),
+            data: files.iter().map(|(name, _)| name.to_string()).collect(),
+            millis: manifest.options.limits.millis,
+            payload: encode(&(spec, manifest.role)).into(),
+        };
+        files.push((program.name, Input::Bytes(program.bytes)));
+        Offer { order, files }
+    }
+
+    /// Returns the program or a data file.
+    pub fn file(&self, name: BlobId) -> Option<Input> {
+        self.files.iter().find(|(other, _)| *other == name).map(|(_, file)| file.clone())
+    }
+}

@@ -1,0 +1,339 @@
+//! Tabs that a node knows, with the limits on their number and on the memory for their results.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use coordinator_free::Standing;
+use essaim_jobs::{NodeId, bounds, printable_line};
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, oneshot};
+use utoipa::ToSchema;
+
+use super::messages::{Device, Farewell, OUTPUT_BYTES, Order, PART_BYTES, TabHello};
+
+/// Maximum number of tabs, in all and from one address. A class behind a router has one address.
+const TABS: usize = 256;
+const TABS_PER_ADDRESS: usize = 64;
+/// Maximum memory for results that are not accepted yet, in bytes: per tab, per address and in all.
+const BYTES: [usize; 3] = [32 << 20, 64 << 20, 256 << 20];
+/// Memory that counts for a result beside its bytes.
+const RESULT_BYTES: usize = 256;
+/// Maximum number of cores that count for one tab.
+const CORES: u16 = 64;
+/// Maximum length of a tab's name, in bytes.
+const NAME_BYTES: usize = 40;
+/// Maximum number of messages in a tab's answer to one order.
+const ANSWER_MESSAGES: usize = OUTPUT_BYTES / PART_BYTES + 2;
+
+/// Browser that works, or has worked, for a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct TabReport {
+    /// Identifier of the tab, in hexadecimal.
+    pub tab: String,
+    /// Name that the visitor has chosen, safe to print on a terminal.
+    pub name: String,
+    /// Kind of the device.
+    pub device: Device,
+    /// Network address of the device.
+    #[schema(value_type = String)]
+    pub address: IpAddr,
+    /// Number of cores that the tab lends; 0 if it is not connected.
+    pub cores: u16,
+    /// Number of the tab's results that the node has accepted.
+    pub accepted: u64,
+    /// Number of the tab's results that the node has checked, and that were right.
+    pub right: u32,
+    /// Number of the tab's results that were wrong.
+    pub wrong: u32,
+    /// True if the tab gets no more work because of wrong results.
+    pub banned: bool,
+}
+
+impl TabReport {
+    /// Returns the name of the tab with the kind of its device, such as `Ada (phone)`.
+    #[must_use]
+    pub fn label(&self) -> String {
+        format!("{} ({})", self.name, self.device)
+    }
+}
+
+/// Node's end of a tab's connection. Dropping it tells the tab that the link has ended.
+#[derive(Debug)]
+pub struct Seat {
+    /// Number of the connection, which no other one has.
+    pub connection: u64,
+    pub orders: mpsc::Sender<Order>,
+    pub farewell: oneshot::Sender<Farewell>,
+}
+
+/// Tab that is connected, or was.
+#[derive(Debug)]
+pub struct Tab {
+    id: NodeId,
+    hello: TabHello,
+    address: IpAddr,
+    seat: Option<Seat>,
+    pub standing: Standing,
+    accepted: u64,
+    /// Number of messages about withdrawn orders that may still arrive.
+    late_messages: usize,
+    /// Memory used by the tab's [`Answer`]s, in bytes.
+    bytes: Arc<AtomicUsize>,
+}
+
+impl Tab {
+    /// Returns the number of the tab's connection, if it has one.
+    pub fn connection(&self) -> Option<u64> {
+        self.seat.as_ref().map(|seat| seat.connection)
+    }
+
+    /// Returns the number of cores that the tab lends now.
+    pub fn cores(&self) -> u16 {
+        if self.seat.is_some() { self.hello.cores } else { 0 }
+    }
+
+    /// Queues an order. A tab that does not read its orders loses the connection.
+    pub fn send(&mut self, order: Order) {
+        if self.seat.as_ref().is_some_and(|seat| seat.orders.try_send(order).is_err()) {
+            self.dismiss(Farewell::Lost);
+        }
+    }
+
+    /// Queues an order that withdraws `count` earlier ones, whose answers may be on their way.
+    pub fn withdraw(&mut self, order: Order, count: usize) {
+        self.late_messages = self.late_messages.saturating_add(count * ANSWER_MESSAGES);
+        self.send(order);
+    }
+
+    /// Handles a message that answers no open order.
+    pub fn on_stray(&mut self) {
+        match self.late_messages.checked_sub(1) {
+            Some(left) => self.late_messages = left,
+            None => self.dismiss(Farewell::Misbehaved),
+        }
+    }
+
+    /// Counts results that the node has accepted, and tells the tab.
+    pub fn accept(&mut self, count: u64) {
+        self.accepted += count;
+        self.send(Order::Accepted { chunks: self.accepted });
+    }
+
+    /// Ends the tab's connection.
+    pub fn dismiss(&mut self, farewell: Farewell) {
+        // The connection may have ended already.
+        let _ = self.seat.take().map(|seat| seat.farewell.send(farewell));
+    }
+
+    pub fn report(&self) -> TabReport {
+        TabReport {
+            tab: self.id.to_string(),
+            name: self.hello.name.clone(),
+            device: self.hello.device,
+            address: self.address,
+            cores: self.cores(),
+            accepted: self.accepted,
+            right: self.standing.right,
+            wrong: self.standing.wrong,
+            banned: self.standing.is_banned(),
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// True if the tab is gone, and the node has none of its results.
+    fn is_over(&self) -> bool {
+        self.seat.is_none() && self.bytes() == 0
+    }
+}
+
+/// Output of a chunk from a tab, or its beginning. It counts for the tab until it is dropped.
+#[derive(Debug)]
+pub struct Answer {
+    /// Number of the tab.
+    pub tab: u32,
+    output: Vec<u8>,
+    account: Arc<AtomicUsize>,
+    counted: usize,
+}
+
+impl Answer {
+    pub fn output(&self) -> &[u8] {
+        &self.output
+    }
+}
+
+impl Drop for Answer {
+    fn drop(&mut self) {
+        self.account.fetch_sub(self.counted, Ordering::Relaxed);
+    }
+}
+
+/// Tabs that a node knows, by their numbers. A number is never used again.
+#[derive(Debug, Default)]
+pub struct Roster {
+    pub tabs: BTreeMap<u32, Tab>,
+    numbers: u32,
+}
+
+impl Roster {
+    /// Gives a seat to a tab, or sends it away. A tab that connects again keeps its standing.
+    /// Returns the description of an admitted tab, and true if it is new.
+    pub fn admit(
+        &mut self,
+        mut hello: TabHello,
+        address: IpAddr,
+        seat: Seat,
+    ) -> Option<(TabReport, bool)> {
+        let id = NodeId(blake3::derive_key("essaim 2026 tab v1", hello.key.as_bytes()));
+        let name = printable_line(bounds::cut(hello.name, NAME_BYTES).trim());
+        hello.name = if name.is_empty() { "browser".into() } else { bounds::cut(name, NAME_BYTES) };
+        (hello.key, hello.cores) = (String::new(), hello.cores.clamp(1, CORES));
+        let known = self.tabs.iter().find(|(_, tab)| tab.id == id).map(|(number, _)| *number);
+        let is_banned = known.is_some_and(|number| self.tabs[&number].standing.is_banned());
+        if is_banned || !self.make_room(known, address) {
+            let _ = seat.farewell.send(if is_banned { Farewell::Banned } else { Farewell::Full });
+            return None;
+        }
+        self.numbers += 1;
+        let tab = self.tabs.entry(known.unwrap_or(self.numbers)).or_insert_with(|| Tab {
+            id,
+            hello: hello.clone(),
+            address,
+            seat: None,
+            standing: Standing::default(),
+            accepted: 0,
+            late_messages: 0,
+            bytes: Arc::default(),
+        });
+        tab.dismiss(Farewell::Lost);
+        (tab.hello, tab.address, tab.seat, tab.late_messages) = (hello, address, Some(seat), 0);
+        tab.accept(0);
+        Some((tab.report(), known.is_none()))
+    }
+
+    /// Forgets tabs that are gone, until there is a place for the tab `known` or a new one. A banned
+    /// tab keeps the place at its address, so that a liar cannot return for ever.
+    fn make_room(&mut self, known: Option<u32>, address: IpAddr) -> bool {
+        for (most, is_all) in [(TABS_PER_ADDRESS, false), (TABS, true)] {
+            let counts = |(number, tab): &(&u32, &Tab)| {
+                Some(**number) != known && (is_all || is_same_place(tab.address, address))
+            };
+            if self.tabs.iter().filter(counts).count() >= most {
+                let mut others = self.tabs.iter().filter(counts);
+                let gone =
+                    others.find(|(_, tab)| tab.is_over() && (is_all || !tab.standing.is_banned()));
+                let Some(number) = gone.map(|(number, _)| *number) else { return false };
+                self.tabs.remove(&number);
+            }
+        }
+        true
+    }
+
+    /// Forgets all tabs that are gone.
+    pub fn forget_gone(&mut self) {
+        self.tabs.retain(|_, tab| !tab.is_over());
+    }
+
+    /// Returns the number of the tab with a connection.
+    pub fn of_connection(&self, connection: u64) -> Option<u32> {
+        let mut tabs = self.tabs.iter();
+        tabs.find(|(_, tab)| tab.connection() == Some(connection)).map(|(number, _)| *number)
+    }
+
+    /// True if the results of a tab take less than half of the memory that they may.
+    pub fn has_room(&self, tab: u32) -> bool {
+        self.used(tab).into_iter().zip(BYTES).all(|(used, most)| used < most / 2)
+    }
+
+    /// Appends a part to the output that a tab sends. Returns `None` if that exceeds a limit.
+    pub fn append(&self, tab: u32, before: Option<Answer>, part: &[u8]) -> Option<Answer> {
+        let account = Arc::clone(&self.tabs.get(&tab)?.bytes);
+        let mut answer = before.unwrap_or(Answer { tab, output: Vec::new(), account, counted: 0 });
+        let len = answer.output.len() + part.len();
+        let capacity = if len <= PART_BYTES { len } else { len.next_power_of_two() };
+        let more = capacity + RESULT_BYTES - answer.counted;
+        let fits = self.used(tab).into_iter().zip(BYTES).all(|(used, most)| used + more <= most);
+        if !fits || len > OUTPUT_BYTES {
+            return None;
+        }
+        answer.account.fetch_add(more, Ordering::Relaxed);
+        answer.counted += more;
+        answer.output.reserve_exact(capacity - answer.output.len());
+        answer.output.extend_from_slice(part);
+        Some(answer)
+    }
+
+    /// Returns the memory for the results of a tab, of all tabs at its address, and of all tabs.
+    fn used(&self, tab: u32) -> [usize; 3] {
+        let Some(tab) = self.tabs.get(&tab) else { return BYTES };
+        let near = self.tabs.values().filter(|other| is_same_place(other.address, tab.address));
+        [tab.bytes(), near.map(Tab::bytes).sum(), self.tabs.values().map(Tab::bytes).sum()]
+    }
+}
+
+/// True if two addresses count as one. A device can choose among all IPv6 addresses of its network.
+fn is_same_place(one: IpAddr, other: IpAddr) -> bool {
+    match (one, other) {
+        (IpAddr::V6(one), IpAddr::V6(other)) => one.to_bits() >> 64 == other.to_bits() >> 64,
+        _ => one == other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Connects a tab, and returns its number or the reason for its refusal.
+    fn connect(roster: &mut Roster, key: usize, host: u8) -> Result<u32, Farewell> {
+        let name = "Ada\x1b[2J".to_owned();
+        let hello = TabHello { key: key.to_string(), name, device: Device::Phone, cores: 999 };
+        let ((orders, queue), (farewell, mut told)) = (mpsc::channel(8), oneshot::channel());
+        let seat = Seat { connection: key as u64, orders, farewell };
+        roster.admit(hello, [10, 0, 0, host].into(), seat);
+        drop(queue);
+        roster.of_connection(key as u64).ok_or_else(|| told.try_recv().unwrap())
+    }
+
+    #[test]
+    fn the_tabs_of_one_address_leave_places_to_others_and_a_ban_keeps_its_place() {
+        let mut roster = Roster::default();
+        let numbers: Vec<_> = (0..64).map(|key| connect(&mut roster, key, 1).unwrap()).collect();
+        assert_eq!(connect(&mut roster, 64, 1), Err(Farewell::Full));
+        assert_eq!(connect(&mut roster, 5, 1), Ok(numbers[5]), "a tab connects again");
+        let liar = roster.tabs.get_mut(&numbers[0]).unwrap();
+        let report = liar.report();
+        assert!(report.cores == CORES && !report.label().contains('\x1b'), "{report:?}");
+        (0..2).for_each(|_| liar.standing.count(false));
+        liar.dismiss(Farewell::Banned);
+        assert_eq!(connect(&mut roster, 0, 2), Err(Farewell::Banned));
+        assert_eq!(connect(&mut roster, 64, 1), Err(Farewell::Full));
+        roster.tabs.get_mut(&numbers[1]).unwrap().dismiss(Farewell::Lost);
+        assert!(connect(&mut roster, 64, 1).is_ok());
+        let admitted = (100..1_000).filter(|key| connect(&mut roster, *key, *key as u8).is_ok());
+        assert_eq!(admitted.count(), TABS - 63);
+    }
+
+    #[test]
+    fn results_take_bounded_memory_per_tab_per_address_and_in_all() {
+        let (mut roster, part) = (Roster::default(), vec![0; PART_BYTES]);
+        let mut kept = Vec::new();
+        let mut fill = |key, host| {
+            let (tab, before) = (connect(&mut roster, key, host).unwrap(), kept.len());
+            kept.extend(std::iter::from_fn(|| roster.append(tab, None, &part)));
+            assert!(!roster.has_room(tab));
+            ((kept.len() - before) * PART_BYTES).div_ceil(1 << 20)
+        };
+        assert_eq!([fill(0, 1), fill(1, 1), fill(2, 1)], [32, 32, 0]);
+        assert_eq!((3..11).map(|key| fill(key, key as u8)).sum::<usize>(), 192);
+        kept.clear();
+        let longest = (0..256).try_fold(None, |it, _| roster.append(1, it, &part).map(Some));
+        assert!(roster.append(1, longest.unwrap(), b"x").is_none());
+        assert!(roster.has_room(1));
+    }
+}

@@ -1,0 +1,97 @@
+//! Arguments of a program and paths of its output files, with the values of one chunk in place of
+//! the placeholders.
+
+use std::borrow::Cow;
+
+use essaim_jobs::placeholder::{PlaceholderError, replace_in_path, replace_placeholders};
+use essaim_jobs::{Role, bounds};
+
+use crate::error::ChunkError;
+use crate::input::{Input, Stretch};
+use crate::spec::{Chunk, JobSpec};
+
+/// Returns the data of a job with the values of one chunk in place of the placeholders, in the
+/// arguments and in the paths of output files. Only a map has such values.
+///
+/// # Errors
+/// Returns an error if the values cannot be read, or cannot stand in an argument.
+pub fn with_values<'a>(
+    job: &'a JobSpec,
+    role: Role,
+    chunk: &Chunk,
+) -> Result<Cow<'a, JobSpec>, ChunkError> {
+    if role != Role::Map || job.values == 0 && job.out_files.is_empty() {
+        return Ok(Cow::Borrowed(job));
+    }
+    let number = chunk.chunk;
+    let stored = match &chunk.input {
+        Input::File(file) if job.values > 0 && chunk.file.is_none() => read(file)?,
+        Input::File(_) | Input::Bytes(_) => Vec::new(),
+    };
+    let replaced = || {
+        let (values, input) = match (&chunk.file, &chunk.input) {
+            (Some(name), _) => (1, name.as_bytes()),
+            (None, Input::Bytes(input)) => (job.values, &input[..]),
+            (None, Input::File(_)) => (job.values, &stored[..]),
+        };
+        // Without values, the arguments are as the user has written them.
+        let argv = match job.values {
+            0 => job.argv.clone(),
+            _ => replace_placeholders(&job.argv, values, input, number)?,
+        };
+        let replace = |path: &String| replace_in_path(path, values, input, number);
+        let out_files: Result<Vec<String>, _> = job.out_files.iter().map(replace).collect();
+        Ok::<_, PlaceholderError>((argv, out_files?))
+    };
+    let (argv, out_files) = replaced().map_err(|error| ChunkError::Arguments(error.to_string()))?;
+    Ok(Cow::Owned(JobSpec { argv, out_files, ..job.clone() }))
+}
+
+/// Reads the values of a chunk from a file. Of values that are too long, it reads just enough for
+/// them to be refused.
+fn read(file: &Stretch) -> Result<Vec<u8>, ChunkError> {
+    let mut values = vec![0; file.left(0).min(bounds::VALUES_BYTES as u64 + 1) as usize];
+    let mut at = 0;
+    while at < values.len() {
+        let read = file.read_at(&mut values[at..], at as u64);
+        at += read.map_err(|error| ChunkError::Unreadable(error.to_string()))?;
+    }
+    Ok(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn the_name_of_the_input_file_or_else_the_input_replaces_placeholders() {
+        let argv = vec!["{#}".to_owned(), "{/.}".to_owned()];
+        let job = JobSpec { argv, values: 2, ..JobSpec::default() };
+        let argv = |role, chunk: &Chunk| with_values(&job, role, chunk).map(|job| job.argv.clone());
+        let chunk = Chunk::new(0, 6, Bytes::from_static(b"a/b.c\td"));
+        assert_eq!(argv(Role::Map, &chunk).unwrap(), ["7", "b", "d"]);
+        assert_eq!(argv(Role::Combine, &chunk).unwrap(), job.argv);
+        let file = Chunk { file: Some("bees/queen of bees.jpg".into()), ..chunk };
+        assert_eq!(argv(Role::Map, &file).unwrap(), ["7", "queen of bees"]);
+        let wrong = Chunk::new(0, 6, Bytes::from_static(b"\xff"));
+        assert!(matches!(argv(Role::Map, &wrong), Err(ChunkError::Arguments(_))));
+    }
+
+    #[test]
+    fn the_paths_of_output_files_are_replaced_even_if_the_chunks_have_no_values() {
+        let job = |values, path: &str| {
+            let (argv, out_files) = (vec!["{}".to_owned()], vec![path.to_owned()]);
+            JobSpec { argv, out_files, values, ..JobSpec::default() }
+        };
+        let chunk = Chunk::new(0, 6, Bytes::from(vec![b'x'; 1_000]));
+        let text = with_values(&job(0, "/{#}.txt"), Role::Map, &chunk).unwrap().into_owned();
+        assert_eq!(text.argv, ["{}"]);
+        assert_eq!(text.out_files, ["/7.txt"]);
+        let file = Chunk { file: Some("bees/queen.jpg".into()), ..chunk };
+        let named = with_values(&job(1, "/{/.}.png"), Role::Map, &file).unwrap().into_owned();
+        assert_eq!(named.argv, ["bees/queen.jpg"]);
+        assert_eq!(named.out_files, ["/queen.png"]);
+    }
+}

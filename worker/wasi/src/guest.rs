@@ -1,0 +1,134 @@
+//! State of one running program: all that the functions of WASI read and change.
+
+use std::iter;
+
+use rand_chacha::ChaCha12Rng;
+use rand_chacha::rand_core::SeedableRng;
+
+use crate::clock::Clock;
+use crate::errno::{self, Answer};
+use crate::error::{Breach, ChunkError};
+use crate::files::Files;
+use crate::input::Input;
+use crate::limits::MemoryLimit;
+use crate::memory::Memory;
+use crate::progress::Progress;
+use crate::spec::{ChunkSpec, JobSpec};
+use crate::stdio::Stdio;
+
+/// State of one running WebAssembly program.
+#[derive(Debug)]
+pub struct Guest {
+    pub(crate) arguments: Strings,
+    pub(crate) environment: Strings,
+    pub(crate) clock: Clock,
+    pub(crate) random: ChaCha12Rng,
+    /// Standard streams of the program.
+    pub stdio: Stdio,
+    pub(crate) files: Files,
+    /// Limit on the memory of the program and its files.
+    pub memory: MemoryLimit,
+    pub(crate) progress: Progress,
+}
+
+impl Guest {
+    /// Creates the state of a WebAssembly program that is about to run. `host_memory_bytes` is the
+    /// maximum memory of one instance on this machine. `progress` receives the program's reports.
+    #[must_use]
+    pub fn new(
+        job: &JobSpec,
+        chunk: ChunkSpec,
+        stdio: Stdio,
+        host_memory_bytes: u64,
+        progress: Progress,
+    ) -> Guest {
+        let mut random = ChaCha12Rng::from_seed(job.seed);
+        random.set_stream(chunk.stream());
+        let (mut arguments, mut environment) = (Strings::default(), Strings::default());
+        iter::once(&job.name).chain(&job.argv).for_each(|argument| arguments.push(&[argument]));
+        for (name, value) in &job.env {
+            if name != "ESSAIM_CHUNK" && name != "ESSAIM_ROLE" {
+                environment.push(&[name, "=", value]);
+            }
+        }
+        environment.push(&["ESSAIM_CHUNK=", &chunk.chunk.to_string()]);
+        environment.push(&["ESSAIM_ROLE=", chunk.role.as_str()]);
+        // The names of the data files take memory, too.
+        let data_bytes = job.data.used_bytes();
+        let job_bytes = job.limits.memory_bytes.saturating_sub(data_bytes);
+        let host_bytes = host_memory_bytes.saturating_sub(data_bytes);
+        Guest {
+            arguments,
+            environment,
+            clock: Clock::default(),
+            random,
+            stdio,
+            files: Files::new(&job.data),
+            memory: MemoryLimit::new(job_bytes, host_bytes),
+            progress,
+        }
+    }
+
+    /// Lets the program find the input of its chunk as the file `name`.
+    ///
+    /// # Errors
+    /// Returns an error if the path leads out of the root folder, or through a data file.
+    pub fn add_input(&mut self, name: &str, input: Input) -> Result<(), ChunkError> {
+        self.files.add_input(name, input).map_err(|_| {
+            ChunkError::Arguments(format!(
+                "the program cannot find its input as `{name}`: its data files are in the way"
+            ))
+        })
+    }
+
+    /// Runs an operation that may change files, and counts their memory.
+    pub(crate) fn change<T>(
+        &mut self,
+        change: impl FnOnce(&mut Files) -> Result<T, i32>,
+    ) -> Result<Result<T, i32>, Breach> {
+        let tree = self.files.tree();
+        (tree.now, tree.max_bytes) = (self.clock.wall(), self.memory.left_for_files());
+        let result = change(&mut self.files);
+        let refused = matches!(result, Err(errno::NOSPC)) || self.files.tree().has_cut_write;
+        self.count_files(refused)?;
+        Ok(result)
+    }
+
+    /// Counts the memory of the files. `refused` is true if a file found no memory.
+    pub(crate) fn count_files(&mut self, refused: bool) -> Result<(), Breach> {
+        self.memory.count_files(self.files.used_bytes(), refused)
+    }
+}
+
+/// List of strings in the form in which a program receives it. A zero byte ends each string.
+#[derive(Debug, Default)]
+pub(crate) struct Strings {
+    bytes: Vec<u8>,
+    /// Positions in `bytes` at which a string starts.
+    starts: Vec<u32>,
+}
+
+impl Strings {
+    /// Adds a string that consists of the given parts.
+    fn push(&mut self, parts: &[&str]) {
+        self.starts.push(self.bytes.len() as u32);
+        parts.iter().for_each(|part| self.bytes.extend_from_slice(part.as_bytes()));
+        self.bytes.push(0);
+    }
+
+    /// Writes the strings to address `buffer`, and the address of each string to the list at
+    /// address `list`.
+    pub(crate) fn write(&self, memory: &mut impl Memory, list: u32, buffer: u32) -> Answer {
+        for (entry, start) in (0..).step_by(4).zip(&self.starts) {
+            let string = buffer.wrapping_add(*start);
+            memory.write(list.wrapping_add(entry), &string.to_le_bytes())?;
+        }
+        memory.write(buffer, &self.bytes).map(Ok)
+    }
+
+    /// Writes the number of strings, and the length of all strings in bytes.
+    pub(crate) fn write_sizes(&self, memory: &mut impl Memory, count: u32, bytes: u32) -> Answer {
+        memory.write(count, &(self.starts.len() as u32).to_le_bytes())?;
+        memory.write(bytes, &(self.bytes.len() as u32).to_le_bytes()).map(Ok)
+    }
+}

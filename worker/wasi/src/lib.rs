@@ -1,0 +1,55 @@
+//! World of a WebAssembly program. It offers WASI preview 1 with arguments, environment variables,
+//! three streams and files in memory, and nothing else. There are no sockets and nothing of this
+//! process or its files; clocks count readings, randomness is seeded, and sleep returns at once.
+//! Therefore the output of a chunk depends only on the program and its inputs.
+//!
+//! Each chunk has its own files (`tree`), which end with it. Those that its job wants become part
+//! of the chunk's [`Output`] before.
+//!
+//! This crate knows no engine. An engine provides the program's [`Memory`], and connects the
+//! [`functions!`] to the program's imports: `essaim-worker` does so for wasmtime, and `essaim-tab`
+//! for browsers. The crate `wasmtime-wasi` is not used: its functions reveal the machine and sleep
+//! for real, and its files are those of a folder on the disk.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
+#![warn(missing_docs)]
+
+mod arguments;
+pub mod calls;
+mod clock;
+mod content;
+mod data;
+mod descriptors;
+#[cfg(feature = "disk")]
+mod disk;
+mod errno;
+mod error;
+mod files;
+mod guest;
+mod input;
+mod limits;
+mod memory;
+mod metadata;
+mod out_files;
+mod paths;
+mod poll;
+mod progress;
+mod spec;
+mod stdio;
+mod surroundings;
+mod tree;
+
+pub use arguments::with_values;
+pub use data::{Data, DataFile, Layer};
+pub use error::{Breach, ChunkError};
+pub use guest::Guest;
+pub use input::{Handle, Input, Readable, Stretch};
+pub use limits::{MemoryLimit, StopFlag};
+pub use memory::Memory;
+pub use out_files::{Output, with_archive};
+pub use progress::Progress;
+pub use spec::{Author, Chunk, ChunkSpec, JobSpec};
+pub use stdio::{Sink, Source, Stdio, Tail};
+
+/// Name of the WebAssembly module with the functions available to programs.
+pub const WASI: &str = "wasi_snapshot_preview1";

@@ -1,0 +1,399 @@
+//! Output of a program that has ended. It consists of what the program has printed, the files that
+//! its job wants, and the end of standard error ([`essaim_jobs::output`]).
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use essaim_jobs::archive::{ArchivePath, Entry, INDEX_BYTES, Index};
+use essaim_jobs::manifest::check_names;
+use essaim_jobs::output::{STDERR, TAIL_BYTES, archive_path, is_ambiguous, to_tail};
+use essaim_jobs::{Role, bounds};
+
+use crate::error::ChunkError;
+use crate::guest::Guest;
+use crate::spec::JobSpec;
+use crate::tree::{Inode, Kind, ROOT, Tree};
+
+/// Maximum number of written files that the message about a missing one names.
+const NAMED: usize = 3;
+
+/// Whole output of a program that has ended.
+#[derive(Debug)]
+pub struct Output {
+    /// Output of the chunk, in the form of [`essaim_jobs::output`].
+    pub bytes: Bytes,
+    /// Length of the part that the program has printed, in bytes.
+    pub printed: usize,
+    /// True if the program has printed nothing, and has written files that are lost.
+    pub lost_files: bool,
+    /// True if the program was refused memory, or if standard error has not fitted into the output.
+    pub met_limit: bool,
+}
+
+impl Output {
+    /// Adds the files of a program that has ended to its output, and the end of standard error.
+    /// `printed` is what the program has printed.
+    ///
+    /// # Errors
+    /// Returns an error if a file is missing or cannot be part of an output, or if the output is
+    /// too long.
+    pub fn of(
+        guest: &mut Guest,
+        job: &JobSpec,
+        role: Role,
+        printed: Vec<u8>,
+    ) -> Result<Output, ChunkError> {
+        let paths = if role == Role::Map { &job.out_files[..] } else { &[] };
+        let files = if paths.is_empty() {
+            BTreeMap::new()
+        } else {
+            let found = find(guest.files.tree(), paths);
+            found
+                .map_err(|message| ChunkError::OutFile { message, stderr: guest.stdio.stderr() })?
+        };
+        let lost_files = printed.is_empty() && files.is_empty() && guest.files.has_written();
+        let tree = (!files.is_empty()).then(|| &*guest.files.tree());
+        let len = |inode| tree.and_then(|tree| tree.status(inode).ok()).map_or(0, |it| it.len);
+        let lengths = files.iter().map(|(path, inode)| (path.clone(), len(*inode))).collect();
+        let read = |path: &str, into: &mut [u8]| {
+            let read = tree.and_then(|tree| tree.read(*files.get(path)?, into, 0).ok());
+            let message = || "this machine cannot read a data file".to_owned();
+            read.map(drop).ok_or_else(|| ChunkError::Unreadable(message()))
+        };
+        let (errors, most) = (guest.stdio.stderr_bytes(), job.limits.output_bytes);
+        let output = with_archive(printed, lengths, read, errors, most)?;
+        Ok(Output { lost_files, met_limit: output.met_limit || guest.memory.refused(), ..output })
+    }
+}
+
+/// Finds the output files of a program, and returns them by their paths in the archive. Returns a
+/// message for people if a file is missing or cannot be kept.
+fn find(tree: &Tree, paths: &[String]) -> Result<BTreeMap<String, Inode>, String> {
+    let mut found = Found { tree, files: BTreeMap::new(), seen: 0, path_bytes: 0 };
+    let mut folders = Vec::new();
+    for path in paths {
+        let plain = archive_path(path);
+        match (found.at(&plain), path.ends_with('/')) {
+            (Some((file, Kind::File)), false) => drop(found.files.insert(plain, file)),
+            (_, false) => return Err(missing(tree, path)),
+            // The path of the folder leads through a symbolic link.
+            (Some((folder, Kind::Folder)), true) if tree.path(folder).as_ref() != Ok(&plain) => {
+                found.add_entries(&plain, folder)?;
+            }
+            (_, true) => folders.push(if plain.is_empty() { plain } else { plain + "/" }),
+        }
+    }
+    for entry in tree.written().filter(|_| !folders.is_empty()) {
+        let path = tree.path(entry).map_err(|_| too_deep())?;
+        if folders.iter().any(|folder| path.starts_with(folder)) {
+            found.add(path)?;
+        }
+    }
+    check_names(found.files.keys().map(String::as_str))
+        .map_err(|path| format!("the file `/{path}` cannot be kept because of its name"))?;
+    Ok(found.files)
+}
+
+/// Output files that were found so far. An output has no links, so each link stands for a copy of
+/// its target.
+struct Found<'a> {
+    tree: &'a Tree,
+    files: BTreeMap<String, Inode>,
+    /// Number of the paths that were examined. A few links can make any number of paths.
+    seen: usize,
+    /// Total length of these paths, in bytes.
+    path_bytes: usize,
+}
+
+impl Found<'_> {
+    /// Returns the node to which a path leads, and its kind.
+    fn at(&self, path: &str) -> Option<(Inode, Kind)> {
+        let inode = self.tree.find(ROOT, path).ok()?;
+        Some((inode, self.tree.status(inode).ok()?.kind))
+    }
+
+    /// Adds the file at a path, or all files in the folder there. Leaves out devices, links that
+    /// lead nowhere, and links to a folder that the path has passed already.
+    fn add(&mut self, path: String) -> Result<(), String> {
+        self.seen += 1;
+        self.path_bytes += path.len();
+        // The end of standard error needs an entry in the index, too.
+        let count = self.seen.max(self.files.len() + 1);
+        if count >= bounds::DATA_FILES || self.path_bytes > INDEX_BYTES / 2 {
+            return Err("the program has written too many files".to_owned());
+        }
+        match self.at(&path) {
+            Some((file, Kind::File)) => drop(self.files.insert(path, file)),
+            Some((folder, Kind::Folder)) if folder != ROOT => {
+                let mut above = path.match_indices('/').map(|(at, _)| &path[..at]);
+                if !above.any(|above| self.tree.find(ROOT, above) == Ok(folder)) {
+                    self.add_entries(&path, folder)?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Adds all files in the folder at a path.
+    fn add_entries(&mut self, path: &str, folder: Inode) -> Result<(), String> {
+        if path.split('/').count() >= bounds::DATA_DEPTH {
+            return Err(too_deep());
+        }
+        let mut entries = self.tree.list(folder, 0).into_iter().flatten();
+        entries.try_for_each(|(_, name)| self.add(format!("{path}/{name}")))
+    }
+}
+
+fn too_deep() -> String {
+    format!("the program has written a file in more than {} folders", bounds::DATA_DEPTH)
+}
+
+/// Returns the message for a file that the program should have written.
+fn missing(tree: &Tree, path: &str) -> String {
+    let others = tree.written().filter_map(|inode| tree.path(inode).ok());
+    let others: Vec<String> = others.take(NAMED).map(|path| format!("`/{path}`")).collect();
+    let but = if others.is_empty() { "" } else { ", but " };
+    format!("the program has not written the file `{path}`{but}{}", others.join(", "))
+}
+
+/// Appends an archive to what a program has printed, if there are files or `errors`, the end of
+/// standard error. `files` are paths with lengths, and `read` fills a buffer with a file's content.
+/// The output has at most `most` bytes; standard error is left out if it does not fit.
+///
+/// # Errors
+/// Returns the error of `read`, or an error if a path or the output is too long.
+pub fn with_archive(
+    mut output: Vec<u8>,
+    files: Vec<(String, u64)>,
+    read: impl Fn(&str, &mut [u8]) -> Result<(), ChunkError>,
+    mut errors: &[u8],
+    most: u64,
+) -> Result<Output, ChunkError> {
+    let (printed, count, all_errors) = (output.len(), files.len(), errors);
+    let stderr = || String::from_utf8_lossy(all_errors).into_owned();
+    let entry = |(path, len): (String, u64)| match ArchivePath::try_from(path) {
+        Ok(path) => Ok(Entry { path, len }),
+        Err(_) => {
+            let message = "the path of a file is too long to be kept".to_owned();
+            Err(ChunkError::OutFile { message, stderr: stderr() })
+        }
+    };
+    let mut index = Index(files.into_iter().map(entry).collect::<Result<_, _>>()?);
+    let total = |index: &Index| {
+        let files = index.0.iter().fold(printed as u64, |sum, it| sum.saturating_add(it.len));
+        files.saturating_add(index.to_end().len() as u64 + TAIL_BYTES)
+    };
+    if !errors.is_empty() {
+        index.0.push(entry((STDERR.to_owned(), errors.len() as u64))?);
+        if total(&index) > most {
+            index.0.pop();
+            errors = &[];
+        }
+    }
+    if !index.0.is_empty() || is_ambiguous(&output) {
+        if total(&index) > most {
+            return Err(ChunkError::OutputTooLarge { bytes: most, stderr: stderr() });
+        }
+        output.reserve_exact(total(&index) as usize - printed);
+        for entry in &index.0[..count] {
+            let at = output.len();
+            output.resize(at + entry.len as usize, 0);
+            read(entry.path.as_str(), &mut output[at..])?;
+        }
+        output.extend_from_slice(errors);
+        output.extend(index.to_end());
+        output.extend(to_tail(printed as u64));
+    }
+    let met_limit = errors.len() < all_errors.len();
+    Ok(Output { bytes: output.into(), printed, lost_files: false, met_limit })
+}
+
+#[cfg(test)]
+mod tests {
+    use essaim_jobs::output::archive_range;
+
+    use super::super::tree::Mode;
+    use super::*;
+    use crate::input::Input;
+    use crate::progress::Progress;
+    use crate::{ChunkSpec, Sink, Source, Stdio};
+
+    fn job(out_files: &[&str]) -> JobSpec {
+        let out_files = out_files.iter().map(|path| (*path).to_owned()).collect();
+        JobSpec { out_files, ..JobSpec::default() }
+    }
+
+    /// Returns a program that has written files with the given paths and contents, and a text to
+    /// standard error.
+    fn ended(job: &JobSpec, files: &[(&str, &str)], stderr: &str) -> Guest {
+        let stdio = Stdio::new(
+            Source::Bytes(Bytes::new()),
+            Sink::Buffer { bytes: Vec::new(), most: u64::MAX },
+        );
+        let mut guest = Guest::new(job, ChunkSpec::map(0), stdio, u64::MAX, Progress::default());
+        guest.stdio.complain(stderr.as_bytes());
+        let mode = Mode { create: true, write: true, ..Mode::default() };
+        for (path, content) in files {
+            let file = guest.files.tree().open(ROOT, path, mode).unwrap();
+            guest.files.tree().write(file, content.as_bytes(), 0).unwrap();
+        }
+        guest
+    }
+
+    /// Returns what a program has printed, and the files in its output.
+    fn parts(output: &Output) -> (&str, Vec<(String, &str)>) {
+        let read = |at: u64, len: u64| Ok(output.bytes.slice(at as usize..(at + len) as usize));
+        let range = archive_range(output.bytes.len() as u64, read).unwrap();
+        let range = range.map_or(output.bytes.len()..output.bytes.len(), |range| {
+            range.start as usize..range.end as usize
+        });
+        assert_eq!(range.start, output.printed);
+        let text = |bytes| std::str::from_utf8(bytes).unwrap();
+        let (printed, archive) = (text(&output.bytes[..range.start]), &output.bytes[range]);
+        if archive.is_empty() {
+            return (printed, Vec::new());
+        }
+        let read = |at: u64, len: u64| {
+            Ok(Bytes::copy_from_slice(&archive[at as usize..(at + len) as usize]))
+        };
+        let Index(entries) = Index::read(archive.len() as u64, read).unwrap();
+        let mut at = 0;
+        let file = |entry: Entry| {
+            at += entry.len as usize;
+            (entry.path.as_str().to_owned(), text(&archive[at - entry.len as usize..at]))
+        };
+        (printed, entries.into_iter().map(file).collect())
+    }
+
+    fn of(guest: &mut Guest, job: &JobSpec, printed: &str) -> Result<Output, ChunkError> {
+        Output::of(guest, job, Role::Map, printed.into())
+    }
+
+    #[test]
+    fn wanted_files_and_standard_error_follow_what_was_printed() {
+        let job = job(&["/out.txt", "./tmp/"]);
+        let files = [("tmp/b", "two"), ("out.txt", "one"), ("tmp/a", "three"), ("other", "no")];
+        let output = of(&mut ended(&job, &files, "oops"), &job, "text").unwrap();
+        let [one, two, three, oops] = [
+            ("out.txt".to_owned(), "one"),
+            ("tmp/b".to_owned(), "two"),
+            ("tmp/a".to_owned(), "three"),
+            (STDERR.to_owned(), "oops"),
+        ];
+        assert_eq!(parts(&output), ("text", vec![one, three, two, oops]));
+        assert!(!output.lost_files);
+        // Only a map has output files.
+        let output = Output::of(&mut ended(&job, &files, ""), &job, Role::Combine, Vec::new());
+        let output = output.unwrap();
+        assert!(output.bytes.is_empty() && output.lost_files);
+    }
+
+    #[test]
+    fn an_output_without_more_is_what_was_printed() {
+        let job = job(&["/tmp/"]);
+        assert_eq!(&of(&mut ended(&job, &[], ""), &job, "text").unwrap().bytes[..], b"text");
+        let odd = of(&mut ended(&job, &[], ""), &job, "\x1e+files\n").unwrap();
+        assert_eq!(parts(&odd), ("\x1e+files\n", vec![]));
+    }
+
+    #[test]
+    fn files_count_for_the_limit_on_the_output_and_standard_error_gives_way() {
+        let mut job = job(&["/out"]);
+        let whole = of(&mut ended(&job, &[("out", "content")], ""), &job, "text").unwrap();
+        job.limits.output_bytes = whole.bytes.len() as u64;
+        let noisy = of(&mut ended(&job, &[("out", "content")], "oops"), &job, "text").unwrap();
+        assert_eq!(noisy.bytes, whole.bytes);
+        assert!(noisy.met_limit && !whole.met_limit);
+        let mut guest = ended(&job, &[("out", "content")], "");
+        let file = guest.files.tree().find(ROOT, "out").unwrap();
+        // The zeros take no memory.
+        guest.files.tree().set_len(file, 1 << 50).unwrap();
+        assert!(matches!(of(&mut guest, &job, ""), Err(ChunkError::OutputTooLarge { .. })));
+    }
+
+    #[test]
+    fn the_input_is_an_output_only_by_its_name_or_if_it_was_changed() {
+        let input = |job: &JobSpec| {
+            let mut guest = ended(job, &[], "");
+            let bytes = Input::Bytes(Bytes::from_static(b"a photo"));
+            guest.files.add_input("/home/bee.jpg", bytes).unwrap();
+            guest
+        };
+        let (named, all) = (job(&["/home/bee.jpg"]), job(&["/"]));
+        let file = |content| vec![("home/bee.jpg".to_owned(), content)];
+        let output = of(&mut input(&named), &named, "").unwrap();
+        assert_eq!(parts(&output).1, file("a photo"));
+        assert!(of(&mut input(&all), &all, "").unwrap().bytes.is_empty());
+        let mut guest = input(&all);
+        let photo = guest.files.tree().find(ROOT, "home/bee.jpg").unwrap();
+        guest.files.tree().write(photo, b"A", 0).unwrap();
+        assert_eq!(parts(&of(&mut guest, &all, "").unwrap()).1, file("A photo"));
+        let mut guest = input(&all);
+        guest.files.tree().rename((ROOT, "home/bee.jpg"), (ROOT, "tmp/ant.jpg")).unwrap();
+        let renamed = [("tmp/ant.jpg".to_owned(), "a photo")];
+        assert_eq!(parts(&of(&mut guest, &all, "").unwrap()).1, renamed);
+    }
+
+    /// Returns the output files of a program that has written `tmp/file` and made symbolic links,
+    /// each from its path and its target.
+    fn with_links(wanted: &str, links: &[(&str, &str)]) -> Result<Vec<String>, ChunkError> {
+        let job = job(&[wanted]);
+        let mut guest = ended(&job, &[("tmp/file", "content")], "");
+        let tree = guest.files.tree();
+        for (path, target) in links {
+            let folder = path.rsplit_once('/').map_or(".", |(folder, _)| folder);
+            let _ = tree.create_folder(ROOT, folder);
+            tree.create_link(target, (ROOT, path)).unwrap();
+        }
+        let output = of(&mut guest, &job, "")?;
+        let files = parts(&output).1;
+        assert!(files.iter().all(|(_, content)| *content == "content"), "{files:?}");
+        Ok(files.into_iter().map(|(path, _)| path).collect())
+    }
+
+    #[test]
+    fn a_link_is_kept_as_a_copy_of_its_target() {
+        assert_eq!(with_links("/out", &[("out", "tmp/file")]).unwrap(), ["out"]);
+        assert_eq!(with_links("/out/", &[("out", "tmp")]).unwrap(), ["out/file"]);
+        let links = [
+            ("out/file", "../tmp/file"),
+            ("out/folder", "../tmp"),
+            ("out/device", "../dev/zero"),
+            ("out/nowhere", "missing"),
+            ("out/outside", "../../etc/passwd"),
+            ("out/loop", "loop"),
+            ("out/root", ".."),
+            ("tmp/back", "../out"),
+        ];
+        assert_eq!(with_links("/out/", &links).unwrap(), ["out/file", "out/folder/file"]);
+        for missing in ["/out/device", "/out/nowhere", "/out/outside", "/out/loop"] {
+            assert!(matches!(with_links(missing, &links), Err(ChunkError::OutFile { .. })));
+        }
+    }
+
+    #[test]
+    fn a_few_links_that_make_a_billion_paths_are_too_many_files() {
+        let link = |n: u32| (format!("{}/{n}", n / 10), format!("../{}", n / 10 + 1));
+        let links: Vec<_> = (0..90).map(link).collect();
+        let links: Vec<_> = links.iter().map(|(path, target)| (&**path, &**target)).collect();
+        let failure = with_links("/0/", &links);
+        let is_many = |message: &str| message.contains("too many files");
+        assert!(matches!(failure, Err(ChunkError::OutFile { message, .. }) if is_many(&message)));
+    }
+
+    #[test]
+    fn missing_files_and_unsafe_names_are_failures() {
+        let message = |path: &str, file: &str| {
+            let job = job(&[path]);
+            match of(&mut ended(&job, &[(file, "")], "oops"), &job, "") {
+                Err(ChunkError::OutFile { message, stderr }) if stderr == "oops" => message,
+                _ => panic!("{path} is no failure"),
+            }
+        };
+        let missing = message("/out", "other");
+        assert_eq!(missing, "the program has not written the file `/out`, but `/other`");
+        assert!(message("/tmp", "other").contains("not written"), "a folder is no file");
+        assert!(message("/", r"a\b").contains("because of its name"));
+    }
+}

@@ -1,0 +1,116 @@
+//! Descriptions of a job and of a chunk, as far as their program needs them.
+
+use std::sync::Arc;
+
+use essaim_jobs::native::Native;
+use essaim_jobs::{AuthorId, ExitStatuses, Limits, Role};
+use serde::{Deserialize, Serialize};
+
+use crate::data::{Data, Layer};
+use crate::input::Input;
+
+/// Author of a job. This node's user comes first; other authors share the cores by their weights.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Author {
+    /// The user of this node. The user's programs have the same priority as the node.
+    #[default]
+    Own,
+    /// Another author, whose programs have the lowest priority by default.
+    Other(AuthorId),
+}
+
+/// Data shared by all chunks of a job.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobSpec {
+    /// Name of the program, which precedes its arguments (`argv[0]`).
+    pub name: String,
+    /// Command-line arguments of the program.
+    pub argv: Vec<String>,
+    /// Maximum number of values per chunk for the placeholders in the program's arguments. They
+    /// replace the placeholders in `argv` ([`essaim_jobs::placeholder`]); 0 without placeholders.
+    pub values: u8,
+    /// Exported function of the program that runs a chunk. It has no parameters. If it returns a
+    /// number, this is the exit status. `None` means the function `_start` of a WASI command.
+    pub invoke: Option<String>,
+    /// Exit statuses of the program that count as success.
+    pub ok: ExitStatuses,
+    /// Environment variables of the program. `ESSAIM_CHUNK` and `ESSAIM_ROLE` are reserved and
+    /// override these.
+    pub env: Vec<(String, String)>,
+    /// Data files that the programs may read.
+    pub data: Data,
+    /// Paths of the files written by the program that are part of each chunk's output, or of
+    /// folders with such files ([`essaim_jobs::OutFile::path`]).
+    pub out_files: Vec<String>,
+    /// Seed of the random numbers provided to the job's programs. Each chunk has a stream of its
+    /// own.
+    pub seed: [u8; 32],
+    /// Resource limits of each chunk.
+    pub limits: Limits,
+    /// Author of the job.
+    pub author: Author,
+    /// Native program that runs the chunks, instead of WebAssembly.
+    pub native: Option<Native>,
+    /// Environment of the native program. Only the node needs it.
+    #[serde(skip)]
+    pub environment: Arc<[Layer]>,
+}
+
+/// Number and role (such as map or reduce) of a chunk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ChunkSpec {
+    /// Role of the program, such as map or reduce.
+    pub role: Role,
+    /// Number of the chunk, passed to the program as `ESSAIM_CHUNK`.
+    pub chunk: u32,
+}
+
+impl ChunkSpec {
+    /// Returns the specification of chunk number `chunk` in the role `map`.
+    #[must_use]
+    pub fn map(chunk: u32) -> ChunkSpec {
+        ChunkSpec { role: Role::Map, chunk }
+    }
+
+    /// Returns the specification of a step that runs once per job, such as reduce. Such a step is
+    /// the reduce of all outputs, or the split of the input.
+    #[must_use]
+    pub fn once(role: Role) -> ChunkSpec {
+        ChunkSpec { role, chunk: 0 }
+    }
+
+    /// Returns the number of the chunk's random-number stream.
+    pub(crate) fn stream(self) -> u64 {
+        let role = match self.role {
+            Role::Map => 0,
+            Role::Reduce => 1,
+            Role::Split => 2,
+            Role::Combine => 3,
+        };
+        role << 32 | u64::from(self.chunk)
+    }
+}
+
+/// Chunk to be run by a worker, with its input.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Chunk {
+    /// Unique number (ticket) that identifies the chunk in reports. Chosen by the sender of the
+    /// request, and unique among submitted chunks.
+    pub ticket: u64,
+    /// Number of the chunk, passed to the program as `ESSAIM_CHUNK`.
+    pub chunk: u32,
+    /// Name of the input file, if the program gets it as an argument. It replaces the placeholders
+    /// in the job's arguments, and the program finds its input in a file with this name. Without a
+    /// name, the input replaces the placeholders.
+    pub file: Option<String>,
+    /// Data that the program reads from standard input.
+    pub input: Input,
+}
+
+impl Chunk {
+    /// Creates a chunk whose input is not a file with a name.
+    #[must_use]
+    pub fn new(ticket: u64, chunk: u32, input: impl Into<Input>) -> Chunk {
+        Chunk { ticket, chunk, file: None, input: input.into() }
+    }
+}
