@@ -14,6 +14,7 @@ const SIMD: &str = "-Ctarget-feature=+simd128 -Cllvm-args=-force-vector-interlea
 fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-changed=embedded");
+    println!("cargo:rerun-if-env-changed=CLIPPY_ARGS");
     // For tests that need Linux; see `os/build.rs`.
     println!("cargo:rustc-check-cfg=cfg(linux)");
     if env::var_os("DEP_ESSAIM_OS_LINUX").is_some() {

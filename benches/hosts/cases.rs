@@ -21,6 +21,8 @@ pub enum Swarm {
     Public,
     /// A public swarm, and an author who has run the same job before.
     Known,
+    /// A private swarm without peers. The workers are browsers, which are new to the author in each job.
+    Tabs,
 }
 
 /// Loss of hosts during a job. The first worker always stays.
@@ -76,11 +78,13 @@ impl Case {
         Case { shares, work, has_rivals: false, ..Case::items(name, net, &[], 0.0) }
     }
 
-    /// Returns the same job on the author's host alone, if that host computes and has no twin.
+    /// Returns the same job on the author's host alone, if that host computes beside peers, and has no
+    /// twin.
     pub fn alone(&self) -> Option<Case> {
         let shares = self.shares[..1].to_vec();
         let alone = Case { swarm: Swarm::Private, has_right_counts: |_| true, ..self.clone() };
-        (shares[0] > 0.0 && !self.has_twin).then_some(Case { shares, ..alone })
+        (shares[0] > 0.0 && !self.has_twin && self.swarm != Swarm::Tabs)
+            .then_some(Case { shares, ..alone })
     }
 }
 
@@ -112,6 +116,14 @@ pub fn table() -> Vec<Case> {
         Case { trouble: Some(Trouble::PowerCut), ..many("power-cut", HOME, SECONDS) },
         many("short", HOME, 3.0),
     ]
+}
+
+/// Returns the cases with four browsers: beside an author's host of the same speed, and with one that
+/// only checks.
+pub fn tabs() -> Vec<Case> {
+    let case = |name| Case::items(name, LAN, &[4.0 * SHARE; 4], 2.0 * SECONDS);
+    let case = |name| Case { swarm: Swarm::Tabs, has_rivals: false, ..case(name) };
+    vec![Case { shares: vec![4.0 * SHARE; 5], ..case("tabs-beside") }, case("tabs-alone")]
 }
 
 /// Returns small cases whose counts are tested, however long they take.

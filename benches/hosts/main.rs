@@ -1,7 +1,7 @@
 //! Benchmark of one job on many hosts, with HyperQueue and Dask beside essaim. The hosts are
 //! network namespaces with CPU quotas, delays and limited links. `README.md` explains the method.
 //!
-//! `cargo bench --bench hosts -- [table|scaling|grid|counts] [--only NAME] [--rounds N]`
+//! `cargo bench --bench hosts -- [table|scaling|grid|tabs|counts] [--only NAME] [--rounds N]`
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -52,6 +52,8 @@ enum Part {
     Scaling,
     /// Jobs that peers could slow down
     Grid,
+    /// Browsers as workers
+    Tabs,
     /// Small jobs whose chunks per host and uploaded bytes are tested
     Counts,
 }
@@ -99,6 +101,7 @@ fn run(options: &Options) -> Result<(), String> {
         Part::Table => cases::table(),
         Part::Scaling => cases::scaling(),
         Part::Grid => cases::grid(),
+        Part::Tabs => cases::tabs(),
         Part::Counts => cases::counts(),
     };
     let names: Vec<String> = cases.iter().map(|case| case.name.clone()).collect();

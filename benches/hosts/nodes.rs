@@ -4,14 +4,15 @@
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs;
+use std::io::BufRead;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::thread::scope;
 use std::time::{Duration, Instant, SystemTime};
 
-use essaim_test_support::{essaim, process};
+use essaim_test_support::{essaim, process, root, until};
 
 use crate::cases::Swarm;
 use crate::lab::{Host, Lab};
@@ -42,7 +43,7 @@ impl<'a> Nodes<'a> {
     /// Creates the swarm, and has each host compile the program.
     pub fn new(lab: &'a Lab, job: &'a Job, swarm: Swarm, options: &'a [String]) -> Nodes<'a> {
         let mut name = OsString::from("public");
-        if swarm == Swarm::Private {
+        if matches!(swarm, Swarm::Private | Swarm::Tabs) {
             name = lab.folder().join("lab.swarm").into();
             let key = fs::File::options().write(true).create_new(true).mode(0o600).open(&name);
             let mut new = lab.author().command(essaim());
@@ -55,7 +56,25 @@ impl<'a> Nodes<'a> {
             run.arg(host.folder.join("warm")).arg(&job.words[0]).arg("0..1").args(&job.words[2..]);
             assert!(run.status().unwrap().success(), "see {}", host.log().display());
         }
-        Nodes { lab, job, options, swarm, name, seen: Mutex::default(), leaked: Mutex::default() }
+        let (seen, leaked) = Default::default();
+        let nodes = Nodes { lab, job, options, swarm, name, seen, leaked };
+        if swarm == Swarm::Tabs {
+            fs::write(lab.folder().join("link"), "").unwrap();
+            lab.author().start(&mut nodes.node(lab.author(), "serve"));
+        }
+        nodes
+    }
+
+    /// Gives a new link to the browsers, and waits until all of them lend their cores.
+    fn invite(&self) {
+        let author = self.lab.author();
+        let said = |words: &[&str]| {
+            author.command(essaim()).args(words).stdout(Stdio::piped()).output().unwrap().stdout
+        };
+        said(&["invite", "--revoke"]);
+        fs::write(self.lab.folder().join("link"), said(&["invite"])).unwrap();
+        let tabs = || said(&["peers", "--json", "--within", "1ms"]).lines().count();
+        until("the browsers lend their cores", || tabs() == self.lab.workers().len());
     }
 
     /// Returns the command `essaim VERB` for a host. In a local network, hosts find each other by
@@ -93,11 +112,14 @@ impl<'a> Nodes<'a> {
         }
     }
 
-    /// Returns the host of a thread that runs chunks in a sandbox process.
+    /// Returns the host of a thread that runs chunks in a sandbox process, or in a browser.
     fn host_of(&self, thread: u32) -> Option<&Host> {
         let read = |file| fs::read_to_string(format!("/proc/{thread}/{file}")).ok();
-        read("comm").filter(|name| name.starts_with("essaim-run"))?;
-        read("cmdline").filter(|words| words.contains("sandbox-process\0run\0"))?;
+        let name = read("comm")?;
+        let is_sandbox = || read("cmdline").is_some_and(|it| it.contains("sandbox-process\0run\0"));
+        let runs =
+            name.starts_with("DedicatedWorker") || name.starts_with("essaim-run") && is_sandbox();
+        runs.then_some(())?;
         let node = process::parent(thread)?;
         let inode = |path: String| fs::metadata(path).ok().map(|it| it.ino());
         let namespace = inode(format!("/proc/{node}/ns/net"))?;
@@ -108,6 +130,11 @@ impl<'a> Nodes<'a> {
 
 impl System for Nodes<'_> {
     fn start_worker(&self, host: &Host) {
+        if self.swarm == Swarm::Tabs {
+            let mut python = host.command(root().join("target/page/bin/python"));
+            let script = root().join("benches/hosts/tab.py");
+            return host.start(python.arg(script).arg(self.lab.folder().join("link")));
+        }
         host.start(self.node(host, "join").args(["--nice", "0"]));
     }
 
@@ -117,6 +144,9 @@ impl System for Nodes<'_> {
         run.arg("--no-cache").arg("--joblog").arg(&log).args(self.options);
         if self.swarm == Swarm::Public {
             run.arg("--home").arg(tempfile::tempdir_in(&author.folder).unwrap().keep());
+        }
+        if self.swarm == Swarm::Tabs {
+            self.invite();
         }
         *self.leaked.lock().unwrap() = 0.0;
         let mut lines = Vec::new();

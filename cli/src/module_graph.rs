@@ -166,9 +166,14 @@ fn circles(modules: &BTreeMap<Module, String>) -> Vec<String> {
 fn modules_have_no_circle_of_imports() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut found = Vec::new();
-    for dir in
-        ["cli/src", "src", "worker/src", "coordinator-free/src", "coordinator-free/exchange/src"]
-    {
+    for dir in [
+        "cli/src",
+        "src",
+        "worker/src",
+        "worker/wasi/src",
+        "coordinator-free/src",
+        "coordinator-free/exchange/src",
+    ] {
         let mut modules = BTreeMap::new();
         read(&root.join(dir), &Vec::new(), &mut modules);
         assert!(modules.len() > 10, "{dir} has {} modules", modules.len());

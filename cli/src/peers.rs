@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use essaim_jobs::{NodeId, printable_line};
+use essaim_jobs::{Diagnostic, NodeId, printable_line};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -45,8 +45,18 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
         return set_own(console, &home, node, true);
     }
     drop(home);
-    let node =
-        options.start(options.open_home()?, Kind::Process, Terms::always(0, u64::MAX)).await?;
+    let mut tabs = Vec::new();
+    for home in options.homes()?.iter().filter(|_| peers.mine.is_none()) {
+        tabs.extend(invite::ask(home, &Wish::Show).await?.into_iter().flat_map(|it| it.tabs));
+    }
+    tabs.retain(|tab| tab.cores > 0 || tab.banned);
+    let home = options.open_home();
+    if home.is_err() && !tabs.is_empty() {
+        let hint = "a search for machines needs a home of its own: leave out --home";
+        console.warn(&Diagnostic::new("only browsers are listed", hint), "only-browsers");
+        return list_tabs(console, &tabs);
+    }
+    let node = options.start(home?, Kind::Process, Terms::always(0, u64::MAX)).await?;
     report_unreached(console, &node);
     let found = find_lenders(&node, peers.within).await;
     let connected = node.net().peers().await.len();
@@ -58,11 +68,6 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     }
     own.extend(found.keys().copied().filter(node::runs_here));
     report_distrusted(console, &known);
-    let mut tabs = Vec::new();
-    for home in options.homes()? {
-        tabs.extend(invite::ask(&home, &Wish::Show).await?.into_iter().flat_map(|it| it.tabs));
-    }
-    tabs.retain(|tab| tab.cores > 0 || tab.banned);
     if !found.is_empty() {
         list(console, &found, &known, &own)?;
     } else if tabs.is_empty() {

@@ -73,6 +73,7 @@ pub const TARGETS: &[Target] = &[
     target("printable", printable, 8_000),
     target("terminal_output", terminal_output, 8_000),
     target("router_answer", router_answer, 4_000),
+    target("tab_message", tab_message, 4_000),
     target("saved_text", saved_text, 8_000),
     target("saved_table", saved_table, 2_000),
     target("saved_records", saved_records, 2_000),
@@ -316,12 +317,19 @@ fn program(bytes: &[u8]) {
         let config = EngineConfig { threads: 1, optimize: false, ..EngineConfig::default() };
         Engine::new(config).expect("an engine")
     });
-    let _ = engine.check(bytes, None);
+    if engine.check(bytes, None).is_ok() {
+        let _ = essaim_worker::for_browsers(&bytes.to_vec().into(), 1 << 20);
+    }
 }
 
 /// Fuzzes the decoders of the answers of a home router.
 fn router_answer(bytes: &[u8]) {
     bounded(bytes.len(), || decoders::router_answer(bytes));
+}
+
+/// Fuzzes the decoder of a browser's messages.
+fn tab_message(bytes: &[u8]) {
+    bounded(bytes.len(), || essaim::node::TabReply::decode(bytes).is_some());
 }
 
 /// Fuzzes the function that escapes outside text for terminals, logs and JSON.

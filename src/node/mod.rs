@@ -58,6 +58,8 @@ pub use segment::Segment;
 pub(crate) use submitting::opening::NOTICES;
 pub use submitting::opening::{mounted, saved_progress};
 pub use submitting::submission::{Submission, SubmitError};
+#[doc(hidden)]
+pub use tabs::messages::Reply as TabReply;
 pub use tabs::messages::{Device, Farewell, TAB_MESSAGE_BYTES, TabHello};
 pub use tabs::offer::{ALLOW_BROWSERS, BROWSERS};
 pub use tabs::port::{TabPort, TabStatus};

@@ -55,6 +55,7 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "guest_value" => guest_values(),
         "program" => programs(),
         "router_answer" => router_answers(),
+        "tab_message" => tab_messages(),
         "printable" | "terminal_output" => texts(),
         "saved_text" | "saved_table" | "saved_records" => saved_files(),
         "saved_packing" => packed_files(),
@@ -102,6 +103,18 @@ fn router_answers() -> Vec<Vec<u8>> {
     ];
     assert!(answers.iter().all(|answer| decoders::router_answer(answer.as_bytes()) == 1));
     answers.map(Vec::from).into()
+}
+
+fn tab_messages() -> Vec<Vec<u8>> {
+    let messages = [
+        (r#"{"type":"alive"}"#, ""),
+        (r#"{"type":"done","job":1,"chunk":2}"#, "honey"),
+        (r#"{"type":"failed","job":1,"chunk":2,"reason":"no \u00e9"}"#, ""),
+    ];
+    let encoded = |(head, payload): (&str, &str)| {
+        [&(head.len() as u32).to_le_bytes(), head.as_bytes(), payload.as_bytes()].concat()
+    };
+    messages.map(encoded).into()
 }
 
 fn archives() -> [Index; 4] {

@@ -287,9 +287,15 @@ esac"#;
 #[test]
 fn only_the_seam_knows_the_systems() {
     let mut checked = 0;
-    for folder in
-        ["src", "cli/src", "worker/src", "jobs/src", "coordinator-free/src", "benches/suite/src"]
-    {
+    for folder in [
+        "src",
+        "cli/src",
+        "worker/src",
+        "worker/wasi/src",
+        "jobs/src",
+        "coordinator-free/src",
+        "benches/suite/src",
+    ] {
         let folder = root().join(folder);
         for file in files(&folder).iter().filter(|it| it.ends_with(".rs") && !it.contains("tests"))
         {

@@ -13,6 +13,7 @@ from playwright.sync_api import expect, sync_playwright
 
 from nodes import ESSAIM, PATIENCE, World
 from screen import Screen
+from tabs import LAN
 
 expect.set_options(timeout=PATIENCE * 1000)
 
@@ -43,7 +44,7 @@ def browser():
     if not chromium:
         pytest.skip("there is no `chromium` on the PATH")
     with sync_playwright() as playwright:
-        yield playwright.chromium.launch(executable_path=chromium)
+        yield playwright.chromium.launch(executable_path=chromium, args=[f"--host-resolver-rules=MAP {LAN} 127.0.0.1"])
 
 
 @pytest.fixture

@@ -78,7 +78,7 @@ class World:
     def __init__(self):
         # pytest's own folders have long names, and the path of a Unix socket is limited to about 100 bytes.
         self.folder = Path(tempfile.mkdtemp(prefix="page-"))
-        self.processes = []
+        self.processes, self.swarm = [], f"page-{os.getpid()}"
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith("ESSAIM_")}
         self.environment |= {f"XDG_{kind}_HOME": str(self.folder / kind.lower()) for kind in ["DATA", "CONFIG", "CACHE"]}
         self.environment |= {"XDG_RUNTIME_DIR": str(self.folder), "NO_COLOR": "1"}
@@ -94,11 +94,14 @@ class World:
         peer.address = wait_for_event(peer.process, peer.home, "joined")["addresses"][0]
         return peer
 
+    def where(self, home):
+        """Returns the options that keep a node in this swarm, and on this machine."""
+        return ["--home", str(home), "--swarm", self.swarm, "--no-mdns", "--listen", "127.0.0.1:0"]
+
     def start(self, verb, options):
         home = self.folder / f"home{len(self.processes)}"
-        where = ["--home", home, "--swarm", f"page-{os.getpid()}", "--no-mdns", "--listen", "127.0.0.1:0"]
         with home.with_suffix(".log").open("wb") as log:
-            command = [ESSAIM, verb, "--json", *where, *options]
+            command = [ESSAIM, verb, "--json", *self.where(home), *options]
             process = subprocess.Popen(command, env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.processes.append(process)
         return Server(process, home, wait_for_event(process, home, "page")["url"])

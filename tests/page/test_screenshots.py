@@ -3,12 +3,15 @@
 import io
 import math
 import os
+import re
 from pathlib import Path
 
 import pytest
 from PIL import Image
+from playwright.sync_api import expect
 
 from nodes import GUESTS, until
+from tabs import Inviter
 
 FOLDER = os.environ.get("ESSAIM_SCREENSHOTS")
 CHUNKS = 900
@@ -51,3 +54,16 @@ def test_screenshots_of_a_running_job(world, screen):
             pictures[f"page-{width}-{scheme}.png"] = Image.open(io.BytesIO(page.screenshot(full_page=True))).convert("RGB")
     for name, picture in pictures.items():
         with_palette(picture).save(Path(FOLDER, name), optimize=True)
+
+
+@pytest.mark.skipif(not FOLDER, reason="optional: ESSAIM_SCREENSHOTS names no folder")
+def test_screenshots_of_a_volunteer(world, screen):
+    node, page = Inviter(world, "--cpus", "0"), screen.page
+    node.server.submit(GUESTS / "brief.wat", name="simulate", range="0..100000", options=["--block", "1"])
+    page.set_viewport_size({"width": 390, "height": 760})
+    node.lend(screen, "Chrome on Android")
+    expect(page.locator("#accepted")).to_have_text(re.compile(r"\d{3}"))
+    for scheme in ["light", "dark"]:
+        page.emulate_media(color_scheme=scheme)
+        picture = Image.open(io.BytesIO(page.screenshot(full_page=True))).convert("RGB")
+        with_palette(picture).save(Path(FOLDER, f"volunteer-{scheme}.png"), optimize=True)

@@ -9,6 +9,7 @@ mod failures;
 mod gossip;
 mod grants;
 mod groups;
+mod helpers;
 mod inviting;
 mod own_runs;
 mod rounds;

@@ -1,0 +1,39 @@
+//! Tests of a member whose node has helpers, such as browsers, and withholds their results.
+
+use coordinator_free::{Input, Member, Output};
+use essaim_jobs::{ChunkIndex, Trust};
+
+use super::support::{CHUNKS, MS, drain, results, right, say};
+use super::verification::{checking, collected, finish, own_runs, take};
+
+fn tell(member: &mut Member, input: Input) -> Vec<Output> {
+    member.handle(MS, input);
+    drain(member)
+}
+
+#[test]
+fn a_withheld_result_makes_room_and_counts_only_when_it_is_finished() {
+    let mut author = checking(Trust::Own, 1, 0, CHUNKS);
+    let given = own_runs(&tell(&mut author, Input::Helpers(1)));
+    assert_eq!((given.len(), author.load().threads, author.own_threads()), (2, 1, 0));
+    let outputs = tell(&mut author, Input::Withheld(given[0]));
+    assert_eq!((own_runs(&outputs), collected(&outputs)), (vec![ChunkIndex(2)], Vec::new()));
+    assert!(author.view().checks.held == 1 && author.held().contains(given[0]));
+    let outputs = finish(&mut author, 300 * MS, given[0], right(given[0]));
+    assert_eq!((collected(&outputs).len(), author.view().checks.held), (1, 0));
+    tell(&mut author, Input::Withheld(given[1]));
+    let stops = |output: &Output| matches!(output, Output::Stop(it) if it.contains(&given[1]));
+    assert!(tell(&mut author, Input::Cancel).iter().any(stops));
+}
+
+#[test]
+fn a_check_of_another_member_is_marked_for_the_nodes_own_cores() {
+    let mut author = checking(Trust::Audit, 1, 1, CHUNKS);
+    let own = own_runs(&drain(&mut author));
+    let chunks = take(&mut author, 1, 5);
+    let mut outputs = say(&mut author, MS, 1, results(1, &chunks, right));
+    outputs.extend(tell(&mut author, Input::Helpers(8)));
+    let first = chunks.first().unwrap();
+    assert!(own_runs(&outputs).contains(&first) && author.is_deciding(first));
+    assert!(!author.is_deciding(own[0]));
+}

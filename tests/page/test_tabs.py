@@ -1,0 +1,201 @@
+"""The volunteers' page in a real browser: what it shows, what it computes, and how it recovers."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import expect
+
+from nodes import ESSAIM, GUESTS, ROOT, World, until, wait_for_event
+from screen import Screen
+from tabs import Inviter, Proxy, output
+
+INTERPRETER = ROOT / "python/essaim/interpreter/python.wasm"
+MARKUP = "<img src=x onerror=alert(1)>"
+VALUES = [":::", *map(str, range(12))]
+
+
+@pytest.fixture(scope="module")
+def lent(browser):
+    """Node without cores, and a tab that works for it."""
+    with World() as world, browser.new_context() as context:
+        node, screen = Inviter(world, "--cpus", "0"), Screen(context.new_page())
+        for name, text in {"data/a.txt": "honey\n", "data/deep/b.txt": "wax\n" * 400_000, "x.bin": "x" * 200_000}.items():
+            (world.folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (world.folder / name).write_text(text)
+        (world.folder / "text").write_text("".join(f"bee{number * number % 997}\t{number}\n" for number in range(40_000)))
+        node.lend(screen, "Ada")
+        yield node
+        screen.assert_clean()
+
+
+def in_tab(node, run):
+    """Returns the result of `run`, and checks that the node has confirmed results of the tab, and rejected none."""
+    before, result = node.tab("Ada"), run()
+    after = node.tab("Ada", lambda tab: tab["right"] + tab["wrong"] > before["right"] + before["wrong"])
+    assert after["wrong"] == before["wrong"]
+    return result
+
+
+def test_a_phone_works_only_between_start_and_stop(world, screen):
+    node, page = Inviter(world, "--cpus", "0"), screen.page
+    job = node.server.submit(GUESTS / "slow.wat", name=f"{MARKUP}.wat", range="0..100000", options=["--block", "1"])
+    node.visit(screen)
+    expect(page.get_by_text(f"pieces of “{MARKUP}")).to_be_visible()
+    assert not page.evaluate("isSecureContext")
+    screen.audit()
+    assert (node.tabs(), page.workers, node.server.job(job)["sealed"]) == ([], [], 0)
+
+    page.get_by_label("Name of this device").fill(MARKUP)
+    page.get_by_role("slider").fill("1")
+    screen.button("Start").click()
+    expect(page.locator("#accepted")).not_to_have_text("0")
+    screen.expect_state("working")
+    screen.audit()
+    assert len(page.workers) == 1
+    top = json.loads(output(node.command("top", "--json")))
+    assert f"{MARKUP} (computer)" in [member["name"] for member in top["jobs"][0]["members"]]
+
+    peers = subprocess.check_output([ESSAIM, "peers", "--json", "--within", "1ms", *world.where(node.server.home)], env=world.environment)
+    assert [(json.loads(line)["name"], json.loads(line)["device"]) for line in peers.splitlines()] == [(MARKUP, "computer")]
+
+    screen.button("Stop").click()
+    screen.expect_state("not running")
+    node.tab(MARKUP, lambda tab: tab["cores"] == 0)
+    until(lambda: page.workers, lambda workers: not workers)
+
+
+def test_the_owners_page_invites_shows_browsers_and_revokes(world, context, screen):
+    server = world.serve("--cpus", "1", "--name", "teacher")
+    screen.open(server, "peers")
+    screen.button("Invite browsers").click()
+    expect(screen.page.get_by_role("img", name="QR code of the link")).to_be_visible()
+    link, guest = screen.card("Browsers").get_by_role("link").inner_text(), context.new_page()
+    guest.goto(link)
+    guest.get_by_label("Name of this device").fill(MARKUP)
+    guest.get_by_role("button", name="Start").click()
+    expect(screen.page.get_by_role("table", name="Browsers").get_by_role("rowheader")).to_contain_text(f"{MARKUP}computer")
+    screen.audit()
+    screen.button("Revoke the link").click()
+    expect(guest.get_by_role("alert")).to_contain_text("This invitation has ended")
+    expect(screen.button("Invite browsers")).to_be_visible()
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        [ROOT / "tests/alike/odd.wat", "--env", "NAME=value", *VALUES],
+        [ROOT / "tests/alike/files.wat", *VALUES],
+        ["primes", "0..3000000", "--block", "200000"],
+        ["mandelbrot", "0..96", "--block", "8", "--", "128", "96"],
+        ["wordcount", "text", "--block", "100KB"],
+        [GUESTS / "cat.wat", "--data", "data", ":::", "data/a.txt", "data/deep/b.txt", "data/none", "dev/null"],
+        [GUESTS / "library.wat", "--invoke", "print", *VALUES],
+        [GUESTS / "seek.wat", "--ok", "1", ":::", "xa", "b", "xc"],
+        [GUESTS / "thrifty.wat", "--no-reduce", "--memory", "16MiB", ":::", "m", "a", "f"],
+        [GUESTS / "through.wat", "--per-file", "text", "x.bin"],
+    ],
+    ids=lambda words: Path(words[0]).stem,
+)
+def test_a_tab_gives_the_bytes_of_a_node(lent, words):
+    assert in_tab(lent, lambda: output(lent.start(*words))) == lent.alone(*words) != b""
+
+
+def test_a_tab_reads_and_writes_files(lent):
+    words = [GUESTS / "copy.wat", "--per-file", "text", "x.bin", "--out-file", "{}.copy=/out", "--", "{}", "/out"]
+    in_tab(lent, lambda: output(lent.start(*words)))
+    for name in ["text", "x.bin"]:
+        assert (lent.world.folder / f"{name}.copy").read_bytes() == (lent.world.folder / name).read_bytes()
+
+
+@pytest.mark.skipif(not INTERPRETER.exists(), reason="there is no interpreter; python/build-interpreter builds it")
+def test_a_tab_runs_a_python_map(lent):
+    script = """if True:
+        import essaim, hashlib, math, sys
+        def work(n):
+            return hashlib.sha256(str(math.factorial(n)).encode()).hexdigest(), math.sin(n), sys.platform
+        with essaim.Swarm(cpus=0, node_options=sys.argv[1:]) as swarm:
+            results = list(swarm.map(work, range(200), chunksize=10))
+        assert [it[0] for it in results] == [work(n)[0] for n in range(200)]
+        print({it[2] for it in results})
+    """
+    environment = lent.world.environment | {"PYTHONPATH": str(ROOT / "python"), "ESSAIM": str(ESSAIM)}
+    command = [sys.executable, "-c", script, *lent.world.where(lent.server.home)]
+    assert in_tab(lent, lambda: subprocess.check_output(command, env=environment, text=True)) == "{'wasi'}\n"
+
+
+def test_a_failure_counts_only_if_it_repeats_on_the_node(lent):
+    # A browser has less stack than this program needs.
+    assert output(lent.start(GUESTS / "unwind.wat", ":::", "a", "b")) == b"done\n" * 2
+    job = lent.start(GUESTS / "picky.wat", "--no-reduce", "--halt", "never", "--timeout", "300ms", ":::", "a", "x", "z", "b")
+    printed, messages = job.communicate()
+    assert (job.returncode, printed) == (1, b"a\nb\n")
+    assert b"exit status 3" in messages and b"limit of 300 ms" in messages
+    # The time limit has ended the Web Worker, and a new one works.
+    in_tab(lent, lambda: output(lent.start(GUESTS / "echo.wat", *VALUES)))
+
+
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        (["--fuel", "1000000"], "cannot count instructions"),
+        (["--strict"], "NaN"),
+        (["--memory", "2GiB"], "at most 1 GiB of memory"),
+        (["--trust", "quorum"], "only a sample"),
+    ],
+)
+def test_a_job_that_no_browser_can_run_faithfully_stays_away_and_explain_says_so(lent, options, reason):
+    before, job = lent.tab("Ada"), lent.server.submit(GUESTS / "echo.wat", values=[["a"]], options=options)
+    said = until(lambda: lent.command("explain", job).communicate()[0].decode(), lambda said: "browsers" in said)
+    assert "invited browsers do not take part" in said and reason in said
+    assert (lent.server.job(job)["sealed"], lent.tab("Ada")) == (0, before)
+    lent.server.api("POST", f"/jobs/{job}/cancel")
+
+
+def test_a_tab_behind_a_proxy_with_tls_returns_after_a_freeze_a_locked_screen_and_a_change_of_the_network(world, browser):
+    proxy = Proxy(world.folder)
+    with browser.new_context(ignore_https_errors=True) as context:
+        node, screen = Inviter(world, "--cpus", "0", *proxy.options), Screen(context.new_page())
+        node.lend(screen, "Ada", node.link)
+        assert screen.page.evaluate("isSecureContext")
+        node.server.submit(GUESTS / "slow.wat", range="0..100000", options=["--block", "1"])
+        session = context.new_cdp_session(screen.page)
+        session.send("Debugger.enable")
+
+        def event(name):
+            return lambda: screen.page.evaluate(f"document.dispatchEvent(new Event('{name}'))")
+
+        for interrupt, end in [
+            (event("freeze"), event("resume")),
+            # A locked screen stops the page without an event.
+            (lambda: session.send("Debugger.pause"), lambda: session.send("Debugger.resume")),
+            (proxy.change_network, None),
+        ]:
+            interrupt()
+            if end:
+                node.tab("Ada", lambda tab: not tab["cores"])
+                end()
+            else:
+                screen.page.wait_for_event("websocket")
+            screen.expect_state("working")
+            run = screen.page.locator("#run")
+            expect(run).not_to_have_text(run.inner_text())
+        assert [(tab["cores"], tab["wrong"]) for tab in node.tabs()] == [(1, 0)]
+
+
+def test_run_invites_says_who_can_read_and_ends_the_link(world, screen):
+    home = world.folder / "run"
+    with home.with_suffix(".log").open("wb") as log:
+        command = [ESSAIM, "run", "--json", *world.where(home), "--invite", "--cpus", "0", GUESTS / "echo.wat", *VALUES]
+        world.processes.append(job := subprocess.Popen(command, env=world.environment, stdout=subprocess.PIPE, stderr=log))
+    link = wait_for_event(job, home, "invited")["url"]
+    screen.tolerate("ERR_CONNECTION")
+    screen.origins.append(link[:-1])
+    screen.page.goto(link[:-1])
+    screen.button("Start").click()
+    assert job.communicate()[0].split() == [value.encode() for value in VALUES[1:]]
+    expect(screen.page.get_by_role("alert")).to_contain_text("This invitation has ended")
+    events = [json.loads(line) for line in home.with_suffix(".log").read_text().splitlines()]
+    assert events[-1]["event"] == "browsers" and events[-1]["tabs"][0]["accepted"] > 0
