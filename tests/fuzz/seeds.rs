@@ -108,7 +108,7 @@ fn router_answers() -> Vec<Vec<u8>> {
 fn tab_messages() -> Vec<Vec<u8>> {
     let messages = [
         (r#"{"type":"alive"}"#, ""),
-        (r#"{"type":"done","job":1,"chunk":2}"#, "honey"),
+        (r#"{"type":"done","job":1,"chunk":2,"len":5}"#, "honey"),
         (r#"{"type":"failed","job":1,"chunk":2,"reason":"no \u00e9"}"#, ""),
     ];
     let encoded = |(head, payload): (&str, &str)| {

@@ -145,7 +145,7 @@ class Impostor:
         count = 0
         try:
             for count, (numbers, data) in enumerate(self.chunks(), 1):
-                self.send(result(data), type="done", **numbers)
+                self.send(output := result(data), type="done", len=len(output), **numbers)
         except ConnectionClosed:
             pass
         return count

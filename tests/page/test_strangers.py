@@ -85,13 +85,14 @@ def test_tabs_that_close_freeze_or_fail_cost_no_chunk(world, pool):
         "freezes": lambda *_: True,
         "idles": lambda *_: False,
         "halts": lambda tab, numbers: tab.send(b"x" * PART, type="part", **numbers),
+        "cuts": lambda tab, numbers: tab.send(b"", type="done", len=3, **numbers),
         "fails": lambda tab, numbers: tab.send(type="failed", reason="no", **numbers),
     }
     # The futures keep the frozen connection open.
     futures = [pool.submit(misbehave, *way) for way in ways.items()]
     until(node.tabs, lambda tabs: len(tabs) == len(futures))
     assert output(node.start(*words)) == right
-    assert taken.keys() == ways.keys() and not any(tab["accepted"] for tab in node.tabs())
+    assert taken.keys() == ways.keys() and not any(tab["accepted"] or tab["wrong"] for tab in node.tabs())
     node.tab("freezes", lambda tab: not tab["cores"])
 
 
@@ -114,7 +115,7 @@ def test_floods_end_their_connections_and_take_bounded_memory(world, pool):
         lambda tab: tab.socket.send("text"),
         lambda tab: tab.socket.send(b"\xff" * 9),
         lambda tab: tab.socket.send(bytes(8 << 20)),
-        lambda tab: tab.send(b"x", type="done", job=1, chunk=7),
+        lambda tab: tab.send(b"x", type="done", job=1, chunk=7, len=1),
     ]
     before = memory("VmRSS")
     assert not any(pool.map(flood, floods))

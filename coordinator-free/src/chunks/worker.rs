@@ -109,8 +109,15 @@ impl Chunks {
 
     /// Accepts copies of the first of `chunks` for the idle threads. Returns the chunks to hand to
     /// the worker. No long copy waits there, because it would delay chunks that this member gets.
-    pub(crate) fn run_copies(&mut self, now: Duration, chunks: &ChunkSet) -> Vec<ChunkIndex> {
-        let room = self.window().saturating_sub(u32::from(self.threads) + self.flight.len() as u32);
+    /// The `helpers` among the threads get none.
+    pub(crate) fn run_copies(
+        &mut self,
+        now: Duration,
+        chunks: &ChunkSet,
+        helpers: u16,
+    ) -> Vec<ChunkIndex> {
+        let threads = u32::from(self.threads - helpers);
+        let room = self.window_of(threads).saturating_sub(threads + self.flight.len() as u32);
         self.run_unheld(now, chunks, room)
     }
 
@@ -170,6 +177,14 @@ impl Chunks {
         }
     }
 
+    /// Puts the chunks whose results the worker withholds back into the queue, and returns them.
+    pub(crate) fn recall_withheld(&mut self) -> Vec<ChunkIndex> {
+        let chunks = self.withheld.clone();
+        chunks.iter().for_each(|chunk| self.drop_flight(chunk));
+        self.take_back(&chunks.intersection(&self.held));
+        chunks.iter().collect()
+    }
+
     /// Returns the number of chunks whose results the worker withholds.
     pub(crate) fn withheld(&self) -> u64 {
         self.withheld.len()
@@ -210,7 +225,6 @@ impl Chunks {
     /// Records that the worker has run `chunk`. Returns false if the chunk was run before.
     pub(crate) fn finished(&mut self, chunk: ChunkIndex, failed: bool) -> bool {
         self.drop_flight(chunk);
-        self.withheld.discard(chunk);
         if self.done.contains(chunk) {
             return false;
         }
@@ -228,6 +242,7 @@ impl Chunks {
 
     /// Records that the worker no longer runs `chunk`.
     pub(crate) fn drop_flight(&mut self, chunk: ChunkIndex) {
+        self.withheld.discard(chunk);
         if let Some(flight) = self.flight.remove(&chunk) {
             match flight.started {
                 Some(_) => self.running -= 1,
@@ -238,7 +253,10 @@ impl Chunks {
 
     /// Returns the maximum number of unfinished chunks at the worker.
     fn window(&self) -> u32 {
-        let threads = u32::from(self.threads);
+        self.window_of(self.threads.into())
+    }
+
+    fn window_of(&self, threads: u32) -> u32 {
         let ahead = match self.chunk_micros() {
             0 => 0,
             micros => self.window_time.as_micros() as u64 * u64::from(threads) / u64::from(micros),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use essaim_jobs::{ChunkIndex, ChunkSet, NodeId};
 
 use super::Member;
+use crate::author::Author;
 use crate::intervals;
 use crate::io::{Checks, ChunkView, Holder, MemberView, View};
 use crate::ledger::{Ledger, Rejection};
@@ -111,7 +112,7 @@ impl Member {
             let running = !done && open.len() <= u64::from(peer.load.running);
             holders.push(Holder { node: *node, done, running });
         }
-        let voters = |author: &crate::author::Author| author.verification.voters(chunk);
+        let voters = |author: &Author| author.verification.voters(chunk);
         let voices = self.author.as_ref().map_or_else(Vec::new, voters);
         Ok(ChunkView { sealed: sealed.contains(chunk), holders, voices })
     }
@@ -144,7 +145,24 @@ impl Member {
     /// such a chunk.
     #[must_use]
     pub fn is_deciding(&self, chunk: ChunkIndex) -> bool {
-        self.chunks.is_urgent(chunk)
+        let is_shared = |author: &Author| {
+            !self.chunks.held().contains(chunk) || author.verification.is_given_away(chunk)
+        };
+        self.chunks.is_urgent(chunk) || self.author.as_ref().is_some_and(is_shared)
+    }
+
+    /// Returns the number of helpers' cores that cannot delay the job: this node alone would finish
+    /// all of their chunks before the other members finish the rest.
+    #[must_use]
+    pub fn room_for_helpers(&self) -> u64 {
+        let peers = self.ctx.peers.values().filter(|peer| peer.holds());
+        let others: u64 = peers.map(|peer| u64::from(peer.load.threads)).sum();
+        let open = u64::from(self.ctx.config.chunks) - self.ctx.ledger.sealed().len();
+        let own = u64::from(self.own_threads().max(1));
+        // Each core has two chunks.
+        (open.saturating_sub(self.chunks.withheld()) * own)
+            .checked_div(2 * others)
+            .unwrap_or(u64::MAX)
     }
 
     /// True if this member holds chunks that it has not handed to the worker yet.

@@ -375,6 +375,11 @@ impl Member {
     }
 
     fn set_threads(&mut self, threads: u16, helpers: u16) {
+        if threads == 0 && self.own_threads() > 0 {
+            // Nobody can check these results now, and other members could not take the chunks.
+            let stop = self.chunks.recall_withheld();
+            self.ctx.stop(stop);
+        }
         self.helpers = helpers.min(u16::MAX - threads);
         self.chunks.set_threads(threads + self.helpers);
         if let Some(author) = &mut self.author {

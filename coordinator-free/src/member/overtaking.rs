@@ -35,7 +35,7 @@ impl Member {
         } else if is_idle && has_waited {
             let open =
                 ChunkSet::from(0..self.ctx.config.chunks).difference(self.ctx.ledger.sealed());
-            let run = self.chunks.run_copies(self.ctx.now, &open);
+            let run = self.chunks.run_copies(self.ctx.now, &open, self.helpers);
             if !run.is_empty() {
                 self.ctx.emit(Output::Run(run));
             }

@@ -20,6 +20,12 @@ const LAST_VOTE: usize = 12;
 const MANY_CHUNKS: u32 = 20;
 
 impl Verification {
+    /// True if another member has been given the chunk, and may return a result for it.
+    pub(crate) fn is_given_away(&self, chunk: ChunkIndex) -> bool {
+        let is_leased = |member: &Credibility| member.leased.contains(chunk);
+        self.ballots.contains_key(&chunk) || self.members.values().any(is_leased)
+    }
+
     /// Records the first result for a chunk, and may request a check of it. The probability of a
     /// check depends on the member's credibility.
     pub(super) fn first_vote(

@@ -1,9 +1,9 @@
 //! Tests of a member whose node has helpers, such as browsers, and withholds their results.
 
-use coordinator_free::{Input, Member, Output};
-use essaim_jobs::{ChunkIndex, Trust};
+use coordinator_free::{Input, Member, Message, Output};
+use essaim_jobs::{ChunkIndex, ChunkSet, Trust};
 
-use super::support::{CHUNKS, MS, drain, results, right, say};
+use super::support::{CHUNKS, MS, drain, idle, node, record, results, right, say};
 use super::verification::{checking, collected, finish, own_runs, take};
 
 fn tell(member: &mut Member, input: Input) -> Vec<Output> {
@@ -36,4 +36,27 @@ fn a_check_of_another_member_is_marked_for_the_nodes_own_cores() {
     let first = chunks.first().unwrap();
     assert!(own_runs(&outputs).contains(&first) && author.is_deciding(first));
     assert!(!author.is_deciding(own[0]));
+    assert!(take(&mut author, 2, 5).iter().all(|leased| author.is_deciding(leased)));
+}
+
+#[test]
+fn helpers_get_only_what_the_node_could_run_before_the_other_members_end() {
+    let mut author = checking(Trust::Audit, 1, 1, CHUNKS);
+    assert_eq!(author.room_for_helpers(), u64::MAX);
+    for number in 1..=5 {
+        let load = record(number, 1, ChunkSet::new(), ChunkSet::new(), idle(2));
+        author.handle(MS, Input::Up(node(number)));
+        say(&mut author, MS, number, Message::Record(load));
+    }
+    assert_eq!(author.room_for_helpers(), 5, "a tenth of the chunks, two per core");
+}
+
+#[test]
+fn a_node_that_stands_still_leaves_its_withheld_chunks_to_others() {
+    let mut author = checking(Trust::Own, 1, 1, 2);
+    drain(&mut author);
+    tell(&mut author, Input::Withheld(ChunkIndex(1)));
+    let stops = |output: &Output| matches!(output, Output::Stop(it) if *it == [ChunkIndex(1)]);
+    assert!(tell(&mut author, Input::Threads(0)).iter().any(stops));
+    assert!(take(&mut author, 1, 5).contains(ChunkIndex(1)));
 }

@@ -132,8 +132,10 @@ impl Tabs {
                     Some((state_of(ctx, number)?, self.chosen.get_mut(&number)?.as_mut()?))
                 });
                 let is_expected = job.is_some_and(|(state, (_, dispatch))| {
-                    let is_deciding = |chunk| state.member.is_deciding(chunk);
-                    dispatch.on_reply((tab, reply, &payload), is_deciding, &mut self.roster)
+                    // Other members cannot take a withheld chunk from a node that stands still.
+                    let needs_check =
+                        |chunk| !may_check(ctx, state) || state.member.is_deciding(chunk);
+                    dispatch.on_reply((tab, reply, &payload), needs_check, &mut self.roster)
                 });
                 if !is_expected {
                     self.roster.tabs.entry(tab).and_modify(|tab| tab.on_stray());
@@ -204,12 +206,14 @@ impl Tabs {
             let situation = Situation {
                 now: Instant::now(),
                 threads,
-                may_check: state.may_run() && (threads > 0 || ctx.node.cpus == 0),
+                may_check: may_check(ctx, state),
+                room: state.member.room_for_helpers(),
                 is_dry: has_all_events
                     && !state.member.has_more_for_worker()
                     && state.prefetch.is_idle(),
             };
-            let helpers = dispatch.advance(&offer.order, situation, &mut self.roster);
+            let is_deciding = |chunk| state.member.is_deciding(chunk);
+            let helpers = dispatch.advance(&offer.order, situation, is_deciding, &mut self.roster);
             if state.member.load().threads - threads != helpers {
                 ctx.input(id, Input::Helpers(helpers));
             }
@@ -310,6 +314,11 @@ impl Tabs {
 
 fn state_of(ctx: &Context, number: u32) -> Option<&JobState> {
     ctx.jobs.get(&ctx.jobs.by_number(number)?)
+}
+
+/// True if this node can run chunks of a job now. A node without cores always has one for checks.
+fn may_check(ctx: &Context, state: &JobState) -> bool {
+    state.may_run() && (state.member.own_threads() > 0 || ctx.node.cpus == 0)
 }
 
 /// Carries out the actions of a job's dispatch.

@@ -59,6 +59,8 @@ pub struct Situation {
     pub threads: u16,
     /// True if this node can check results at the moment.
     pub may_check: bool,
+    /// Maximum number of the tabs' cores that work on the job.
+    pub room: u64,
     /// True if no further chunks are on their way to the dispatch.
     pub is_dry: bool,
 }
@@ -92,6 +94,9 @@ pub struct Part {
     /// Number of the tab's results that were accepted.
     pub accepted: u32,
     failures: u32,
+    /// Number of times that the tab was late, and the time until which it gets no chunks for that.
+    lapses: u32,
+    rests_until: Option<Instant>,
 }
 
 impl Part {
@@ -111,6 +116,8 @@ pub struct Dispatch {
     open: BTreeMap<ChunkIndex, Open>,
     /// Chunks that nobody runs yet.
     waiting: BTreeSet<ChunkIndex>,
+    /// Chunks whose accepted outputs are being stored.
+    storing: BTreeSet<ChunkIndex>,
     pub parts: BTreeMap<u32, Part>,
     /// Number of chunks that the worker pool has.
     here: usize,
@@ -127,6 +134,7 @@ impl Dispatch {
             manifest,
             open: BTreeMap::new(),
             waiting: BTreeSet::new(),
+            storing: BTreeSet::new(),
             parts: BTreeMap::new(),
             here: 0,
             chunk_time: None,
@@ -137,10 +145,11 @@ impl Dispatch {
     /// Takes a chunk whose input has arrived. If it `is_deciding`, no tab may run it.
     pub fn add(&mut self, index: ChunkIndex, chunk: Chunk, is_deciding: bool) {
         let is_for_here = is_deciding || chunk.input.len() > INPUT_BYTES;
-        let open = self.open.entry(index).or_default();
-        if open.chunk.is_some() {
+        let is_known = self.open.get(&index).is_some_and(|open| open.chunk.is_some());
+        if is_known || self.storing.contains(&index) {
             return;
         }
+        let open = self.open.entry(index).or_default();
         open.chunk = Some(Arc::new(chunk));
         if open.answer.is_some() || is_for_here {
             self.auditor.on_check(index);
@@ -156,40 +165,43 @@ impl Dispatch {
         self.auditor.forget(index);
     }
 
-    /// Handles a message of a tab. Returns false if it answers no open order.
+    /// Handles a message of a tab. Returns false if it answers no open order. The result of a chunk
+    /// is checked in any case if `needs_check` says so.
     pub fn on_reply(
         &mut self,
         (tab, reply, payload): (u32, Reply, &[u8]),
-        is_deciding: impl Fn(ChunkIndex) -> bool,
+        needs_check: impl Fn(ChunkIndex) -> bool,
         roster: &mut Roster,
     ) -> bool {
         let connection = roster.tabs.get(&tab).and_then(|tab| tab.connection());
         let part = self.parts.get_mut(&tab).filter(|part| part.connection == connection);
         let Some(part) = part else { return false };
         let reason = |text| printable_line(&bounds::cut(text, REASON_BYTES));
-        let (index, is_last, failure) = match reply {
+        let (index, len, failure) = match reply {
             Reply::Ready { .. } => return !std::mem::replace(&mut part.has_answered, true),
             Reply::Unfit { reason: text, .. } if !part.has_answered => {
                 (part.has_answered, part.obstacle) = (true, Some(reason(text)));
                 return true;
             }
             Reply::Unfit { .. } | Reply::Alive => return false,
-            Reply::Part { chunk, .. } => (ChunkIndex(chunk), false, None),
-            Reply::Done { chunk, .. } => (ChunkIndex(chunk), true, None),
-            Reply::Failed { chunk, reason: text, .. } => (ChunkIndex(chunk), true, Some(text)),
+            Reply::Part { chunk, .. } => (ChunkIndex(chunk), None, None),
+            Reply::Done { chunk, len, .. } => (ChunkIndex(chunk), Some(len), None),
+            Reply::Failed { chunk, reason: text, .. } => (ChunkIndex(chunk), Some(0), Some(text)),
         };
         let open = self.open.get_mut(&index).filter(|open| open.tab == Some(tab));
         let Some(open) = open else { return false };
-        let before = open.answer.take();
+        let (before, is_last) = (open.answer.take(), len.is_some());
         open.failure = failure.map(|text| (tab, reason(text)));
-        open.answer = roster.append(tab, before, payload).filter(|_| open.failure.is_none());
+        let is_whole = |answer: &Answer| len.is_none_or(|len| len == answer.output().len());
+        let answer = roster.append(tab, before, payload).filter(is_whole);
+        open.answer = answer.filter(|_| open.failure.is_none());
         let Some(answer) = &open.answer else {
             self.take_from_tab(index, roster, !is_last);
             self.run_here(index);
             return true;
         };
         if is_last {
-            let is_doubted = open.is_here || is_deciding(index) || !can_be(&self.manifest, answer);
+            let is_doubted = open.is_here || needs_check(index) || !can_be(&self.manifest, answer);
             self.take_from_tab(index, roster, false);
             if self.auditor.on_result(tab, index, is_doubted) {
                 self.run_here(index);
@@ -241,20 +253,23 @@ impl Dispatch {
     /// Voids the withheld results of a tab that has returned a wrong one, in any job.
     pub fn distrust(&mut self, tab: u32, roster: &Roster) {
         self.auditor.distrust(tab, roster.tabs.get(&tab).map(|it| it.standing).unwrap_or_default());
-        self.follow_verdicts(&mut Roster::default());
+        let is_of_tab = |answer: &mut Answer| answer.tab == tab;
+        let whole = self.open.values_mut().filter(|open| open.tab.is_none());
+        whole.for_each(|open| drop(open.answer.take_if(is_of_tab)));
     }
 
     /// Offers the job to new tabs, and gives chunks to all cores that have room. Returns the number
-    /// of cores that tabs add to the job.
-    pub fn advance(&mut self, offer: &Order, situation: Situation, roster: &mut Roster) -> u16 {
+    /// of cores that tabs add to the job. No tab's result is believed for a chunk that `is_deciding`.
+    pub fn advance(
+        &mut self,
+        offer: &Order,
+        situation: Situation,
+        is_deciding: impl Fn(ChunkIndex) -> bool,
+        roster: &mut Roster,
+    ) -> u16 {
         self.follow_connections(offer, roster);
-        let Situation { now, threads, may_check, is_dry } = situation;
-        let is_worth = threads == 0 || self.chunk_time.is_none_or(|time| time >= SHORTEST);
-        let cores_of = |(tab, part): (&u32, &Part)| {
-            let cores = roster.tabs.get(tab).map_or(0, |tab| tab.cores());
-            (*tab, if part.is_able() && may_check && is_worth { cores } else { 0 })
-        };
-        let tabs: Vec<(u32, u16)> = self.parts.iter().map(cores_of).collect();
+        let Situation { now, threads, is_dry, .. } = situation;
+        let tabs = self.cores(situation, roster);
         let helpers = tabs.iter().map(|(_, cores)| cores).sum();
         let own = if helpers == 0 { usize::MAX } else { self.window(threads) };
         while self.here < own
@@ -269,8 +284,15 @@ impl Dispatch {
                 self.auditor.close(tab);
             }
         }
+        // The inputs for the checks that tabs wait for may need the memory of the waiting ones.
+        if self.here == 0
+            && self.parts.values().all(|part| part.queue.is_empty())
+            && let Some(index) = self.waiting.pop_first()
+        {
+            self.run_here(index);
+        }
         self.copy_late(situation);
-        self.follow_verdicts(roster);
+        self.follow_verdicts(is_deciding, roster);
         helpers
     }
 
@@ -298,7 +320,7 @@ impl Dispatch {
                 (open.tab, open.answer) = (None, None);
                 self.waiting.extend((!open.is_here).then_some(index));
             }
-            *part = Part { accepted: part.accepted, ..Part::default() };
+            (part.connection, part.has_answered, part.obstacle) = (None, false, None);
         }
         let forgotten = self.parts.extract_if(.., |tab, _| !roster.tabs.contains_key(tab));
         forgotten.for_each(|(tab, _)| self.auditor.remove(tab));
@@ -310,6 +332,21 @@ impl Dispatch {
                 tab.send(offer.clone());
             }
         }
+    }
+
+    /// Returns each tab with the number of its cores that count. A claim buys nothing: the number
+    /// begins at 1, and doubles with each accepted result.
+    fn cores(&self, situation: Situation, roster: &Roster) -> Vec<(u32, u16)> {
+        let Situation { now, threads, may_check, mut room, .. } = situation;
+        let is_worth = threads == 0 || self.chunk_time.is_none_or(|time| time >= SHORTEST);
+        let cores_of = |(tab, part): (&u32, &Part)| {
+            let works = may_check && is_worth && part.is_able() && part.rests_until < Some(now);
+            let claimed = roster.tabs.get(tab).filter(|_| works).map_or(0, |tab| tab.cores());
+            let cores = room.min(claimed.into()).min(1 << part.accepted.min(16));
+            room -= cores;
+            (*tab, cores as u16)
+        };
+        self.parts.iter().map(cores_of).collect()
     }
 
     /// Returns the number of chunks that `cores` cores get at once.
@@ -345,11 +382,19 @@ impl Dispatch {
         false
     }
 
-    /// Runs copies of chunks that tabs have: on idle cores at once, and otherwise if they are late.
+    /// Runs copies of chunks that tabs have: on idle cores at once, and otherwise if they are late. A
+    /// tab that is very late gets no chunks for a pause that doubles each time.
     fn copy_late(&mut self, Situation { now, threads, is_dry, .. }: Situation) {
         let idle = usize::from(threads).saturating_sub(self.here);
         let patience = PATIENCE + 4 * self.chunk_time.unwrap_or(PATIENCE / 2);
-        let patience = if is_dry { patience } else { patience * BUSY_PATIENCE };
+        let long = patience * BUSY_PATIENCE;
+        for part in self.parts.values_mut().filter(|part| part.rests_until < Some(now)) {
+            if part.queue.front().is_some_and(|(_, since)| now >= *since + long) {
+                part.rests_until = Some(now + long * (1 << part.lapses.min(6)));
+                part.lapses += 1;
+            }
+        }
+        let patience = if is_dry { patience } else { long };
         let is_late = |since: &Instant| now.duration_since(*since) >= patience;
         let has_late = |part: &&Part| part.queue.front().is_some_and(|(_, since)| is_late(since));
         let queues = self.parts.values().filter(|part| idle > 0 || has_late(part));
@@ -362,25 +407,26 @@ impl Dispatch {
         chunks.collect::<Vec<_>>().into_iter().for_each(|index| self.run_here(index));
     }
 
-    fn follow_verdicts(&mut self, roster: &mut Roster) {
+    fn follow_verdicts(&mut self, is_deciding: impl Fn(ChunkIndex) -> bool, roster: &mut Roster) {
         let mut accepted = BTreeMap::<u32, u32>::new();
         while let Some(verdict) = self.auditor.poll() {
             let (Verdict::Check(index) | Verdict::Believe(index) | Verdict::Discard(index)) =
                 verdict;
             let Some(open) = self.open.get_mut(&index) else { continue };
             match verdict {
-                // The node's own result is about to come.
-                Verdict::Discard(_) if open.is_here => open.answer = None,
-                _ if open.is_here => {}
+                // The input has come again since.
+                _ if open.chunk.is_some() => {}
                 Verdict::Check(_) => self.actions.push(Action::Fetch(index)),
-                Verdict::Discard(_) => {
-                    self.open.remove(&index);
-                    self.actions.push(Action::Fetch(index));
-                }
-                Verdict::Believe(_) => {
+                Verdict::Believe(_) | Verdict::Discard(_) => {
                     let answer = self.open.remove(&index).and_then(|open| open.answer);
-                    answer.iter().for_each(|it| *accepted.entry(it.tab).or_default() += 1);
-                    self.actions.extend(answer.map(|answer| Action::Accept(index, answer)));
+                    let is_believed = verdict == Verdict::Believe(index) && !is_deciding(index);
+                    let Some(answer) = answer.filter(|_| is_believed) else {
+                        self.actions.push(Action::Fetch(index));
+                        continue;
+                    };
+                    *accepted.entry(answer.tab).or_default() += 1;
+                    self.storing.insert(index);
+                    self.actions.push(Action::Accept(index, answer));
                 }
             }
         }
@@ -406,6 +452,7 @@ impl Dispatch {
     fn take(&mut self, index: ChunkIndex, roster: &mut Roster) -> Option<Open> {
         self.take_from_tab(index, roster, true);
         self.waiting.remove(&index);
+        self.storing.remove(&index);
         self.open.remove(&index).inspect(|open| self.here -= usize::from(open.is_here))
     }
 

@@ -117,8 +117,9 @@ pub enum Reply {
     Unfit { job: u32, reason: String },
     /// The payload is the next part of a chunk's output.
     Part { job: u32, chunk: u32 },
-    /// The payload is the last part of a chunk's output.
-    Done { job: u32, chunk: u32 },
+    /// The payload is the last part of a chunk's output of `len` bytes. Earlier parts are missing if
+    /// the chunk was withdrawn meanwhile, and given to the tab again.
+    Done { job: u32, chunk: u32, len: usize },
     /// A chunk has failed in the tab.
     Failed { job: u32, chunk: u32, reason: String },
     /// The tab is there.
@@ -171,8 +172,10 @@ mod tests {
 
     #[test]
     fn only_whole_messages_with_fitting_payloads_are_decoded() {
-        let (part, done) =
-            (r#"{"type":"part","job":1,"chunk":2}"#, r#"{"type":"done","job":1,"chunk":2}"#);
+        let (part, done) = (
+            r#"{"type":"part","job":1,"chunk":2}"#,
+            r#"{"type":"done","job":1,"chunk":2,"len":3}"#,
+        );
         let whole = message(done, 3);
         assert!(matches!(Reply::decode(&whole), Some((Reply::Done { .. }, [7, 7, 7]))));
         assert!((0..whole.len() - 3).all(|len| Reply::decode(&whole[..len]).is_none()));

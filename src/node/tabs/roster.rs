@@ -217,8 +217,8 @@ impl Roster {
         Some((tab.report(), known.is_none()))
     }
 
-    /// Forgets tabs that are gone, until there is a place for the tab `known` or a new one. A banned
-    /// tab keeps the place at its address, so that a liar cannot return for ever.
+    /// Forgets tabs that are gone, until there is a place for the tab `known` or a new one. A tab
+    /// with a wrong result keeps the place at its address, so that a liar cannot return for ever.
     fn make_room(&mut self, known: Option<u32>, address: IpAddr) -> bool {
         for (most, is_all) in [(TABS_PER_ADDRESS, false), (TABS, true)] {
             let counts = |(number, tab): &(&u32, &Tab)| {
@@ -227,7 +227,7 @@ impl Roster {
             if self.tabs.iter().filter(counts).count() >= most {
                 let mut others = self.tabs.iter().filter(counts);
                 let gone =
-                    others.find(|(_, tab)| tab.is_over() && (is_all || !tab.standing.is_banned()));
+                    others.find(|(_, tab)| tab.is_over() && (is_all || tab.standing.wrong == 0));
                 let Some(number) = gone.map(|(number, _)| *number) else { return false };
                 self.tabs.remove(&number);
             }

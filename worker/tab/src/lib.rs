@@ -23,6 +23,9 @@ use self::host::{Data, ProgramMemory};
 
 /// Result of a function of WASI after which the program must not go on.
 const ENDED: i32 = -1;
+/// Part of the memory limit that only the node lets a chunk use, in bytes. There, the memory for
+/// exceptions counts, too, so the limit comes a little sooner.
+const EXCEPTION_BYTES: u64 = 4 << 20;
 /// Number of bytes of a memory image that are copied at once.
 const PIECE_BYTES: u32 = 1 << 20;
 
@@ -143,7 +146,8 @@ extern "C" fn begin_chunk(len: u32, head_len: u32) -> bool {
         let sink = Sink::Buffer { bytes: Vec::new(), most: job.limits.output_bytes };
         let stdio = Stdio::new(whole.input.clone().into(), sink);
         let spec = ChunkSpec { role, chunk };
-        let mut guest = Guest::new(&job, spec, stdio, u64::MAX, Progress::default());
+        let most = job.limits.memory_bytes - EXCEPTION_BYTES.min(job.limits.memory_bytes / 16);
+        let mut guest = Guest::new(&job, spec, stdio, most, Progress::default());
         if let Some(name) = &whole.file {
             guest.add_input(name, whole.input).ok()?;
         }

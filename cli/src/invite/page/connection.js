@@ -10,7 +10,7 @@
  *   | { type: "drop", job: number, chunk: number }
  *   | { type: "accepted", chunks: number }
  *   | { type: "alive" }} Order
- * @typedef {{ type: string, job?: number, chunk?: number, reason?: string }} Reply
+ * @typedef {{ type: string, job?: number, chunk?: number, len?: number, reason?: string }} Reply
  * @typedef {{ key: string, name: string, device: string, cores: string }} Hello
  * @typedef {Uint8Array<ArrayBuffer>} Bytes
  *

@@ -170,7 +170,7 @@ export class Crew {
     for (; output.length - at > PART_BYTES; at += PART_BYTES) {
       this.#send({ type: "part", job, chunk }, output.subarray(at, at + PART_BYTES));
     }
-    this.#send({ type: "done", job, chunk }, output.subarray(at));
+    this.#send({ type: "done", job, chunk, len: output.length }, output.subarray(at));
     this.given = { chunks: this.given.chunks + 1, ms: this.given.ms + ms };
   }
 
