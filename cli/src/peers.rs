@@ -32,6 +32,17 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(300);
 /// # Errors
 /// Returns an error if the node cannot start, or if no peer was found.
 pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Result<(), Fail> {
+    let is_list = peers.forgive.is_none() && peers.mine.is_none() && peers.not_mine.is_none();
+    let mut tabs = Vec::new();
+    for home in options.homes()?.iter().filter(|_| is_list) {
+        tabs.extend(invite::ask(home, &Wish::Show).await?.into_iter().flat_map(|it| it.tabs));
+    }
+    tabs.retain(|tab| tab.cores > 0 || tab.banned);
+    if options.home.is_some() && !tabs.is_empty() {
+        let hint = "a search for machines needs a home that is not in use: leave out --home";
+        console.warn(&Diagnostic::new("only browsers are listed", hint), "only-browsers");
+        return list_tabs(console, &tabs);
+    }
     let home = options.records().await?;
     if let Some(name) = &peers.forgive {
         return forgive(console, &home, name);
@@ -45,18 +56,8 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
         return set_own(console, &home, node, true);
     }
     drop(home);
-    let mut tabs = Vec::new();
-    for home in options.homes()?.iter().filter(|_| peers.mine.is_none()) {
-        tabs.extend(invite::ask(home, &Wish::Show).await?.into_iter().flat_map(|it| it.tabs));
-    }
-    tabs.retain(|tab| tab.cores > 0 || tab.banned);
-    let home = options.open_home();
-    if home.is_err() && !tabs.is_empty() {
-        let hint = "a search for machines needs a home of its own: leave out --home";
-        console.warn(&Diagnostic::new("only browsers are listed", hint), "only-browsers");
-        return list_tabs(console, &tabs);
-    }
-    let node = options.start(home?, Kind::Process, Terms::always(0, u64::MAX)).await?;
+    let node =
+        options.start(options.open_home()?, Kind::Process, Terms::always(0, u64::MAX)).await?;
     report_unreached(console, &node);
     let found = find_lenders(&node, peers.within).await;
     let connected = node.net().peers().await.len();

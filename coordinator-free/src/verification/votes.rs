@@ -22,8 +22,7 @@ const MANY_CHUNKS: u32 = 20;
 impl Verification {
     /// True if another member has been given the chunk, and may return a result for it.
     pub(crate) fn is_given_away(&self, chunk: ChunkIndex) -> bool {
-        let is_leased = |member: &Credibility| member.leased.contains(chunk);
-        self.ballots.contains_key(&chunk) || self.members.values().any(is_leased)
+        self.ballots.contains_key(&chunk)
     }
 
     /// Records the first result for a chunk, and may request a check of it. The probability of a

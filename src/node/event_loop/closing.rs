@@ -56,7 +56,7 @@ impl EventLoop {
         self.ctx.node.pool.submit(Request::Stop { tickets });
         self.payers.set(state.number, None);
         self.programs.release(&self.ctx, &state);
-        self.tabs.on_close(state.number);
+        self.tabs.on_close(&mut self.ctx, state.number);
         if self.leaving && statement.is_none() {
             saving::save_finally(&self.ctx, &mut state).await;
         } else if let Some(keeping) = state.safekeeping.take() {

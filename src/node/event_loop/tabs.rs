@@ -80,10 +80,11 @@ impl Tabs {
     }
 
     /// Forgets a job that this node has closed.
-    pub(super) fn on_close(&mut self, number: u32) {
+    pub(super) fn on_close(&mut self, ctx: &mut Context, number: u32) {
         self.candidates.remove(&number);
         if let Some((_, dispatch)) = self.chosen.remove(&number).flatten() {
             dispatch.end(&mut self.roster);
+            self.publish(ctx);
         }
     }
 

@@ -44,7 +44,7 @@ pub enum TabEvent {
     Prepared(u32, Result<Prepared, Diagnostic>),
 }
 
-/// State of a node's tabs. It changes at most ten times per second.
+/// State of a node's tabs. It is updated ten times per second, and when one of their jobs ends.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TabStatus {
