@@ -192,8 +192,8 @@ async fn run(
 /// for browsers.
 async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Result<(), Fail> {
     let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
-    let (machine, invite, mut tabs) = (run.machine.resolved(console), run.invite.clone(), None);
-    let has_page = listener.is_some() || invite.terms().is_some();
+    let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
+    let invite = run.invite.clone();
     let hosts = run.machine.ssh.hosts()?;
     let terms = run.machine.native.terms();
     let mut run = run.options(&options.swarm_with(&hosts))?;
@@ -203,11 +203,11 @@ async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Res
     }
     let show = async |service: &Service| {
         server = http::show(console, listener, service, options, Owner::Command).await?;
-        tabs = service.node().map(|node| node.tabs().clone());
-        invite::open(console, service, &invite).await.map(drop)
+        Ok(())
     };
-    let done = run::run(console, options, (machine, hosts), run, has_page.then_some(show)).await;
-    tabs.inspect(|tabs| invite::report_work(console, &tabs.status().tabs));
+    let done =
+        run::run(console, options, (machine, hosts), (run, &invite), has_page.then_some(show))
+            .await;
     if let Some(server) = server {
         server.close().await;
     }

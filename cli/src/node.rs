@@ -10,7 +10,7 @@ use essaim::node::{Config, Node, Terms, Whose, outdated_key};
 use essaim::remote::{Login, Ssh};
 use essaim::run::Settings;
 use essaim::sandbox;
-use essaim::service::{Service, Storage};
+use essaim::service::{About, Service, Storage};
 use essaim::store::{Home, SavedJob};
 use essaim_jobs::Diagnostic;
 use essaim_os::process::this_executable;
@@ -177,9 +177,34 @@ impl NodeOptions {
     /// Connects to a running node of this user that can do all that a new one with these options
     /// could, for chunks of `memory_bytes`.
     pub async fn running(&self, machine: Machine, memory_bytes: u64) -> Option<Service> {
-        let wanted = self.network();
-        let homes = self.homes().ok().filter(|_| machine.sandbox == sandbox::Kind::Process)?;
-        for home in homes {
+        self.search(machine, memory_bytes).await.ok()
+    }
+
+    /// Connects to a node as [`NodeOptions::running`] does, for jobs. Warns if they will miss the
+    /// browsers of a node that does not fit.
+    pub async fn running_for_jobs(
+        &self,
+        console: Console,
+        machine: Machine,
+        memory_bytes: u64,
+    ) -> Option<Service> {
+        let found = self.search(machine, memory_bytes).await;
+        let mut unfit = found.as_ref().err().into_iter().flatten();
+        if let Some(About { cpus, .. }) = unfit.find(|it| it.invites && !it.lends) {
+            let message = "the browsers of your running node do not work for this command, whose \
+                           options need a node of its own";
+            let hint =
+                format!("give both the same options for the network and the cores: --cpus {cpus}");
+            console.warn(&Diagnostic::new(message, hint), "other-node");
+        }
+        found.ok()
+    }
+
+    /// Returns the first running node that fits, or else describes all that do not.
+    async fn search(&self, machine: Machine, memory_bytes: u64) -> Result<Service, Vec<About>> {
+        let (wanted, mut unfit) = (self.network(), Vec::new());
+        let homes = self.homes().ok().filter(|_| machine.sandbox == sandbox::Kind::Process);
+        for home in homes.into_iter().flatten() {
             let Some(service) = Service::connect(&home).await else { continue };
             let about = service.about();
             let has = |word| about.network.iter().flatten().any(|other| other == word);
@@ -193,10 +218,11 @@ impl NodeOptions {
                 && is_modest
                 && (has_room || machine.cpus == 0)
             {
-                return Some(service.with_cores(machine.cpus));
+                return Ok(service.with_cores(machine.cpus));
             }
+            unfit.push(about.clone());
         }
-        None
+        Err(unfit)
     }
 
     /// Starts a node for the jobs of this command alone.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_free::{Member, Notice, Resume};
+use coordinator_free::{Load, Member, MemberView, Notice, Resume};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, Keypair, Leaf, Manifest, NodeId, Signed};
 use essaim_worker::kind;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -27,6 +27,7 @@ use super::running::postponed::Postponed;
 use super::running::prefetch::Prefetch;
 use super::running::source::{Holders, LARGE_BYTES};
 use super::segment::Segment;
+use super::tabs::offer::BROWSERS;
 use super::tuning::TUNING;
 use super::wire::{AuthorLocation, VerifiedAnnouncement};
 use crate::blob::Pieces;
@@ -241,6 +242,8 @@ pub struct AuthorSide {
     pub given_up: u32,
     /// Number of chunks with final (sealed) results, for each node that ran them.
     pub by: BTreeMap<NodeId, u32>,
+    /// Number of accepted results of this node's tabs. In `by`, they count for this node.
+    pub by_tabs: u32,
     /// Nodes that may not work on the job, because they were banned from earlier jobs.
     pub distrusted: Vec<NodeId>,
     /// Nodes whose results passed checks in earlier jobs, with the number of passed checks.
@@ -278,6 +281,7 @@ impl AuthorSide {
             sealed: own.outputs.sealed().len() as u32,
             given_up: own.outputs.given_up().len() as u32,
             by: own.outputs.counts_by_worker(),
+            by_tabs: 0,
             distrusted: own.distrusted,
             credible: own.credible,
             observations: Observations::default(),
@@ -332,14 +336,27 @@ impl AuthorSide {
         }
     }
 
-    /// Returns the progress of the job.
+    /// Returns the progress of the job. The tabs of this node appear as one member, [`BROWSERS`].
     pub fn progress(&self, member: &Member, connected: usize) -> Progress {
-        let view = member.view();
+        let (mut view, mut by) = (member.view(), self.by.clone());
+        let me = &mut view.members[0];
+        if let Some(own) = by.get_mut(&me.node).filter(|_| self.by_tabs > 0) {
+            let count = self.by_tabs.min(*own);
+            *own -= count;
+            by.insert(BROWSERS, count);
+        }
+        let threads = me.load.threads - member.own_threads();
+        if threads > 0 {
+            me.load.threads -= threads;
+            let load = Load { threads, chunk_micros: me.load.chunk_micros, ..Load::default() };
+            let tabs = MemberView { node: BROWSERS, load, held: 0, done: 0, ..me.clone() };
+            view.members.push(tabs);
+        }
         Progress {
             sealed: self.sealed,
             given_up: self.given_up,
             chunks: self.manifest.body.chunks,
-            by: self.by.clone(),
+            by,
             checks: view.checks,
             view: Some(view),
             connected,

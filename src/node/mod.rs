@@ -61,6 +61,7 @@ pub use submitting::submission::{Submission, SubmitError};
 #[doc(hidden)]
 pub use tabs::messages::Reply as TabReply;
 pub use tabs::messages::{Device, Farewell, TAB_MESSAGE_BYTES, TabHello};
+pub(crate) use tabs::offer::obstacle as obstacle_for_tabs;
 pub use tabs::offer::{ALLOW_BROWSERS, BROWSERS};
 pub use tabs::port::{TabPort, TabStatus};
 pub use tabs::roster::TabReport;

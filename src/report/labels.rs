@@ -4,7 +4,7 @@
 use std::sync::{LazyLock, OnceLock};
 
 use crate::net::PeerNames;
-use crate::node::Node;
+use crate::node::{BROWSERS, Node};
 use essaim_jobs::NodeId;
 
 use crate::report::format::short;
@@ -31,6 +31,9 @@ pub(crate) fn learn(peer: NodeId, name: &str) {
 /// Returns the label of a peer, such as `1a2b3c4d@lab-3`. Without a name, the label is only the
 /// identifier.
 pub fn peer_label(peer: &NodeId) -> String {
+    if *peer == BROWSERS {
+        return "browsers".to_owned();
+    }
     peer_name(peer).map_or_else(|| peer.short(), |name| format!("{}@{name}", peer.short()))
 }
 

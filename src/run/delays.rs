@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::node::{Cause, Progress, StandbyNotice};
+use crate::node::{BROWSERS, Cause, Progress, StandbyNotice};
 use essaim_jobs::NodeId;
 use serde_json::{Value, json};
 
@@ -44,6 +44,11 @@ impl Delays {
         self.peers.values().filter(|notice| notice.cause == Cause::Preparing).count()
     }
 
+    /// Returns the reason why invited browsers do not work on the job.
+    pub fn of_browsers(&self) -> Option<&StandbyNotice> {
+        self.peers.get(&BROWSERS)
+    }
+
     /// Returns the number of nodes that work slowly, because other programs use their machines.
     pub fn slowed(&self) -> usize {
         self.slowed.len()
@@ -53,8 +58,10 @@ impl Delays {
     pub fn lines(&self) -> Vec<String> {
         let here = self.here.iter().map(|notice| format!("this machine: {}", summary(notice)));
         let peers = self.peers.iter().take(MAX_NAMED);
-        let peers =
-            peers.map(|(peer, notice)| format!("peer {}: {}", peer_label(peer), summary(notice)));
+        let peers = peers.map(|(peer, notice)| {
+            let kind = if *peer == BROWSERS { "" } else { "peer " };
+            format!("{kind}{}: {}", peer_label(peer), summary(notice))
+        });
         let more = self.peers.len().saturating_sub(MAX_NAMED);
         let more =
             (more > 0).then(|| format!("{} not working yet", count(more as u64, "more peer")));

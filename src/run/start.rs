@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use essaim_jobs::Diagnostic;
+use essaim_jobs::{Diagnostic, Manifest};
 use serde_json::json;
 
 use super::combine::CombineJobs;
@@ -18,6 +18,7 @@ use super::plan::Plan;
 use super::segments::StreamInput;
 use super::template::JobTemplate;
 use super::trial::ThreadCount;
+use crate::node::obstacle_for_tabs;
 use crate::report::format::{count, is_command_line};
 use crate::report::{Error, Reporter};
 use crate::service::{Continuing, Opened, Service, blocking};
@@ -90,11 +91,8 @@ impl Plan {
             "cut": cut.size.fields(),
         });
         reporter.report(format!("essaim: {text}"), "submitted", fields);
-        if service.invites() && service.node().is_none() && !job.manifest.is_native() {
-            let message = "the running node has invited browsers: whoever has its link can read the \
-                           program and the inputs of this job";
-            let hint = "`essaim invite --revoke` ends the link";
-            reporter.warn(&Diagnostic::new(message, hint), "browsers-read");
+        if service.invites() {
+            report_browsers(&reporter, &job.manifest, service.node().is_none());
         }
         report_earlier_work(&reporter, &job, options.resume);
         let source = cut.rest.map(input::Reader::start).transpose().map_err(Error::no_thread)?;
@@ -178,5 +176,19 @@ fn report_earlier_work(reporter: &Reporter, job: &Opened, resume: bool) {
             job.reused
         );
         reporter.report(message, "reused", json!({ "reused": job.reused, "chunks": all }));
+    }
+}
+
+/// Says that invited browsers cannot run a job. Otherwise, if the node `is_shared` with other commands,
+/// says who can read the job.
+fn report_browsers(reporter: &Reporter, manifest: &Manifest, is_shared: bool) {
+    if let Some(Diagnostic { message, hint }) = obstacle_for_tabs(manifest) {
+        let message = format!("invited browsers do not work on this job: {message}");
+        reporter.warn(&Diagnostic::new(message, hint), "no-browsers");
+    } else if is_shared {
+        let message = "the running node has invited browsers: whoever has its link can read the \
+                       program and the inputs of this job";
+        let hint = "`essaim invite --revoke` ends the link";
+        reporter.warn(&Diagnostic::new(message, hint), "browsers-read");
     }
 }

@@ -20,6 +20,8 @@ pub struct JobView {
     pub read: Option<u64>,
     /// Number of peers that work on the job.
     pub workers: usize,
+    /// Number of cores with which invited browsers work on the job.
+    pub browser_cores: u16,
     /// Number of peers connected to this node.
     pub connected: usize,
     /// Number of finished chunks and total number of chunks that combine outputs.

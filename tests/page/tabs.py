@@ -1,4 +1,4 @@
-"""A node that has invited browsers, a proxy in front of it, and a client that speaks the protocol of a tab without being one."""
+"""A node that has invited browsers, a proxy in front of it, and a client that imitates a tab."""
 
 import json
 import select

@@ -58,7 +58,9 @@ def test_a_phone_works_only_between_start_and_stop(world, screen):
     top = json.loads(output(node.command("top", "--json")))
     assert f"{MARKUP} (computer)" in [member["name"] for member in top["jobs"][0]["members"]]
 
-    peers = subprocess.check_output([ESSAIM, "peers", "--json", "--within", "1ms", *world.where(node.server.home)], env=world.environment)
+    peers = subprocess.check_output(
+        [ESSAIM, "peers", "--json", "--within", "1ms", *world.where(node.server.home)], env=world.environment
+    )
     assert [(json.loads(line)["name"], json.loads(line)["device"]) for line in peers.splitlines()] == [(MARKUP, "computer")]
 
     screen.button("Stop").click()
@@ -199,3 +201,32 @@ def test_run_invites_says_who_can_read_and_ends_the_link(world, screen):
     expect(screen.page.get_by_role("alert")).to_contain_text("This invitation has ended")
     events = [json.loads(line) for line in home.with_suffix(".log").read_text().splitlines()]
     assert events[-1]["event"] == "browsers" and events[-1]["tabs"][0]["accepted"] > 0
+    assert next(event["by"] for event in events if "by" in event)["0" * 64] == events[-1]["tabs"][0]["accepted"]
+
+
+def test_a_run_uses_the_link_of_a_running_node_and_credits_its_browsers(lent):
+    messages = lent.start("--invite", GUESTS / "slow.wat", "0..8", "--block", "1").communicate()[1].decode()
+    assert lent.link in messages and "by browsers" in messages
+
+
+def test_a_run_says_why_it_gets_no_browsers(world):
+    node = Inviter(world, "--cpus", "1")
+    messages = node.start("--strict", GUESTS / "echo.wat", *VALUES).communicate()[1].decode()
+    assert "invited browsers do not work on this job" in messages and "hint: leave out --strict" in messages
+    messages = node.command("run", "--cpus", "0", GUESTS / "echo.wat", *VALUES).communicate()[1].decode()
+    assert "the browsers of your running node do not work for this command" in messages and "--cpus 1" in messages
+
+
+def test_a_job_that_waits_for_browsers_says_so(world):
+    job = Inviter(world, "--cpus", "0").start(GUESTS / "echo.wat", *VALUES)
+    lines = (line.decode().strip() for line in job.stderr)
+    assert "essaim: nobody works on this, and this machine lends nothing (--cpus 0)" in lines
+    assert next(lines) == "browsers: none lends cores at the moment" and "press Start" in next(lines)
+
+
+def test_a_new_link_keeps_the_proxy(world):
+    proxy = Proxy(world.folder)
+    node = Inviter(world, "--cpus", "0", *proxy.options)
+    output(node.command("invite", "--revoke"))
+    link = output(node.command("invite")).decode().strip()
+    assert link != node.link and link.startswith(proxy.options[-1])

@@ -12,7 +12,7 @@ const AT: &str = "Wait for browsers at ADDR, which is PORT or IP:PORT [default: 
 const URL: &str =
     "Begin the link with URL, at which a proxy passes requests on, for example with TLS";
 const MORE_URL: &str = "Begin the link with URL, at which a proxy passes requests on, for example \
-    with TLS\n\nessaim then waits on 127.0.0.1 unless an IP address is named. The proxy must pass \
+    with TLS\n\nThis needs --invite-at, whose IP address is then 127.0.0.1 by default. The proxy must pass \
     WebSockets on, and set the header X-Forwarded-For.";
 const FOR: &str = "End the link after TIME [default: 8h]";
 

@@ -26,7 +26,6 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Valid link. Its server ends when it is dropped.
 struct Open {
-    terms: Terms,
     url: String,
     until: SystemTime,
     is_local: bool,
@@ -38,13 +37,15 @@ struct Inviter {
     port: TabPort,
     net: net::Handle,
     open: Option<Open>,
+    /// Conditions of the latest link.
+    terms: Terms,
 }
 
 /// Begins to answer requests about the link of a node in this process, until the node ends.
 pub fn start(console: Console, service: &Service) {
     let Some(node) = service.node() else { return };
-    let mut inviter =
-        Inviter { console, port: node.tabs().clone(), net: node.net().clone(), open: None };
+    let (port, net) = (node.tabs().clone(), node.net().clone());
+    let mut inviter = Inviter { console, port, net, open: None, terms: Terms::default() };
     let mut requests = service.invitation_requests();
     tokio::spawn(async move {
         loop {
@@ -74,8 +75,13 @@ pub fn start(console: Console, service: &Service) {
 impl Inviter {
     async fn answer(&mut self, wish: Wish) -> Result<Invitation, Fail> {
         match (wish, &self.open) {
-            (Wish::Open(terms), None) => self.open = Some(self.listen(terms).await?),
-            (Wish::Open(terms), Some(open)) if terms != Terms::default() && terms != open.terms => {
+            (Wish::Open(terms), None) => {
+                let terms = self.with_place(terms);
+                (self.open, self.terms) = (Some(self.listen(&terms).await?), terms);
+            }
+            (Wish::Open(terms), Some(_))
+                if terms != Terms::default() && self.with_place(terms.clone()) != self.terms =>
+            {
                 let hint = "end it first with `essaim invite --revoke`";
                 return Err(Fail::new("the node has a link with other options already", hint));
             }
@@ -89,13 +95,22 @@ impl Inviter {
         Ok(Invitation { link, tabs: self.port.status().tabs })
     }
 
+    /// Adds the address and the proxy of the latest link to `terms` that name none. A new link thus
+    /// keeps its TLS.
+    fn with_place(&self, terms: Terms) -> Terms {
+        match terms.at {
+            Some(_) => terms,
+            None => Terms { lifetime: terms.lifetime, ..self.terms.clone() },
+        }
+    }
+
     async fn close(&mut self) {
         self.open = None;
         self.port.set_link(None).await;
     }
 
     /// Starts the server of a new link.
-    async fn listen(&self, terms: Terms) -> Result<Open, Fail> {
+    async fn listen(&self, terms: &Terms) -> Result<Open, Fail> {
         if server::RUNTIME.is_empty() {
             let hint = "run `rustup target add wasm32-wasip1`, and build essaim again";
             return Err(Fail::new("this essaim was built without its part for browsers", hint));
@@ -134,6 +149,6 @@ impl Inviter {
         self.port.set_link(Some(host.link)).await;
         let (closing, closed) = watch::channel(());
         tokio::spawn(connections::serve(socket, server::router(host, closed.clone()), closed));
-        Ok(Open { terms, url, until, is_local, _closing: closing })
+        Ok(Open { url, until, is_local, _closing: closing })
     }
 }

@@ -48,15 +48,15 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let listener = Listener::bind_if_wanted(&serve.http).await?;
     let is_alone = options.native.is_some() && hosts.is_empty() && !options.swarm.is_private();
     let may_share = listener.is_none() && hosts.is_empty() && serve.invite.terms().is_none();
-    let (service, options) = match if may_share { options.running(machine, 0).await } else { None }
-    {
-        Some(service) => (service, options.clone()),
-        None => {
-            let home = options.open_home()?;
-            let options = options.for_jobs(&home, &hosts)?;
-            (options.embed(console, home, machine).await?, options)
-        }
-    };
+    let (service, options) =
+        match if may_share { options.running_for_jobs(console, machine, 0).await } else { None } {
+            Some(service) => (service, options.clone()),
+            None => {
+                let home = options.open_home()?;
+                let options = options.for_jobs(&home, &hosts)?;
+                (options.embed(console, home, machine).await?, options)
+            }
+        };
     let options = &options;
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
     let page = http::show(console, listener, &service, options, Owner::Command).await?;

@@ -13,16 +13,19 @@ use essaim::service::{Service, Storage};
 use serde_json::json;
 
 use self::progress::ProgressView;
+use crate::args::invite::InviteArgs;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts, while_building};
+use crate::invite;
 use crate::node::{self, Machine, NodeOptions};
 
 /// Time after a job was left in which a second Ctrl-C still cancels it.
 const CANCEL_WITHIN: Duration = Duration::from_secs(3);
 
 /// Runs a program on the machines of the swarm, and prints its output. With `on_start`, the command
-/// has a node of its own in any case, and calls the function when that has started.
+/// has a node of its own in any case, and calls the function when that has started. With `invite`, it uses
+/// a running node only if that has a link already.
 ///
 /// # Errors
 /// Returns an error if the options contradict one another, if the program or the input cannot be
@@ -31,7 +34,7 @@ pub async fn run(
     console: Console,
     options: &NodeOptions,
     (machine, hosts): (Machine, Vec<Login>),
-    run: RunOptions,
+    (run, invite): (RunOptions, &InviteArgs),
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
     let invocation = Invocation::new(run, console.reporter())?;
@@ -42,9 +45,10 @@ pub async fn run(
     let may_share =
         earlier.is_none() && on_start.is_none() && !detach && copies == 1 && hosts.is_empty();
     let running = match may_share {
-        true => options.running(machine, limits.memory_bytes).await,
+        true => options.running_for_jobs(console, machine, limits.memory_bytes).await,
         false => None,
     };
+    let running = running.filter(|service| service.invites() || invite.terms().is_none());
     let (service, kept) = match (running, earlier) {
         (Some(service), _) => (service, None),
         (None, earlier) => {
@@ -73,6 +77,7 @@ pub async fn run(
     if let Some(on_start) = on_start {
         on_start(&service).await?;
     }
+    invite::open(console, &service, invite).await?;
     let plan = Plan::on(&service, invocation).await?;
     if dry_run {
         plan.report();
@@ -88,7 +93,10 @@ pub async fn run(
         kept.report(console);
     }
     if !detach {
-        return watch(console, service, run, interrupts, Some(copies)).await;
+        let tabs = service.node().map(|node| node.tabs().clone());
+        let ended = watch(console, service, run, interrupts, Some(copies)).await;
+        tabs.inspect(|tabs| invite::report_work(console, &tabs.status().tabs));
+        return ended;
     }
     let ended = watch(console, service, run, interrupts, None).await;
     // For a script. The message on standard error has the identifier, too.

@@ -70,8 +70,10 @@ impl ProgressView {
     pub fn update(&mut self, state: &JobView) {
         self.update_bar(state);
         self.has_had_peers |= state.workers > 0;
-        let is_alone =
-            state.workers == 0 && state.delays.preparing() == 0 && state.sealed < state.chunks;
+        // Without browsers, the job may stand still, which is then said anew.
+        self.reported_alone &= state.browser_cores == 0 || self.lends;
+        let has_help = state.workers > 0 || state.browser_cores > 0 || state.delays.preparing() > 0;
+        let is_alone = !has_help && state.sealed < state.chunks;
         if is_alone && !self.reported_alone && self.began.elapsed() > ALONE_AFTER {
             self.reported_alone = true;
             self.report_alone(state);
@@ -130,7 +132,7 @@ impl ProgressView {
         let delays = &state.delays;
         let mut text = match (state.workers, self.lends, &delays.here) {
             (0, _, Some(here)) => return summary(here).to_owned(),
-            (0, false, None) => {
+            (0, false, None) if state.browser_cores == 0 => {
                 let first = delays.lines().into_iter().next();
                 return first.unwrap_or_else(|| "waiting for peers".to_owned());
             }
@@ -152,11 +154,15 @@ impl ProgressView {
     /// another machine.
     fn name_workers(&self, state: &JobView) -> String {
         let peers = count(state.workers as u64, "peer");
-        match (state.workers, self.working(state) > state.workers) {
-            (0, true) => "this machine".to_owned(),
-            (_, true) => format!("{peers} + this machine"),
-            (_, false) => peers,
-        }
+        let browsers = format!("{} of browsers", count(state.browser_cores.into(), "core"));
+        let (has_browsers, is_here) =
+            (state.browser_cores > 0, self.working(state) > state.workers);
+        let parts = [
+            (state.workers > 0 || !has_browsers && !is_here).then_some(peers.as_str()),
+            has_browsers.then_some(browsers.as_str()),
+            is_here.then_some("this machine"),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(" + ")
     }
 
     /// Returns the number of machines that work on the job, including this one.
@@ -232,6 +238,12 @@ impl ProgressView {
             (true, _) => Diagnostic::new(
                 format!("essaim: no peer works on this {now}; this machine works alone{delays}"),
                 "",
+            ),
+            (false, _) if let Some(browsers) = state.delays.of_browsers() => Diagnostic::new(
+                format!(
+                    "essaim: nobody works on this, and this machine lends nothing (--cpus 0){delays}"
+                ),
+                browsers.text.hint.clone(),
             ),
             (false, 0) => Diagnostic::new(
                 format!(

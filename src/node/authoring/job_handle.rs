@@ -16,6 +16,7 @@ use crate::node::observing::diagnosis::standby::StandbyNotice;
 use crate::node::observing::snapshot::{JobSnapshot, Traffic};
 use crate::node::running::assets;
 use crate::node::segment::Segment;
+use crate::node::tabs::offer::BROWSERS;
 use crate::store::{Inputs, Outputs};
 
 /// Handle of a job submitted by this node's user.
@@ -86,7 +87,7 @@ pub struct Progress {
     /// Number of chunks in the job.
     pub chunks: u32,
     /// Number of chunks with final (sealed) results, for each node that ran them. Chunks taken from
-    /// earlier jobs are not included.
+    /// earlier jobs are not included. Those of this node's browsers count for [`BROWSERS`].
     pub by: BTreeMap<NodeId, u32>,
     /// Statistics on the verification of peers' results.
     pub checks: Checks,
@@ -110,7 +111,7 @@ impl Progress {
     /// Returns the peers that take part in the job and respond. `me` is this node.
     pub(crate) fn live_peers(&self, me: NodeId) -> impl Iterator<Item = &MemberView> {
         let members = self.view.iter().flat_map(|view| &view.members);
-        members.filter(move |member| member.node != me && member.alive)
+        members.filter(move |member| ![me, BROWSERS].contains(&member.node) && member.alive)
     }
 }
 

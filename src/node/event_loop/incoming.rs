@@ -147,7 +147,7 @@ impl EventLoop {
                 }
             }
             PoolEvent::Finished { number, results, cpu_micros, wall_micros } => {
-                self.tabs.on_finished(number, &results, cpu_micros);
+                self.tabs.on_finished(&mut self.ctx, number, &results, cpu_micros);
                 self.status.on_finished(&results);
                 self.work.add(&self.ctx, number, results.len(), cpu_micros);
                 outputs::on_finished(&mut self.ctx, number, results, cpu_micros, wall_micros);

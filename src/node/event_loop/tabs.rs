@@ -96,11 +96,19 @@ impl Tabs {
     }
 
     /// Compares the results of this node's own cores with those of tabs.
-    pub(super) fn on_finished(&mut self, number: u32, results: &[(ChunkIndex, Leaf)], micros: u64) {
+    pub(super) fn on_finished(
+        &mut self,
+        ctx: &mut Context,
+        number: u32,
+        results: &[(ChunkIndex, Leaf)],
+        micros: u64,
+    ) {
         let cpu = Duration::from_micros(micros / results.len().max(1) as u64);
         for (chunk, leaf) in results {
             let Some(Some((_, dispatch))) = self.chosen.get_mut(&number) else { return };
-            if let Some(liar) = dispatch.on_finished((*chunk, leaf, cpu), &mut self.roster) {
+            let liar = dispatch.on_finished((*chunk, leaf, cpu), &mut self.roster);
+            credit(ctx, number, dispatch);
+            if let Some(liar) = liar {
                 let all = self.chosen.values_mut().flatten();
                 all.for_each(|(_, dispatch)| dispatch.distrust(liar, &self.roster));
             }
@@ -114,10 +122,6 @@ impl Tabs {
                 self.roster.tabs.values_mut().for_each(|tab| tab.dismiss(Farewell::Ended));
                 if link.is_some() {
                     self.roster.forget_gone();
-                    "browsers"
-                        .parse()
-                        .into_iter()
-                        .for_each(|it| ctx.node.net.names().insert(BROWSERS, it));
                 }
                 (self.link, self.recent) = (link, None);
                 self.publish(ctx);
@@ -218,6 +222,7 @@ impl Tabs {
             if state.member.load().threads - threads != helpers {
                 ctx.input(id, Input::Helpers(helpers));
             }
+            credit(ctx, *number, dispatch);
             carry_out(ctx, *number, dispatch, &self.reporter);
         }
         !self.chosen.is_empty()
@@ -260,10 +265,13 @@ impl Tabs {
         if !is_invited && self.roster.tabs.is_empty() && !self.status.borrow().is_invited {
             return;
         }
+        let is_deserted = ctx.node.cpus == 0 && self.roster.tabs.values().all(|it| it.cores() == 0);
+        let hint = "open the link in a browser, and press Start; `essaim invite` shows it again";
+        let deserted = is_deserted.then(|| Diagnostic::new("none lends cores at the moment", hint));
         let mut jobs = Vec::new();
         for (number, candidate) in &self.candidates {
             let obstacle = candidate.obstacle.clone().or_else(|| self.obstacle_of_tab(*number));
-            let notice = obstacle.filter(|_| is_invited);
+            let notice = obstacle.or_else(|| deserted.clone()).filter(|_| is_invited);
             let notice = notice.map(|text| StandbyNotice::new(Cause::Refuses, text));
             let Some(state) = ctx.jobs.by_number(*number).and_then(|it| ctx.jobs.get_mut(&it))
             else {
@@ -320,6 +328,13 @@ fn state_of(ctx: &Context, number: u32) -> Option<&JobState> {
 /// True if this node can run chunks of a job now. A node without cores always has one for checks.
 fn may_check(ctx: &Context, state: &JobState) -> bool {
     state.may_run() && (state.member.own_threads() > 0 || ctx.node.cpus == 0)
+}
+
+/// Notes the part of the tabs in a job of this node's user.
+fn credit(ctx: &mut Context, number: u32, dispatch: &Dispatch) {
+    if let Some(author) = ctx.jobs.by_number(number).and_then(|job| ctx.jobs.author_mut(&job)) {
+        author.by_tabs = dispatch.accepted;
+    }
 }
 
 /// Carries out the actions of a job's dispatch.

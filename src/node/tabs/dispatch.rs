@@ -123,6 +123,8 @@ pub struct Dispatch {
     here: usize,
     /// Mean CPU time of a chunk on this node's own cores, if one has run.
     pub chunk_time: Option<Duration>,
+    /// Number of the results of all tabs that were accepted.
+    pub accepted: u32,
     pub actions: Vec<Action>,
 }
 
@@ -138,6 +140,7 @@ impl Dispatch {
             parts: BTreeMap::new(),
             here: 0,
             chunk_time: None,
+            accepted: 0,
             actions: Vec::new(),
         }
     }
@@ -271,16 +274,23 @@ impl Dispatch {
         let Situation { now, threads, is_dry, .. } = situation;
         let tabs = self.cores(situation, roster);
         let helpers = tabs.iter().map(|(_, cores)| cores).sum();
-        let own = if helpers == 0 { usize::MAX } else { self.window(threads) };
-        while self.here < own
-            && let Some(index) = self.waiting.pop_first()
-        {
-            self.run_here(index);
+        // There are fewer chunks than all cores could take in advance, so their queues grow evenly.
+        for depth in (0..=WINDOW.ilog2()).map(|doublings| 1 << doublings) {
+            let own = self.window(threads).min(depth * usize::from(threads));
+            while (self.here < own || helpers == 0)
+                && let Some(index) = self.waiting.pop_first()
+            {
+                self.run_here(index);
+            }
+            for (tab, cores) in tabs.iter().copied() {
+                self.fill((tab, cores), depth * usize::from(cores), now, roster);
+            }
         }
         for (tab, cores) in tabs {
-            let is_blocked = self.fill(tab, cores, now, roster);
+            let is_blocked =
+                || self.room(tab, cores) == 0 || !self.waiting.is_empty() && !roster.has_room(tab);
             let is_idle = self.parts.get(&tab).is_some_and(|part| part.queue.is_empty());
-            if is_idle && (is_blocked || is_dry && self.waiting.is_empty()) {
+            if is_idle && (is_blocked() || is_dry && self.waiting.is_empty()) {
                 self.auditor.close(tab);
             }
         }
@@ -356,17 +366,28 @@ impl Dispatch {
         usize::from(cores) + (ahead as usize).min(WINDOW)
     }
 
-    /// Gives waiting chunks to a tab. Returns true if it can take none before its results are
-    /// decided.
-    fn fill(&mut self, number: u32, cores: u16, now: Instant, roster: &mut Roster) -> bool {
+    /// Returns the number of chunks that a tab may have, beside its undecided results.
+    fn room(&self, tab: u32, cores: u16) -> usize {
         let window = (self.window(cores) + usize::from(cores / 2)).min(WINDOW);
-        let room = (self.auditor.room(number, cores) as usize).min(window);
-        let Some(part) = self.parts.get_mut(&number) else { return true };
-        if part.queue.len() >= room || self.waiting.is_empty() {
-            return room == 0;
-        } else if !roster.has_room(number) {
-            return true;
+        (self.auditor.room(tab, cores) as usize).min(window)
+    }
+
+    /// Gives waiting chunks to a tab, until it has `most` or no room.
+    fn fill(
+        &mut self,
+        (number, cores): (u32, u16),
+        most: usize,
+        now: Instant,
+        roster: &mut Roster,
+    ) {
+        if self.waiting.is_empty() {
+            return;
         }
+        let room = self.room(number, cores).min(most);
+        let part = self.parts.get_mut(&number);
+        let Some(part) = part.filter(|it| it.queue.len() < room && roster.has_room(number)) else {
+            return;
+        };
         while part.queue.len() < room
             && let Some(tab) = roster.tabs.get_mut(&number)
             && let Some(index) = self.waiting.pop_first()
@@ -379,7 +400,6 @@ impl Dispatch {
             self.actions
                 .extend((part.queue.len() <= cores.into()).then_some(Action::Started(index)));
         }
-        false
     }
 
     /// Runs copies of chunks that tabs have: on idle cores at once, and otherwise if they are late. A
@@ -434,6 +454,7 @@ impl Dispatch {
     }
 
     fn count_accepted(&mut self, tab: u32, count: u32, roster: &mut Roster) {
+        self.accepted += count;
         self.parts
             .entry(tab)
             .and_modify(|it| (it.accepted, it.failures) = (it.accepted + count, 0));
@@ -480,3 +501,6 @@ fn can_be(manifest: &Manifest, answer: &Answer) -> bool {
     output.len() as u64 <= manifest.options.limits.output_bytes
         && Written::of(&Blob::Memory(Bytes::copy_from_slice(output))).is_ok()
 }
+
+#[cfg(test)]
+mod tests;

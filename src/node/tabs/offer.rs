@@ -9,7 +9,7 @@ use super::messages::Order;
 /// Environment variable by which an author lets the members of a private swarm pass a job on to
 /// their browsers. Its value is `1`.
 pub const ALLOW_BROWSERS: &str = "ESSAIM_ALLOW_BROWSERS";
-/// Identifier that stands for all tabs where findings name a peer. No node has it.
+/// Identifier that stands for all tabs of a node where a peer is named. No node has it.
 pub const BROWSERS: NodeId = NodeId([0; 32]);
 /// Maximum memory limit of a job for tabs, and maximum length of its data files, in bytes.
 const MEMORY_BYTES: u64 = 1 << 30;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use essaim_jobs::{IntervalSet, NodeId};
 use serde_json::{Map, Value, json};
 
-use crate::node::{Bottleneck, End};
+use crate::node::{BROWSERS, Bottleneck, End};
 use crate::report::format::count;
 use crate::report::labels::peer_label;
 use coordinator_free::Checks;
@@ -74,7 +74,7 @@ impl Summary {
         if let Some(checks) = checks(&end.progress.checks, end.progress.chunks) {
             text.push_str(&format!("\n  {checks}"));
         }
-        if self.trusts_all && end.progress.by.keys().any(|node| *node != me) {
+        if self.trusts_all && end.progress.by.keys().any(|node| ![me, BROWSERS].contains(node)) {
             text.push_str("\n  results of other machines were not checked (--trust own)");
         }
         for LostPeer { peer, held, rerun } in &self.lost {
@@ -172,16 +172,19 @@ fn workers(end: &End, me: NodeId) -> String {
     }
     let own = end.progress.by.get(&me).copied().unwrap_or(0);
     let reused = reused(end);
+    let has_browsers = end.progress.by.contains_key(&BROWSERS);
+    let who = match (others.len() as u64, has_browsers) {
+        (1, true) => "browsers".to_owned(),
+        (all, true) => format!("{}, browsers", count(all - 1, "peer")),
+        (all, false) => count(all, "peer"),
+    };
     let mut text = match (names.len(), own) {
         (0, 0) if reused > 0 => "none of them run again".to_owned(),
         (0, _) if reused > 0 => format!("by this machine: {own}"),
         (0, _) => "all by this machine".to_owned(),
-        (_, 0) => format!("by {}: {}", count(others.len() as u64, "peer"), names.join(", ")),
-        _ => format!(
-            "by {} and this machine: {}, this machine {own}",
-            count(others.len() as u64, "peer"),
-            names.join(", ")
-        ),
+        (1, 0) if has_browsers && reused == 0 => "all by browsers".to_owned(),
+        (_, 0) => format!("by {who}: {}", names.join(", ")),
+        _ => format!("by {who} and this machine: {}, this machine {own}", names.join(", ")),
     };
     if reused > 0 && reused < end.progress.chunks.saturating_sub(end.progress.given_up) {
         text.push_str(&format!(", run before {reused}"));

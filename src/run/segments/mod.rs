@@ -24,7 +24,7 @@ use super::files::not_stored;
 use super::input::{FilledDraft, Source};
 use super::template::JobTemplate;
 use super::view::JobView;
-use crate::node::{ChunkLabels, End, Handed, Progress, Segment, Traffic};
+use crate::node::{BROWSERS, ChunkLabels, End, Handed, Progress, Segment, Traffic};
 use crate::report::Error;
 use crate::service::{Continuing, Opened, Service, Storage, blocking};
 use crate::store::is_full;
@@ -533,6 +533,9 @@ impl Segments {
             state.connected = progress.connected;
             add_workers(&progress);
             if open.end.is_none() {
+                let members = progress.view.iter().flat_map(|view| &view.members);
+                let tabs = members.filter(|it| it.node == BROWSERS).map(|it| it.load.threads);
+                state.browser_cores = tabs.fold(state.browser_cores, u16::max);
                 state.delays.add(progress, me);
             }
         }
