@@ -66,7 +66,8 @@ def test_a_phone_works_only_between_start_and_stop(world, screen):
     screen.button("Stop").click()
     screen.expect_state("not running")
     node.tab(MARKUP, lambda tab: tab["cores"] == 0)
-    until(lambda: page.workers, lambda workers: not workers)
+    # Playwright learns of the end of a worker only during a call.
+    until(lambda: page.title() and not page.workers)
 
 
 def test_the_owners_page_invites_shows_browsers_and_revokes(world, context, screen):
