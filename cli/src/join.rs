@@ -62,7 +62,7 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
         );
         console.report(message, "occasion", json!({ "file": file }));
     }
-    crate::invite::open(console, &resident.service, &join.invite).await?;
+    crate::invite::open(console, &resident.service, join.invite.terms()).await?;
     let mut words = join.typed.words(|name| FOR_WORKERS.contains(&name));
     words.extend(crate::native::words(options.native.as_ref()));
     node::add_hosts(console, &resident.service, hosts, words.clone()).await?;

@@ -162,7 +162,7 @@ async fn run(
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
         Command::Serve(serve) => serve::serve(console, options, &serve).await,
         Command::Open(open) => http::open(console, options, &open).await,
-        Command::Invite(args) => invite::invite(console, &options.homes()?, &args).await,
+        Command::Invite(args) => invite::invite(console, &options.homes()?, args.terms()).await,
         Command::New { path } => new::new(console, &path),
         Command::Install(install) => programs::install(console, options, &install).await,
         Command::Programs(_) => programs::list(console, options),
@@ -193,7 +193,7 @@ async fn run(
 async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Result<(), Fail> {
     let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
     let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
-    let invite = run.invite.clone();
+    let invite = run.invite.terms();
     let hosts = run.machine.ssh.hosts()?;
     let terms = run.machine.native.terms();
     let mut run = run.options(&options.swarm_with(&hosts))?;
@@ -206,8 +206,7 @@ async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Res
         Ok(())
     };
     let done =
-        run::run(console, options, (machine, hosts), (run, &invite), has_page.then_some(show))
-            .await;
+        run::run(console, options, (machine, hosts), (run, invite), has_page.then_some(show)).await;
     if let Some(server) = server {
         server.close().await;
     }

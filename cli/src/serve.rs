@@ -25,7 +25,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     {
         let mut interrupts = Interrupts::listen();
         page.report(console);
-        let has_invited = invite::open(console, &service, &serve.invite).await?;
+        let has_invited = invite::open(console, &service, serve.invite.terms()).await?;
         tokio::select! {
             _ = interrupts.next() => {}
             // The node has ended.
@@ -41,7 +41,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let options = &options.for_jobs(&home, &hosts)?;
     let resident =
         Resident::start(console, options, home, machine.sandbox, machine.terms()).await?;
-    invite::open(console, &resident.service, &serve.invite).await?;
+    invite::open(console, &resident.service, serve.invite.terms()).await?;
     node::add_hosts(console, &resident.service, hosts, Vec::new()).await?;
     resident.stay(Some(listener), Until::default()).await
 }

@@ -1,6 +1,6 @@
 //! Tests on simulated networks, in which each machine is a network namespace. They need Linux and
 //! root, and are opt-in, as they take many minutes: `ESSAIM_LAB=1 cargo lab`. `ESSAIM_LAB=short`
-//! selects those that `.ci/run` runs, which take a few minutes. Part of a test's name after
+//! selects those that `.ci/slow routers` runs, which take a few minutes. Part of a test's name after
 //! `cargo lab` selects that test.
 //!
 //! In the simulated internet (`internet`), machines are behind routers of all kinds:

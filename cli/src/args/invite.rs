@@ -1,12 +1,12 @@
 //! Options for the link with which browsers lend their cores.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
-use serde::{Deserialize, Serialize};
 
 use super::values::lifetime;
+use crate::invite::{Place, Terms};
 
 const AT: &str = "Wait for browsers at ADDR, which is PORT or IP:PORT [default: a free port]";
 const URL: &str =
@@ -15,18 +15,6 @@ const MORE_URL: &str = "Begin the link with URL, at which a proxy passes request
     with TLS\n\nThis needs --invite-at, whose IP address is then 127.0.0.1 by default. The proxy must pass \
     WebSockets on, and set the header X-Forwarded-For.";
 const FOR: &str = "End the link after TIME [default: 8h]";
-
-/// Place at which a node waits for browsers: a port, and perhaps an address.
-pub type Place = (Option<IpAddr>, u16);
-
-/// Conditions of a link. Those that are `None` have their defaults.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms {
-    pub at: Option<Place>,
-    /// Address of a proxy, without a slash at the end.
-    pub url: Option<String>,
-    pub lifetime: Option<Duration>,
-}
 
 /// Options that invite browsers to work for a node.
 #[derive(Debug, Clone, Default, Args)]
@@ -65,7 +53,7 @@ impl InviteArgs {
 pub struct Invite {
     /// End the link at once, and send all browsers away
     #[arg(long, conflicts_with_all = ["invite_for", "invite_at", "invite_url"])]
-    pub revoke: bool,
+    revoke: bool,
     #[arg(long, alias = "for", value_name = "TIME", value_parser = lifetime, help = FOR)]
     invite_for: Option<Duration>,
     #[arg(long, alias = "at", value_name = "ADDR", value_parser = place, help = AT)]
@@ -76,9 +64,10 @@ pub struct Invite {
 }
 
 impl Invite {
-    /// Returns the conditions of the link.
-    pub fn terms(&self) -> Terms {
-        Terms { at: self.invite_at, url: self.invite_url.clone(), lifetime: self.invite_for }
+    /// Returns the conditions of the link, unless it is to be revoked.
+    pub fn terms(&self) -> Option<Terms> {
+        let (at, url, lifetime) = (self.invite_at, self.invite_url.clone(), self.invite_for);
+        (!self.revoke).then_some(Terms { at, url, lifetime })
     }
 }
 

@@ -12,9 +12,8 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::link::{Invitation, Link, Wish};
+use super::link::{Invitation, Link, Terms, Wish};
 use super::server::{self, Host};
-use crate::args::invite::Terms;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::web::connections;

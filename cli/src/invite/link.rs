@@ -1,6 +1,8 @@
 //! Requests about the link of a node, and their answer.
 
 use std::fmt::Write;
+use std::net::IpAddr;
+use std::time::Duration;
 
 use essaim::node::TabReport;
 use qrcode::render::unicode::Dense1x2;
@@ -8,7 +10,17 @@ use qrcode::{Color, EcLevel, QrCode};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::args::invite::Terms;
+/// Place at which a node waits for browsers: a port, and perhaps an address.
+pub type Place = (Option<IpAddr>, u16);
+
+/// Conditions of a link. Those that are `None` have their defaults.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    pub at: Option<Place>,
+    /// Address of a proxy, without a slash at the end.
+    pub url: Option<String>,
+    pub lifetime: Option<Duration>,
+}
 
 /// Request about the link of a node. The answer is an [`Invitation`].
 #[derive(Debug, Serialize, Deserialize)]

@@ -21,8 +21,7 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 
 pub use self::inviter::start;
-pub use self::link::{Invitation, Link, Wish};
-use crate::args::invite::{Invite, InviteArgs};
+pub use self::link::{Invitation, Link, Place, Terms, Wish};
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::format::{coarse_duration, count};
@@ -45,13 +44,13 @@ pub async fn ask(home: &Path, wish: &Wish) -> Result<Option<Invitation>, Fail> {
     tokio::time::timeout(ANSWER_TIMEOUT, exchange).await.ok().flatten().transpose()
 }
 
-/// Makes a link to a node if the option `--invite` was given, and shows it. Returns true if the link
+/// Makes a link to a node if there are `terms` for one, and shows it. Returns true if the link
 /// is a new one.
 ///
 /// # Errors
 /// Returns an error if the node cannot make the link.
-pub async fn open(console: Console, service: &Service, args: &InviteArgs) -> Result<bool, Fail> {
-    let Some(terms) = args.terms() else { return Ok(false) };
+pub async fn open(console: Console, service: &Service, terms: Option<Terms>) -> Result<bool, Fail> {
+    let Some(terms) = terms else { return Ok(false) };
     let home = service.home().dir().to_owned();
     let is_new = ask(&home, &Wish::Show).await?.is_none_or(|it| it.link.is_none());
     let link = ask(&home, &Wish::Open(terms)).await?.and_then(|it| it.link);
@@ -61,11 +60,11 @@ pub async fn open(console: Console, service: &Service, args: &InviteArgs) -> Res
 }
 
 /// Runs `essaim invite` for the first node in `homes` that has a link, or else for the first one that
-/// runs. With `--revoke`, it concerns all nodes.
+/// runs. Without `terms`, it revokes the links of all nodes.
 ///
 /// # Errors
 /// Returns an error if no node runs, or if it cannot make the link.
-pub async fn invite(console: Console, homes: &[PathBuf], args: &Invite) -> Result<(), Fail> {
+pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -> Result<(), Fail> {
     let mut nodes = Vec::new();
     for home in homes {
         nodes.extend(ask(home, &Wish::Show).await?.map(|it| (home, it.link.is_some())));
@@ -77,8 +76,8 @@ pub async fn invite(console: Console, homes: &[PathBuf], args: &Invite) -> Resul
     };
     let (home, _) =
         nodes.iter().find(|(_, has_link)| *has_link).or(nodes.first()).ok_or_else(none)?;
-    if !args.revoke {
-        let link = ask(home, &Wish::Open(args.terms())).await?.and_then(|it| it.link);
+    if let Some(terms) = terms {
+        let link = ask(home, &Wish::Open(terms)).await?.and_then(|it| it.link);
         let link = link.ok_or_else(none)?;
         report(console, &link);
         return print(if console.is_json() { json!(link).to_string() } else { link.url });

@@ -13,11 +13,10 @@ use essaim::service::{Service, Storage};
 use serde_json::json;
 
 use self::progress::ProgressView;
-use crate::args::invite::InviteArgs;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts, while_building};
-use crate::invite;
+use crate::invite::{self, Terms};
 use crate::node::{self, Machine, NodeOptions};
 
 /// Time after a job was left in which a second Ctrl-C still cancels it.
@@ -34,7 +33,7 @@ pub async fn run(
     console: Console,
     options: &NodeOptions,
     (machine, hosts): (Machine, Vec<Login>),
-    (run, invite): (RunOptions, &InviteArgs),
+    (run, invite): (RunOptions, Option<Terms>),
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
     let invocation = Invocation::new(run, console.reporter())?;
@@ -48,7 +47,7 @@ pub async fn run(
         true => options.running_for_jobs(console, machine, limits.memory_bytes).await,
         false => None,
     };
-    let running = running.filter(|service| service.invites() || invite.terms().is_none());
+    let running = running.filter(|service| service.invites() || invite.is_none());
     let (service, kept) = match (running, earlier) {
         (Some(service), _) => (service, None),
         (None, earlier) => {

@@ -2,7 +2,7 @@
 //! instance for one job, which runs one chunk at a time.
 //!
 //! The program is another module with its own memory. JavaScript connects its imports to the exports
-//! of this library, and copies bytes between the two memories ([`host`]). A chunk that fails here
+//! of this library, and copies bytes between the two memories (`host`). A chunk that fails here
 //! runs again at the node, so failures need no details.
 
 #![allow(unsafe_code, reason = "JavaScript finds the exports by their names")]

@@ -5,10 +5,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 
 use super::Shared;
-use crate::args::invite::Terms;
 use crate::http::api::Api;
 use crate::http::problem::Problem;
-use crate::invite::{self, Invitation, Wish};
+use crate::invite::{self, Invitation, Terms, Wish};
 
 /// Returns the link for browsers, if there is one, and the browsers that have used it.
 #[utoipa::path(
