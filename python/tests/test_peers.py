@@ -166,8 +166,9 @@ def test_a_worker_that_lies_is_outvoted(worker):
         assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
 
 
-def test_the_journal_of_a_release_is_read():
-    with tarfile.open(Path(__file__).parents[2] / "tests/compatibility/81c17053/home.tar.gz") as archive:
+@pytest.mark.parametrize("release", ["81c17053", "069a2dda"])
+def test_the_journal_of_a_release_is_read(release):
+    with tarfile.open(Path(__file__).parents[2] / f"tests/compatibility/{release}/home.tar.gz") as archive:
         id = json.load(archive.extractfile("expected.json"))["map"]
         (_files.folder("maps") / id).write_bytes(archive.extractfile("journal").read())
     assert (id, "abs", 12) in [(one["id"], one["function"], one["calls"]) for one in _journal.abandoned()]

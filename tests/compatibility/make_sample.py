@@ -3,7 +3,7 @@
     python3 make_sample.py RELEASE ESSAIM CHECKOUT
 
 ESSAIM is the release's command, and CHECKOUT its source (see `build-release`). If the release has a Python package, this
-Python needs tqdm, and `python/fetch-interpreter` must have run in CHECKOUT. The keys in the archive protect nothing.
+Python needs its dependencies, and the package its interpreter. The keys in the archive protect nothing.
 
 The archive has the user's data and settings, a program that was built with the release's guest kit, and `expected.json` with
 what the release itself reports and prints.
@@ -21,7 +21,7 @@ from pathlib import Path
 from user import GUESTS, User, until, values
 
 HERE = Path(__file__).parent
-TEXT = b"".join(b"line %d of the sample\n" % number for number in range(320))
+TEXT = b"".join(b"line %d of the sample\n" % number for number in range(640))
 SETTINGS = 'disk = "1GiB"\n\n[run]\nretries = 0\n\n[join]\ncpus = 1\n'
 MAP = """
 import os, essaim
@@ -112,6 +112,14 @@ def fill(user, checkout):
         killed(user, "--no-reduce", "sample.wat", "--", "<{}>", "{2}{.}", *lists),
         killed(user, "--lines", "20", "sample.wat", input=TEXT),
     ]
+    if b"--native" in user.run("run", "--help").stdout:
+        # Jobs with manifest 8. The programs of root run as another user.
+        user.folder.chmod(0o1777)
+        long_values = [f"{number:300}" for number in range(60)]
+        expected["with abilities"] = [
+            killed(user, "--no-reduce", "sample.wat", "--", "{}", ":::", *long_values),
+            killed(user, "--native", "sh", "--", "-c", "sleep 0.5; echo $1", "sh", "{}", ":::", *"abcdefghijkl"),
+        ]
     if user.run("install", "echo.wat").returncode == 0:
         expected["installed"] = "echo"
     if (key := user.run("swarm", "new", "lab")).returncode == 0:
