@@ -53,6 +53,7 @@ pub mod service;
 #[doc(hidden)]
 pub mod store;
 pub mod swarm;
+mod timers;
 
 #[doc(hidden)]
 #[deprecated = "use `essaim::node`"]

@@ -1,7 +1,10 @@
 //! Timers of a node's networking, by job. Each struct is followed by its values.
 
 use std::num::NonZeroU32;
+use std::sync::LazyLock;
 use std::time::Duration;
+
+use crate::timers::timers;
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -70,7 +73,7 @@ pub struct Connections {
     pub farewell: Duration,
 }
 
-pub const CONNECTIONS: Connections = Connections {
+pub static CONNECTIONS: LazyLock<Connections> = timers!(Connections {
     listen: secs(5),
     resolve: secs(5),
     handshake: secs(8),
@@ -92,7 +95,7 @@ pub const CONNECTIONS: Connections = Connections {
     settled: secs(60),
     close: secs(1),
     farewell: ms(200),
-};
+});
 
 /// Timers of the roll call before a machine is removed from a private swarm.
 pub struct Removal {
@@ -102,7 +105,7 @@ pub struct Removal {
     pub poll: Duration,
 }
 
-pub const REMOVAL: Removal = Removal { quiet: secs(3), poll: ms(100) };
+pub static REMOVAL: LazyLock<Removal> = timers!(Removal { quiet: secs(3), poll: ms(100) });
 
 /// Timers of NAT traversal: dial-backs, relays and the home router.
 pub struct Nat {
@@ -146,7 +149,7 @@ pub struct Nat {
     pub router_farewell: Duration,
 }
 
-pub const NAT: Nat = Nat {
+pub static NAT: LazyLock<Nat> = timers!(Nat {
     dial_back: secs(8),
     dial_back_again: mins(30),
     relay_answer: secs(10),
@@ -163,7 +166,7 @@ pub const NAT: Nat = Nat {
     router_search_again: secs(1),
     router_search: secs(20),
     router_farewell: secs(2),
-};
+});
 
 /// Timers of the search for peers: at given addresses, nearby, and on the internet.
 pub struct Discovery {
@@ -210,7 +213,7 @@ pub struct Discovery {
     pub mainline_idle: Duration,
 }
 
-pub const DISCOVERY: Discovery = Discovery {
+pub static DISCOVERY: LazyLock<Discovery> = timers!(Discovery {
     redial: (ms(250), secs(15)),
     answer: secs(3),
     newcomer: secs(1),
@@ -226,7 +229,7 @@ pub const DISCOVERY: Discovery = Discovery {
     mainline_lookup: secs(15),
     mainline_client: mins(10),
     mainline_idle: mins(2),
-};
+});
 
 /// Timers of the swarm's distributed hash table (DHT).
 pub struct Dht {
@@ -259,7 +262,7 @@ pub struct Dht {
     pub provided_for: Duration,
 }
 
-pub const DHT: Dht = Dht {
+pub static DHT: LazyLock<Dht> = timers!(Dht {
     delay: secs(2),
     refresh: mins(60),
     join: secs(2),
@@ -270,7 +273,7 @@ pub const DHT: Dht = Dht {
     announce_again: (secs(5), secs(240)),
     provide: (mins(10), mins(20)),
     provided_for: mins(45),
-};
+});
 
 /// Timers of gossip.
 pub struct Gossip {
@@ -284,12 +287,12 @@ pub struct Gossip {
     pub score_decay: Duration,
 }
 
-pub const GOSSIP: Gossip = Gossip {
+pub static GOSSIP: LazyLock<Gossip> = timers!(Gossip {
     first_heartbeat: ms(100),
     heartbeat: secs(1),
     duplicates: secs(60),
     score_decay: secs(10),
-};
+});
 
 /// Timers of direct messages and blobs.
 pub struct Transfers {
@@ -331,7 +334,7 @@ pub struct Transfers {
     pub local_pause: Duration,
 }
 
-pub const TRANSFERS: Transfers = Transfers {
+pub static TRANSFERS: LazyLock<Transfers> = timers!(Transfers {
     stall: secs(30),
     outbox_idle: secs(120),
     moving: secs(5),
@@ -348,7 +351,7 @@ pub const TRANSFERS: Transfers = Transfers {
     waiting_check: secs(1),
     local_request: secs(5),
     local_pause: ms(100),
-};
+});
 
 /// Timers of the pairing of two machines.
 pub struct Pairing {
@@ -362,5 +365,5 @@ pub struct Pairing {
     pub exchange: Duration,
 }
 
-pub const PAIRING: Pairing =
-    Pairing { valid: secs(600), search: secs(30), ask_again: secs(3), exchange: secs(20) };
+pub static PAIRING: LazyLock<Pairing> =
+    timers!(Pairing { valid: secs(600), search: secs(30), ask_again: secs(3), exchange: secs(20) });

@@ -1,7 +1,10 @@
 //! Timers of a node. Each node could have its own. Times on which all nodes must agree are in
 //! [`wire`](super::wire), and those of a job's state machine in [`coordinator_free::Tuning`].
 
+use std::sync::LazyLock;
 use std::time::Duration;
+
+use crate::timers::timers;
 
 /// Intervals and time limits of a node.
 pub struct Tuning {
@@ -120,7 +123,7 @@ pub struct Tuning {
 }
 
 /// Timers with which all nodes run.
-pub const TUNING: Tuning = Tuning {
+pub static TUNING: LazyLock<Tuning> = timers!(Tuning {
     announce_every: Duration::from_secs(2),
     find_workers_every: Duration::from_secs(15),
     report_every: Duration::from_millis(100),
@@ -162,4 +165,4 @@ pub const TUNING: Tuning = Tuning {
     seek_holders_every: (Duration::from_secs(3), Duration::from_secs(60)),
     relayed_after: Duration::from_secs(1),
     ask_new_peers_every: Duration::from_secs(1),
-};
+});
