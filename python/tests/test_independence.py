@@ -4,13 +4,13 @@ import concurrent.futures
 import functools
 import itertools
 import operator
+import queue
 import random
 import threading
-import time
 import tracemalloc
 
 import pytest
-from conftest import forever
+from conftest import forever, until
 
 import essaim
 from essaim import CannotSend, DifferenceWarning, Swarm
@@ -150,14 +150,23 @@ def test_a_generator_that_travels_with_a_function_is_named(swarm):
     assert list(swarm.map(lambda one: one.count, [counter])) == [0]
 
 
-def test_a_map_that_ends_while_its_job_starts_leaves_the_swarm_usable(swarm):
-    dispatcher = swarm._session.dispatcher
-    for attempt in range(10):
-        # The map is cancelled after its job is submitted, and before the node's answer is handled.
-        job = swarm.map(abs, range(8))
-        time.sleep(attempt / 1_000)
-        dispatcher.post(job.cancel)
-        assert swarm.submit(abs, -1).result() == 1
+def test_a_map_that_ends_while_its_job_starts_leaves_the_swarm_usable(swarm, monkeypatch):
+    dispatcher, handle, started = swarm._session.dispatcher, swarm._session.dispatcher._handle, []
+
+    def cancel_first(event):
+        # The map ends after its job is submitted, and before the node's answer is handled.
+        if event["event"] == "started" and event["tag"] in dispatcher._unnoted:
+            maps.get().cancel()
+            dispatcher.cancel_unwanted()
+            dispatcher._drop_unwanted()
+            started.append(event["tag"] in dispatcher._jobs)
+        handle(event)
+
+    maps = queue.SimpleQueue()
+    monkeypatch.setattr(dispatcher, "_handle", cancel_first)
+    maps.put(swarm.map(abs, [-1]))
+    assert until(lambda: started) == [False]
+    assert swarm.submit(abs, -1).result() == 1
 
 
 def test_futures_are_replaced_by_their_results(swarm):

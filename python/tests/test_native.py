@@ -539,18 +539,19 @@ def test_webassembly_names_this_mode_for_a_package_that_it_lacks(swarm, tmp_path
             swarm.submit(function)
 
 
-def test_a_process_outlasts_a_pause_after_a_job_with_files(run):
+def test_a_process_outlasts_a_pause_after_a_job_with_files(run, monkeypatch):
+    # On a machine that stalls, the program would otherwise be forgotten, and its process end by right.
+    monkeypatch.setenv("ESSAIM_TEST_TIMERS", "Tuning.program_kept_for=1h")
     (line,) = run("""
         import time
 
         def mark(_): return vars(sys).setdefault("mark", os.urandom(8))
 
         with swarm() as s:
-            began, table = time.monotonic(), s.put([1])
+            table = s.put([1])
             first = s.submit(mark, table).result()
             # The pause is the subject: WebAssembly's processes end one second after such a job.
             time.sleep(2)
-            # On a machine that stalls, the process may end by right.
-            print(s.submit(mark, table).result() == first or time.monotonic() - began > 10)
+            print(s.submit(mark, table).result() == first)
     """)
     assert line == "True"

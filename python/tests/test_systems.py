@@ -5,7 +5,6 @@ import hashlib
 import json
 import os
 import sys
-import time
 import unicodedata
 from os.path import isdir, join
 from pathlib import Path
@@ -199,18 +198,22 @@ def test_calls_use_the_texts_that_this_system_has_for_paths(swarm, folder):
 @pytest.mark.parametrize("wait", ["future.result()", "next(swarm.map(forever, [1], buffersize=1))", "swarm.shutdown()"])
 def test_ctrl_c_interrupts_each_wait(script, wait):
     process = script(
-        f"{CTRL_C}import essaim\n"
+        f"{CTRL_C}import essaim, time, traceback\n"
         "def forever(_):\n"
         "    while True: pass\n"
+        "def tell_of_the_wait(line):\n"
+        "    while True:\n"
+        "        stack = traceback.extract_stack(sys._current_frames()[threading.main_thread().ident])\n"
+        "        if stack[0].lineno == line and stack[-1].filename == threading.__file__ and stack[-1].name == 'wait':\n"
+        "            return print()\n"
+        "        time.sleep(0.01)\n"
         "with essaim.Swarm(cpus=1) as swarm:\n"
         "    future = swarm.submit(forever, 1)\n"
         "    await_ctrl_c()\n"
-        "    print()\n"
+        "    threading.Thread(target=tell_of_the_wait, args=[sys._getframe().f_lineno + 1], daemon=True).start()\n"
         f"    {wait}\n"
     )
     assert process.stdout.readline(), process.communicate()[1]
-    # An earlier Ctrl-C would not meet the wait.
-    time.sleep(1)
     interrupt(process)
     assert "KeyboardInterrupt" in process.communicate(timeout=60)[1]
 
