@@ -6,18 +6,22 @@
 //! `cargo bench --bench chunks`
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a benchmark panics where it fails")]
 
+#[path = "../tests/inside/sandbox.rs"]
+mod sandbox;
+
 use std::io::Read;
 use std::process::Stdio;
 use std::sync::mpsc::sync_channel;
 use std::time::Instant;
 
 use bytes::Bytes;
-use essaim_test_support::{guest, process, sandbox_processes};
+use essaim_test_support::{guest, process};
 use essaim_worker::{
     Chunk, Engine, EngineConfig, Failure, JobSpec, ProgramId, Report, Request, Role, Sandbox,
     Workers,
 };
 
+use sandbox::sandbox_processes;
 use swarm::Swarm;
 
 mod swarm;

@@ -9,6 +9,9 @@
 #![allow(clippy::disallowed_methods, reason = "a benchmark needs a clock")]
 #![allow(missing_docs, reason = "criterion's macros")]
 
+#[path = "../tests/inside/sandbox.rs"]
+mod sandbox;
+
 use std::num::NonZeroU64;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
@@ -17,7 +20,7 @@ use bytes::Bytes;
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use essaim_jobs::split::{Block, Items, TextSplitter};
 use essaim_jobs::{Leaf, Receipt};
-use essaim_test_support::{guest, sandbox_processes};
+use essaim_test_support::guest;
 use essaim_worker::{
     Chunk, Engine, EngineConfig, JobSpec, ProgramId, Report, Request, Role, Sandbox, Workers,
 };
@@ -26,6 +29,7 @@ use essaim_worker::{
 mod pair;
 
 use pair::{PROBES, Pair, clock};
+use sandbox::sandbox_processes;
 
 /// Number of chunks in each simulated job. The next constant is the number of inputs after which a
 /// new pair of nodes is made, well before the job's chunks run out.

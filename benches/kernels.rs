@@ -6,6 +6,9 @@
 //! `cargo bench --bench kernels`
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a benchmark panics where it fails")]
 
+#[path = "../tests/inside/sandbox.rs"]
+mod sandbox;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -15,11 +18,11 @@ use std::time::Instant;
 use bytes::Bytes;
 use essaim::build::SIMD;
 use essaim_kernels::{KERNELS, Kernel};
-use essaim_test_support::sandbox_processes;
 use essaim_worker::{
     Chunk, Engine, EngineConfig, JobSpec, Mode, ProgramId, Report, Request, Role, Sandbox, Workers,
 };
 use rayon::prelude::*;
+use sandbox::sandbox_processes;
 
 const RUNS: usize = 5;
 /// Number of chunks per thread in the multi-threaded benchmark.

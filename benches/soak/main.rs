@@ -15,10 +15,10 @@ mod job;
 mod nodes;
 mod report;
 
-#[path = "../../tests/it/bare_net.rs"]
+#[path = "../../tests/inside/bare_net.rs"]
 #[allow(dead_code, reason = "the benchmark uses the configuration only")]
 mod bare_net;
-#[path = "../../tests/it/stranger.rs"]
+#[path = "../../tests/inside/stranger.rs"]
 mod stranger;
 
 use std::path::PathBuf;

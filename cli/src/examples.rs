@@ -4,30 +4,19 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use essaim::machine::{cache_place, meeting_place};
+use essaim_embedded::EXAMPLES;
 use essaim_jobs::BlobId;
 
 use crate::fail::Fail;
 
-/// Lists the given examples with their code, which `build.rs` has compiled.
-macro_rules! examples {
-    ($($name:literal),*) => {
-        &[$(($name, include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".wasm")))),*]
-    };
-}
-
-/// Names and code of the examples. The code is empty if there was no compiler for WebAssembly.
-pub const ALL: &[(&str, &[u8])] = examples!["mandelbrot", "primes", "wordcount"];
-
 /// Returns the path of a file with the example `name`, if there is such an example.
 ///
 /// # Errors
-/// Returns an error if the command was built without its examples, or if the file cannot be written.
+/// Returns an error if the file cannot be written.
 pub fn file(name: &str) -> Result<Option<PathBuf>, Fail> {
-    let Some((_, code)) = ALL.iter().find(|(other, _)| *other == name) else { return Ok(None) };
-    if code.is_empty() {
-        let hint = "run `rustup target add wasm32-wasip1`, and install essaim again with --force";
-        return Err(Fail::new(format!("this essaim was built without the example {name}"), hint));
-    }
+    let Some((_, code)) = EXAMPLES.iter().find(|(other, _)| *other == name) else {
+        return Ok(None);
+    };
     let write = || {
         let place = cache_place().or_else(meeting_place).ok_or(io::ErrorKind::PermissionDenied)?;
         // Several versions of essaim may be in use.

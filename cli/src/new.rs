@@ -7,6 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use essaim_embedded::{KIT_MANIFEST, KIT_SOURCES};
 use serde_json::json;
 
 use super::console::Console;
@@ -14,29 +15,6 @@ use super::fail::Fail;
 
 /// Name of the folder for the crate `essaim-guest`, which is copied into each new job.
 const KIT: &str = "essaim-guest";
-
-/// Lists the given source files of the crate `essaim-guest`, with their contents.
-macro_rules! sources {
-    ($($name:literal),* $(,)?) => {
-        &[$(($name, include_str!(concat!("../embedded/essaim-guest/", $name)))),*]
-    };
-}
-
-const SOURCES: &[(&str, &str)] = sources![
-    "codec.rs",
-    "failure.rs",
-    "input.rs",
-    "job.rs",
-    "lib.rs",
-    "output.rs",
-    "parts.rs",
-    "progress.rs",
-    "roles.rs",
-    "stdin.rs",
-    "step.rs",
-    "testing.rs",
-];
-const KIT_MANIFEST: &str = include_str!("../embedded/essaim-guest.toml");
 
 /// Creates a new job in the folder `path`. The last component of the path is the name of the job.
 ///
@@ -103,7 +81,7 @@ fn files(name: &str) -> Vec<(PathBuf, String)> {
     let source = |(name, source): &(&str, &str)| {
         (Path::new(KIT).join("src").join(name), (*source).to_owned())
     };
-    files.extend(SOURCES.iter().map(source));
+    files.extend(KIT_SOURCES.iter().map(source));
     files
 }
 
@@ -118,7 +96,7 @@ mod tests {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join("jobs/guest/src");
         let there: BTreeSet<_> =
             fs::read_dir(folder).unwrap().map(|file| file.unwrap().file_name()).collect();
-        let taken: BTreeSet<_> = SOURCES.iter().map(|(name, _)| (*name).into()).collect();
+        let taken: BTreeSet<_> = KIT_SOURCES.iter().map(|(name, _)| (*name).into()).collect();
         assert_eq!(taken, there);
     }
 
@@ -135,7 +113,7 @@ mod tests {
                 assert_eq!(kit[section].get(key), Some(value), "{key}");
             }
         }
-        let examples = table(include_str!("../embedded/examples.toml"));
+        let examples = table(include_str!("../embedded/modules/modules.toml"));
         for name in ["png", "rustc-hash"] {
             assert_eq!(examples["dependencies"][name], workspace["dependencies"][name]);
         }

@@ -218,7 +218,8 @@ pub fn locate(console: Console, options: &NodeOptions, program: PathBuf) -> Resu
             if let Some(example) = examples::file(word)? {
                 return Ok(example);
             }
-            let built_in = examples::ALL.iter().filter_map(|(name, _)| name.parse().ok());
+            let built_in =
+                essaim_embedded::EXAMPLES.iter().filter_map(|(name, _)| name.parse().ok());
             let names =
                 programs.and_then(|it| it.names().ok()).into_iter().flatten().chain(built_in);
             if let Some(other) = similar(names, word).filter(|_| about.is_err()) {

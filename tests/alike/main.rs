@@ -4,16 +4,19 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+#[path = "../inside/sandbox.rs"]
+mod sandbox;
+
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::sync::mpsc::sync_channel;
 
 use bytes::Bytes;
-use essaim_test_support::{PATIENCE, root, sandbox_processes};
+use essaim_test_support::{PATIENCE, example};
 use essaim_worker::{
     Chunk, Engine, EngineConfig, JobSpec, Mode, ProgramId, Report, Request, Role, Sandbox, Workers,
 };
+use sandbox::sandbox_processes;
 
 const PLAIN: Mode = Mode { metered: false, strict: false };
 const METERED: Mode = Mode { metered: true, strict: false };
@@ -134,21 +137,10 @@ fn files_are_the_same_everywhere() {
 
 #[test]
 fn a_program_in_rust_is_deterministic() {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("alike");
-    let mut cargo = Command::new(env!("CARGO"));
-    cargo.args([
-        "build",
-        "--release",
-        "--quiet",
-        "--locked",
-        "-p",
-        "montecarlo",
-        "--target",
-        "wasm32-wasip1",
-    ]);
-    let status = cargo.arg("--target-dir").arg(&target).current_dir(root()).status().unwrap();
-    assert!(status.success());
-    let program = fs::read(target.join("wasm32-wasip1/release/montecarlo.wasm")).unwrap();
+    let folder = example("montecarlo");
+    let built = essaim::build::build(&folder, essaim::build::SIMD, true, None, drop);
+    let built = tokio::runtime::Runtime::new().unwrap().block_on(built).unwrap();
+    let program = fs::read(built).unwrap();
     let plain = in_all_ways(&program, PLAIN, 4);
     let metered = in_all_ways(&program, METERED, 4);
     assert_eq!(outputs(&plain), outputs(&metered));

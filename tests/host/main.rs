@@ -12,7 +12,11 @@ use essaim_test_support::{cannot_run, guest, process, until};
 fn main() {
     essaim::sandbox::init();
     // Test runners list tests first; this program is one test.
-    if std::env::args().any(|word| word == "--list") {
+    let flag = |name: &str| std::env::args().any(|word| word == name);
+    if flag("--list") {
+        if !flag("--ignored") {
+            println!("programs_run_in_processes_of_this_executable: test");
+        }
         return;
     }
     if !cfg!(target_os = "linux") {

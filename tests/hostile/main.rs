@@ -10,4 +10,6 @@ mod host;
 mod memory;
 mod node;
 mod resources;
+#[path = "../inside/sandbox.rs"]
+mod sandbox;
 mod sharing;

@@ -4,13 +4,15 @@ use std::sync::mpsc::{Receiver, sync_channel};
 
 use bytes::Bytes;
 use essaim_jobs::Limits;
-use essaim_test_support::{PATIENCE, process, sandbox_processes};
+use essaim_test_support::{PATIENCE, process};
 use essaim_worker::process::{ProcessConfig, Processes};
 use essaim_worker::{
     Author, Chunk, DataFile, Failure, Input, JobSpec, ProgramError, ProgramId, Report, Request,
     Role,
 };
 use tempfile::TempDir;
+
+use crate::sandbox::sandbox_processes;
 
 /// Maximum memory of a node after an attack, in bytes.
 const MAX_NODE_BYTES: u64 = 256 << 20;

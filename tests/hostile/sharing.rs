@@ -3,12 +3,13 @@
 #![cfg_attr(not(linux), allow(unused, reason = "only Linux lists processes"))]
 
 use essaim_jobs::AuthorId;
-use essaim_test_support::{process, sandbox_processes, until};
+use essaim_test_support::{process, until};
 use essaim_worker::process::{Launch, ProcessConfig, Processes};
 use essaim_worker::{Author, ProgramId, Report, Request};
 
 use crate::corpus;
 use crate::node::{Node, limits};
+use crate::sandbox::sandbox_processes;
 
 const ECHO: &str = include_str!("../it/guests/echo.wat");
 /// Memory limit of each chunk, in bytes.

@@ -4,11 +4,10 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Worker, World, guest, process, run, spawn, until, wait_for};
+use essaim_test_support::{
+    Worker, World, guest, process, run, script, spawn, tell, until, wait_for, with_path,
+};
 use serde_json::{Value, json};
-
-use crate::owner::tell;
-use crate::ssh::{script, with_path};
 
 /// Returns a command that prints the numbers below `count`, on the peers alone.
 fn count(world: &World, peer: &str, count: u32) -> Command {
@@ -151,23 +150,4 @@ fn a_worker_remembers_its_work_across_restarts() {
     let text = run(world.bare("status").arg("--home").arg(&home), b"").well().stdout;
     let text = String::from_utf8(text).unwrap();
     assert!(text.contains("CPU hours, 5 chunks") && text.contains("of  slow"), "{text}");
-}
-
-#[test]
-fn a_machine_that_cannot_compile_does_not_join() {
-    let world = World::new("no-compiler");
-    let home = world.dir.path().join("home");
-    let config = essaim_test_support::sandbox_processes(1, &home.join("compiled"));
-    fs::create_dir(&home).unwrap();
-    let dies = world.dir.path().join("dies");
-    let text = format!(
-        "#!/bin/sh\n[ \"$2\" = check ] && exec '{}' \"$@\"\nkill -SYS $$",
-        config.launch.program.display()
-    );
-    script(dies.clone(), &text);
-    let mut broken = config.clone();
-    broken.launch.program = dies;
-    let check = |config| essaim::sandbox::check(&essaim_worker::Sandbox::Processes(config));
-    assert!(check(config).is_ok());
-    assert!(matches!(check(broken), Err(essaim::node::StartError::Sandbox(_))));
 }

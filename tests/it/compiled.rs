@@ -64,7 +64,7 @@ fn if_a_node_dies_while_it_compiles_a_program_another_one_does_so() {
 
     let world = World::new("compiler-dies");
     let mut workers = [(); 2].map(|()| Worker::start(world.alone("join")));
-    let program = world.file("large.wat", crate::explain::large_program());
+    let program = world.file("large.wat", essaim_test_support::large_program());
     let mut author = world.author("run");
     author.args(["--cpus", "0", "--peer", &workers[0].address, "--peer", &workers[1].address]);
     let (mut author, _events) = spawn(author.arg(program).args([":::", "a"]).stdout(Stdio::null()));

@@ -95,7 +95,7 @@ fn a_readable_key_and_a_taken_port_are_reported() {
 #[cfg(linux)]
 fn a_full_disk_is_reported() {
     let world = World::new("doctor-full");
-    let Some(disk) = crate::full::Disk::new(&world) else { return };
+    let Some(disk) = essaim_test_support::full::Disk::new(&world) else { return };
     let home = disk.path("home");
     doctor(&world, &home, &[]);
     disk.fill(64);

@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-use essaim_test_support::{Worker, World, guest, run, until};
-
-use crate::owner::tell;
+use essaim_test_support::{Worker, World, guest, run, tell, until};
 
 const WORKERS: usize = 12;
 /// Number of machines that run each chunk. With as many workers awake, all of them run every chunk.

@@ -1,7 +1,7 @@
 //! Tests of the help texts. The files in `tests/help` contain them as a person sees them, on a
 //! terminal with 80 columns and on one with 120.
 //!
-//! After a text has changed, run `TRYCMD=overwrite cargo test --test it help::` and read the
+//! After a text has changed, run `TRYCMD=overwrite tests/run --test it help::` and read the
 //! changes.
 
 use essaim_test_support::{World, guest, root, run};

@@ -124,7 +124,7 @@ fn a_worker_of_the_same_user_copies_large_inputs_without_the_network() {
 
 #[test]
 fn a_worker_reads_inputs_from_a_shared_folder_if_it_finds_the_same_bytes_there() {
-    let world = crate::swarm_keys::private();
+    let world = World::private();
     // The two machines have the folder at different paths, and one file differs.
     let [here, there] = ["here", "there"].map(|name| world.dir.path().join(name));
     let (large, small) = (random_lines(60_000), random_lines(1_100));

@@ -5,8 +5,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::uses::refused;
-use essaim_test_support::{Ran, World, guest, run};
+use essaim_test_support::{Ran, World, guest, refused, run};
 
 /// Runs a command of the test's author in the test's temporary folder.
 #[track_caller]

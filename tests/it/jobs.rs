@@ -2,41 +2,32 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{ChildStdout, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::owner::tell;
 use essaim_test_support::process::signal;
 use essaim_test_support::{
-    Events, Process, Worker, World, example, guest, root, run, spawn, until, wait_for,
+    Events, Process, Worker, World, example, guest, root, run, spawn, tell, until, wait_for,
 };
 
-/// Returns at least `bytes` bytes of Rust source code, as test input. It is the code of the
-/// dependencies, or this repository's if they are missing.
+/// Returns `bytes` bytes of text: the source code of the library, as often as it fits.
 fn real_text(bytes: usize) -> Vec<u8> {
-    let cargo = std::env::var_os("CARGO_HOME").map(PathBuf::from);
-    let cargo = cargo.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cargo")));
-    let registry = cargo.map(|cargo| cargo.join("registry/src")).filter(|dir| dir.is_dir());
-    let mut folders = vec![registry.unwrap_or_else(root)];
-    let mut text = Vec::new();
+    let (mut folders, mut text) = (vec![root().join("src")], Vec::new());
     while let Some(folder) = folders.pop() {
         let mut entries: Vec<_> =
             fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
         entries.sort();
         for path in entries {
-            if path.is_dir() && !path.ends_with("target") {
+            if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|ending| ending == "rs") {
                 text.extend(fs::read(path).unwrap());
-                if text.len() >= bytes {
-                    return text;
-                }
             }
         }
     }
-    text
+    text.into_iter().cycle().take(bytes).collect()
 }
 
 /// Counts the words of a file with `tr`, `sort` and `uniq`, for comparison. Returns lines

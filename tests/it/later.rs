@@ -5,10 +5,9 @@ use std::process::{ChildStdout, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::owner::tell;
 use essaim_test_support::{
-    Events, Process, Ran, Worker, World, events, guest, process, run, spawn, submitted, until,
-    wait_for, with_signals,
+    Events, Process, Ran, Worker, World, events, guest, process, run, spawn, submitted, tell,
+    until, wait_for, with_signals,
 };
 
 const CHUNKS: u64 = 60;

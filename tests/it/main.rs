@@ -1,4 +1,5 @@
-//! Tests of the command with real processes on loopback.
+//! Tests of the command with real processes on loopback. They only start the command, so a change of
+//! the product does not compile them again. Tests that use its crates are in `tests/inside`.
 //!
 //! Each node has a home of its own, and each test has a swarm of its own. Nodes listen on 127.0.0.1
 //! only and are ended with the test. Tests wait for events, never for an amount of time.
@@ -7,38 +8,25 @@
 
 mod account;
 mod again;
-mod bare_net;
 mod bench;
+#[cfg(unix)]
+mod building;
 #[cfg(linux)]
-mod claims;
+mod checks;
 mod clean;
 #[cfg(linux)]
 mod cluster;
 mod compiled;
 mod config;
 mod continued;
-mod new;
-mod one_node;
-mod own_past;
-mod owner;
-mod removal;
-#[cfg(linux)]
-mod service;
-#[cfg(unix)]
-mod ssh;
-
 mod damaged;
 mod doctor;
-mod doors;
 mod dozen;
-mod engines;
-mod explain;
 mod failures;
 mod finding;
 #[cfg(linux)]
 mod full;
 mod help;
-mod host;
 mod http;
 #[cfg(linux)]
 mod inputs;
@@ -49,16 +37,17 @@ mod jobs;
 mod later;
 #[cfg(linux)]
 mod machines;
-mod many_jobs;
 #[cfg(linux)]
 mod memory;
-mod mixed;
 mod moving;
 mod names;
 #[cfg(linux)]
 mod native;
+mod new;
+mod one_node;
 mod out_files;
-mod places;
+mod own_past;
+mod owner;
 #[cfg(linux)]
 mod printing;
 mod private;
@@ -66,16 +55,14 @@ mod programs;
 mod raised_limits;
 #[cfg(unix)]
 mod readme;
-mod replay;
+mod removal;
 mod restarts;
 mod results;
 mod saved;
+#[cfg(linux)]
+mod service;
 mod skips;
-mod sources;
-mod speed;
 mod splitting;
-mod stranger;
-mod strangers;
 #[cfg(linux)]
 mod stream;
 mod swarm_keys;
@@ -83,9 +70,14 @@ mod systems;
 mod terminal;
 mod top;
 mod tree;
-mod upgrades;
 mod uses;
 #[cfg(linux)]
 mod wine;
 #[cfg(unix)]
 mod writes;
+
+// Cargo builds the command only for the tests of its own package.
+const _: () = assert!(
+    essaim_test_support::IS_COMMAND_BUILT,
+    "these tests would start an old command; hint: use `--workspace --test it`, not `--package`"
+);

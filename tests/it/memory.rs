@@ -65,7 +65,10 @@ fn an_idle_worker_has_no_threads_for_sandbox_processes_without_a_core() {
     let threads = std::fs::read_dir(format!("/proc/{}/task", worker.process())).unwrap();
     let names = threads.filter_map(|entry| std::fs::read(entry.ok()?.path().join("comm")).ok());
     let count = names.filter(|name| name.starts_with(b"essaim-worker")).count();
-    assert!((1..=usize::from(essaim::machine::all_cpus())).contains(&count), "{count} threads");
+    assert!(
+        (1..=std::thread::available_parallelism().unwrap().get()).contains(&count),
+        "{count} threads"
+    );
 }
 
 #[test]

@@ -73,7 +73,7 @@ fn pairing_names_the_running_nodes_and_its_hint_moves_them() {
 
 #[test]
 fn a_new_key_names_the_nodes_that_have_the_old_one() {
-    let world = crate::swarm_keys::private();
+    let world = World::private();
     let member = Worker::start(world.alone("join"));
     let world = world.in_swarm("elsewhere");
     let _other = Worker::start(world.alone("join"));

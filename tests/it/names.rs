@@ -1,7 +1,6 @@
 //! Tests of the names by which people tell machines apart, and of the address that a node prints.
 
-use essaim::net::MachineName;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use essaim_test_support::{Worker, World, guest, run, spawn, wait_for};
 
@@ -47,17 +46,6 @@ fn a_command_that_cannot_use_the_running_node_still_learns_names() {
     command.args(["--no-mdns", "--cpus", "0", "--peer", &worker.address]).arg(guest("echo"));
     let ran = run(command.args([":::", "1"]), b"").well();
     assert!(ran.stderr.contains("@lab-3 1"), "{}", ran.stderr);
-}
-
-#[test]
-fn strangers_do_not_learn_the_name_of_the_host() {
-    let name = |world: &World| {
-        let (_node, events) = spawn(world.alone("join").arg("--json"));
-        wait_for(&events, "joined")["name"].clone()
-    };
-    assert_eq!(name(&World::new("public")), Value::Null);
-    let host = MachineName::of_host().map(|name| name.to_string());
-    assert_eq!(name(&crate::swarm_keys::private()), json!(host));
 }
 
 #[test]

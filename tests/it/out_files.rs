@@ -5,11 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Ran, Worker, World, guest, run, spawn, wait_for};
+use essaim_test_support::{Ran, Worker, World, guest, refused, run, spawn, tell, wait_for};
 
 use crate::jobs::kill_with_a_chunk;
-use crate::owner::tell;
-use crate::uses::refused;
 
 /// Photos in a folder, the peer that works on them, and the author's home.
 struct Photos {

@@ -4,10 +4,8 @@
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Process, Ran, Worker, World, guest, run, until};
+use essaim_test_support::{Process, Ran, Worker, World, guest, run, tell, until};
 use serde_json::Value;
-
-use crate::owner::tell;
 
 const CHUNKS: u64 = 12;
 

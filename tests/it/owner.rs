@@ -2,19 +2,13 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Command, Stdio};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
 
 use essaim_test_support::{
-    Process, Worker, World, essaim, guest, process, run, spawn, until, wait_for,
+    Process, Worker, World, another_day, essaim, guest, process, run, spawn, submitted, tell,
+    until, wait_for,
 };
-
-pub fn tell(world: &World, verb: &str, home: &std::path::Path) -> Value {
-    let mut command = world.bare(verb);
-    let ran = run(command.arg("--home").arg(home).arg("--json"), b"").well();
-    serde_json::from_slice(&ran.stdout).unwrap()
-}
 
 #[test]
 #[cfg(linux)]
@@ -24,9 +18,9 @@ fn a_paused_node_stops_its_chunks_and_a_resumed_one_finishes_the_job() {
     let join = world.at(&home, "join");
     let worker = Worker::start(join);
     let values: Vec<String> = (0..60).map(|i| i.to_string()).collect();
-    let mut command = world.alone("run");
+    let mut command = world.author("run");
     command
-        .args(["--json", "--cpus", "0", "--peer", &worker.address])
+        .args(["--cpus", "0", "--peer", &worker.address])
         .arg(guest("slow"))
         .arg(":::")
         .args(&values);
@@ -52,15 +46,15 @@ fn a_paused_node_stops_its_chunks_and_a_resumed_one_finishes_the_job() {
         (&before["paused"], &before["lent"], &before["why"]),
         (&true.into(), &0.into(), &"paused".into())
     );
-    // A chunk that ended just before is counted a moment later. If the node ran more chunks, it
-    // would run all.
-    let count = || tell(&world, "status", &home)["chunks_run"].as_u64().unwrap();
-    until("the count of chunks is final", || {
-        let before = count();
-        std::thread::sleep(Duration::from_millis(500));
-        count() == before
+    // The node has told the author of the pause, so it has had time to go on with its chunks.
+    let (stopped, job) = (worker.sandboxes(), submitted(&events));
+    let used = process::thread_cpu_seconds(stopped[0].0);
+    until("the author knows of the pause", || {
+        let found = run(world.author("explain").arg(&job), b"").values();
+        found.iter().any(|finding| finding["cause"] == "paused")
     });
-    assert!(count() < 60, "the paused node ran all chunks");
+    assert_eq!((process::thread_cpu_seconds(stopped[0].0), worker.sandboxes()), (used, stopped));
+    assert!(tell(&world, "status", &home)["chunks_run"].as_u64() < Some(60));
     assert!(child.try_wait().unwrap().is_none(), "the job ended without a node that runs it");
 
     let after = tell(&world, "resume", &home);
@@ -72,13 +66,6 @@ fn a_paused_node_stops_its_chunks_and_a_resumed_one_finishes_the_job() {
     assert!(child.wait().unwrap().success());
     assert_eq!(tell(&world, "finish", &home)["leaving"], true);
     worker.ends();
-}
-
-/// Returns a day of the week that is neither today nor next to today, in any time zone.
-pub fn another_day() -> &'static str {
-    let days = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 86_400;
-    // Day 0 was a Thursday.
-    ["sun", "mon", "tue", "wed", "thu", "fri", "sat"][days as usize % 7]
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::process::Command;
 use essaim_test_support::{PATIENCE, Process, World, guest, in_shell, run};
 use rustix::net::sockopt::set_socket_send_buffer_size;
 
-use crate::full::{CHUNKS, whole};
+use essaim_test_support::full::{CHUNKS, whole};
 
 /// Returns commands that print to standard output, each of another kind.
 fn commands(world: &World) -> Vec<Command> {

@@ -94,13 +94,26 @@ fn no_command_stands_outside_the_tested_sections() {
 #[test]
 fn the_first_screen_installs_runs_and_tests() {
     let lines = code("Install, run, test", "sh");
-    let [install, runs @ .., test] = &lines[..] else { panic!("{lines:?}") };
-    // Cargo's commands take too long. The first names the package of the command and of this test.
-    let package = words(install).strip_prefix("cargo install --locked --path ").expect(install);
-    assert_eq!(root().join(package), PathBuf::from(env!("CARGO_MANIFEST_DIR")));
-    assert!(fs::read_to_string(root().join(".ci/run")).unwrap().contains(words(test)), "{test}");
+    let [first, test, install, runs @ ..] = &lines[..] else { panic!("{lines:?}") };
+    // Cargo's commands take too long, so the built command stands in for the first one.
+    let job = first.strip_prefix("cargo run --release -- ").expect(first);
+    assert_eq!(words(install), "cargo install --locked --path cli");
+    let checks = fs::read_to_string(root().join(".ci/run")).unwrap();
+    assert!(
+        checks.contains(&format!(
+            " {}
+",
+            words(test)
+        )),
+        "{test}"
+    );
 
     let machine = Machine::new();
+    assert_eq!(
+        machine.runs(&format!("essaim {job}")).stdout,
+        b"664579
+"
+    );
     for line in runs {
         machine.runs(line);
     }
@@ -147,7 +160,7 @@ fn the_new_program_runs_and_is_the_one_shown() {
 #[cfg(linux)]
 fn the_native_commands_run() {
     let machine = Machine::new();
-    crate::native::open_folder(&machine.world, "");
+    essaim_test_support::native::open_folder(&machine.world, "");
     for line in code("Any command", "sh") {
         machine.runs(&line);
     }

@@ -2,12 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use essaim_test_support::{Ran, Worker, World, guest, run, spawn, until, wait_for};
+use essaim_test_support::{Ran, Worker, World, guest, refused, run, spawn, tell, until, wait_for};
 use serde_json::{Value, json};
-
-use crate::owner::tell;
-use crate::swarm_keys::private;
-use crate::uses::refused;
 
 /// Machine of a private swarm.
 struct Machine {
@@ -46,7 +42,7 @@ fn one_chunk(on: &World, peer: &Worker) -> Ran {
 
 #[test]
 fn a_removed_machine_cannot_return_and_the_others_go_on_with_their_job() {
-    let creator = private();
+    let creator = World::private();
     let [stays, goes, sleeps] =
         ["stays", "goes", "sleeps"].map(|it| Machine::new(it, creator.swarm()));
     let staying = stays.join(None);
@@ -126,7 +122,7 @@ fn a_removed_machine_cannot_return_and_the_others_go_on_with_their_job() {
 
 #[test]
 fn only_the_manager_removes_and_only_one_machine_that_it_finds() {
-    let creator = private();
+    let creator = World::private();
     let machines = ["pi", "pi"].map(|name| Machine::new(name, creator.swarm()));
     let one = machines[0].join(None);
     let two = machines[1].join(Some(&one));

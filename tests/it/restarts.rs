@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::owner::tell;
 use essaim_test_support::{
-    PATIENCE, Ran, Worker, World, guest, process, run, spawn, submitted, until_every, wait_for,
+    PATIENCE, Ran, Worker, World, guest, process, run, spawn, submitted, tell, until_every,
+    wait_for,
 };
 
 const CHUNKS: u64 = 8;
@@ -85,7 +85,7 @@ impl Crew {
         let (mut author, events) = spawn(command.stdout(Stdio::null()));
         let job = submitted(&events);
         let home = self.world.dir.path().join("author");
-        until("the author knows all workers", || members(&home) > self.workers.len());
+        until("the author knows all workers", || self.members(&home) > self.workers.len());
         assert!(process::signal(author.id(), "INT"));
         assert_eq!(author.wait().unwrap().code(), Some(130));
         job
@@ -137,19 +137,17 @@ impl Crew {
         entries(&self.home(worker).join("kept"))
     }
 
+    /// Returns the number of members that the node in a home knows in its only job, including itself.
+    fn members(&self, home: &Path) -> usize {
+        tell(&self.world, "top", home)["jobs"][0]["members"].as_array().map_or(0, Vec::len)
+    }
+
     /// Returns the time until the first worker gives up its only job, once the author is absent.
     fn seconds_left(&self) -> u64 {
         let left = || self.tell_all("status")[0]["jobs"][0]["forgotten_in_seconds"].as_u64();
         until("the worker has the job of an absent author", || left().is_some());
         left().unwrap()
     }
-}
-
-/// Returns the number of members that the node in a home knows in its only job, including itself.
-fn members(home: &Path) -> usize {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
-    let snapshot = runtime.block_on(essaim::control::snapshot(home)).unwrap().unwrap();
-    snapshot.jobs.first().map_or(0, |job| job.members.len())
 }
 
 fn entries(dir: &Path) -> Vec<PathBuf> {
@@ -196,7 +194,7 @@ fn an_unfinished_job_goes_on_after_a_kill_of_all_nodes() {
     let job = crew.detach_paused(&[], "echo", &values());
     crew.start(2, &[]);
     crew.have_results(CHUNKS);
-    until("the workers have met", || members(&crew.home(0)) == 2 && members(&crew.home(1)) == 2);
+    until("the workers have met", || [0, 1].iter().all(|at| crew.members(&crew.home(*at)) == 2));
     assert!(crew.attach(&job).stdout == whole());
 }
 

@@ -3,15 +3,11 @@
 use std::fs;
 use std::process::Command;
 
-use essaim_test_support::{World, run};
-
-use crate::ssh::{script, with_path};
-use crate::swarm_keys::private;
-use crate::uses::refused;
+use essaim_test_support::{World, refused, run, script, with_path};
 
 #[test]
 fn the_unit_has_the_typed_options_and_whole_paths_but_no_key() {
-    let world = private();
+    let world = World::private();
     let key = fs::read_to_string(world.swarm()).unwrap();
     let world = world.in_swarm("");
     let mut install = world.bare("service");

@@ -5,8 +5,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::uses::refused;
-use essaim_test_support::{Ran, World, guest, run};
+use essaim_test_support::{Ran, World, guest, refused, run};
 
 /// Author whose node is the only one in its swarm, and keeps its home folder between runs.
 struct Author(World);

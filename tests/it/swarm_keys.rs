@@ -6,17 +6,9 @@ use serde_json::{Value, json};
 /// Number of chunks of the job that the members share.
 const CHUNKS: usize = 40;
 
-/// Creates a world in a new private swarm called `lab`. Its key file is in the world's folder.
-pub fn private() -> World {
-    let world = World::new("private");
-    let key = run(world.bare("swarm").args(["new", "lab"]), b"").well().stdout;
-    let file = world.file("lab.swarm", key);
-    world.in_swarm(file.to_str().unwrap())
-}
-
 #[test]
 fn only_nodes_with_the_key_share_a_job() {
-    let lab = private();
+    let lab = World::private();
     let member = Worker::start(lab.alone("join"));
     // The outsider knows the name of the swarm and the address of a member, but not the key.
     let public = World::new("outsider").in_swarm("lab");
@@ -37,7 +29,7 @@ fn only_nodes_with_the_key_share_a_job() {
 
 #[test]
 fn a_key_is_created_shown_and_replaced() {
-    let world = private();
+    let world = World::private();
     let file = world.dir.path().join("lab.swarm");
     let shown = || -> Value {
         let ran = run(world.bare("swarm").args(["show", "--json"]), b"").well();
@@ -54,7 +46,7 @@ fn a_key_is_created_shown_and_replaced() {
 
 #[test]
 fn a_wrong_key_or_file_is_an_error() {
-    let world = private().in_swarm("");
+    let world = World::private().in_swarm("");
     let key = std::fs::read_to_string(world.dir.path().join("lab.swarm")).unwrap();
     let secret = key.trim_end().rsplit('-').next().unwrap();
     for (value, words) in [
@@ -77,7 +69,7 @@ fn a_wrong_key_or_file_is_an_error() {
 
 #[test]
 fn results_are_not_checked_by_default_in_a_private_swarm() {
-    for (world, trust) in [(World::new("public"), "audit"), (private(), "own")] {
+    for (world, trust) in [(World::new("public"), "audit"), (World::private(), "own")] {
         let ran = run(&mut world.bare("config"), b"").well();
         let shown = String::from_utf8(ran.stdout).unwrap();
         let line = format!("trust = \"{trust}\" # the default");

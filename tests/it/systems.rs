@@ -6,12 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use essaim_test_support::{
-    Worker, World, guest, process, root, run, spawn, submitted, until, with_signals,
+    Worker, World, guest, process, refused, root, run, spawn, submitted, until, with_signals,
 };
 use serde_json::{Value, json};
 use sysinfo::{Pid, ProcessStatus, ProcessesToUpdate, System};
-
-use crate::uses::refused;
 
 /// Returns the command `essaim run` in the folder `work` of a world, with `words` before the program.
 fn job(world: &World, words: &str, program: &str) -> Command {
@@ -124,7 +122,7 @@ fn said(mut join: Command) -> String {
 #[test]
 fn join_says_once_what_protects_the_machine_and_without_confinement_admits_no_stranger_unasked() {
     let protection = if cfg!(linux) { "Landlock" } else { "WebAssembly alone" };
-    let (private, public) = (crate::swarm_keys::private(), World::new("consent"));
+    let (private, public) = (World::private(), World::new("consent"));
     assert_eq!(said(private.alone("join")).matches(protection).count(), 1);
     let mut join = public.alone("join");
     if !cfg!(linux) {
@@ -198,7 +196,7 @@ fn closing_the_terminal_hands_a_job_over_like_ctrl_c() {
 #[cfg(unix)]
 #[test]
 fn a_machine_stays_awake_for_its_own_job_and_not_for_that_of_another() {
-    use crate::ssh::{script, with_path};
+    use essaim_test_support::{script, with_path};
     let world = World::new("awake");
     let (bin, keeper) = (world.dir.path().join("bin"), ["caffeinate", "systemd-inhibit"]);
     let text = "#!/bin/sh\necho \"$*\" >\"$MARK\"; cat; echo ended >>\"$MARK\"";
@@ -253,14 +251,14 @@ fn the_service_starts_its_node_again_after_a_crash_and_hands_back_when_it_is_end
 #[cfg(all(unix, not(linux)))]
 #[test]
 fn launchd_gets_an_agent_and_loses_it_again() {
-    use crate::ssh::{script, with_path};
+    use essaim_test_support::{script, with_path};
     const LAUNCHCTL: &str = r#"#!/bin/sh
 case $1 in
 bootstrap) eval "$(sed -n 's|</string>|" |g; s|<string>|"|g; s|<array>\(.*\)</array>|\1|p' "$3") >/dev/null 2>&1 &"; echo $! >"$HOME/agent" ;;
 print) test -e "$HOME/agent" ;;
 bootout) kill "$(cat "$HOME/agent")"; rm "$HOME/agent" ;;
 esac"#;
-    let world = crate::swarm_keys::private();
+    let world = World::private();
     let dir = world.dir.path();
     script(dir.join("bin/launchctl"), LAUNCHCTL);
     let service = |words: &str| {

@@ -1,21 +1,7 @@
 //! Tests of the messages for wrong arguments and misbehaving programs. Each run ends with a
 //! message, its subject and a hint, and without a panic.
 
-use std::process::Command;
-
-use essaim_test_support::{Worker, World, guest, run};
-
-/// Checks that a command fails with `status`, and that its message has all of `words` and a hint.
-#[track_caller]
-pub fn refused(command: &mut Command, status: i32, words: &[&str]) {
-    let ran = run(command, b"");
-    assert_eq!(ran.status, status, "{}", ran.stderr);
-    for word in words.iter().chain(&["hint:"]) {
-        assert!(ran.stderr.contains(word), "{word:?} is not in:\n{}", ran.stderr);
-    }
-    assert!(!ran.stderr.contains("panicked"), "{}", ran.stderr);
-    assert!(ran.stdout.is_empty(), "there is output: {:?}", String::from_utf8_lossy(&ran.stdout));
-}
+use essaim_test_support::{Worker, World, guest, refused, run};
 
 #[test]
 fn no_such_program() {

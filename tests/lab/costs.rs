@@ -10,7 +10,7 @@ use essaim_test_support::{Streamed, Worker, noise, until_every};
 use crate::internet::{Internet, Machine};
 use crate::nat::Nat;
 use crate::swarm::{Server, Swarm};
-use crate::{Extent, PATIENCE, begin, seconds};
+use crate::{PATIENCE, begin, seconds};
 
 /// WebAssembly program that does nothing: one function, named `_start`, and a memory.
 const NOTHING: &[u8] = b"\0asm\x01\0\0\0\
@@ -27,8 +27,9 @@ const INPUT: usize = 30_000_000;
 const IDLE: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "takes minutes; `cargo lab` runs it"]
 fn a_relay_carries_large_files() {
-    let Some(_turn) = begin(Extent::Whole) else { return };
+    let Some(_turn) = begin() else { return };
     let internet = Internet::new();
     let swarm = Swarm::with_server(&internet);
     let [author, worker] = [(), ()].map(|()| internet.home(Nat::Symmetric));
@@ -65,8 +66,9 @@ fn a_relay_carries_large_files() {
 }
 
 #[test]
+#[ignore = "takes minutes; `cargo lab` runs it"]
 fn idle_nodes() {
-    let Some(_turn) = begin(Extent::Whole) else { return };
+    let Some(_turn) = begin() else { return };
     let internet = Internet::new();
     let swarm = Swarm::with_server(&internet);
     let homes = [Nat::PortRestricted, Nat::Symmetric].map(|nat| (nat, internet.home(nat)));

@@ -8,12 +8,12 @@ use std::time::Duration;
 use essaim_test_support::{PATIENCE, Worker, in_shell, run, until_every};
 use rustix::thread::sched_getcpu;
 
+use crate::begin;
 use crate::namespace::Namespace;
-use crate::{Extent, begin};
 
 #[test]
 fn only_the_load_of_a_nodes_own_processors_counts() {
-    let Some(_turn) = begin(Extent::Short) else { return };
+    let Some(_turn) = begin() else { return };
     let (machine, dir, own) =
         (Namespace::new("host"), tempfile::tempdir().unwrap(), sched_getcpu());
     let stat = File::create(dir.path().join("stat")).unwrap();

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::internet::Internet;
 use crate::nat::Nat;
 use crate::swarm::Swarm;
-use crate::{Extent, begin, seconds};
+use crate::{begin, seconds};
 
 /// Number of chunks of a job. A chunk takes tens of milliseconds.
 const CHUNKS: usize = 40;
@@ -50,7 +50,7 @@ impl Interruption {
 
 #[test]
 fn interrupted_jobs_go_on() {
-    let Some(_turn) = begin(Extent::Short) else { return };
+    let Some(_turn) = begin() else { return };
     let internet = &Internet::new();
     let pauses = thread::scope(|scope| {
         let running =

@@ -1,7 +1,6 @@
 //! Tests on simulated networks, in which each machine is a network namespace. They need Linux and
-//! root, and are opt-in, as they take many minutes: `ESSAIM_LAB=1 cargo lab`. `ESSAIM_LAB=short`
-//! selects those that `.ci/slow routers` runs, which take a few minutes. Part of a test's name after
-//! `cargo lab` selects that test.
+//! root. `tests/run` runs the short ones. `cargo lab` runs all, which takes many minutes; part of a
+//! test's name after it selects that test.
 //!
 //! In the simulated internet (`internet`), machines are behind routers of all kinds:
 //!
@@ -51,7 +50,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use essaim_test_support::process::cpu_seconds;
-use essaim_test_support::{Process, cannot_run, noise, not_selected};
+use essaim_test_support::{Process, cannot_run, noise};
 use links::Links;
 use tempfile::TempDir;
 
@@ -80,22 +79,25 @@ struct Plan {
 }
 
 #[test]
+#[ignore = "takes minutes; `cargo lab` runs it"]
 fn essaim() {
     measure("essaim", links::missing, nodes::run);
 }
 
 #[test]
+#[ignore = "takes minutes; `cargo lab` runs it"]
 fn bittorrent() {
     measure("aria2", || torrent::missing().or_else(links::missing), torrent::run);
 }
 
 #[test]
+#[ignore = "takes minutes; `cargo lab` runs it"]
 fn plain_download_by_all_from_one() {
     measure("plain", links::missing, plain::run);
 }
 
 fn measure(what: &str, missing: fn() -> Option<String>, run: impl Fn(&Links, &Path, &Path) -> Run) {
-    let Some(_turn) = begin_with(Extent::Whole, missing) else { return };
+    let Some(_turn) = begin_with(missing) else { return };
     let plan = plan();
     let ideal = plan.bytes as f64 * 8.0 / (plan.mbit as f64 * 1e6);
     for &takers in &plan.takers {
@@ -124,33 +126,14 @@ fn measure(what: &str, missing: fn() -> Option<String>, run: impl Fn(&Links, &Pa
     }
 }
 
-/// Tests that the environment variable `ESSAIM_LAB` can select.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Extent {
-    /// Tests that take a few minutes in total, selected by `short`.
-    Short,
-    /// All tests, selected by `1`.
-    Whole,
+/// True if the ignored tests run, too. The other tests then try all of their cases.
+fn is_whole() -> bool {
+    std::env::args().any(|word| word == "--include-ignored")
 }
 
-fn is_selected(extent: Extent) -> bool {
-    match std::env::var("ESSAIM_LAB").as_deref() {
-        Ok("1") => true,
-        Ok("short") => extent == Extent::Short,
-        _ => false,
-    }
-}
-
-/// Waits until no other test runs. Returns `None` if the test is not selected, or if `missing` names
-/// something that this machine lacks.
-fn begin_with(
-    extent: Extent,
-    missing: impl FnOnce() -> Option<String>,
-) -> Option<MutexGuard<'static, ()>> {
-    if !is_selected(extent) {
-        not_selected("the test takes minutes; ESSAIM_LAB=1 runs it");
-        return None;
-    }
+/// Waits until no other test of this process runs. Returns `None` if `missing` names something that
+/// this machine lacks.
+fn begin_with(missing: impl FnOnce() -> Option<String>) -> Option<MutexGuard<'static, ()>> {
     let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     let Some(reason) = missing() else { return Some(turn) };
     cannot_run(reason);
@@ -158,8 +141,8 @@ fn begin_with(
 }
 
 /// Begins a test in the simulated internet.
-fn begin(extent: Extent) -> Option<MutexGuard<'static, ()>> {
-    begin_with(extent, internet::missing)
+fn begin() -> Option<MutexGuard<'static, ()>> {
+    begin_with(internet::missing)
 }
 
 /// Formats a measured time.

@@ -5,8 +5,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use crate::begin;
 use crate::internet::{Internet, Machine, PORT};
-use crate::{Extent, begin};
 
 /// Port that a router shows to the internet instead of [`PORT`], if it changes the port.
 const OUTSIDE_PORT: u16 = 24_001;
@@ -195,7 +195,7 @@ impl fmt::Display for Nat {
 
 #[test]
 fn routers_behave_as_their_kind_says() {
-    let Some(_turn) = begin(Extent::Short) else { return };
+    let Some(_turn) = begin() else { return };
     let internet = Internet::new();
     let servers = [internet.server(), internet.server()];
     let homes = Nat::ALL.map(|nat| (nat, internet.home(nat)));

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::namespace::Namespace;
 use crate::nodes::other_hours;
-use crate::{Extent, begin, seconds};
+use crate::{begin, seconds};
 
 /// Time for which the questions in a network are counted.
 const COUNTED: Duration = Duration::from_secs(40);
@@ -91,7 +91,7 @@ impl Networks {
 
 #[test]
 fn neighbours_meet_when_their_networks_are_joined() {
-    let Some(_turn) = begin(Extent::Short) else { return };
+    let Some(_turn) = begin() else { return };
     let rows = thread::scope(|scope| {
         let cases = [lone_nodes, a_waiting_job].map(|case| scope.spawn(case));
         cases.map(|case| case.join().unwrap())
@@ -135,8 +135,9 @@ fn a_waiting_job() -> String {
 }
 
 #[test]
+#[ignore = "takes minutes; `cargo lab` runs it"]
 fn neighbours_meet_again_after_a_broken_cable() {
-    let Some(_turn) = begin(Extent::Whole) else { return };
+    let Some(_turn) = begin() else { return };
     let networks = Networks::new(&[0, 1]);
     networks.plug("up");
     let _nodes = [0, 1].map(|machine| {

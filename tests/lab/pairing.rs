@@ -9,7 +9,7 @@ use essaim_test_support::{Worker, guest, run, spawn, wait_for};
 use serde_json::{Value, json};
 
 use crate::links::Links;
-use crate::{Extent, begin_with, links, nodes};
+use crate::{begin_with, links, nodes};
 
 /// The machine that shows the code.
 const HERE: usize = 0;
@@ -40,8 +40,9 @@ impl Machines {
 }
 
 #[test]
+#[ignore = "takes minutes; `cargo lab` runs it"]
 fn paired_machines_share_a_key_that_nobody_overhears() {
-    let Some(_turn) = begin_with(Extent::Whole, links::missing) else { return };
+    let Some(_turn) = begin_with(links::missing) else { return };
     let machines = Machines::new();
     let eavesdropper = machines.links.eavesdropper();
     let (mut offer, events) = spawn(machines.essaim(HERE, "pair").arg("--json"));
@@ -84,8 +85,9 @@ fn paired_machines_share_a_key_that_nobody_overhears() {
 }
 
 #[test]
+#[ignore = "takes minutes; `cargo lab` runs it"]
 fn a_wrong_code_is_the_only_guess() {
-    let Some(_turn) = begin_with(Extent::Whole, links::missing) else { return };
+    let Some(_turn) = begin_with(links::missing) else { return };
     let machines = Machines::new();
     let (mut offer, events) = spawn(machines.essaim(HERE, "pair").arg("--json"));
     let shown = wait_for(&events, "code");

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::internet::{Internet, Machine};
 use crate::nat::Nat;
 use crate::swarm::{Swarm, knows};
-use crate::{Extent, begin, is_selected, seconds};
+use crate::{begin, is_whole, seconds};
 
 /// Rounds of the short test. In round N, the author behind a router of one kind meets the worker
 /// behind one of the N-th next kind. The two rounds contain all kinds, and pairs of equal ones.
@@ -40,7 +40,7 @@ fn pairs_without_a_public_peer() {
 
 #[test]
 fn peers_are_listed_with_their_route() {
-    let Some(_turn) = begin(Extent::Short) else { return };
+    let Some(_turn) = begin() else { return };
     let internet = Internet::new();
     let swarm = Swarm::with_server(&internet);
     let [here, home] = [(), ()].map(|()| internet.home(Nat::Symmetric));
@@ -62,7 +62,7 @@ fn peers_are_listed_with_their_route() {
 /// Lets all pairs work together, and prints a table. Without a public peer, these are the pairs
 /// that can connect directly.
 fn measure(what: &str, has_server: bool) {
-    let Some(_turn) = begin(Extent::Short) else { return };
+    let Some(_turn) = begin() else { return };
     let internet = &Internet::new();
     let [authors, workers] = [(), ()].map(|()| Nat::ALL.map(|nat| internet.home(nat)));
     let mut swarms = Nat::ALL.map(|_| match has_server {
@@ -70,9 +70,8 @@ fn measure(what: &str, has_server: bool) {
         false => Swarm::new(),
     });
     let kinds = Nat::ALL.len();
-    let is_whole = is_selected(Extent::Whole);
     let mut meetings = Vec::new();
-    for round in (0..kinds).filter(|round| is_whole || SHORT.contains(round)) {
+    for round in (0..kinds).filter(|round| is_whole() || SHORT.contains(round)) {
         // Each machine is in one pair, so that all pairs of a round can meet at the same time.
         let pairs = swarms.iter_mut().enumerate().map(|(author, swarm)| {
             let worker = (author + round) % kinds;

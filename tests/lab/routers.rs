@@ -6,16 +6,16 @@ use std::thread;
 use essaim_test_support::router::{MockRouter, OUTER_IP, Quirk};
 use essaim_test_support::{Worker, run, until};
 
+use crate::begin;
 use crate::namespace::Namespace;
-use crate::{Extent, begin};
 
 const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
 
 #[test]
 fn routers_forward_ports_while_a_node_runs() {
-    let Some(_turn) = begin(Extent::Short) else { return };
+    let Some(_turn) = begin() else { return };
     // Unit tests ask all kinds of routers on loopback.
-    let quirks = match crate::is_selected(Extent::Whole) {
+    let quirks = match crate::is_whole() {
         true => &Quirk::ALL[..],
         false => &[Quirk::LosesSearch, Quirk::OnlyForEver, Quirk::SamePortTaken],
     };
@@ -39,7 +39,7 @@ fn forward(quirk: Quirk) {
     });
     let dir = tempfile::tempdir().unwrap();
     let mut join = home.essaim(dir.path(), "join");
-    join.args(["--listen", "4001"]);
+    join.args(["--listen", "4001"]).env("ESSAIM_TEST_TIMERS", "Nat.forward_after=1s");
     let mut node = Worker::start(join);
 
     until("the router forwards two ports", || router.mapped().len() == 2);

@@ -11,7 +11,7 @@ use crate::dht::Dht;
 use crate::internet::Internet;
 use crate::nat::Nat;
 use crate::swarm::Swarm;
-use crate::{Extent, begin, seconds};
+use crate::{begin, seconds};
 
 /// Numbers of an attacker's machines, and of the addresses that it announces at each of them.
 const FALSE: (u8, u16) = (10, 100);
@@ -28,7 +28,7 @@ fn searches(command: &mut Command, dht: &Dht) {
 
 #[test]
 fn strangers_meet_through_a_distributed_hash_table() {
-    let Some(_turn) = begin(Extent::Short) else { return };
+    let Some(_turn) = begin() else { return };
     eprintln!(
         "\n| addresses announced by an attacker | dialled | first output |\n| --- | --- | --- |"
     );

@@ -3,7 +3,7 @@
 //! with a message if `examples/programs/build` has not built it, and all are in a debug build.
 //!
 //! `cargo test --release --test programs -- --nocapture` also prints the table of that folder's
-//! README.
+//! README. `.ci/slow programs` builds the programs, and runs it.
 #![cfg(linux)]
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test, and its table")]
 

@@ -280,7 +280,9 @@ fn main() -> std::process::ExitCode {
     }
     if words.iter().any(|word| word == "--list") {
         // What test runners ask first: all deeds are one test.
-        println!("evil: test");
+        if !words.iter().any(|word| word == "--ignored") {
+            println!("evil: test");
+        }
         return ExitCode::SUCCESS;
     }
 

@@ -7,9 +7,6 @@ use essaim_worker::{EngineError, Failure, ProgramError};
 /// An error that ends a benchmark.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// This build of essaim does not contain the benchmark program.
-    #[error("this essaim was built without the programs of its suite")]
-    NoSuite,
     /// The swarm and the native program computed different answers for a workload.
     #[error("the answer of `{0}` is wrong")]
     WrongAnswer(&'static str),
@@ -53,10 +50,6 @@ impl Error {
     #[must_use]
     pub fn hint(&self) -> &str {
         match self {
-            Error::NoSuite => {
-                "run `rustup target add wasm32-wasip1` and build essaim again; `essaim bench run PROGRAM …` measures a \
-                 program of your own"
-            }
             Error::WrongAnswer(_) => {
                 "the native process computes another answer: please report the error, with your processor"
             }

@@ -1,5 +1,5 @@
 //! Guest program of the benchmark suite, which runs in essaim's sandbox. Its argument names a
-//! kernel, which reads its input from standard input. `build.rs` compiles this file.
+//! kernel, which reads its input from standard input. `cli/embedded` compiles this file.
 
 use std::io::{Read, Write};
 

@@ -37,7 +37,3 @@ pub use prepared::Prepared;
 pub use round::{Arrival, Observation};
 pub use spreadsheet::csv;
 pub use table::table;
-
-/// WebAssembly code of the benchmark program, compiled by `build.rs`. Empty if there was no
-/// compiler for WebAssembly.
-const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/bench.wasm"));

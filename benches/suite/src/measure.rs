@@ -14,7 +14,7 @@ use crate::report;
 use crate::round::{Observation, Round};
 use crate::sandbox::{Guest, SHARE};
 use crate::workloads::{ALL, Workload};
-use crate::{Answer, Error, Options, PROGRAM};
+use crate::{Answer, Error, Options};
 
 /// Swarm under measurement: a node that submits jobs, and workers with one core each.
 pub trait Swarm {
@@ -75,14 +75,11 @@ pub async fn measure_suite<S: Swarm>(
     scratch: &Path,
     progress: &dyn Fn(Progress<'_>),
 ) -> Result<Vec<report::Workload>, S::Error> {
-    if PROGRAM.is_empty() {
-        return Err(Error::NoSuite.into());
-    }
     let named = |workload: &&Workload| options.workloads.iter().any(|name| name == workload.name);
     let workloads: Vec<&Workload> =
         ALL.iter().filter(|workload| options.workloads.is_empty() || named(workload)).collect();
     let program = scratch.join("bench.wasm");
-    write(&program, PROGRAM)?;
+    write(&program, essaim_embedded::BENCH)?;
     let (guest, pace) = block_in_place(|| Ok::<_, Error>((Guest::new()?, Pace::measure())))?;
     let cases = options.cases();
     progress(Progress::Total((workloads.len() * cases.len() * usize::from(options.rounds)) as u64));

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::input::{Input, Pace, SplitMix64};
 use crate::measure::{stored, write};
 use crate::workloads::Workload;
-use crate::{Answer, Error, PROGRAM};
+use crate::{Answer, Error};
 
 /// Length of a line in the input that measures a link, in bytes.
 const LINE: usize = 1_024;
@@ -52,11 +52,8 @@ impl Prepared {
         answer: Answer,
         scratch: &Path,
     ) -> Result<Prepared, Error> {
-        if PROGRAM.is_empty() {
-            return Err(Error::NoSuite);
-        }
         let program = scratch.join("bench.wasm");
-        write(&program, PROGRAM)?;
+        write(&program, essaim_embedded::BENCH)?;
         Ok(Prepared { program, input: stored(input, scratch)?, argument, answer })
     }
 }

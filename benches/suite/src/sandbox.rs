@@ -6,11 +6,11 @@ use essaim_worker::{
     ChunkSpec, Engine, EngineConfig, Interrupt, JobSpec, Program, StopFlag, thread_cpu,
 };
 
+use crate::Error;
 use crate::doubts::possible;
 use crate::input::Input;
 use crate::native::{compute, pieces};
 use crate::workloads::Workload;
-use crate::{Error, PROGRAM};
 
 /// Fraction of the workload used to measure the sandbox's overhead.
 pub const SHARE: f64 = 0.1;
@@ -30,7 +30,7 @@ impl Guest {
     pub fn new() -> Result<Guest, Error> {
         let config =
             EngineConfig { threads: 1, interrupt: Interrupt::Process, ..EngineConfig::default() };
-        Ok(Guest(Engine::new(config)?.load(PROGRAM)?))
+        Ok(Guest(Engine::new(config)?.load(essaim_embedded::BENCH)?))
     }
 
     /// Returns the factor by which the sandbox slows a workload down. It is the processor time of

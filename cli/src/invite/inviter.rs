@@ -110,10 +110,6 @@ impl Inviter {
 
     /// Starts the server of a new link.
     async fn listen(&self, terms: &Terms) -> Result<Open, Fail> {
-        if server::RUNTIME.is_empty() {
-            let hint = "run `rustup target add wasm32-wasip1`, and build essaim again";
-            return Err(Fail::new("this essaim was built without its part for browsers", hint));
-        }
         let own = match shared_address(&self.net.addresses()).filter(|_| terms.url.is_none()) {
             Some(PeerAddr::Host(ip, _)) => ip.parse().ok(),
             _ => None,

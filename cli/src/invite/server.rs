@@ -24,10 +24,8 @@ use crate::format::count;
 use crate::web::connections::Connection;
 use crate::web::{self, HEADERS, is_same};
 
-/// The library `essaim-tab`. It is empty if essaim was built without a compiler for WebAssembly.
-pub(super) const RUNTIME: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/essaim_tab.wasm"));
 /// Names and contents of the files of the page.
-const FILES: &[(&str, &[u8])] = &[
+static FILES: &[(&str, &[u8])] = &[
     ("connection.js", include_bytes!("page/connection.js")),
     ("crew.js", include_bytes!("page/crew.js")),
     ("icon.svg", include_bytes!("../http/page/icon.svg")),
@@ -36,7 +34,7 @@ const FILES: &[(&str, &[u8])] = &[
     ("style.css", include_bytes!("../http/page/style.css")),
     ("volunteer.css", include_bytes!("page/volunteer.css")),
     ("volunteer.js", include_bytes!("page/volunteer.js")),
-    ("wasi.wasm", RUNTIME),
+    ("wasi.wasm", essaim_embedded::TAB),
 ];
 /// Policy of all responses. The page may load only its own files, and may compile WebAssembly.
 const POLICY: (&str, &str) = (

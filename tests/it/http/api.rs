@@ -5,7 +5,7 @@ use std::io::Write;
 use essaim_test_support::{Worker, World, guest, process, run, submitted, until, wait_for};
 use serde_json::{Value, json};
 
-use super::{Response, Server};
+use essaim_test_support::http::{Response, Server};
 
 fn column(list: &Value, field: &str) -> Value {
     list.as_array().unwrap().iter().map(|item| item[field].clone()).collect()

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use essaim_test_support::{World, run};
 use serde_json::json;
 
-use super::{Response, Server};
+use essaim_test_support::http::{Response, Server};
 
 /// Returns every request of the OpenAPI file, such as `DELETE /api/v1/jobs/abcd`.
 fn all_requests(server: &Server) -> Vec<String> {

@@ -4,10 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use essaim_test_support::{World, guest, process, random_lines, run, spawn, submitted, until};
+use essaim_test_support::{
+    World, guest, process, random_lines, run, script, spawn, submitted, until,
+};
 
 use super::{author, fails, long_time, open_folder, private, sleepers, text, with_script, worker};
-use crate::ssh::script;
 
 /// Returns the lines that chunks have appended to the file `log` in a folder.
 fn logged(folder: &Path) -> Vec<String> {

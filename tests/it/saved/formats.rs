@@ -2,10 +2,9 @@
 
 use std::fmt::Write;
 
-use essaim_test_support::Streamed;
+use essaim_test_support::{Streamed, refused};
 
 use super::{Person, packed, packers};
-use crate::uses::refused;
 
 fn lines(count: u32) -> String {
     (0..count).fold(String::new(), |mut text, number| {

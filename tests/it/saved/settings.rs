@@ -1,12 +1,10 @@
-//! The settings file and the key file.
+//! The settings file.
 
 use std::process::Command;
 
-use essaim::net::SwarmName;
-use essaim_test_support::run;
+use essaim_test_support::{refused, run};
 
 use super::{Person, forms};
-use crate::uses::refused;
 
 fn with_settings(person: &Person, settings: impl AsRef<[u8]>, line: &str) -> Command {
     let mut command = person.command(line);
@@ -84,18 +82,4 @@ fn the_command_line_wins_over_settings_that_do_not_fit_it() {
         &["s.toml sets both block and lines"],
     );
     assert_eq!(prints(with_settings(&person, both, "--lines 1 @echo file")), "1\n\n2\n\n");
-}
-
-#[test]
-fn every_form_of_a_key_file_has_the_same_key() {
-    let person = Person::new();
-    let path = person.0.dir.path().join("lab.swarm");
-    let swarm = "lab".parse::<SwarmName>().unwrap().with_new_key();
-    swarm.write(&path).unwrap();
-    let key = std::fs::read_to_string(&path).unwrap();
-    let typed = format!("\n \"{}\" \r\n\r\n", key.trim());
-    for form in forms(&key).into_iter().chain([typed.into()]) {
-        std::fs::write(&path, &form).unwrap();
-        assert_eq!(SwarmName::read(&path).unwrap(), swarm, "{}", form.escape_ascii());
-    }
 }

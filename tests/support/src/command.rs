@@ -70,6 +70,18 @@ impl Ran {
     }
 }
 
+/// Checks that a command fails with `status`, and that its message has all of `words` and a hint.
+#[track_caller]
+pub fn refused(command: &mut Command, status: i32, words: &[&str]) {
+    let ran = run(command, b"");
+    assert_eq!(ran.status, status, "{}", ran.stderr);
+    for word in words.iter().chain(&["hint:"]) {
+        assert!(ran.stderr.contains(word), "{word:?} is not in:\n{}", ran.stderr);
+    }
+    assert!(!ran.stderr.contains("panicked"), "{}", ran.stderr);
+    assert!(ran.stdout.is_empty(), "there is output: {:?}", String::from_utf8_lossy(&ran.stdout));
+}
+
 /// Gives the command `to` the environment variables that were set for `from`, and removes those
 /// that were removed.
 pub fn copy_env(from: &Command, to: &mut Command) {

@@ -4,25 +4,38 @@
 
 mod command;
 mod events;
+#[cfg(unix)]
+pub mod full;
+pub mod http;
+#[cfg(unix)]
+pub mod native;
+mod owner;
 mod paths;
 mod poll;
 pub mod process;
 pub mod router;
-mod sandbox;
+pub mod saved;
+#[cfg(unix)]
+mod scripts;
 mod skip;
 mod streamed;
 mod worker;
 mod world;
 
-pub use command::{Process, Ran, copy_env, in_shell, run, spawn, with_signals};
+pub use command::{Process, Ran, copy_env, in_shell, refused, run, spawn, with_signals};
 pub use events::{Events, events, submitted, wait_for};
+pub use owner::{another_day, tell};
 pub use paths::{essaim, example, guest, root};
 pub use poll::{PATIENCE, until, until_every};
-pub use sandbox::sandbox_processes;
-pub use skip::{cannot_run, not_selected};
+#[cfg(unix)]
+pub use scripts::{script, with_path};
+pub use skip::cannot_run;
 pub use streamed::Streamed;
 pub use worker::Worker;
 pub use world::World;
+
+/// True if this run of cargo includes the package of the command.
+pub const IS_COMMAND_BUILT: bool = cfg!(feature = "command");
 
 /// Returns `len` bytes that cannot be compressed.
 #[must_use]
@@ -38,4 +51,14 @@ pub fn noise(len: usize) -> Vec<u8> {
 pub fn random_lines(lines: usize) -> String {
     let letter = |(at, byte)| if at % 64 == 0 { '\n' } else { char::from(b'0' + byte % 64) };
     (1_usize..).zip(noise(64 * lines)).map(letter).collect()
+}
+
+/// Returns a program that is compiled for about a second or longer, and does nothing.
+pub fn large_program() -> String {
+    let step = "local.get 0 i64.const 6364136223846793005 i64.mul local.get 0 i64.xor local.set 0 ";
+    let function = format!("(func (param i64) {})", step.repeat(300));
+    format!(
+        r#"(module (memory (export "memory") 1) (func (export "_start")) {})"#,
+        function.repeat(100)
+    )
 }

@@ -31,6 +31,15 @@ impl World {
         }
     }
 
+    /// Creates the folder of a private swarm, and its key.
+    #[must_use]
+    pub fn private() -> World {
+        let world = World::new("private");
+        let key = run(world.bare("swarm").args(["new", "lab"]), b"").well().stdout;
+        let file = world.file("lab.swarm", key);
+        world.in_swarm(file.to_str().unwrap())
+    }
+
     /// Selects another swarm for the test's nodes: a name, or the key file of a private swarm. With
     /// an empty text, they join their default swarm.
     #[must_use]

@@ -110,8 +110,8 @@ fn main() -> ExitCode {
     if flag("attacks") {
         return attacks::run();
     }
-    // A run without arguments is the test.
-    if args.is_empty() {
+    // A run without arguments is the test. nextest names it.
+    if args.is_empty() || flag("--exact") {
         let failing = ["--seeds", FAILING, "--with", "doomed"].map(str::to_owned);
         let rare = RARE.map(|seed| simulate(&["--from", seed, "--seeds", "1"].map(str::to_owned)));
         // A suspect with many passed checks has made up results for chunks that fail everywhere.

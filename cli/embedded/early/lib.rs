@@ -1,0 +1,2 @@
+//! Empty library. Only its build script matters.
+#![no_std]

@@ -1,0 +1,1 @@
+../../../../../benches/suite/src/kernels.rs

@@ -1,0 +1,1 @@
+../../../../examples/wordcount/src/main.rs

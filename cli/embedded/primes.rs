@@ -1,1 +1,0 @@
-../../examples/primes/src/main.rs

@@ -1,1 +1,0 @@
-../../examples/wordcount/src/main.rs

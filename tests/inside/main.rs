@@ -1,0 +1,39 @@
+//! Tests that start the command and also use the crates of the product, for example to act as a
+//! peer or to read a home. The rules of `tests/it` apply.
+#![cfg_attr(not(linux), allow(unused, reason = "many tests need Linux"))]
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod bare_net;
+#[cfg(linux)]
+mod claims;
+#[cfg(linux)]
+mod cluster;
+mod doors;
+mod engines;
+mod explain;
+mod host;
+mod many_jobs;
+mod mixed;
+mod names;
+mod one_node;
+mod places;
+mod replay;
+#[cfg(linux)]
+mod sandbox;
+mod sources;
+mod speed;
+#[cfg(unix)]
+mod ssh;
+mod stranger;
+mod strangers;
+mod upgrades;
+
+#[cfg(linux)]
+mod native {
+    mod consent;
+}
+mod saved {
+    mod lists;
+    mod records;
+    mod settings;
+}

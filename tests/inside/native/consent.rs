@@ -1,0 +1,75 @@
+//! Tests of native jobs that are offered without the right to do so.
+
+use essaim::node::wire::{Announcement, AuthorLocation, Direct};
+use essaim_jobs::native::{Native, Origin};
+use essaim_jobs::{BlobRef, JobId, Keypair, Signed, Trust, ability, encode};
+use essaim_test_support::http::Server;
+use essaim_test_support::native::{fails, private};
+use essaim_test_support::{Worker, World, guest, run};
+use serde_json::json;
+
+use crate::bare_net::BareNode;
+use crate::stranger::announcement;
+
+#[test]
+fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
+    let world = World::new("claims");
+    let worker = Worker::start(world.alone("join"));
+    let mut liar = BareNode::start(&world, &[&worker.address]);
+    let (node, key) = (liar.meets(), Keypair::from_seed(&[3; 32]));
+    let announce = |need: &str| -> JobId {
+        let Announcement { manifest, location } = announcement(
+            world.swarm(),
+            &key,
+            (liar.net.node(), Vec::new()),
+            BlobRef::of(b"id"),
+            None,
+        );
+        let (mut manifest, (name, value)) =
+            (manifest.body, Native::new(Origin::Worker, "id".into()).variable());
+        manifest.env.push((name.try_into().unwrap(), value.try_into().unwrap()));
+        manifest.options.trust = Trust::Own;
+        let manifest = manifest.needing(&[need]).unwrap();
+        let (job, location) = (manifest.id(), location.body);
+        let location = Signed::sign(AuthorLocation { job, ..location }, &key);
+        let announcement = Announcement { manifest: Signed::sign(manifest, &key), location };
+        liar.says(node, encode(&Direct::Announce(Box::new(announcement))));
+        job
+    };
+    announce(ability::NATIVE);
+    // The node answers in order, and refuses the second job aloud.
+    let second = announce("flight");
+    let first_answer = liar.hears(|_, direct| match direct {
+        Direct::Standby { job, .. } => job,
+        _ => None,
+    });
+    assert_eq!(first_answer, second);
+}
+
+#[test]
+fn http_accepts_a_native_job_only_if_the_node_was_started_for_it() {
+    let world = private("http");
+    let submit = |server: &Server, name: &str, options: &[&str], status| {
+        let job = json!({ "program": { "name": name }, "values": [["a"]], "args": ["{}"], "options": options });
+        server.call("POST", "/jobs", job.to_string().as_bytes()).json(status)
+    };
+    let plain = Server::start(world.alone("serve").arg("--json"));
+    assert!(
+        submit(&plain, "echo", &["--native"], 422).to_string().contains("not started for native")
+    );
+    // The description of a native program must not pass as a variable.
+    let (name, value) = Native::new(Origin::Worker, "id".into()).variable();
+    let mut forged = world.alone("run");
+    forged.args(["--env", &format!("{name}={value}")]).arg(guest("echo")).args([":::", "a"]);
+    fails(&run(&mut forged, b""), &["is essaim's own"]);
+    let server = Server::start(world.alone("serve").args(["--json", "--native"]));
+    assert!(submit(&server, "/bin/echo", &["--native"], 422).to_string().contains("no slash"));
+    assert!(
+        submit(&server, "echo", &["--native", "--allow-network"], 422)
+            .to_string()
+            .contains("does not accept")
+    );
+    let job = submit(&server, "echo", &["--native"], 201)["job"].as_str().unwrap().to_owned();
+    server.ended(&format!("/jobs/{job}"));
+    assert_eq!(server.call("GET", &format!("/jobs/{job}/output"), b"").body().unwrap(), b"a\n");
+}

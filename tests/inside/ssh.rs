@@ -1,0 +1,233 @@
+//! Tests of workers that are started by ssh. A script stands in for `ssh`, and each host is a folder.
+//! `tests/cluster/ssh` has real servers.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::symlink;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use essaim::swarm::{Config, Swarm};
+use essaim_test_support::{
+    Ran, Worker, World, essaim, guest, process, run, script, spawn, until, with_path,
+};
+use serde_json::Value;
+
+/// Runs the command of `ssh OPTIONS -- HOST COMMAND` in the host's folder, like a talkative shell.
+const SSH: &str = r#"#!/bin/sh
+printf '%s\n' "$*" >>"$HOSTS/words"
+while [ "$1" != -- ]; do shift; done
+[ -d "$HOSTS/$2" ] || { echo "ssh: connect to host $2 port 22: No route to host" >&2; exit 255; }
+printf 'Welcome'
+# The worker is no child of the process that essaim ends.
+env -i HOME="$HOSTS/$2" TMPDIR="$HOSTS/$2/tmp" PATH="$HOSTS/$2/bin:/usr/bin:/bin" sh -c "$3"
+"#;
+
+struct Lab(World);
+
+impl Lab {
+    /// Creates hosts on which essaim is installed.
+    fn new(hosts: &[&str]) -> Lab {
+        let lab = Lab(World::new("ssh"));
+        script(lab.path("bin/ssh"), SSH);
+        for host in hosts {
+            lab.add(host);
+            symlink(essaim(), lab.path(&format!("{host}/bin/essaim"))).unwrap();
+        }
+        lab
+    }
+
+    fn add(&self, host: &str) {
+        for folder in ["bin", "tmp", ".config/essaim"] {
+            fs::create_dir_all(self.path(host).join(folder)).unwrap();
+        }
+        // Only the owner's conditions count there.
+        let settings =
+            "listen = '192.0.2.1:1'\n[join]\nnice = 0\nssh = 'dead'\nhttp = '192.0.2.1:1'";
+        self.0.file(&format!("{host}/.config/essaim/essaim.toml"), settings);
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.dir.path().join(name)
+    }
+
+    fn verb(&self, verb: &str) -> Command {
+        let mut command = with_path(self.0.at(&self.path("author"), verb), self.path("bin"));
+        command.env("HOSTS", self.0.dir.path());
+        command
+    }
+
+    /// Returns a command that prints the numbers below `count`, on the hosts alone.
+    fn count(&self, hosts: &str, count: u32) -> Command {
+        let mut command = self.verb("run");
+        command.args(["--json", "--cpus", "0", "-S", hosts]).arg(guest("slow")).arg(":::");
+        command.args((0..count).map(|number| number.to_string()));
+        command
+    }
+
+    /// Returns the processes whose home is that of a host.
+    fn processes(&self, host: &str) -> Vec<u32> {
+        let home = format!("HOME={}\0", self.path(host).display());
+        let is_there = |id: &u32| {
+            let variables = fs::read(format!("/proc/{id}/environ")).unwrap_or_default();
+            String::from_utf8_lossy(&variables).contains(&home)
+        };
+        let ids = fs::read_dir("/proc").unwrap().flatten();
+        ids.filter_map(|it| it.file_name().to_str()?.parse().ok()).filter(is_there).collect()
+    }
+
+    fn is_left_clean(&self, host: &str) {
+        until("no process and no file is left on the host", || {
+            self.processes(host).is_empty()
+                && fs::read_dir(self.path(host).join("tmp")).unwrap().count() == 0
+        });
+    }
+}
+
+fn numbers(count: u32) -> String {
+    (0..count).map(|number| format!("{number}\n")).collect()
+}
+
+fn failure<'a>(ran: &'a Ran, host: &str) -> &'a str {
+    let is_it = |line: &&str| line.contains("host-failed") && line.contains(&format!("\"{host}\""));
+    ran.stderr.lines().find(is_it).unwrap_or_else(|| panic!("{host}: {}", ran.stderr))
+}
+
+#[test]
+fn a_bare_host_gets_a_copy_once_and_bad_hosts_cost_a_message() {
+    let lab = Lab::new(&[]);
+    for host in ["bare", "other"] {
+        lab.add(host);
+    }
+    script(lab.path("other/bin/uname"), "#!/bin/sh\necho Linux riscv64");
+    let ran = run(&mut lab.count("dead,1/bare,other,:", 9), b"").well();
+    assert_eq!(String::from_utf8_lossy(&ran.stdout), numbers(9));
+    assert!(failure(&ran, "dead").contains("No route to host"));
+    assert!(failure(&ran, "other").contains("does not run on Linux riscv64"));
+    lab.is_left_clean("bare");
+    assert_eq!(fs::read_dir(lab.path("bare/.cache/essaim/nodes")).unwrap().count(), 0);
+
+    let key = fs::read_to_string(lab.path("author/occasion.swarm")).unwrap();
+    assert!(
+        !fs::read_to_string(lab.path("words"))
+            .unwrap()
+            .contains(key.trim().rsplit('-').next().unwrap())
+    );
+    // Another copy would fail.
+    script(lab.path("bare/bin/gzip"), "#!/bin/sh\nexit 1");
+    assert_eq!(run(&mut lab.count("bare", 12), b"").well().stdout, numbers(12).as_bytes());
+    assert_ne!(fs::read_to_string(lab.path("author/occasion.swarm")).unwrap(), key);
+}
+
+#[test]
+fn workers_end_with_a_killed_or_interrupted_command_which_then_continues() {
+    for signal in ["KILL", "INT"] {
+        let lab = Lab::new(&["one", "two"]);
+        let (mut child, events) = spawn(lab.count("1/one,1/two", 80).stdout(Stdio::piped()));
+        let mut printed = BufReader::new(child.stdout.take().unwrap());
+        printed.read_line(&mut String::new()).unwrap();
+        assert!(!lab.processes("one").is_empty() || !lab.processes("two").is_empty());
+        assert!(process::signal(child.id(), signal));
+        child.wait().unwrap();
+        let said: Vec<Value> = events.iter().collect();
+        assert!(!format!("{said:?}").contains("host-lost"), "{said:?}");
+        lab.is_left_clean("one");
+        lab.is_left_clean("two");
+        assert_eq!(lab.0.jobs(&lab.path("author"))[0]["state"], "interrupted", "{said:?}");
+
+        let ran = run(&mut lab.count("1/one,1/two", 80), b"").well();
+        assert_eq!(String::from_utf8_lossy(&ran.stdout), numbers(80));
+        assert_ne!(ran.event("resumed")["sealed"], 0);
+    }
+}
+
+#[test]
+fn a_job_of_the_occasion_can_be_attached_and_cancelled() {
+    for verb in ["attach", "cancel"] {
+        let lab = Lab::new(&["one"]);
+        let (mut child, events) = spawn(lab.count("1/one", 30).stdout(Stdio::null()));
+        let job = essaim_test_support::submitted(&events);
+        child.kill().unwrap();
+        child.wait().unwrap();
+        let ran = run(lab.verb(verb).arg(job), b"").well();
+        assert_eq!(
+            String::from_utf8_lossy(&ran.stdout),
+            numbers(if verb == "attach" { 30 } else { 0 })
+        );
+        assert!(lab.0.jobs(&lab.path("author")).is_empty());
+    }
+}
+
+#[test]
+fn join_takes_a_lost_host_back_and_gives_it_the_typed_conditions() {
+    let lab = Lab::new(&["one"]);
+    let mut join = lab.verb("join");
+    join.args(["--memory", "700MiB", "--sshloginfile"]);
+    join.arg(lab.0.file("hosts", "\u{feff}# the lab\r\n\r\none # here\r\none\r\n"));
+    let mut hub = Worker::start(join);
+    let file = hub.event("occasion")["file"].as_str().unwrap().to_owned();
+    let first = hub.event("host-joined");
+    lab.processes("one").into_iter().for_each(|id| _ = process::signal(id, "KILL"));
+    assert_eq!(hub.event("host-lost")["host"], "one");
+    let second = hub.event("host-joined");
+    assert_ne!(first["peer"], second["peer"]);
+
+    let other = World::new("other").in_swarm(file);
+    let peers =
+        run(other.alone("peers").args(["--json", "--peer", &hub.address]), b"").well().values();
+    let worker = peers.iter().find(|peer| peer["peer"] == second["peer"]).expect("the host lends");
+    assert_eq!(
+        (&worker["cores"], &worker["memory_bytes"]),
+        (&1.into(), &(700 << 20).into()),
+        "{worker}"
+    );
+    hub.interrupt();
+    until("the worker has ended", || lab.processes("one").is_empty());
+}
+
+#[test]
+fn a_command_that_no_host_can_serve_ends() {
+    let lab = Lab::new(&[]);
+    let ran = run(&mut lab.count("dead", 1), b"");
+    assert_eq!((ran.status, &ran.event("error")["message"]), (1, &"no host has a worker".into()));
+    fs::remove_file(lab.path("words")).unwrap();
+    for host in ["a;touch b", "x,-oProxyCommand=true", "$(true)", ","] {
+        let ran = run(&mut lab.count(host, 1), b"");
+        assert!(ran.status == 2 && ran.stderr.contains("hint:"), "{host}: {}", ran.stderr);
+    }
+    assert!(!lab.path("words").exists(), "ssh was run");
+}
+
+#[test]
+fn a_rust_program_starts_workers_on_hosts() {
+    let lab = Lab::new(&["one"]);
+    let mut test = Command::new(std::env::current_exe().unwrap());
+    essaim_test_support::copy_env(&lab.verb("run"), &mut test);
+    let ran =
+        run(test.args(["--ignored", "--exact", "ssh::host_program", "--nocapture"]), b"").well();
+    assert!(ran.stderr.contains("outputs: [1, 2, 3]"), "{}", ran.stderr);
+    lab.is_left_clean("one");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "the test above runs it, with another PATH"]
+async fn host_program() {
+    assert!(std::env::var_os("HOSTS").is_some(), "the real ssh must not run");
+    let listen = essaim::net::parse_listen("127.0.0.1:0").unwrap();
+    let config = Config { listen, mdns: false, cpus: 0, ..Config::default() };
+    assert!(Swarm::join_with_hosts(config.clone(), ["-oops"]).await.is_err());
+    let swarm = Swarm::join_with_hosts(config, ["dead", "one"]).await.unwrap();
+    let program = swarm.program(guest("echo")).await.unwrap();
+    let outputs: Vec<u64> = swarm.map(&program, [1, 2, 3]).await.unwrap();
+    swarm.shutdown().await;
+    eprintln!("outputs: {outputs:?}");
+}
+
+#[test]
+#[cfg(linux)]
+fn hosts_opt_in_to_the_native_job_for_which_they_are_started() {
+    let lab = Lab::new(&["one"]);
+    let mut command = lab.verb("run");
+    command.args(["--native", "--cpus", "0", "-S", "one", "echo", "--", "{}", ":::", "a", "b"]);
+    assert_eq!(run(&mut command, b"").well().stdout, b"a\nb\n");
+}
