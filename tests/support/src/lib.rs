@@ -1,5 +1,6 @@
 //! Fixtures for tests and benchmarks that start the command `essaim`. They are temporary homes,
 //! swarms on loopback, workers with their JSON events, finished runs, and waiting for a condition.
+//! Of the product's crates, they use only `essaim-os`.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod command;
