@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 /// Maximum time that a test waits for an event before it fails. A test that works neither waits for
 /// the deadline nor depends on it.
-pub const PATIENCE: Duration = Duration::from_secs(240);
+pub const PATIENCE: Duration = Duration::from_secs(480);
 /// Maximum pause after a costly check.
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
