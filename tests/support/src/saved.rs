@@ -10,6 +10,7 @@ use crate::{Ran, World, cannot_run, guest, run};
 pub struct Person(pub World);
 
 impl Person {
+    #[allow(clippy::new_without_default, reason = "it creates a folder")]
     pub fn new() -> Person {
         Person(World::new("saved"))
     }
