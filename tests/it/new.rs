@@ -6,8 +6,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use essaim_test_support::{Process, World, process, refused, run, until, with_signals};
 #[cfg(linux)]
+use essaim_test_support::{Process, process, until, with_signals};
+use essaim_test_support::{World, refused, run};
 
 /// Returns the command `essaim new`, run in the test's temporary folder.
 fn new(world: &World, arguments: &[&str]) -> Command {
