@@ -77,7 +77,7 @@ run_steps() {
     logs=$(realpath "$logs")
     # Each step gets a group of processes, so that none outlives an interrupted run.
     set -m
-    trap 'for group in $(jobs -p); do kill -- "-$group" 2>/dev/null; done' EXIT
+    trap 'for group in $(jobs -p); do kill -- "-$group" 2>/dev/null || true; done' EXIT
     for name in "${steps[@]}"; do
         if [ -n "${is_chosen[$name]-}" ]; then
             run_step "$name" &
