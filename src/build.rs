@@ -2,9 +2,9 @@
 //! it.
 
 use std::ffi::OsString;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
+use std::{fs, io};
 
 use cargo_metadata::Message;
 use essaim_jobs::bounds;
@@ -196,7 +196,12 @@ async fn add_target(
     if !library.status.success() {
         return Err(BuildError::NoCompiler(format!("rustc has failed ({})", library.status)));
     }
-    if Path::new(String::from_utf8_lossy(&library.stdout).trim()).is_dir() {
+    // rustup may leave the folder behind when it removes the target.
+    let mut files = fs::read_dir(String::from_utf8_lossy(&library.stdout).trim())
+        .into_iter()
+        .flatten()
+        .flatten();
+    if files.any(|file| file.file_name().to_string_lossy().starts_with("libstd-")) {
         return Ok(());
     }
     on_step(Step::AddTarget);
