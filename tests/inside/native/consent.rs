@@ -48,7 +48,7 @@ fn a_node_of_a_public_swarm_ignores_a_native_job_whatever_a_peer_claims() {
 
 #[test]
 fn http_accepts_a_native_job_only_if_the_node_was_started_for_it() {
-    let world = private("http");
+    let world = private();
     let submit = |server: &Server, name: &str, options: &[&str], status| {
         let job = json!({ "program": { "name": name }, "values": [["a"]], "args": ["{}"], "options": options });
         server.call("POST", "/jobs", job.to_string().as_bytes()).json(status)

@@ -53,13 +53,13 @@ fn on_each_machine(test: impl Fn(&Machine)) {
     }
     for (prefix, owner, has_namespaces) in kinds {
         eprintln!("user {owner}, namespaces: {has_namespaces}");
-        let world = private("confined");
+        let world = private();
         // The plain user may not reach the folder of the command.
         let command = world.dir.path().join("essaim-command");
         if fs::hard_link(essaim(), &command).is_err() {
             run(Command::new("cp").arg(essaim()).arg(&command), b"").well();
         }
-        for entry in ["data", "cache", "key.swarm"].map(|it| world.dir.path().join(it)) {
+        for entry in ["data", "cache", "lab.swarm"].map(|it| world.dir.path().join(it)) {
             let _ = Command::new("chown").args(["-fR", &owner.to_string()]).arg(entry).status();
         }
         test(&Machine { world, prefix, owner, has_namespaces });
@@ -113,7 +113,7 @@ fn a_chunk_reads_only_what_the_owner_allows_and_never_the_keys() {
         let (file, all) = (machine.own_file("diary"), machine.path("").display().to_string());
         fails(&machine.sh(&[], "cat $1", &file), &[&format!("--allow-read {file}")]);
         assert_eq!(text(machine.sh(&["--allow-read", &all], "cat $1", &file)), "private");
-        for key in ["author/author.key", "author/node.key", "key.swarm"].map(|it| machine.path(it))
+        for key in ["author/author.key", "author/node.key", "lab.swarm"].map(|it| machine.path(it))
         {
             assert!(key.is_file(), "{key:?}");
             let key = key.to_str().unwrap();

@@ -12,7 +12,7 @@ use super::{author, fails, open_folder, private, text};
 fn joining_says_what_the_key_allows_and_needs_a_private_swarm() {
     let ran = run(World::new("open").alone("join").arg("--native"), b"");
     fails(&ran, &["only in a private swarm", "hint: create one with `essaim pair`"]);
-    let world = private("consent");
+    let world = private();
     let ran = run(world.alone("join").args(["--native", "--allow-network", "--for", "1s"]), b"");
     let said = ran.well().stderr;
     assert!(
@@ -38,7 +38,7 @@ fn a_native_job_is_not_announced_to_a_public_swarm() {
 
 #[test]
 fn machines_that_do_not_suit_stand_by_and_explain_says_why() {
-    let world = private("standby");
+    let world = private();
     let tools = open_folder(&world, "tools");
     script(tools.join("rare-tool"), "#!/bin/sh\necho $ESSAIM_CORES $OMP_NUM_THREADS\n");
     let start = |cores, options: &[&str], peers: &[Worker]| {
@@ -86,7 +86,7 @@ fn machines_that_do_not_suit_stand_by_and_explain_says_why() {
 
 #[test]
 fn an_author_that_lacks_the_command_leaves_the_job_to_its_peers() {
-    let world = private("lacking");
+    let world = private();
     let tools = open_folder(&world, "tools");
     script(tools.join("rare-tool"), "#!/bin/sh\necho $1\n");
     let mut join = with_path(world.alone("join"), tools.clone());
@@ -99,7 +99,7 @@ fn an_author_that_lacks_the_command_leaves_the_job_to_its_peers() {
 
 #[test]
 fn a_command_that_lends_its_cores_runs_only_its_own_native_programs() {
-    let world = private("lending");
+    let world = private();
     let (_serve, events) = spawn(world.alone("serve").args(["--json", "--native", "--lend"]));
     let joined = wait_for(&events, "joined");
     let mut command = world.author("run");

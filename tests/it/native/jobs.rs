@@ -23,7 +23,7 @@ fn sh(world: &World, options: &[&str], script: &str, values: &[&str]) -> essaim_
 
 #[test]
 fn values_and_names_stay_text() {
-    let world = private("text");
+    let world = private();
     let values =
         ["it's \"so\"", "$(touch x)", "`id`; true", "-n", "--help", "* ?", "a\\nb", "é $HOME"];
     let mut command = author(&world, &[]);
@@ -41,7 +41,7 @@ fn values_and_names_stay_text() {
 
 #[test]
 fn a_large_input_passes_through_a_command_on_a_peer() {
-    let (world, input) = (private("pipe"), random_lines(100_000));
+    let (world, input) = (private(), random_lines(100_000));
     let peer = worker(&world, &[]);
     for (command, expected) in [("cat", input.as_str()), ("true", "")] {
         let ran = run(
@@ -56,7 +56,7 @@ fn a_large_input_passes_through_a_command_on_a_peer() {
 
 #[test]
 fn a_script_travels_and_each_chunk_has_fresh_files() {
-    let world = private("files");
+    let world = private();
     let path = |name: &str| world.dir.path().join(name);
     let body = "#!/usr/bin/env sh\nfind . $TMPDIR -type f | sort | xargs; cat model/w $1 >small/${1##*/}
         echo spoilt >model/w; mkdir -p more/deep; echo $ESSAIM_CHUNK >more/deep/$ESSAIM_CHUNK; : >$TMPDIR/t
@@ -92,7 +92,7 @@ fn a_script_travels_and_each_chunk_has_fresh_files() {
 
 #[test]
 fn a_data_file_is_copied_again_only_if_a_chunk_has_changed_it() {
-    let world = private("copies");
+    let world = private();
     world.file("big", "data");
     let printed = text(sh(
         &world,
@@ -106,7 +106,7 @@ fn a_data_file_is_copied_again_only_if_a_chunk_has_changed_it() {
 
 #[test]
 fn output_of_a_process_that_outlives_the_first_one_is_kept() {
-    let world = private("late");
+    let world = private();
     assert_eq!(
         text(sh(&world, &[], "(sleep 0.1; echo late) & echo $1", &["first"])),
         "first\nlate\n"
@@ -115,7 +115,7 @@ fn output_of_a_process_that_outlives_the_first_one_is_kept() {
 
 #[test]
 fn a_success_that_may_be_none_is_reported() {
-    let world = private("doubts");
+    let world = private();
     let file = world.file("unsent", "").display().to_string();
     let said =
         |script| sh(&world, &[], script, &[&file]).well().event("complaints")["stderr"].to_string();
@@ -138,7 +138,7 @@ fn a_success_that_may_be_none_is_reported() {
 
 #[test]
 fn after_a_failure_only_the_missing_chunks_run_on_request() {
-    let world = private("missing");
+    let world = private();
     let folder = open_folder(&world, "shared");
     let script = format!("cd {}; echo $1 >>log; [ $1 != b ] || [ -e go ]", folder.display());
     let options = ["--allow-write", folder.to_str().unwrap(), "--halt", "never", "--cache"];
@@ -153,7 +153,7 @@ fn after_a_failure_only_the_missing_chunks_run_on_request() {
 
 #[test]
 fn failures_and_wrong_uses_are_explained() {
-    let world = private("wrong");
+    let world = private();
     fails(&sh(&world, &[], "echo broken >&2; exit 3", &["a"]), &["exit status 3", "broken"]);
     fails(&sh(&world, &[], "kill -SEGV $$", &["a"]), &["was ended by signal 11"]);
     fails(&sh(&world, &["--out-file", "o=right"], ": >wrong", &["a"]), &["`right`, but `wrong`"]);
@@ -189,7 +189,7 @@ fn failures_and_wrong_uses_are_explained() {
 
 #[test]
 fn results_are_reused_only_on_request() {
-    let world = private("cache");
+    let world = private();
     let draw =
         |options: &[&str]| text(sh(&world, options, "cat /proc/sys/kernel/random/uuid", &["a"]));
     let drawn = [draw(&[]), draw(&[]), draw(&["--cache"]), draw(&["--cache"]), draw(&[])];
@@ -199,7 +199,7 @@ fn results_are_reused_only_on_request() {
 
 #[test]
 fn chunks_with_several_cores_do_not_overlap_on_them() {
-    let world = private("cores");
+    let world = private();
     let folder = open_folder(&world, "shared");
     let mut join = world.alone("join");
     join.args(["--native", "--allow-write"]).arg(&folder);
@@ -212,7 +212,7 @@ fn chunks_with_several_cores_do_not_overlap_on_them() {
 
 #[test]
 fn a_slow_chunk_is_copied_only_on_request() {
-    let world = private("slow");
+    let world = private();
     let folder = open_folder(&world, "shared");
     let allowed = ["--allow-write", folder.to_str().unwrap()];
     let peer = worker(&world, &allowed);
@@ -235,7 +235,7 @@ fn a_slow_chunk_is_copied_only_on_request() {
 
 #[test]
 fn a_failure_at_one_machine_is_retried_at_another_and_counts_against_nobody() {
-    let world = private("retry");
+    let world = private();
     let folder = open_folder(&world, "shared");
     let allowed = ["--allow-write", folder.to_str().unwrap()];
     let peer = worker(&world, &allowed);
@@ -253,7 +253,7 @@ fn a_failure_at_one_machine_is_retried_at_another_and_counts_against_nobody() {
 
 #[test]
 fn a_killed_worker_and_an_interrupted_author_lose_nothing() {
-    let world = private("losses");
+    let world = private();
     let (folder, time) = (open_folder(&world, "shared"), long_time(5));
     let allowed = ["--allow-write", folder.to_str().unwrap()];
     let mut doomed = worker(&world, &["--allow-read", folder.to_str().unwrap()]);
@@ -285,7 +285,7 @@ fn a_killed_worker_and_an_interrupted_author_lose_nothing() {
 
 #[test]
 fn attach_continues_a_native_job_on_this_machine() {
-    let world = private("attach");
+    let world = private();
     let folder = open_folder(&world, "shared");
     let allowed = ["--allow-write", folder.to_str().unwrap()];
     let script = format!(

@@ -2,7 +2,7 @@
 
 use essaim_test_support::{Streamed, Worker, example, guest, run};
 
-use super::Person;
+use essaim_test_support::saved::Person;
 
 /// Instructions for some of the lines `x`, but not for a hundred.
 const FUEL: &str = "--fuel 100000000";

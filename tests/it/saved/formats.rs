@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use essaim_test_support::{Streamed, refused};
 
-use super::{Person, packed, packers};
+use essaim_test_support::saved::{Person, packed, packers};
 
 fn lines(count: u32) -> String {
     (0..count).fold(String::new(), |mut text, number| {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use essaim_test_support::{root, run};
 
-use super::Person;
+use essaim_test_support::saved::Person;
 
 const TEXT: &str = "@a\nAC\n+\nII\n@b\nGT\n+\nII\n";
 

@@ -1,7 +1,7 @@
 //! Lists of values and of files.
 
-use super::{Person, forms, packed};
 use essaim_test_support::refused;
+use essaim_test_support::saved::{Person, forms, packed};
 
 #[test]
 fn every_form_of_a_list_gives_the_same_values_and_file_names() {

@@ -6,5 +6,3 @@ mod hints;
 mod lists;
 mod settings;
 mod tables;
-
-use essaim_test_support::saved::{Person, forms, packed, packers};

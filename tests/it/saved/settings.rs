@@ -4,7 +4,7 @@ use std::process::Command;
 
 use essaim_test_support::{refused, run};
 
-use super::{Person, forms};
+use essaim_test_support::saved::{Person, forms};
 
 fn with_settings(person: &Person, settings: impl AsRef<[u8]>, line: &str) -> Command {
     let mut command = person.command(line);

@@ -1,6 +1,6 @@
 //! Tables of values, and tables of results.
 
-use super::{Person, forms};
+use essaim_test_support::saved::{Person, forms};
 
 const CLEAN: &str = "name,city,n\nZoë,\"Lyon, France\",3\nBo,\"two\nlines\",4\n";
 const ROWS: &str = "Zoë\tLyon, France\t3\nBo\ttwo\nlines\t4\n";

@@ -5,16 +5,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::{Ran, Worker, World, run};
+use crate::{Ran, Worker, World};
 
 /// Returns a private swarm. Everybody may use its folder, because the programs of root run as
 /// another user.
-pub fn private(name: &str) -> World {
-    let world = World::new(name);
+pub fn private() -> World {
+    let world = World::private();
     fs::set_permissions(world.dir.path(), fs::Permissions::from_mode(0o1777)).unwrap();
-    let key = run(world.bare("swarm").args(["new", name]), b"").well().stdout;
-    let file = world.file("key.swarm", key);
-    world.in_swarm(file.display().to_string())
+    world
 }
 
 /// Starts a worker with one core that runs native programs.
