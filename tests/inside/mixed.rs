@@ -131,7 +131,7 @@ fn a_job_that_needs_an_ability_goes_only_to_peers_that_have_it() {
 #[ignore = "needs the releases"]
 #[cfg(linux)]
 fn a_worker_of_a_release_takes_no_part_in_a_native_job() {
-    let world = essaim_test_support::native::private("older");
+    let world = essaim_test_support::native::private();
     let mut old = Worker::start(of_release("81c17053", &world.alone("join")));
     let mut author = essaim_test_support::native::author(&world, &[&old]);
     let (mut process, events) = spawn(author.args(["true", ":::", "a", "b", "c"]));
@@ -155,7 +155,7 @@ fn a_worker_of_a_release_takes_no_part_in_a_native_job() {
 fn jobs_that_need_abilities_pass_between_this_version_and_a_release_that_has_them() {
     let long = "v".repeat(300);
     for is_worker_old in [true, false] {
-        let world = essaim_test_support::native::private("able");
+        let world = essaim_test_support::native::private();
         let version =
             |is_old, command| if is_old { of_release("069a2dda", &command) } else { command };
         let mut join = world.alone("join");
