@@ -41,6 +41,32 @@ impl Failure {
     }
 }
 
+/// Exit statuses by which a shell says that the system could not start a program, or has ended it by
+/// SIGHUP, SIGKILL, SIGTERM or SIGXFSZ.
+const BY_THE_SYSTEM: [i32; 6] = [126, 127, 129, 137, 143, 153];
+
+/// Party whose fault a failure is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Blame {
+    /// The machine lacks memory or disk space.
+    Machine,
+    /// It is the machine's fault, unless the chunk fails on all machines.
+    Either,
+    Chunk,
+}
+
+impl Blame {
+    fn of(note: &FailureNote, is_native: bool) -> Blame {
+        let is_by_system = note.exit_status().is_some_and(|it| BY_THE_SYSTEM.contains(&it));
+        match note.kind {
+            FailureKind::DiskFull | FailureKind::PeerMemory => Blame::Machine,
+            FailureKind::Worker | FailureKind::InputMissing => Blame::Either,
+            FailureKind::Exit if is_native && is_by_system => Blame::Either,
+            _ => Blame::Chunk,
+        }
+    }
+}
+
 /// Failed chunks of a job, as recorded at the author's node.
 #[derive(Debug)]
 pub(crate) struct Failures {
@@ -90,11 +116,18 @@ impl Failures {
         self.failures.entry(chunk).or_default().reports.push((worker, note.clone()));
     }
 
-    /// Counts the nodes selected by `counts` at which the chunk has failed. A node without disk space
-    /// does not count, because that is no fault of the chunk.
-    pub(crate) fn count(&self, chunk: ChunkIndex, counts: impl Fn(&NodeId) -> bool) -> usize {
+    /// Counts the nodes selected by `counts` at which the chunk has failed with at least the given
+    /// blame.
+    pub(crate) fn count(
+        &self,
+        ctx: &Context,
+        chunk: ChunkIndex,
+        least: Blame,
+        counts: impl Fn(&NodeId) -> bool,
+    ) -> usize {
         let Some(failure) = self.failures.get(&chunk) else { return 0 };
-        let tried = |note: &FailureNote| note.kind != FailureKind::DiskFull;
+        let is_native = !ctx.config.tuning.is_reproducible;
+        let tried = |note: &FailureNote| Blame::of(note, is_native) >= least;
         failure.reports.iter().filter(|(node, note)| counts(node) && tried(note)).count()
     }
 
@@ -153,7 +186,7 @@ impl Failures {
         for chunk in open {
             // Silent members could take turns with the chunk for ever. Once a second member has
             // confirmed the failure, they are waited for only as long as a new member would be.
-            let is_confirmed = self.count(chunk, |_| true) > 1;
+            let is_confirmed = self.count(ctx, chunk, Blame::Either, |_| true) > 1;
             let answers = |node: &NodeId, peer: &Peer| {
                 peer.runs_chunks() && !(is_confirmed && is_silent(node))
             };

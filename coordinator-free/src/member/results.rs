@@ -4,6 +4,7 @@
 use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, NodeId, Results, Signed};
 
 use super::Member;
+use crate::failures::Blame;
 use crate::intervals;
 use crate::io::{Notice, Output};
 use crate::ledger::Rejection;
@@ -171,9 +172,8 @@ impl Member {
         // Without a run of its own, the author needs many strangers to believe that a chunk fails.
         let is_doubtful =
             is_checked && !self.ctx.is_own(&worker) && !author.verification.is_judge();
-        let hopeless = (note.deterministic || nobody)
-            && !is_doubtful
-            && !author.failures.may_be_retried(&self.ctx, &self.chunks, chunk);
+        let is_last = !author.failures.may_be_retried(&self.ctx, &self.chunks, chunk);
+        let hopeless = (note.deterministic || nobody) && !is_doubtful && is_last;
         let most = if is_doubtful {
             config.retries.max(WITNESSES).max(self.ctx.peers.len() as u32 / WITNESSES_OF)
         } else {
@@ -183,14 +183,13 @@ impl Member {
         let counts = |node: &NodeId| !is_checked || is_doubtful || self.ctx.is_own(node);
         // A copy is no retry: the first run may still succeed.
         let is_try = |node: &NodeId| counts(node) && !author.endgame.is_copy(node, chunk);
-        let tries = author.failures.count(chunk, is_try);
+        let least = if is_last { Blame::Either } else { Blame::Chunk };
+        let tries = author.failures.count(&self.ctx, chunk, least, is_try);
         let is_proved = is_own && note.deterministic && config.tuning.is_reproducible;
         let is_final = tries > most as usize || hopeless || is_proved;
         // Parts run sooner than a retry. A stranger's word counts only if nobody else could try.
-        let is_divided = author.failures.is_free(note)
-            && (!is_checked
-                || self.ctx.is_own(&worker)
-                || !author.failures.may_be_retried(&self.ctx, &self.chunks, chunk));
+        let is_divided =
+            author.failures.is_free(note) && (!is_checked || self.ctx.is_own(&worker) || is_last);
         if (is_final || is_divided) && !may_decide {
             self.fail(chunk);
             return self.follow_votes();
