@@ -28,7 +28,7 @@ use crate::bounds;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlaceholderError {
     /// A placeholder refers to a value that no chunk has.
-    #[error("an argument contains `{placeholder}`, but a chunk has {values} values")]
+    #[error("an argument contains `{placeholder}`, but a chunk has {}", counted(*values))]
     NoValue {
         /// Placeholder in the argument, such as `{3}`.
         placeholder: String,
@@ -54,7 +54,7 @@ pub enum PlaceholderError {
         value: String,
     },
     /// A path contains a placeholder such as `{}`, but a chunk does not have exactly one value.
-    #[error("the path `{path}` contains a value, but a chunk has {values} values")]
+    #[error("the path `{path}` contains a value, but a chunk has {}", counted(usize::from(*values)))]
     NotOne {
         /// Path with its placeholders.
         path: String,
@@ -70,6 +70,10 @@ pub enum PlaceholderError {
     /// There are too many arguments once each value has an argument of its own.
     #[error("there are more than {max} arguments with all values inserted", max = bounds::ARGV)]
     TooMany,
+}
+
+fn counted(values: usize) -> String {
+    if values == 1 { "only one value".to_owned() } else { format!("{values} values") }
 }
 
 impl PlaceholderError {

@@ -192,7 +192,7 @@ fn open(
 }
 
 /// Returns the name of a file or folder, which is also its name for the program.
-fn own_name(file: &Path) -> Result<String, Error> {
+pub(super) fn own_name(file: &Path) -> Result<String, Error> {
     // A folder such as `..` has its name elsewhere.
     let found = file.file_name().is_none().then(|| fs::canonicalize(file).ok()).flatten();
     let name = found.as_deref().unwrap_or(file).file_name().unwrap_or_default();

@@ -1,7 +1,9 @@
 //! Opens and reads the input files and data files of a job.
 
+use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
+use std::hash::Hash;
 use std::io::{self, ErrorKind, IsTerminal, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -358,6 +360,18 @@ pub fn name_for_program(name: &OsStr) -> String {
     let name = with_slashes(&name);
     let inside = name.rfind("/../").map(|at| &name[at + "/../".len()..]);
     inside.or_else(|| name.strip_prefix("../")).unwrap_or(&name).to_owned()
+}
+
+/// Returns two different paths to which `name` gives the same name.
+pub fn namesakes<'a, T: Eq + Hash>(
+    paths: &'a [OsString],
+    name: impl Fn(&'a OsStr) -> T,
+) -> Option<[&'a OsString; 2]> {
+    let mut seen = HashMap::new();
+    paths.iter().find_map(|path| {
+        let first = *seen.entry(name(path)).or_insert(path);
+        (Path::new(first) != Path::new(path)).then_some([first, path])
+    })
 }
 
 /// Returns the error for an input that cannot be read.

@@ -8,17 +8,17 @@ use std::time::Instant;
 
 use essaim_jobs::bounds;
 use essaim_jobs::native::{Native, Origin, VARIABLE};
-use essaim_jobs::placeholder::{has_placeholder, without_values};
+use essaim_jobs::placeholder::without_values;
 use essaim_jobs::split::{List, Source, parameter_lists};
 use essaim_os::file::name_of_bytes;
 
 use super::files::{check, metadata};
 use super::input::{Method, file_names};
-use super::{native, program, writes};
+use super::{inner_names, native, program, writes};
 use crate::build;
 use crate::report::format::is_command_line;
 use crate::report::{Error, Reporter};
-use crate::run::options::{DataOption, OutputOptions, RunOptions, is_dash};
+use crate::run::options::{DataOption, RunOptions, is_dash};
 use crate::run::used_files::{Purpose, UsedFiles};
 use crate::store::Home;
 
@@ -76,7 +76,6 @@ impl Invocation {
             Some(native) => options.env.push(native.variable()),
             None => check_program(&options.program)?,
         }
-        check_destination(&options.output)?;
         let method = Method::of(&mut options, &reporter)?;
         if method.reads_files() {
             let mut named = options.input.files.iter().filter(|name| *name != "-");
@@ -86,7 +85,9 @@ impl Invocation {
             Some(list) => file_names(list, &options.input, &reporter)?,
             None => options.input.files.clone(),
         };
-        native::check_destinations(&options, &files)?;
+        if method.values_for(&options.args, &options.out_files) > 0 {
+            inner_names::check(&options, &files)?;
+        }
         for data in &options.data {
             metadata(data.file.as_os_str(), NO_DATA)?;
         }
@@ -229,23 +230,6 @@ fn arguments(args: &[String], method: &Method) -> Result<Vec<String>, Error> {
     }
     let plain = args.iter().map(|arg| without_values(arg)).collect::<Result<_, _>>();
     plain.map_err(|error| Error::new(&error, error.hint()).wrong_use())
-}
-
-/// Checks that the file or folder for the outputs has no placeholder in its name. All chunks share
-/// it, so nothing would replace the placeholder.
-fn check_destination(output: &OutputOptions) -> Result<(), Error> {
-    let paths = [&output.file, &output.folder];
-    let mut names = paths.into_iter().flatten().filter_map(|path| path.to_str());
-    match names.find(|name| has_placeholder(name)) {
-        Some(name) => {
-            let message = format!(
-                "`{name}` has a placeholder, but is the name for the outputs of all chunks"
-            );
-            let hint = "--results DIR writes a file for each chunk, and names it after the value";
-            Err(Error::new(message, hint).wrong_use())
-        }
-        None => Ok(()),
-    }
 }
 
 /// True if the program has the name of a Python script.

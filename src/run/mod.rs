@@ -32,6 +32,7 @@ mod failures;
 mod files;
 mod follow;
 mod handle;
+mod inner_names;
 mod input;
 mod invocation;
 mod native;

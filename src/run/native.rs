@@ -1,15 +1,13 @@
 //! Native program of a run: its options and defaults, and its description for the workers.
 
-use std::ffi::OsString;
 use std::io::Read;
 use std::path::Path;
 
-use essaim_jobs::manifest::{Arg, check_names};
+use essaim_jobs::manifest::check_names;
 use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::{Trust, bounds, printable_line};
 use essaim_worker::native::is_executable;
 
-use super::files::{name_for_program, shown};
 use super::options::{NativeOptions, RunOptions};
 use crate::report::Error;
 use crate::report::format::size;
@@ -66,23 +64,6 @@ pub(super) fn check(run: &RunOptions) -> Result<(), Error> {
         return Ok(());
     };
     Err(Error::new(message, hint).wrong_use())
-}
-
-/// Checks that output files which are meant to lie beside their input files do so. A chunk knows
-/// `../a` only as `a`.
-pub(super) fn check_destinations(run: &RunOptions, files: &[OsString]) -> Result<(), Error> {
-    let mut destinations = run.out_files.iter().filter_map(|file| file.destination.as_ref());
-    let is_beside =
-        |path: &Arg| ["{}", "{.}", "{//}"].iter().any(|it| path.as_str().starts_with(it));
-    let is_shortened = |file: &&OsString| name_for_program(file) != file.to_string_lossy();
-    match files.iter().find(is_shortened).filter(|_| run.is_native && destinations.any(is_beside)) {
-        Some(file) => {
-            let message = format!("the output files for {} would not lie beside it", shown(file));
-            Err(Error::new(message, "give its path without `..`, or name a folder, as in out/{/}")
-                .wrong_use())
-        }
-        None => Ok(()),
-    }
 }
 
 /// Describes the program of a run. A name stands for a command of each worker, and a path for a

@@ -8,10 +8,14 @@ use serde::de::IgnoredAny;
 
 use super::packing::Packing;
 use super::table::{self, FaultKind};
-use super::text;
+use super::{heading, text};
 
 /// Number of bytes that show the format of a text.
 pub const SAMPLE_BYTES: usize = 64 << 10;
+/// Number of first bytes in which binary formats have their marks and lengths.
+const MAGIC_BYTES: usize = 12;
+/// Minimum number of bytes of a text per meaningless control character. Random bytes have 18.
+const TEXT_PER_ODD: usize = 200;
 
 /// Format of a text, which determines where it may be cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,10 +42,10 @@ const FORMATS: [(Format, &str, &str, &[&str]); 7] = [
 ];
 
 /// Extensions of compressed files.
-const PACKED: [&str; 6] = ["gz", "bgz", "zst", "zstd", "bz2", "xz"];
+const PACKED: [&str; 8] = ["gz", "bgz", "zst", "zstd", "bz2", "xz", "lzma", "lz"];
 
 /// Binary formats, each with bytes that its files have at an offset.
-const BINARY: [(usize, &[u8], &str); 20] = [
+const BINARY: [(usize, &[u8], &str); 21] = [
     (0, b"PAR1", "a Parquet file"),
     (0, b"ARROW1", "an Arrow file"),
     (0, b"Obj\x01", "an Avro file"),
@@ -50,6 +54,7 @@ const BINARY: [(usize, &[u8], &str); 20] = [
     (0, b"7z\xbc\xaf", "a 7z archive"),
     (0, b"Rar!\x1a", "a RAR archive"),
     (0, b"\x04\x22\x4d\x18", "compressed with LZ4"),
+    (0, b"\x1f\x9d", "packed by `compress`"),
     (257, b"ustar", "a tar archive"),
     (0, b"\x89PNG", "a PNG picture"),
     (0, b"\xff\xd8\xff", "a JPEG picture"),
@@ -79,6 +84,57 @@ pub fn binary(start: &[u8]) -> Option<&'static str> {
     found.map(|(.., name)| *name)
 }
 
+/// True if a file that begins with `start` is a text in an encoding that extends ASCII. A text has
+/// hardly any control characters that mean nothing in one, and other files begin with some. A row of
+/// them counts once, because a crash can leave zeros in a log.
+pub(crate) fn is_text(start: &[u8]) -> bool {
+    let is_odd = |byte: &u8| matches!(byte, 0 | 4..=6 | 0x10..=0x19);
+    let rows = start.chunk_by(|one, next| is_odd(one) == is_odd(next));
+    let odd = rows.filter(|row| is_odd(&row[0])).count();
+    !start.iter().take(MAGIC_BYTES).any(is_odd) && odd <= 1 + start.len() / TEXT_PER_ODD
+}
+
+/// Names the format of a text whose records have several lines, but no ends that essaim knows.
+/// Returns it with a hint.
+pub(crate) fn document(start: &[u8]) -> Option<(&'static str, &'static str)> {
+    let text = start.strip_prefix(text::MARK).unwrap_or(start).trim_ascii_start();
+    let line = text.split(|byte| *byte == b'\n').next()?;
+    let is_open = |text| serde_json::from_slice::<IgnoredAny>(text).is_err_and(|it| it.is_eof());
+    let first = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>().next();
+    if text.starts_with(b"<?xml") {
+        Some(("XML", "--recend '</NAME>' cuts it behind each element NAME"))
+    } else if matches!(text, [b'[' | b'{', ..])
+        && line.len() < text.len()
+        && is_open(line)
+        && first?.map_or_else(|error| error.is_eof(), |_| true)
+    {
+        Some(("JSON over several lines", "`jq -c` converts it to JSON Lines"))
+    } else {
+        None
+    }
+}
+
+/// True if `start` is too short to show the format or the heading of its text.
+pub(crate) fn needs_more(start: &[u8]) -> bool {
+    if !is_text(&start[..start.len().min(SAMPLE_BYTES)]) {
+        return false;
+    }
+    let text = text::with_line_feeds(start.to_vec());
+    let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
+    let mut lines = lines.skip_while(|line| line.starts_with(b";")).peekable();
+    !text.trim_ascii_start().contains(&b'\n')
+        || heading::is_open(&text)
+        || match lines.next() {
+            Some([b'>', ..]) => lines.peek().is_none(),
+            Some([b'@', ..]) => lines.all(is_sequence),
+            _ => false,
+        }
+}
+
+fn is_sequence(line: &[u8]) -> bool {
+    line.trim_ascii_end().iter().all(|it| it.is_ascii_alphabetic() || b"*-.".contains(it))
+}
+
 impl FromStr for Format {
     type Err = ();
 
@@ -102,11 +158,12 @@ impl Format {
     pub fn of(name: &OsStr, start: &[u8]) -> Format {
         let text = text::with_line_feeds(start.to_vec());
         let mut lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        let is_sequence = |line: &[u8]| {
-            line.trim_ascii_end().iter().all(|it| it.is_ascii_alphabetic() || b"*-.".contains(it))
-        };
         let is_name = |line: &&[u8]| line.starts_with(b">") || line.starts_with(b";");
         match (Format::of_name(name), lines.find(|line| !line.starts_with(b";"))) {
+            // Their quotation marks protect nothing.
+            _ if heading::marked_lines(&text) > 0 || document(&text).is_some() => {
+                return Format::Lines;
+            }
             (Some(named @ (Format::Lines | Format::Csv | Format::Tsv | Format::JsonLines)), _)
             | (Some(named @ Format::Fasta), Some([b'>', ..]))
             | (Some(named @ Format::Fastq), Some([b'@', ..])) => return named,
@@ -138,6 +195,16 @@ impl Format {
             Some(_) => Format::Csv,
             None => Format::Lines,
         }
+    }
+
+    /// Works as [`Format::of`] does, for a text that goes on behind `start`. If `start` ends before
+    /// its second row, that text may be a table. Rows are safe places to cut any text.
+    pub(crate) fn of_part(name: &OsStr, start: &[u8]) -> Format {
+        let format = Format::of(name, start);
+        let is_unknown = format == Format::Lines && Format::of_name(name).is_none();
+        let text = text::with_line_feeds(start.to_vec());
+        let is_other = || heading::marked_lines(&text) > 0 || document(&text).is_some();
+        if is_unknown && table::may_begin(&text) && !is_other() { Format::Csv } else { format }
     }
 
     /// Returns the name of the format for people. Plain lines have none.
@@ -191,6 +258,45 @@ mod tests {
             ("-", "One, two.\nThree.\nFour, five, six.\n", Format::Lines),
         ] {
             assert_eq!(Format::of(name.as_ref(), text.as_bytes()), format, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_first_record_of_any_length_shows_the_format() {
+        let long = "ACGT".repeat(20_000);
+        for (text, format) in [
+            (format!("@a\n{long}\n+\n{long}\n"), Format::Fastq),
+            (format!("@{long}\nAC\n+\nII\n"), Format::Fastq),
+            (format!(">{long}\nAC\n>b\nAC\n"), Format::Fasta),
+            (format!("id,note\n1,\"{}\"\n2,b\n", "a\n".repeat(40_000)), Format::Csv),
+            (format!("1,\"{}\"\n2,b\n", "a\n".repeat(40_000)), Format::Csv),
+            (format!("1,{long}\n2,{long}\n"), Format::Csv),
+        ] {
+            // A pipe can pause anywhere.
+            let ends = (1..20).chain((20..text.len()).step_by(9_973)).chain([text.len()]);
+            let starts = ends.map(|end| &text.as_bytes()[..end]).filter(|it| !needs_more(it));
+            let found: Vec<Format> = starts.map(|it| Format::of_part("-".as_ref(), it)).collect();
+            assert!(!found.is_empty() && found.iter().all(|it| *it == format), "{found:?}");
+        }
+        assert!(!needs_more(b"one\n") && !needs_more(b"@ann\n@bob\n"));
+    }
+
+    #[test]
+    fn only_texts_are_texts() {
+        let log = [&b"the line before a crash\n"[..], &[0; 4_096], b"\x1b[1mup\x0f\xe9\n"].concat();
+        assert!(is_text(&log) && is_text(b"a\x01b\x02c\x0c\n\x1a") && is_text(b""));
+        let pickle = [&b"\x80\x04\x95\x11\x27\0\0"[..], &b"word\n".repeat(2_000)].concat();
+        let late = [&b"P5 640 480 255\n"[..], &essaim_test_support::noise(1_000)].concat();
+        assert!(!is_text(&pickle) && !is_text(&late));
+    }
+
+    #[test]
+    fn documents_are_told_from_lines() {
+        for text in ["[\n  {\n", "\u{feff}[{\"a\":1},\r\n{}]", "{\n}\n{\n}\n", "<?xml ?>\n<a>"] {
+            assert!(document(text.as_bytes()).is_some(), "{text}");
+        }
+        for text in ["{\"a\": 1}\n{\n", "[12:00] up\n", "[\nsection\n", "{\"long\": \"line", ""] {
+            assert!(document(text.as_bytes()).is_none(), "{text}");
         }
     }
 

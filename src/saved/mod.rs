@@ -2,6 +2,7 @@
 //! settings, keys and inputs are all read through this module.
 
 pub mod format;
+pub(crate) mod heading;
 pub mod packing;
 pub mod table;
 pub mod text;

@@ -172,8 +172,23 @@ pub fn title_rows(rows: &[Row]) -> usize {
 #[must_use]
 pub fn first_rows(start: &[u8]) -> Vec<Row> {
     let text = with_line_feeds(start.to_vec());
-    let rows = separators(&text).first().map(|fit| Rows::new(&text, fit.separator));
-    rows.into_iter().flatten().flatten().filter(|row| row.filled() > 0).take(10).collect()
+    let rows = Rows::new(&text, separators(&text).first().map_or(b',', |fit| fit.separator));
+    rows.flatten().filter(|row| row.filled() > 0).take(10).collect()
+}
+
+/// True if a text that goes on has no second row yet, and its first one has a separator or an open
+/// quotation mark.
+pub(crate) fn may_begin(text: &[u8]) -> bool {
+    let whole = &text[..memchr::memrchr(b'\n', text).map_or(0, |end| end + 1)];
+    SEPARATORS.into_iter().any(|separator| {
+        let is_open = |fault: &Fault| fault.kind == FaultKind::Unclosed;
+        match &Rows::new(whole, separator).take(2).collect::<Vec<_>>()[..] {
+            [Err(fault)] => is_open(fault),
+            [Ok(row)] => row.cells.len() > 1,
+            [Ok(row), Err(fault)] => row.cells.len() > 1 && is_open(fault),
+            _ => false,
+        }
+    })
 }
 
 /// Returns the most frequent number, the highest of several, and how often it occurs.

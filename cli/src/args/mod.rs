@@ -330,8 +330,8 @@ pub struct Out {
     /// Begin each line of the output with the value that it belongs to, and a TAB
     ///
     /// If the input is a range or whole files, the lines begin with the range or the file name, and
-    /// otherwise with the number of the chunk. The outputs are not combined into one result, even
-    /// if the program can do so.
+    /// otherwise with the number of the chunk. If two files have one name, all are named with their
+    /// folders. The outputs are not combined into one result, even if the program can do so.
     #[arg(long, conflicts_with = "results")]
     pub tag: bool,
     /// Print one table (CSV), in which each row has the values of a run and then its output

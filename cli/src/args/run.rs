@@ -257,7 +257,7 @@ pub struct InputArgs {
     /// With lists, {city} in the program's arguments is the value in the column `city`. `:` finds
     /// the heading below a title, and N is the number of its line. A list after `:::` begins with
     /// its name, too. With a text as INPUT, each chunk begins with the first N lines or rows of its
-    /// file, and `:` is 1. With 0, there is no heading.
+    /// file; `:` is 1, or the whole heading of VCF, GFF and SAM. With 0, there is no heading.
     #[arg(long, value_name = ":|N", value_parser = checked(values::header))]
     pub header: Option<()>,
     /// Read lists in the encoding NAME, such as windows-1252 [default: UTF-8, or UTF-16]
@@ -326,8 +326,8 @@ pub struct ChunkArgs {
     /// [default: auto]
     ///
     /// By default, essaim recognises these formats by name and content, unpacks gzip, zstd, bzip2
-    /// and xz, and refuses files that are no text, such as Parquet, xlsx or pictures. With `raw`,
-    /// the bytes of any file are split at line feeds.
+    /// and xz, and never splits a file that is no text, such as Parquet, xlsx or a picture. With
+    /// `raw`, the bytes of any file are split at line feeds.
     #[arg(long, value_name = "FORMAT", value_parser = checked(values::format))]
     pub format: Option<()>,
 }

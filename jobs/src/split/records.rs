@@ -42,7 +42,7 @@ pub enum Records {
         start: Vec<u8>,
     },
     /// Rows of a table whose cells are separated by `,`, `;`, `|` or TAB. A cell that begins with a
-    /// quotation mark can contain line ends.
+    /// quotation mark, also behind spaces, can contain line ends.
     Table {
         /// Last byte of a row.
         line_end: u8,
@@ -86,7 +86,7 @@ impl Search {
 
     /// Creates a search for the end of a table's row.
     pub(super) fn table(line_end: u8) -> Search {
-        Search::Table(TableSearch { line_end, ..TableSearch::default() })
+        Search::Table(TableSearch { line_end, searched: (0, line_end), ..TableSearch::default() })
     }
 
     /// Returns a copy of the search, reset to the start of a record.
@@ -108,6 +108,14 @@ impl Search {
         if let Search::Delimiter(_, ahead) = self { *ahead } else { 0 }
     }
 
+    /// Returns the number of bytes searched since the first quotation mark that has joined lines, but
+    /// is no beginning of a cell. `is_over` is true if the text has ended.
+    pub(super) fn stray_quote(&self, is_over: bool) -> Option<u64> {
+        let Search::Table(search) = self else { return None };
+        let unclosed = search.joining.filter(|_| is_over && search.is_quoted);
+        Some(search.searched.0 - search.stray.or(unclosed)?)
+    }
+
     /// Returns the number of bytes of `piece` after which the end of a record is known. `piece`
     /// must follow the bytes that were searched before.
     pub(super) fn next(&mut self, piece: &[u8]) -> Option<usize> {
@@ -124,11 +132,26 @@ impl Search {
 pub(super) struct TableSearch {
     line_end: u8,
     is_quoted: bool,
-    /// Number of bytes searched, and the last of them.
+    /// Number of bytes searched, and the last of them that is no space.
     searched: (u64, u8),
     /// Offset at which a quotation mark counts without a separator before it: the start of the
     /// text, or the second half of a doubled mark.
     opening: u64,
+    /// Offset of the quotation mark with which the latest cell began.
+    opened: u64,
+    /// The same offset, if that cell has a line end, until the byte behind the cell is known.
+    joining: Option<u64>,
+    /// Offset of the first such quotation mark whose cell went on behind the closing one.
+    stray: Option<u64>,
+}
+
+/// Returns the last byte that is no space.
+fn last_mark(bytes: &[u8]) -> Option<u8> {
+    bytes.iter().rfind(|byte| **byte != b' ').copied()
+}
+
+fn is_between_cells(byte: u8) -> bool {
+    matches!(byte, b',' | b';' | b'|' | b'\t' | b'\r' | b'\n')
 }
 
 impl TableSearch {
@@ -139,25 +162,31 @@ impl TableSearch {
         }
         let mut at = 0;
         let end = loop {
-            let found = match self.is_quoted {
-                true => memchr(b'"', &piece[at..]),
-                false => memchr2(b'"', self.line_end, &piece[at..]),
-            };
-            let Some(found) = found.map(|found| at + found) else { break None };
-            at = found + 1;
-            if piece[found] != b'"' {
-                break Some(at);
+            if !self.is_quoted
+                && self.joining.is_some()
+                && let Some(next) = piece[at..].iter().find(|byte| **byte != b' ')
+                && *next != b'"'
+            {
+                self.stray =
+                    self.stray.or(self.joining.take().filter(|_| !is_between_cells(*next)));
             }
-            if self.is_quoted {
-                (self.is_quoted, self.opening) = (false, base + at as u64);
-            } else {
-                let before = piece[..found].last().unwrap_or(&last);
-                self.is_quoted = matches!(before, b',' | b';' | b'|' | b'\t' | b'\r' | b'\n')
-                    || base + found as u64 == self.opening;
+            let found = memchr2(b'"', self.line_end, &piece[at..]);
+            let Some(found) = found.map(|found| at + found) else { break None };
+            let offset = base + found as u64;
+            at = found + 1;
+            match (piece[found], self.is_quoted) {
+                (b'"', true) => (self.is_quoted, self.opening) = (false, offset + 1),
+                (b'"', false) => {
+                    let before = last_mark(&piece[..found]).unwrap_or(last);
+                    self.is_quoted = is_between_cells(before) || offset == self.opening;
+                    self.opened = if before == b'"' { self.opened } else { offset };
+                }
+                (_, true) => self.joining = Some(self.opened),
+                (_, false) => break Some(at),
             }
         };
         let searched = &piece[..end.unwrap_or(piece.len())];
-        self.searched = (base + searched.len() as u64, *searched.last().unwrap_or(&last));
+        self.searched = (base + searched.len() as u64, last_mark(searched).unwrap_or(last));
         end
     }
 }

@@ -162,6 +162,15 @@ impl TextSplitter {
         })
     }
 
+    /// Returns the offset of the first quotation mark in a table that has joined lines into one row,
+    /// but begins no cell: the cell goes on behind the next one, or there is none. `is_over` is true
+    /// if no more text follows.
+    #[must_use]
+    pub fn stray_quote(&self, is_over: bool) -> Option<u64> {
+        let ItemEnds::Delimited { search, at, .. } = &self.ends else { return None };
+        at.checked_sub(search.stray_quote(is_over)?)
+    }
+
     /// Ends the text, and returns the end offset of the last chunk. `None` if the text ended with a
     /// chunk or was empty.
     #[must_use]

@@ -3,10 +3,11 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use essaim_jobs::split::{Block, SplitError, TextSplitter};
+use essaim_jobs::Diagnostic;
+use essaim_jobs::split::{Block, Records, SplitError, TextSplitter};
 
 use super::{MAX_CHUNK_BYTES, split_failed};
-use crate::report::Error;
+use crate::report::{Error, Reporter};
 use crate::run::cutting::Layout;
 use crate::run::files::{not_stored, shown};
 use crate::store::{Draft, FileNumber};
@@ -27,11 +28,40 @@ pub struct Chunker {
     rest: Vec<u8>,
     /// Number of bytes behind the heading that are part of a chunk.
     begin: u64,
+    quotes: Quotes,
+}
+
+/// Watch for a quotation mark that joins the rows of a table. It lasts through all segments of a text.
+#[derive(Clone, Default)]
+pub struct Quotes {
+    reporter: Reporter,
+    /// Last byte of a row. It is `None` for other texts, and after the warning.
+    line_end: Option<u8>,
+    /// Number of lines in all chunks so far, without their headings.
+    lines: usize,
+}
+
+impl Quotes {
+    pub fn new(layout: &Layout, reporter: &Reporter) -> Quotes {
+        let line_end =
+            if let Records::Table { line_end } = layout.records { Some(line_end) } else { None };
+        Quotes { reporter: reporter.clone(), line_end, lines: 0 }
+    }
+
+    fn count(&self, text: &[u8]) -> usize {
+        self.line_end.map_or(0, |end| memchr::memchr_iter(end, text).count())
+    }
 }
 
 impl Chunker {
     /// Creates a chunker for the text `name`, which is in the given file.
-    pub fn new(name: &OsStr, file: FileNumber, layout: &Layout, block: Block) -> Chunker {
+    pub fn new(
+        name: &OsStr,
+        file: FileNumber,
+        layout: &Layout,
+        block: Block,
+        quotes: Quotes,
+    ) -> Chunker {
         Chunker {
             name: shown(name),
             splitter: TextSplitter::of(&layout.records, block, MAX_CHUNK_BYTES),
@@ -40,14 +70,34 @@ impl Chunker {
             file,
             rest: Vec::new(),
             begin: 0,
+            quotes,
         }
     }
 
     /// Adds the next piece of the text, and creates the chunks that are now complete. In the file,
     /// the piece must follow the earlier pieces.
     pub fn push(&mut self, piece: &[u8], home: &Path, draft: &mut Draft) -> Result<(), Error> {
-        let cuts = self.split(piece).map_err(|e| split_failed(&e).in_context(&self.name))?;
+        let cuts = self.split(piece);
+        self.check_quotes(cuts.is_err());
+        let cuts = cuts.map_err(|e| split_failed(&e).in_context(&self.name))?;
         self.cut(&cuts, home, draft)
+    }
+
+    /// Warns of a stray quotation mark in the text that is not part of a chunk yet.
+    fn check_quotes(&mut self, is_over: bool) {
+        let (Some(_), Some(at)) = (self.quotes.line_end, self.splitter.stray_quote(is_over)) else {
+            return;
+        };
+        let before = &self.rest[..at.saturating_sub(self.begin) as usize];
+        let line =
+            1 + self.quotes.count(&self.heading) + self.quotes.lines + self.quotes.count(before);
+        let message = format!(
+            "{}, line {line}: a quotation mark is not closed, and joins the next lines to this row",
+            self.name
+        );
+        let hint = "--format lines cuts a table that has no quoting";
+        self.quotes.reporter.warn(&Diagnostic::new(message, hint), "stray-quote");
+        self.quotes.line_end = None;
     }
 
     fn split(&mut self, mut piece: &[u8]) -> Result<Vec<u64>, SplitError> {
@@ -75,13 +125,14 @@ impl Chunker {
     }
 
     /// Returns the heading, and the bytes that are not part of a chunk yet. The file in which the
-    /// text continues begins with them.
-    pub fn into_rest(self) -> Vec<u8> {
-        [self.heading, self.rest].concat()
+    /// text continues begins with them. Also returns the watch for the chunker of that file.
+    pub fn into_rest(self) -> (Vec<u8>, Quotes) {
+        ([self.heading, self.rest].concat(), self.quotes)
     }
 
     /// Creates the last chunk of the text.
     pub fn end(mut self, home: &Path, draft: &mut Draft) -> Result<(), Error> {
+        self.check_quotes(true);
         let cut = self.splitter.clone().finish();
         self.cut(cut.as_slice(), home, draft)
     }
@@ -99,6 +150,7 @@ impl Chunker {
             pushed.map_err(|error| not_stored(home, &error))?;
             taken = upto;
         }
+        self.quotes.lines += self.quotes.count(&self.rest[..taken]);
         self.rest.drain(..taken);
         self.begin += taken as u64;
         Ok(())

@@ -9,9 +9,10 @@ use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::split::{self, Block, Items, Parameters, Records};
 
+use super::form::TextOptions;
+use super::names::Names;
 use super::parameters::{self, check_arguments};
-use super::split_failed;
-use super::text::TextOptions;
+use super::{braces, split_failed};
 use crate::report::{Error, Reporter};
 use crate::run::options::{Header, InputOptions, RunOptions};
 use crate::saved::format::Format;
@@ -46,8 +47,15 @@ impl Method {
     /// Returns an error if options contradict one another, or if values cannot be read or do not
     /// fit the arguments.
     pub fn of(options: &mut RunOptions, reporter: &Reporter) -> Result<Method, Error> {
+        braces::protect_shell(options);
+        let method = Method::requested(options, reporter)?;
+        braces::check(options, method.has_values(), reporter)?;
+        Ok(method)
+    }
+
+    fn requested(options: &mut RunOptions, reporter: &Reporter) -> Result<Method, Error> {
         let RunOptions { input, args, .. } = &*options;
-        let text = text_options(input)?;
+        let text = text_options(input, Names::used_in(options).used)?;
         if input.block.is_some() && input.lines.is_some() {
             return Err(both("--block", "--lines", "request the size of a chunk in one way"));
         }
@@ -212,7 +220,7 @@ fn refuse_beside_values(input: &InputOptions, requested: &[&str]) -> Result<(), 
 }
 
 /// Returns the options for a text input.
-fn text_options(input: &InputOptions) -> Result<TextOptions, Error> {
+fn text_options(input: &InputOptions, braced: Vec<String>) -> Result<TextOptions, Error> {
     let InputOptions { record_bytes, delimiter, record_start, record_end, format, .. } = input;
     let ways = [
         ("--records", record_bytes.is_some()),
@@ -236,7 +244,7 @@ fn text_options(input: &InputOptions) -> Result<TextOptions, Error> {
         }
     };
     let format = if input.csv { Some(Format::Csv) } else { *format };
-    Ok(TextOptions { records, format, header: input.header })
+    Ok(TextOptions { records, format, header: input.header, braced })
 }
 
 /// Returns the names of the options that are given.

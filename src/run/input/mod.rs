@@ -1,7 +1,9 @@
 //! Splits a run's input into chunks. Files remain where they are; standard input is copied to the
 //! disk, completely or, if it goes on for long, in segments.
 
+mod braces;
 mod chunker;
+mod form;
 mod lists;
 mod method;
 mod names;

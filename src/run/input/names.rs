@@ -6,8 +6,9 @@ use std::sync::LazyLock;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::{OutFile, printable_line};
-use regex::Regex;
+use regex::{Captures, Regex};
 
+use super::braces::{self, Script};
 use crate::report::Error;
 use crate::run::options::{Header, RunOptions};
 
@@ -16,6 +17,18 @@ static BRACES: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"(\\?)\{(([^{}]+?)(/\.|//|/|\.)?)\}")
         .unwrap_or_else(|_| unreachable!("it is valid"))
 });
+
+/// Returns the index of the argument that is the script of a shell.
+fn shell_script(options: &RunOptions) -> Option<usize> {
+    braces::script(options).and_then(|Script { at, is_shell }| is_shell.then_some(at))
+}
+
+/// Returns the braces in a text, except for the shell's own if it `is_shell`.
+fn braces_in(text: &str, is_shell: bool) -> impl Iterator<Item = Captures<'_>> {
+    let is_parameter =
+        move |found: &Captures<'_>| is_shell && text[..found.get_match().start()].ends_with('$');
+    BRACES.captures_iter(text).filter(move |found| !is_parameter(found))
+}
 
 /// Names of the columns of a run's lists, and the placeholders that the run has.
 #[derive(Debug, Default)]
@@ -35,9 +48,10 @@ impl Names {
     pub fn used_in(options: &RunOptions) -> Names {
         let paths = options.out_files.iter().flat_map(OutFile::paths).map(Arg::as_str);
         let mut names = Names { are_texts: options.output.csv, ..Names::default() };
-        for text in options.args.iter().map(String::as_str).chain(paths) {
+        let shell = shell_script(options);
+        for (at, text) in options.args.iter().map(String::as_str).chain(paths).enumerate() {
             names.are_texts |= has_placeholder(text);
-            for found in BRACES.captures_iter(text).filter(|found| found[1].is_empty()) {
+            for found in braces_in(text, shell == Some(at)).filter(|found| found[1].is_empty()) {
                 match found[3].parse() {
                     Ok(number) => names.highest = names.highest.max(number),
                     Err(_) if has_placeholder(&found[0]) => {}
@@ -74,27 +88,34 @@ impl Names {
     /// Replaces names by numbers in the placeholders of a run whose lists have headings.
     ///
     /// # Errors
-    /// Returns an error if a name belongs to no column, or to several.
+    /// Returns an error if a name belongs to no column, or to several, or is in a word of all chunks.
     pub fn replace_in(&self, options: &mut RunOptions) -> Result<(), Error> {
         if options.input.header.and_then(Header::lines).is_none() {
             return Ok(());
         }
         let has_several = options.input.values_per_chunk.is_some_and(|rows| rows.get() > 1);
-        for arg in &mut options.args {
-            *arg = self.replace(arg, has_several)?;
+        let is_column =
+            |found: Captures<'_>| found[1].is_empty() && self.numbers(&found[3]).next().is_some();
+        let has_column = |(_, word): &(&str, &str)| braces_in(word, true).any(is_column);
+        if let Some((option, word)) = braces::fixed_words(options).find(has_column) {
+            return Err(braces::not_replaced(option, word));
+        }
+        let shell = shell_script(options);
+        for (at, arg) in options.args.iter_mut().enumerate() {
+            *arg = self.replace(arg, shell == Some(at), has_several)?;
         }
         for OutFile { path, destination } in &mut options.out_files {
             for path in destination.iter_mut().chain([path]) {
-                let replaced = self.replace(path.as_str(), has_several)?.try_into();
+                let replaced = self.replace(path.as_str(), false, has_several)?.try_into();
                 *path = replaced.map_err(|error| Error::new(error, "shorten the path"))?;
             }
         }
         Ok(())
     }
 
-    fn replace(&self, text: &str, has_several_rows: bool) -> Result<String, Error> {
+    fn replace(&self, text: &str, is_shell: bool, has_several_rows: bool) -> Result<String, Error> {
         let (mut replaced, mut end) = (String::new(), 0);
-        for found in BRACES.captures_iter(text) {
+        for found in braces_in(text, is_shell) {
             let (whole, braces) = (found.get_match(), &found[0][found[1].len()..]);
             let is_number = found[3].parse().is_ok_and(|it: usize| it <= self.columns.len());
             let part = found.get(4).map_or("", |part| part.as_str());
@@ -155,7 +176,7 @@ mod tests {
     fn only_names_are_replaced() {
         let columns = ["file", "dose (mg)", "No.", "2020", "a", "a"].map(String::from).into();
         let names = Names { columns, ..Names::default() };
-        let replaced = |text| names.replace(text, false).map_err(|error| error.to_string());
+        let replaced = |text| names.replace(text, false, false).map_err(|error| error.to_string());
         let text = r#"{file/.}-{dose (mg)} {No.} {2020} {2} {} {/} {#} \{file} \{1} {"a": 1}"#;
         let expected = r#"{1/.}-{2} {3} {4} {2} {} {/} {#} {file} \{1} {"a": 1}"#;
         assert_eq!(replaced(text).unwrap(), expected);

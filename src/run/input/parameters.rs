@@ -2,9 +2,9 @@
 
 use std::num::NonZeroU64;
 
-use essaim_jobs::bounds;
 use essaim_jobs::placeholder::{PlaceholderError, has_placeholder, replace_placeholders};
 use essaim_jobs::split::{self, MAX_CHUNKS, Parameters, Source};
+use essaim_jobs::{bounds, printable_line};
 use essaim_os::file::name_of_bytes;
 
 use super::lists::{List, Needs};
@@ -13,6 +13,10 @@ use super::{split_failed, tables};
 use crate::report::format::count;
 use crate::report::{Error, Reporter};
 use crate::run::options::RunOptions;
+
+/// Usual separators of columns, each as `--colsep` takes it.
+pub const SEPARATORS: [(u8, &str); 5] =
+    [(b'\t', r"\t"), (b';', ";"), (b',', ","), (b'|', r"\|"), (b' ', " +")];
 
 /// Returns the values of all lists (`::: 1 2 3`) of a run. Replaces the names of values in the
 /// run's placeholders by numbers, and gives the names to its output.
@@ -90,11 +94,15 @@ pub fn check_arguments(args: &[String], values: u8, input: &[u8], chunk: u32) ->
         return Ok(());
     }
     let refused = |error: PlaceholderError| {
-        let table = match error {
-            PlaceholderError::NoValue { values: 1, .. } => "; --csv reads a table with columns",
-            _ => "",
-        };
-        Error::new(&error, error.hint() + table).wrong_use()
+        if !matches!(error, PlaceholderError::NoValue { values: 1, .. }) || input.is_empty() {
+            return Error::new(&error, error.hint()).wrong_use();
+        }
+        let value = printable_line(&bounds::cut(String::from_utf8_lossy(input).into(), 60));
+        let found = SEPARATORS.iter().find(|(byte, _)| input.contains(byte));
+        let columns =
+            found.map_or_else(String::new, |(_, regex)| format!("--colsep '{regex}' divides it; "));
+        let hint = format!("{columns}--csv reads a table with columns\n{}", error.hint());
+        Error::new(format!("{error}, such as `{value}`"), hint).wrong_use()
     };
     replace_placeholders(args, values, input, chunk).map(drop).map_err(refused)
 }

@@ -18,17 +18,18 @@ use essaim_jobs::split::Block;
 use essaim_os::file::AtOffset;
 use tokio::sync::mpsc;
 
-use super::chunker::Chunker;
+use super::chunker::{Chunker, Quotes};
 use crate::blob::Blob;
-use crate::report::Error;
+use crate::report::{Error, Reporter};
 use crate::run::cutting::Layout;
 use crate::run::files::{OpenInput, not_stored};
+use crate::saved::format;
 use crate::store::{self, Draft, FileNumber};
 
 /// Number of bytes to read at a time: the capacity of a pipe.
 const PIECE_BYTES: usize = 64 << 10;
 /// Maximum input length of the first job, in bytes, if standard input has not ended.
-const MAX_FIRST_BYTES: u64 = 64 << 20;
+pub const MAX_FIRST_BYTES: u64 = 64 << 20;
 /// Maximum time spent reading standard input before the first job is submitted. The time starts
 /// with the first byte. An input that ends by then becomes an ordinary job.
 const FIRST_TIME: Duration = Duration::from_millis(500);
@@ -71,21 +72,34 @@ pub struct FirstPart {
     trouble: Option<Error>,
 }
 
-/// Reads the beginning of standard input into a file of the job in preparation. Blocks.
+/// Reads the beginning of standard input into a file of the job in preparation. If it `is_examined`,
+/// the beginning is long enough to show the format and the heading. Blocks.
 ///
 /// # Errors
 /// Returns an error if standard input cannot be read, or if the disk is full.
 pub fn read_beginning(
     input: OpenInput,
+    is_examined: bool,
     home: &Path,
     draft: &mut Draft,
 ) -> Result<Beginning, Error> {
     let (number, file) = draft.scratch().map_err(|error| not_stored(home, &error))?;
     let mut part = FirstPart { input, number, file, len: 0, began: None, trouble: None };
     let mut piece = vec![0; PIECE_BYTES];
-    while part.len < MAX_FIRST_BYTES && part.began.is_none_or(|began| began.elapsed() < FIRST_TIME)
-    {
-        let timeout = part.began.map(|began| FIRST_TIME.saturating_sub(began.elapsed()));
+    let (mut patience, mut examined) = (FIRST_TIME, 0);
+    while part.len < MAX_FIRST_BYTES {
+        let timeout = part.began.map(|began| patience.saturating_sub(began.elapsed()));
+        if timeout == Some(Duration::ZERO) {
+            let needs_more = || {
+                let start = part.content().read(0, part.len as usize);
+                start.is_ok_and(|start| format::needs_more(&start))
+            };
+            if !is_examined || part.len > examined && !needs_more() {
+                break;
+            }
+            (patience, examined) = (patience + FIRST_TIME, part.len);
+            continue;
+        }
         match part.input.read_within(&mut piece, timeout) {
             Ok(Some(0)) => return Ok(Beginning::Complete(number, part.len)),
             Ok(None) => {}
@@ -123,11 +137,13 @@ impl FirstPart {
         layout: &Layout,
         block: Block,
         requested: Option<Block>,
+        reporter: &Reporter,
         home: &Path,
         draft: &mut Draft,
     ) -> Result<Option<Reader>, Error> {
         let FirstPart { input, number, file, len, began, trouble } = self;
-        let mut chunker = Chunker::new(input.name(), number, layout, block);
+        let quotes = Quotes::new(layout, reporter);
+        let mut chunker = Chunker::new(input.name(), number, layout, block, quotes);
         let (mut piece, mut at) = (vec![0; PIECE_BYTES], 0);
         while at < len {
             let n = file.read_at(&mut piece, at).map_err(|error| not_stored(home, &error))?;
@@ -136,8 +152,15 @@ impl FirstPart {
         }
         let shared = Arc::new(Shared { read: AtomicU64::new(len), ..Shared::default() });
         let (layout, home) = (layout.clone(), home.to_owned());
-        let mut reader =
-            Reader { input, layout, requested, rest: Vec::new(), home, shared, trouble: None };
+        let mut reader = Reader {
+            input,
+            layout,
+            requested,
+            rest: Default::default(),
+            home,
+            shared,
+            trouble: None,
+        };
         let mut segment = Segment { draft, file, chunker, len, began };
         match trouble {
             None if reader.fill(&mut segment, |_| true)? => {
@@ -185,8 +208,8 @@ pub struct Reader {
     layout: Layout,
     /// Chunk size that does not follow the throughput of the swarm.
     requested: Option<Block>,
-    /// Bytes of an unfinished chunk, to be added to the next segment of the input.
-    rest: Vec<u8>,
+    /// Bytes of an unfinished chunk, to be added to the next segment of the input, and its watch.
+    rest: (Vec<u8>, Quotes),
     home: PathBuf,
     shared: Arc<Shared>,
     /// Read error to report at the next request for input.
@@ -248,9 +271,9 @@ impl Reader {
         }
         let (number, file) = draft.scratch().map_err(|error| not_stored(&self.home, &error))?;
         let block = self.requested.unwrap_or(Block::Bytes(size.chunk));
-        let chunker = Chunker::new(self.input.name(), number, &self.layout, block);
+        let (rest, quotes) = std::mem::take(&mut self.rest);
+        let chunker = Chunker::new(self.input.name(), number, &self.layout, block, quotes);
         let mut segment = Segment { draft, file, chunker, len: 0, began: None };
-        let rest = std::mem::take(&mut self.rest);
         self.push(&mut segment, &rest)?;
         let shared = Arc::clone(&self.shared);
         let is_full = |segment: &Segment<'_>| {

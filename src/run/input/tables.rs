@@ -8,6 +8,7 @@ use essaim_jobs::split::{MAX_CHUNKS, Rows};
 use serde_json::json;
 
 use super::lists::{List, Needs};
+use super::parameters::SEPARATORS;
 use crate::report::Error;
 use crate::report::format::count;
 use crate::run::options::Header;
@@ -127,6 +128,7 @@ impl Reader<'_> {
             &first[first.partition_point(|row| heading.is_some_and(|it| row.line <= it.line))..];
         self.warn_of_heading(body, heading);
         let width = self.width(body, heading)?;
+        self.warn_of_separator(&first);
         let (mut table, mut gap, mut last) = (Rows::default(), None, None);
         let mut skipped = None;
         for row in rows(list, self.separator) {
@@ -249,6 +251,22 @@ impl Reader<'_> {
                 "this looks like a heading or a title, and is run as values",
                 hint,
             );
+        }
+    }
+
+    /// Warns if `--colsep` divides no row, but another separator would divide each.
+    fn warn_of_separator(&self, rows: &[Row]) {
+        let list = self.list;
+        let is_undivided = rows.len() > 1 && rows.iter().all(|row| row.cells.len() == 1);
+        let divides = |(byte, _): &&(u8, &str)| {
+            *byte != b' ' && rows.iter().all(|row| row.cells[0].contains(byte))
+        };
+        if list.options.column_separator.is_some()
+            && is_undivided
+            && let Some((_, regex)) = SEPARATORS.iter().find(divides)
+        {
+            let message = format!("{}: no row has the separator that --colsep names", list.name);
+            list.warn(message, format!("--colsep '{regex}' divides them"));
         }
     }
 

@@ -1,110 +1,27 @@
 //! Splits texts into chunks of whole lines or records. Compressed texts are unpacked first.
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
 use essaim_jobs::Diagnostic;
-use essaim_jobs::split::{self, Block, InputSize, Items, Records};
+use essaim_jobs::split::{self, Block, InputSize, Records};
 use essaim_os::file::AtOffset;
 
-use super::chunker::Chunker;
+use super::chunker::{Chunker, Quotes};
+use super::form::{Doubt, Form, TextOptions};
 use super::samples::sample;
 use super::stdin::{self, Beginning, FirstPart};
 use super::{Cut, InputCutter, split_failed};
 use crate::blob::Blob;
 use crate::report::Error;
-use crate::run::cutting::{Cutting, Layout};
+use crate::run::cutting::Cutting;
 use crate::run::files::{OpenInput, PIECE_BYTES, StoredInput, check_length, shown, unreadable};
-use crate::run::options::Header;
 use crate::run::trial::{SizeChoice, SizeQuery, Trial};
-use crate::saved::format::{self, Format, SAMPLE_BYTES};
 use crate::saved::packing::Packing;
-use crate::saved::table;
-use crate::saved::text::is_wide;
 use crate::store::{Draft, FileNumber};
-
-/// Options for cutting the texts of a run.
-#[derive(Debug)]
-pub struct TextOptions {
-    /// Kind of records; `None` if the format determines it.
-    pub records: Option<Records>,
-    /// Format of the texts; `None` if it is to be recognised.
-    pub format: Option<Format>,
-    /// Lines or records with which each chunk begins; `None` if the user has not said so.
-    pub header: Option<Header>,
-}
-
-impl TextOptions {
-    fn unpacks(&self) -> bool {
-        let is_binary = matches!(self.records, Some(Records::Items(Items::Fixed(_))));
-        !is_binary && self.format != Some(Format::Raw)
-    }
-
-    /// Determines how a text is cut, by its name and its first bytes.
-    fn form(&self, name: &OsStr, packing: Option<Packing>, text: &Blob) -> Result<Form, Error> {
-        let start = text.read(0, SAMPLE_BYTES).map_err(|error| unreadable(name, &error))?;
-        let format = match self.format {
-            _ if self.records.is_some() => Format::Lines,
-            Some(format) => format,
-            None => {
-                refuse_binary(name, &start)?;
-                Format::of(name, &start)
-            }
-        };
-        let records = self.records.clone().unwrap_or_else(|| format.records(&start));
-        let is_table = matches!(records, Records::Table { .. });
-        let rows = if is_table { table::first_rows(&start) } else { Vec::new() };
-        let has_lone_heading = self.header.is_none() && table::begins_with_names(&rows);
-        let below = rows.get(table::title_rows(&rows)).map_or(1, |row| row.line);
-        if self.header == Some(Header::Found) && below > 1 {
-            let message = format!("{}, line 1: this does not look like the heading", shown(name));
-            let hint = format!(
-                "--header {below} gives each chunk the first {below} lines, and --header 1 only \
-                 this one"
-            );
-            return Err(Error::new(message, hint).wrong_use());
-        }
-        let layout = Layout { records, heading: self.header.and_then(Header::lines) };
-        Ok(Form { layout, packing, format, has_lone_heading })
-    }
-
-    /// Returns the description of the cut that belongs to the key of a remembered chunk size.
-    fn key(&self) -> String {
-        match &self.records {
-            None => format!("{:?}", Items::lines()),
-            Some(Records::Items(items)) => format!("{items:?}"),
-            Some(records) => format!("{records:?}"),
-        }
-    }
-}
-
-/// Returns an error if a file that begins with `start` cannot be cut at line ends.
-fn refuse_binary(name: &OsStr, start: &[u8]) -> Result<(), Error> {
-    let (what, first) = match format::binary(start) {
-        Some(what) => (what, "convert it to text, such as CSV"),
-        None if is_wide(start) => {
-            ("a text in UTF-16 or UTF-32", "`iconv -f utf-16 -t utf-8` converts it")
-        }
-        None => return Ok(()),
-    };
-    let message = format!("{} is {what}, and cannot be cut at line ends", shown(name));
-    let hint = format!(
-        "{first}; --per-file gives the program each file as a whole, and --format lines cuts it at \
-         line ends nevertheless"
-    );
-    Err(Error::new(message, hint).wrong_use())
-}
-
-/// Form in which a text was saved.
-struct Form {
-    layout: Layout,
-    packing: Option<Packing>,
-    format: Format,
-    /// True if the text seems to have a heading that only its first chunk gets.
-    has_lone_heading: bool,
-}
 
 /// Text that can be read several times. Its file is open only while it is read, so that there may
 /// be any number of texts.
@@ -114,6 +31,22 @@ struct Text<'a> {
     /// Length of the text when it was opened, in bytes.
     len: u64,
     form: Form,
+}
+
+impl Text<'_> {
+    /// Returns the doubt about a text that is one chunk, if that is much longer than `block`.
+    fn one_record(&self, block: Block) -> Option<Doubt> {
+        let most = if let Block::Bytes(bytes) = block { bytes.get().saturating_mul(4) } else { 0 };
+        let has_start = matches!(self.form.layout.records, Records::Between { .. });
+        let message = format!("{} is one chunk: no second record begins", shown(self.name));
+        let hint = "--recstart counts at the beginning of a line, and with --recend '' anywhere";
+        let text = Diagnostic::new(message, hint);
+        (has_start && self.len > most.max(1 << 20)).then_some(Doubt {
+            name: "one-record",
+            text,
+            needs_cut: false,
+        })
+    }
 }
 
 impl InputCutter<'_> {
@@ -135,10 +68,11 @@ impl InputCutter<'_> {
             let input = if options.unpacks() { input.unpacked()? } else { input };
             let packing = input.packing();
             let (number, len) = if self.may_stream && names.len() == 1 && !input.is_file() {
-                match stdin::read_beginning(input, self.home.dir(), self.draft)? {
+                match stdin::read_beginning(input, options.examines(), self.home.dir(), self.draft)?
+                {
                     Beginning::Complete(number, len) => (number, len),
                     Beginning::Partial(part) => {
-                        let form = options.form(name, packing, &part.content())?;
+                        let form = options.form(name, packing, &part.content(), false)?;
                         return self.stream(part, form, options, block);
                     }
                 }
@@ -148,7 +82,7 @@ impl InputCutter<'_> {
                 (number, len)
             };
             let file = self.draft.open(number).map_err(|error| unreadable(name, &error))?;
-            let form = options.form(name, packing, &Blob::File { file, offset: 0, len })?;
+            let form = options.form(name, packing, &Blob::File { file, offset: 0, len }, true)?;
             texts.push(Text { name, number, len, form });
         }
         texts.retain(|text| text.len > 0);
@@ -178,12 +112,11 @@ impl InputCutter<'_> {
         let size = chunk_size(&[&form], options, block, here.len(), |query| {
             trial.size(query, input, |at, len| sample(&here, &form.layout, at, len))
         })?;
-        if form.has_lone_heading {
-            self.warn_of_heading("the input");
-        }
+        form.doubts.iter().for_each(|doubt| self.reporter.warn(&doubt.text, doubt.name));
         let first = size.block_or(block);
         let later = block.or(size.starts_slowly.then_some(first));
-        let rest = part.cut(&form.layout, first, later, self.home.dir(), self.draft)?;
+        let rest =
+            part.cut(&form.layout, first, later, self.reporter, self.home.dir(), self.draft)?;
         Ok(Cut { size, rest, cutting: block.is_none().then_some(Cutting::Text(form.layout)) })
     }
 
@@ -207,41 +140,24 @@ impl InputCutter<'_> {
             trial.size(query, input, |at, len| sample_of(texts, draft, at, len))
         })?;
         let mut piece = vec![0; PIECE_BYTES];
+        let (block, mut warned) = (size.block_or(block), BTreeSet::new());
         for text in texts {
-            let block = size.block_or(block);
-            let chunker = Chunker::new(text.name, text.number, &text.form.layout, block);
+            let (layout, before) = (&text.form.layout, self.draft.chunks());
+            let quotes = Quotes::new(layout, self.reporter);
+            let chunker = Chunker::new(text.name, text.number, layout, block, quotes);
             self.cut_text(text, chunker, &mut piece)?;
             split::check_count(self.draft.chunks()).map_err(|e| split_failed(&e))?;
+            let is_cut = self.draft.chunks() > before + 1;
+            let uncut = text.one_record(block).filter(|_| !is_cut);
+            for doubt in text.form.doubts.iter().chain(&uncut) {
+                if (is_cut || !doubt.needs_cut) && warned.insert(doubt.name) {
+                    self.reporter.warn(&doubt.text, doubt.name);
+                }
+            }
         }
-        self.warn_of_form(texts, options, size.block_or(block));
         let layout = forms.first().map(|form| &form.layout).filter(|_| size.is_divisible());
         let layout = layout.filter(|first| forms.iter().all(|form| form.layout == **first));
         Ok(Cut { cutting: layout.cloned().map(Cutting::Text), size, rest: None })
-    }
-
-    /// Warns if the options have not cut the texts as the user probably expects.
-    fn warn_of_form(&self, texts: &[Text<'_>], options: &TextOptions, block: Block) {
-        let is_cut = self.draft.chunks() > texts.len() as u64;
-        let is_long = |text: &Text<'_>| match block {
-            Block::Bytes(bytes) => text.len > bytes.get().saturating_mul(4).max(1 << 20),
-            Block::Items(_) => text.len > 1 << 20,
-        };
-        let has_start = matches!(options.records, Some(Records::Between { .. }));
-        if let Some(text) = texts.iter().find(|text| has_start && !is_cut && is_long(text)) {
-            let message = format!("{} is one chunk: no second record begins", shown(text.name));
-            let hint =
-                "--recstart counts at the beginning of a line, and with --recend '' anywhere";
-            self.reporter.warn(&Diagnostic::new(message, hint), "one-record");
-        }
-        if let Some(text) = texts.iter().find(|text| is_cut && text.form.has_lone_heading) {
-            self.warn_of_heading(&shown(text.name));
-        }
-    }
-
-    fn warn_of_heading(&self, name: &str) {
-        let message = format!("{name} seems to have a heading, which only its first chunk gets");
-        let hint = "--header : gives it to each chunk, and --header 0 ends this warning";
-        self.reporter.warn(&Diagnostic::new(message, hint), "heading");
     }
 
     /// Splits a text into chunks in a single pass. `piece` is the memory for reading.

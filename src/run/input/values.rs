@@ -7,17 +7,19 @@ use std::ops::Range;
 use std::path::Path;
 
 use essaim_jobs::bounds::{self, TooLong};
+use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::split::{self, InputSize, Parameters};
 use essaim_jobs::{BlobRef, FileName};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use serde_json::json;
 
+use super::braces::has_value;
 use super::parameters::check_arguments;
 use super::{Cut, InputCutter, MAX_CHUNK_BYTES, split_failed};
 use crate::report::Error;
 use crate::run::cutting::Cutting;
 use crate::run::files::{
-    StoredInput, check_length, name_for_program, not_stored, shown, unreadable,
+    StoredInput, check_length, name_for_program, namesakes, not_stored, shown, unreadable,
 };
 use crate::run::trial::{SizeChoice, SizeQuery};
 
@@ -54,7 +56,10 @@ impl InputCutter<'_> {
                 "wildcard-value",
                 json!({ "value": shown(&value) }),
             );
-        } else if spec.values == 0 && spec.native.is_some() {
+        } else if spec.native.is_some()
+            && !spec.argv.iter().any(|arg| has_value(arg))
+            && (spec.values == 0 || spec.argv.iter().any(|arg| has_placeholder(arg)))
+        {
             let message = "essaim: the program gets each value on standard input; to pass it as an \
                            argument, add `-- {}`, and to send a file, name it with --per-file";
             return self.reporter.report(message, "value-on-stdin", json!({}));
@@ -74,12 +79,14 @@ impl InputCutter<'_> {
     /// Creates one chunk from each input file.
     pub(super) fn per_file(&mut self, names: &[OsString]) -> Result<SizeChoice, Error> {
         split::check_count(names.len() as u64).map_err(|e| split_failed(&e))?;
+        let has_namesakes = namesakes(names, |name| Path::new(name).file_name()).is_some();
         for name in names {
             let StoredInput { number, file, len, .. } = self.store(name, MAX_CHUNK_BYTES)?;
             let unreadable = |error| unreadable(name, &error);
             let shown = shown(name);
             split::check_file(&shown, len, MAX_CHUNK_BYTES).map_err(|e| split_failed(&e))?;
-            self.draft.name(&Path::new(name).file_name().unwrap_or(name).to_string_lossy());
+            let label = Path::new(name).file_name().filter(|_| !has_namesakes);
+            self.draft.name(&label.unwrap_or(name).to_string_lossy());
             let argument = self.file_argument(name)?;
             let mut content = Vec::new();
             (&*file)

@@ -1,10 +1,10 @@
 //! Compressed inputs, the recognition of formats, and headings for each chunk.
 
 use std::fmt::Write;
-
-use essaim_test_support::{Streamed, refused};
+use std::process::Command;
 
 use essaim_test_support::saved::{Person, packed, packers};
+use essaim_test_support::{Streamed, noise, refused, run};
 
 fn lines(count: u32) -> String {
     (0..count).fold(String::new(), |mut text, number| {
@@ -32,6 +32,64 @@ fn compressed_files_and_pipes_are_unpacked_with_all_their_members() {
         assert_eq!(person.run("@through", &members).well().stdout, text.as_bytes(), "{packer}");
         person.save("short", &members[..members.len() - 40]);
         refused(&mut person.command("@through short"), 1, &["cannot unpack short", "damaged"]);
+    }
+}
+
+#[test]
+fn whatever_the_tool_of_a_format_reads_is_unpacked() {
+    let (person, text) = (Person::new(), lines(1_000));
+    let with = |tool: &str, option: &str| {
+        run(Command::new(tool).arg(option), text.as_bytes()).well().stdout
+    };
+    let padded = |packer| [packed(packer, &text), vec![0; 512]].concat();
+    let skipped = [&b"\x5e\x2a\x4d\x18\x01\0\0\0\n"[..], &packed("zstd", &text)].concat();
+    let dictionary = with("xz", "--lzma2=dict=512MiB,mf=hc3");
+    let files = [with("zstd", "--long=31"), skipped, with("xz", "--format=lzma"), dictionary];
+    for (nth, file) in files.into_iter().chain(["gzip", "bzip2", "xz"].map(padded)).enumerate() {
+        assert!(person.run("--lines 500 @through", file).well().stdout == text.as_bytes(), "{nth}");
+    }
+}
+
+#[test]
+fn an_unknown_binary_file_is_not_cut() {
+    let person = Person::new();
+    let pickle = [b"\x80\x04\x95\x11\x27\0\0", lines(1_000).as_bytes()].concat();
+    for file in [pickle, [&b"P5 640 480 255\n"[..], &noise(9_000)].concat()] {
+        person.save("file", &file);
+        person.is_warned("--dry-run @through file", &["file is no text", "--per-file"]);
+        assert!(person.chunks("--block 100 file", "") == [file]);
+    }
+    #[cfg(unix)]
+    person.is_refused("@through /dev/zero", &["is no text", "--records"]);
+}
+
+#[test]
+fn a_long_first_read_does_not_hide_the_format() {
+    let (person, long) = (Person::new(), "A".repeat(70_000));
+    let reads = [format!("@a\n{long}\n+\n{long}\n"), "@b\nA\n+\nI\n".to_owned()];
+    assert!(person.chunks("--block 1", reads.concat()) == reads.map(String::into_bytes));
+}
+
+#[test]
+fn a_document_that_is_cut_into_lines_is_reported() {
+    let person = Person::new();
+    person.save("rows", "[\n  {\n    \"id\": 1,\n    \"a\": 2\n  }\n]\n");
+    person.is_warned(
+        "--dry-run --lines 2 @through rows",
+        &["rows is JSON over several lines", "jq -c"],
+    );
+    person.prints("--dry-run --lines 9 @through rows");
+    person.prints("--dry-run --lines 2 --format lines @through rows");
+}
+
+#[test]
+fn a_stray_quotation_mark_is_reported_with_its_line() {
+    let person = Person::new();
+    let rows = "t\t\"two\nlines\" \t1\n".repeat(10_000);
+    for end in ["", "t\t\"Low\t3\n"] {
+        person.save("t.tsv", format!("id\tname\tn\n{rows}t\t\"Heroes\t1\nt\tb\t2\n{end}"));
+        let words = ["t.tsv, line 20002: a quotation mark", "--format lines"];
+        person.is_warned("--dry-run --header : --lines 99 @through t.tsv", &words);
     }
 }
 
@@ -83,6 +141,7 @@ fn the_first_message_names_the_format_and_records_stay_whole() {
     for (name, records) in [
         ("CSV", ["id,note\r\n", "1,\"two\r\nlines\"\r\n", "2,\"\"\"\n\"\r\n"]),
         ("CSV", ["id;note\r", "1;\"two\nlines\"\r", "2;5\" disk\r"]),
+        ("CSV", ["id, note\n", "1, \"two\nlines\"\n", "2,  \"\n\"\n"]),
         ("TSV", ["id\tnote\n", "1\t\"two\nlines\"\n", "2\t\n"]),
         ("JSON Lines", ["{\"a\": \"b,\"}\n", "{\"a\": \",\\\"\"}\n", "{}\n"]),
         ("FASTA", [">a\nAC\nGT\n", ">b > c\nAC\n\n", ">d\nA"]),

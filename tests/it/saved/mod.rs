@@ -1,7 +1,9 @@
 //! Tests of inputs, lists and settings in the forms in which people save them.
 
+mod braces;
 mod dividing;
 mod formats;
+mod headings;
 mod hints;
 mod lists;
 mod settings;

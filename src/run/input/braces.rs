@@ -1,0 +1,231 @@
+//! Braces in the words of a run. Where a user would take them for a placeholder, they are one, or the
+//! run is refused or warned about. In the script of a shell, `${…}` is the shell's.
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+use essaim_jobs::placeholder::{has_placeholder, without_values};
+use essaim_jobs::{Diagnostic, printable_line};
+use regex::{Captures, Regex};
+
+use crate::report::{Error, Reporter};
+use crate::run::options::{Header, RunOptions};
+
+/// Names of shells.
+const SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "fish"];
+/// Names of other interpreters, each with the letter of its option for a script.
+const INTERPRETERS: [(&str, char); 6] =
+    [("python", 'c'), ("perl", 'e'), ("ruby", 'e'), ("node", 'e'), ("Rscript", 'e'), ("R", 'e')];
+/// Names of programs in whose language `{word}` is a whole script.
+const BRACED: [&str; 7] = ["awk", "gawk", "mawk", "jq", "yq", "sed", "mlr"];
+
+fn regex(text: &str) -> Regex {
+    Regex::new(text).unwrap_or_else(|_| unreachable!("it is valid"))
+}
+
+/// Placeholder for a value, with the backslash or the dollar sign before it.
+static VALUE: LazyLock<Regex> = LazyLock::new(|| regex(r"([\\$]?)\{[0-9]*(?:/\.|//|/|\.)?\}"));
+/// Parameter of a shell.
+static PARAMETER: LazyLock<Regex> = LazyLock::new(|| regex(r"\$(\{[^{}]+\})"));
+/// Argument that is a word in braces, or begins with a number in braces, perhaps as the value of an
+/// option. The groups are the option, the backslash, and the word or the number.
+static LONE: LazyLock<Regex> = LazyLock::new(|| {
+    regex(
+        r"^(--?[A-Za-z0-9_-]+=)?(\\?)(?:(\{[A-Za-z][A-Za-z0-9_]*(?:/\.|//|/|\.)?\})$|(\{[1-9][0-9]?\}))",
+    )
+});
+
+/// Script among the arguments of a run, as in `sh -c SCRIPT`.
+#[derive(Clone, Copy)]
+pub struct Script {
+    /// Index of the argument.
+    pub at: usize,
+    pub is_shell: bool,
+}
+
+/// Returns the names of the commands that the words of a run could be: its program, and then its
+/// arguments. They have no folder, version or extension.
+fn commands(options: &RunOptions) -> Vec<String> {
+    let words = options.args.iter().map(Path::new);
+    let name = |word: &Path| {
+        let name = word.file_name().unwrap_or_default().to_string_lossy();
+        name.trim_end_matches(".wasm")
+            .trim_end_matches(|it: char| it.is_ascii_digit() || it == '.')
+            .to_owned()
+    };
+    [options.program.as_path()].into_iter().chain(words).map(name).collect()
+}
+
+/// Finds the script of the first interpreter in a run. Others, such as `env`, may precede it.
+pub fn script(options: &RunOptions) -> Option<Script> {
+    commands(options).iter().enumerate().find_map(|(first, name)| {
+        let is_shell = SHELLS.contains(&name.as_str());
+        let other = || INTERPRETERS.iter().find(|(known, _)| known == name).map(|it| it.1);
+        let letter = if is_shell { 'c' } else { other()? };
+        let (mut has_option, mut before) = (false, "");
+        for (at, word) in options.args.iter().enumerate().skip(first) {
+            match word.strip_prefix('-') {
+                Some(letters) => {
+                    has_option |= !letters.starts_with('-') && letters.contains(letter)
+                }
+                // As in `bash -o pipefail`.
+                None if is_shell && before.ends_with(['o', 'O']) => {}
+                None => return has_option.then_some(Script { at, is_shell }),
+            }
+            before = if word.starts_with('-') { word } else { "" };
+        }
+        None
+    })
+}
+
+/// True if a value takes the place of some braces in a word.
+pub fn has_value(word: &str) -> bool {
+    VALUE.captures_iter(word).any(|found| &found[1] != "\\")
+}
+
+/// Makes plain text of each `${1}` or the like in the script of a shell.
+pub fn protect_shell(options: &mut RunOptions) {
+    let Some(Script { at, is_shell: true }) = script(options) else { return };
+    let protect = |found: &Captures<'_>| {
+        format!("${}{}", if has_placeholder(&found[1]) { "\\" } else { "" }, &found[1])
+    };
+    options.args[at] = PARAMETER.replace_all(&options.args[at], protect).into_owned();
+}
+
+/// Returns the words of a run that are the same for all chunks, each with its option.
+pub fn fixed_words(options: &RunOptions) -> impl Iterator<Item = (&'static str, &str)> {
+    let output = &options.output;
+    let paths =
+        [("-o", &output.file), ("--results", &output.folder), ("--joblog", &output.job_log)];
+    let paths = paths.into_iter().filter_map(|(name, path)| Some((name, path.as_ref()?.to_str()?)));
+    let variables = options.env.iter().map(|(_, value)| ("--env", value.as_str()));
+    paths.chain(options.arg0.iter().map(|name| ("--arg0", name.as_str()))).chain(variables)
+}
+
+/// Returns the error for a placeholder in one of the [`fixed_words`].
+pub fn not_replaced(option: &str, word: &str) -> Error {
+    let word = printable_line(word);
+    let (what, hint) = match option {
+        "-o" | "--results" => (
+            "the name for the outputs of all chunks".to_owned(),
+            "--results DIR writes a file for each chunk, and names it after the value",
+        ),
+        "--env" => (
+            "an environment variable of all chunks".to_owned(),
+            "pass the value as an argument, as in `--native env -- NAME={} COMMAND`; for the text \
+             itself, write `\\{}`",
+        ),
+        _ => (format!("the {option} of all chunks"), "leave the placeholder out"),
+    };
+    Error::new(format!("`{word}` has a placeholder, but is {what}"), hint).wrong_use()
+}
+
+/// Checks the braces of a run in which numbers have replaced the names of columns.
+///
+/// # Errors
+/// Returns an error for a placeholder that nothing would replace.
+pub fn check(options: &mut RunOptions, has_values: bool, reporter: &Reporter) -> Result<(), Error> {
+    let is_wrong = |(option, word): &(&str, &str)| match *option {
+        // Without values, `{}` is an empty object.
+        "--env" => has_values && has_value(word) || word.replace("\\{", "").contains("{#}"),
+        _ => has_placeholder(word),
+    };
+    if let Some((option, word)) = fixed_words(options).find(is_wrong) {
+        return Err(not_replaced(option, word));
+    }
+    for (_, value) in options.env.iter_mut().filter(|(_, it)| has_values || it.contains("\\{#}")) {
+        *value = without_values(value).unwrap_or_else(|_| value.clone());
+    }
+    if has_values {
+        warn_of_code(options, reporter);
+    }
+    if !commands(options).iter().any(|name| BRACED.contains(&name.as_str())) {
+        let has_heading = options.input.header.and_then(Header::lines).is_some();
+        let is_named = has_heading || options.input.csv && !has_values;
+        let mut args = options.args.iter_mut();
+        args.try_for_each(|arg| check_lone(arg, has_values, is_named, reporter))?;
+    }
+    Ok(())
+}
+
+/// Warns if values become part of a script.
+fn warn_of_code(options: &RunOptions, reporter: &Reporter) {
+    let warn =
+        |message: String, hint| reporter.warn(&Diagnostic::new(message, hint), "placeholder");
+    let mut found = options.args.iter().flat_map(|arg| VALUE.captures_iter(arg));
+    if let Some(found) =
+        found.find(|found| &found[1] == "$" && found[0].as_bytes()[2].is_ascii_digit())
+    {
+        let message = format!("a value replaces the braces in `{}`", &found[0]);
+        warn(message, "if they are the program's own, write a backslash before them");
+    } else if let Some(Script { at, is_shell }) =
+        script(options).filter(|it| has_value(&options.args[it.at]))
+    {
+        let script = printable_line(&essaim_jobs::bounds::cut(options.args[at].clone(), 60));
+        let message =
+            format!("the script `{script}` has a placeholder, so each value is run as code");
+        warn(
+            message,
+            match is_shell {
+                true => "pass values behind the script, as in `sh -- -c 'wc -l < \"$1\"' sh {}`",
+                false => "pass values behind the script, which finds them among its arguments",
+            },
+        );
+    }
+}
+
+/// Checks an argument that looks like a placeholder, and is none. Removes the backslash by which the
+/// user says so. `is_named` is true if the options suggest that columns have names.
+fn check_lone(
+    arg: &mut String,
+    has_values: bool,
+    is_named: bool,
+    reporter: &Reporter,
+) -> Result<(), Error> {
+    let Some(found) = LONE.captures(arg) else { return Ok(()) };
+    let (word, is_escaped) = (found.get(3).map(|word| word.as_str()), !found[2].is_empty());
+    let braces = word.or(found.get(4).map(|number| number.as_str())).unwrap_or_default();
+    let message = format!("`{braces}` is no placeholder here, because no list has such a column");
+    let hint = format!(
+        "a list follows `::::`, as in `--csv --header : PROGRAM -- {braces} :::: runs.csv`; for the \
+         text itself, write `\\{braces}`"
+    );
+    match word {
+        Some(_) if is_escaped => *arg = arg.replacen('\\', "", 1),
+        None if is_escaped || has_values => {}
+        // The names of a list's heading are checked with the list.
+        Some(_) if has_values && is_named => {}
+        Some(_) if !is_named => reporter.warn(&Diagnostic::new(message, hint), "placeholder"),
+        _ => return Err(Error::new(message, hint).wrong_use()),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn protected(line: &[&str]) -> Vec<String> {
+        let args = line[1..].iter().map(|word| (*word).to_owned()).collect();
+        let mut options = RunOptions { args, ..RunOptions::new(line[0].into()) };
+        protect_shell(&mut options);
+        options.args
+    }
+
+    #[test]
+    fn only_the_script_of_a_shell_is_protected() {
+        let (script, safe) =
+            ("${1}_${#} ${1%.} ${HOME} ${} {1}", r"$\{1}_$\{#} $\{1%.} ${HOME} ${} {1}");
+        for start in [
+            &["sh", "-c"][..],
+            &["/bin/bash", "-euo", "pipefail", "-c"],
+            &["timeout", "5", "zsh", "--norcs", "-ce"],
+        ] {
+            let args = protected(&[start, &[script, script]].concat());
+            assert_eq!(args[args.len() - 2..], [safe, script], "{start:?}");
+        }
+        for start in [&["echo", "-c"][..], &["sh", "file.sh", "-c"], &["perl", "-e"]] {
+            assert_eq!(protected(&[start, &[script]].concat()).last().unwrap(), script);
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! Form of a text, as its name and its beginning show it: its records, its heading, and the reasons
+//! to doubt that the options cut it as the user expects.
+
+use std::ffi::OsStr;
+use std::io;
+use std::num::NonZeroU64;
+
+use bytes::Bytes;
+use essaim_jobs::Diagnostic;
+use essaim_jobs::split::{Items, Records};
+
+use super::MAX_CHUNK_BYTES;
+use super::stdin::MAX_FIRST_BYTES;
+use crate::blob::Blob;
+use crate::report::Error;
+use crate::run::cutting::Layout;
+use crate::run::files::{shown, unreadable};
+use crate::run::options::Header;
+use crate::saved::format::{self, Format, SAMPLE_BYTES};
+use crate::saved::heading::{self, may_have_names};
+use crate::saved::packing::Packing;
+use crate::saved::table::{self, Row, begins_with_names};
+use crate::saved::text::{is_wide, with_line_feeds};
+
+/// Ways to run a file that is no text.
+const NO_TEXT: &str = "--per-file gives the program each file as a whole, and --format lines cuts \
+                       it at line ends nevertheless";
+
+/// Options for cutting the texts of a run.
+#[derive(Debug)]
+pub struct TextOptions {
+    /// Kind of records; `None` if the format determines it.
+    pub records: Option<Records>,
+    /// Format of the texts; `None` if it is to be recognised.
+    pub format: Option<Format>,
+    /// Lines or records with which each chunk begins; `None` if the user has not said so.
+    pub header: Option<Header>,
+    /// Words in braces in the arguments and paths of the run. Nothing replaces them.
+    pub braced: Vec<String>,
+}
+
+/// Form in which a text was saved.
+pub struct Form {
+    pub layout: Layout,
+    pub packing: Option<Packing>,
+    pub format: Format,
+    /// Warnings about the text.
+    pub doubts: Vec<Doubt>,
+}
+
+/// Warning about a text.
+pub struct Doubt {
+    /// Name of the event. A run has only the first doubt with each name.
+    pub name: &'static str,
+    pub text: Diagnostic,
+    /// True if it does not apply to a text that is one chunk.
+    pub needs_cut: bool,
+}
+
+impl TextOptions {
+    pub fn unpacks(&self) -> bool {
+        let is_binary = matches!(self.records, Some(Records::Items(Items::Fixed(_))));
+        !is_binary && self.format != Some(Format::Raw)
+    }
+
+    /// True if the beginning of a text decides how it is cut.
+    pub fn examines(&self) -> bool {
+        self.records.is_none() && (self.format.is_none() || self.header == Some(Header::Found))
+    }
+
+    /// Determines how a text is cut. `is_whole` is false if more of it may follow.
+    pub fn form(
+        &self,
+        name: &OsStr,
+        packing: Option<Packing>,
+        text: &Blob,
+        is_whole: bool,
+    ) -> Result<Form, Error> {
+        let start = self.sample(text).map_err(|error| unreadable(name, &error))?;
+        let (shown, mut doubts) = (shown(name), Vec::new());
+        let format = match self.format {
+            _ if self.records.is_some() => Format::Lines,
+            Some(format) => format,
+            None => {
+                if let Some(form) = no_text(&shown, &start, is_whole.then_some(text.len()))? {
+                    return Ok(Form { packing, ..form });
+                } else if let Some((what, first)) = format::document(&start) {
+                    let message = format!("{shown} is {what}, and no chunk of its lines is valid");
+                    let text = Diagnostic::new(message, format!("{first}; {NO_TEXT}"));
+                    doubts.push(Doubt { name: "document", text, needs_cut: true });
+                }
+                match is_whole && start.len() as u64 == text.len() {
+                    true => Format::of(name, &start),
+                    false => Format::of_part(name, &start),
+                }
+            }
+        };
+        let records = self.records.clone().unwrap_or_else(|| format.records(&start));
+        let is_table = matches!(records, Records::Table { .. });
+        let is_plain = self.records.is_some() || format == Format::Raw;
+        let start = if is_plain { Vec::new() } else { with_line_feeds(start.to_vec()) };
+        let top = Top::of(&start, is_table);
+        let heading = match self.header {
+            Some(Header::Found) => NonZeroU64::new(top.found(&shown, &mut doubts)? as u64),
+            Some(lines) => lines.lines(),
+            None => {
+                doubts.extend(top.lone(&shown));
+                None
+            }
+        };
+        doubts.extend(top.unreplaced(&shown, &self.braced));
+        Ok(Form { layout: Layout { records, heading }, packing, format, doubts })
+    }
+
+    /// Returns the beginning of a text, with as much of a long first record as shows its format.
+    fn sample(&self, text: &Blob) -> io::Result<Bytes> {
+        let mut start = text.read(0, SAMPLE_BYTES)?;
+        while (start.len() as u64) < text.len().min(MAX_FIRST_BYTES)
+            && self.examines()
+            && format::needs_more(&start)
+        {
+            start = text.read(0, 4 * start.len())?;
+        }
+        Ok(start)
+    }
+
+    /// Returns the description of the cut that belongs to the key of a remembered chunk size.
+    pub fn key(&self) -> String {
+        match &self.records {
+            None => format!("{:?}", Items::lines()),
+            Some(Records::Items(items)) => format!("{items:?}"),
+            Some(records) => format!("{records:?}"),
+        }
+    }
+}
+
+/// Returns the form of a file that is no text: it is one record. `len` is its length, if known.
+///
+/// # Errors
+/// Returns an error if the file has a known format that is no text, or may be too long for a chunk.
+fn no_text(shown: &str, start: &[u8], len: Option<u64>) -> Result<Option<Form>, Error> {
+    let len = len.filter(|len| *len <= MAX_CHUNK_BYTES).and_then(NonZeroU64::new);
+    let (what, first) = match (format::binary(start), len) {
+        (Some(what), _) => (what, "convert it to text, such as CSV"),
+        _ if is_wide(start) => {
+            ("a text in UTF-16 or UTF-32", "`iconv -f utf-16 -t utf-8` converts it")
+        }
+        _ if format::is_text(&start[..start.len().min(SAMPLE_BYTES)]) => return Ok(None),
+        (None, None) => ("no text", "--records N cuts it every N bytes"),
+        (None, Some(len)) => {
+            let message = format!("{shown} is no text, so it is not cut: it is one chunk");
+            let text =
+                Diagnostic::new(message, format!("--records N cuts it every N bytes; {NO_TEXT}"));
+            return Ok(Some(Form {
+                layout: Layout { records: Records::Items(Items::Fixed(len)), heading: None },
+                packing: None,
+                format: Format::Raw,
+                doubts: vec![Doubt { name: "no-text", text, needs_cut: false }],
+            }));
+        }
+    };
+    let message = format!("{shown} is {what}, and cannot be cut at line ends");
+    Err(Error::new(message, format!("{first}; {NO_TEXT}")).wrong_use())
+}
+
+/// First lines of a text, as far as they can be its heading.
+struct Top {
+    is_table: bool,
+    /// Number of lines in a heading that the format marks.
+    marked: usize,
+    /// Number of first lines that are comments, if others follow.
+    comments: usize,
+    /// First rows of a table, and those behind the marked lines or the comments.
+    rows: [Vec<Row>; 2],
+}
+
+impl Top {
+    fn of(start: &[u8], is_table: bool) -> Top {
+        let marked = heading::marked_lines(start);
+        let comments = Some(heading::comments(start));
+        let comments = comments.filter(|it| !heading::below(start, *it).is_empty()).unwrap_or(0);
+        let below = heading::below(start, marked.max(comments));
+        let rows =
+            |text, is_wanted: bool| if is_wanted { table::first_rows(text) } else { Vec::new() };
+        Top {
+            is_table,
+            marked,
+            comments,
+            rows: [rows(start, is_table), rows(below, is_table || marked > 0)],
+        }
+    }
+
+    /// Returns the number of lines that `--header :` stands for.
+    fn found(&self, shown: &str, doubts: &mut Vec<Doubt>) -> Result<usize, Error> {
+        let [rows, below] = &self.rows;
+        if self.marked > 0 {
+            return Ok(self.marked + usize::from(begins_with_names(below)));
+        }
+        let title = rows.get(table::title_rows(rows)).map_or(1, |row| row.line);
+        let has_names = self.is_table && self.comments > 0 && may_have_names(below);
+        let width = |rows: &[Row]| rows.first().map(Row::filled);
+        let is_only_row = self.comments == 1 && width(rows) == width(below);
+        let comments = if is_only_row { 0 } else { self.comments + usize::from(has_names) };
+        // A row of units, for example.
+        let second = rows.get(1).filter(|_| begins_with_names(&rows[1..])).map_or(1, |it| it.line);
+        let lines = if title > 1 { title.max(comments) } else { comments.max(second) };
+        if lines <= 1 {
+            return Ok(1);
+        }
+        let message = format!("{shown}, line 1: this does not look like the whole heading");
+        let hint = format!(
+            "--header {lines} gives each chunk the first {lines} lines, and --header 1 only this one"
+        );
+        if title > 1 {
+            return Err(Error::new(message, hint).wrong_use());
+        }
+        doubts.push(Doubt {
+            name: "heading",
+            text: Diagnostic::new(message, hint),
+            needs_cut: true,
+        });
+        Ok(1)
+    }
+
+    /// Returns the doubt about a text that is cut without `--header`, if it may have a heading.
+    fn lone(&self, shown: &str) -> Option<Doubt> {
+        let has = match &self.rows[0] {
+            rows if self.marked > 0 || begins_with_names(rows) => "seems to have",
+            rows if self.is_table && (self.comments > 0 || may_have_names(rows)) => "may have",
+            _ => return None,
+        };
+        let message = format!("{shown} {has} a heading, which only its first chunk gets");
+        let hint = "--header : gives it to each chunk, and --header 0 ends this warning";
+        Some(Doubt { name: "heading", text: Diagnostic::new(message, hint), needs_cut: true })
+    }
+
+    /// Returns the doubt about a run in which one of the words `braced` is the name of a column.
+    fn unreplaced(&self, shown: &str, braced: &[String]) -> Option<Doubt> {
+        let cells = || self.rows[0].iter().take(5).flat_map(|row| &row.cells);
+        let name = braced.iter().find(|name| cells().any(|cell| cell == name.as_bytes()))?;
+        let message = format!("`{{{name}}}` stays as it is: the program reads the rows of {shown}");
+        let hint =
+            format!("for one run per row, write `--csv --header :`, and `:::: {shown}` last");
+        Some(Doubt { name: "placeholder", text: Diagnostic::new(message, hint), needs_cut: false })
+    }
+}
