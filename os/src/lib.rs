@@ -278,8 +278,9 @@ pub mod native {
     use crate::system::native as system;
 
     pub use system::{
-        Confined, Running, create_file, dismiss, end_descendants, keep, open_scratch, reaped_cpu,
-        remove_all, scratch_path, share_new_files, stamp, support, suspend_descendants, usage,
+        Confined, Running, create_file, dismiss, end_descendants, files_being_written, keep,
+        open_scratch, reaped_cpu, remove_all, scratch_path, share_new_files, stamp, support,
+        suspend_descendants, usage, was_terminated,
     };
 
     /// Protection that a system has beyond the minimum.

@@ -112,3 +112,13 @@ pub fn suspend_descendants(_: u32, _: bool) {}
 
 /// Does nothing.
 pub fn end_descendants() {}
+
+/// Returns no files.
+pub fn files_being_written() -> Vec<PathBuf> {
+    Vec::new()
+}
+
+/// Returns false.
+pub fn was_terminated(_: Duration) -> bool {
+    false
+}

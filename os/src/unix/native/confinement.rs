@@ -21,7 +21,7 @@ use seccompiler::{
 };
 
 use super::super::confine::{NEWEST_LANDLOCK, give_up_root, limit, unprivileged};
-use super::{Running, namespaces};
+use super::{Running, keeper, namespaces};
 use crate::confine::is_root;
 use crate::native::{Rules, Support};
 
@@ -114,6 +114,7 @@ impl Confined {
         unsafe {
             command.arg0(name).process_group(0).pre_exec(move || {
                 libc::signal(libc::SIGTERM, libc::SIG_DFL);
+                keeper::mask_termination(libc::SIG_UNBLOCK);
                 system::set_parent_process_death_signal(Some(Signal::KILL))?;
                 restrict(rules)
             });

@@ -4,6 +4,7 @@
 use std::io;
 use std::path::Path;
 use std::process::Child;
+use std::time::Duration;
 
 use rustix::process::{self as system, Pid, Signal, WaitOptions, getpid};
 
@@ -75,6 +76,8 @@ pub fn keep(folder: &Path, support: Support) -> io::Result<()> {
     system::set_child_subreaper(Some(getpid()))?;
     let Some(child) = fork()? else {
         mask(libc::SIG_UNBLOCK);
+        // A blocked signal waits for `was_terminated`, even if it is ignored.
+        mask_termination(libc::SIG_BLOCK);
         return Ok(system::set_child_subreaper(Some(getpid()))?);
     };
     // A child that is suspended sends SIGCHLD, too.
@@ -84,6 +87,34 @@ pub fn keep(folder: &Path, support: Support) -> io::Result<()> {
     {}
     tree::end_descendants();
     std::process::exit(i32::from(remove_all(folder).is_err()))
+}
+
+/// Returns the set of signals with only SIGTERM.
+#[allow(unsafe_code, reason = "there is no safe way to make a set of signals")]
+fn termination() -> libc::sigset_t {
+    // SAFETY: the call writes only to the set, which consists of numbers.
+    unsafe {
+        let mut signals: libc::sigset_t = std::mem::zeroed();
+        libc::sigaddset(&raw mut signals, libc::SIGTERM);
+        signals
+    }
+}
+
+/// Blocks or unblocks SIGTERM, as `how` says.
+#[allow(unsafe_code, reason = "there is no safe way to block a signal")]
+pub(super) fn mask_termination(how: i32) {
+    // SAFETY: the call only reads the set.
+    unsafe { libc::sigprocmask(how, &termination(), std::ptr::null_mut()) };
+}
+
+/// True if the child of a keeper has got SIGTERM since the last call, or gets it within `timeout`.
+/// Whoever ends all processes of a worker sends it to this one, too.
+#[allow(unsafe_code, reason = "there is no safe way to wait for signals without a thread")]
+pub fn was_terminated(timeout: Duration) -> bool {
+    let timeout =
+        libc::timespec { tv_sec: timeout.as_secs() as _, tv_nsec: timeout.subsec_nanos().into() };
+    // SAFETY: the call only reads the set and the time.
+    unsafe { libc::sigtimedwait(&termination(), std::ptr::null_mut(), &raw const timeout) > 0 }
 }
 
 /// Tells a keeper to end. Does nothing if it has ended.

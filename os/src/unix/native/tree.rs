@@ -3,6 +3,8 @@
 
 use std::collections::HashSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rustix::param::{clock_ticks_per_second, page_size};
@@ -15,7 +17,7 @@ use crate::process::cpu_time;
 const ROUNDS: usize = 64;
 
 /// Returns the folders of a process's threads. There are none if the process is gone.
-fn threads(pid: u32) -> impl Iterator<Item = std::path::PathBuf> {
+fn threads(pid: u32) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().map(|it| it.path())
 }
 
@@ -54,6 +56,20 @@ pub fn suspend_descendants(root: u32, is_suspended: bool) {
             return;
         }
     }
+}
+
+/// Returns the paths of the files that descendants of this process have open for writing.
+pub fn files_being_written() -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    walk(std::process::id(), |pid| {
+        let open = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
+        // The permissions of a link show how its file was opened.
+        let is_written = |link: &fs::DirEntry| {
+            link.metadata().is_ok_and(|it| it.permissions().mode() & 0o200 != 0)
+        };
+        files.extend(open.filter(is_written).filter_map(|link| fs::read_link(link.path()).ok()));
+    });
+    files
 }
 
 /// Kills all descendants of this process, and waits for their end.
@@ -107,7 +123,7 @@ pub fn usage(root: u32, memory_bytes: u64) -> Usage {
         usage.threads += count;
         // A thread that waits for the disk does not sleep by its own wish.
         let is_busy = |status: &str| status.starts_with(['R', 'D']);
-        let of_thread = |it: std::path::PathBuf| fs::read_to_string(it.join("stat")).ok();
+        let of_thread = |it: PathBuf| fs::read_to_string(it.join("stat")).ok();
         usage.is_busy = usage.is_busy
             || is_busy(&status)
             || count > 1 && threads(pid).filter_map(of_thread).any(|it| is_busy(&fields(&it)));

@@ -178,6 +178,12 @@ impl Host {
         self.state.as_ref().map(|(_, protection)| *protection)
     }
 
+    /// Returns the file that chunks run here for the name of a command.
+    #[must_use]
+    pub fn find(&self, command: &str) -> Option<PathBuf> {
+        self.state.as_ref().ok()?.0.find(command)
+    }
+
     /// Returns the reason why this machine, which offers `cores` cores, cannot run a program.
     #[must_use]
     pub fn refusal(&self, native: &Native, cores: u16) -> Option<Diagnostic> {

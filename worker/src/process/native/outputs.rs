@@ -2,7 +2,7 @@
 //! for a copy of its target. The caller is confined, so no link leads to what the program could not
 //! have read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use essaim_jobs::output::archive_path;
 
 use super::scratch::Scratch;
 
-/// Maximum number of written files that the message about a missing one names.
+/// Maximum number of written files that a message names.
 const NAMED: usize = 3;
 
 /// Length of each file in bytes, by its path in the archive of the output.
@@ -31,12 +31,10 @@ pub(super) fn find(scratch: &Scratch, paths: &[String]) -> Result<Files, String>
         {
             files.insert(plain, about.len());
         } else {
-            let others: Vec<String> =
-                written(scratch).into_keys().take(NAMED).map(|it| format!("`{it}`")).collect();
-            let but = if others.is_empty() { "" } else { ", but " };
+            let but = unsaved(scratch, &Files::new()).map(|others| format!(", but {others}"));
             return Err(format!(
-                "the program has not written the file `{path}`{but}{}",
-                others.join(", ")
+                "the program has not written the file `{path}`{}",
+                but.unwrap_or_default()
             ));
         }
     }
@@ -44,11 +42,32 @@ pub(super) fn find(scratch: &Scratch, paths: &[String]) -> Result<Files, String>
     Ok(files)
 }
 
-/// Returns the files that the program has written, as far as they could be kept.
-pub(super) fn written(scratch: &Scratch) -> Files {
+/// Names some of the files that the program has written beside those that are `saved`.
+pub(super) fn unsaved(scratch: &Scratch, saved: &Files) -> Option<String> {
     let mut files = Files::new();
     let _ = add_written(scratch, "", &mut files);
-    files
+    // A saved link stands for its target.
+    let real = |path: &String| scratch.folder.join(path).canonicalize().ok();
+    files.retain(|path, _| !saved.contains_key(path));
+    let saved: BTreeSet<PathBuf> =
+        saved.keys().filter(|_| !files.is_empty()).filter_map(real).collect();
+    files.retain(|path, _| real(path).is_none_or(|real| !saved.contains(&real)));
+    let name = |path: &String| format!("`{}`", bounds::cut(path.clone(), bounds::NAME_BYTES));
+    let named: Vec<String> = files.keys().take(NAMED).map(name).collect();
+    let more = if files.len() > NAMED { " and more" } else { "" };
+    (!named.is_empty()).then(|| named.join(", ") + more)
+}
+
+/// Returns the path of a `saved` file that is among the files `open`.
+pub(super) fn unfinished<'a>(
+    scratch: &Scratch,
+    saved: &'a Files,
+    open: &[PathBuf],
+) -> Option<&'a String> {
+    let is_open = |path: &&String| {
+        scratch.folder.join(path).canonicalize().is_ok_and(|it| open.contains(&it))
+    };
+    saved.keys().filter(|_| !open.is_empty()).find(is_open)
 }
 
 /// Adds the files that the program has written in a folder. Leaves out devices, links that lead

@@ -44,6 +44,14 @@ const CORES: [&str; 9] = [
     "PYTHON_CPU_COUNT",
 ];
 
+/// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
+const SIGNALS: Duration = Duration::from_millis(200);
+/// Time for which a chunk waits after such a signal, so that a node that ends can stop it.
+const BEFORE_REPEAT: Duration = Duration::from_secs(2);
+/// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
+const NOT_STARTED: i32 = 126;
+const TERMINATED: i32 = 143;
+
 /// State of a sandbox process.
 struct Runner {
     native: Native,
@@ -146,11 +154,23 @@ impl Runner {
         })
     }
 
-    /// Runs a chunk, removes what it has left, and reports its result.
-    fn answer(&mut self, job: &JobSpec, chunk: &Chunk) -> io::Result<()> {
-        let (ticket, at, began) = (chunk.ticket, Instant::now(), watch::cpu());
+    /// Runs a chunk, and removes what it has left. Returns `None` if all processes of the worker have
+    /// got SIGTERM meanwhile, as from Slurm: the program may then have ended early, with any status.
+    fn attempt(
+        &mut self,
+        job: &JobSpec,
+        chunk: &Chunk,
+    ) -> io::Result<Option<Result<Output, Failure>>> {
         let file = chunk.file.as_deref().map(archive_path);
-        let result = self.run(job, chunk, file.as_deref(), began);
+        system::was_terminated(Duration::ZERO);
+        let result = self.run(job, chunk, file.as_deref(), watch::cpu());
+        let status = result.as_ref().err().and_then(|failure| failure.note().exit_status());
+        let is_void = system::was_terminated(if status == Some(TERMINATED) {
+            SIGNALS
+        } else {
+            Duration::ZERO
+        });
+        self.server.take_if(|_| is_void);
         let mut is_clean = true;
         if self.server.is_none() {
             system::end_descendants();
@@ -159,7 +179,21 @@ impl Runner {
         if !(is_clean && self.scratch.restore(file.as_deref()).is_ok()) {
             // The keeper can remove more.
             frame::write(&self.node, &Message::Worn)?;
+            return Ok(Some(if is_void { Err(terminated()) } else { result }));
         }
+        Ok((!is_void).then_some(result))
+    }
+
+    /// Runs a chunk, and reports its result.
+    fn answer(&mut self, job: &JobSpec, chunk: &Chunk) -> io::Result<()> {
+        let (ticket, at, began) = (chunk.ticket, Instant::now(), watch::cpu());
+        let result = match self.attempt(job, chunk)? {
+            Some(result) => result,
+            None => {
+                std::thread::sleep(BEFORE_REPEAT);
+                self.attempt(job, chunk)?.unwrap_or_else(|| Err(terminated()))
+            }
+        };
         let cpu_micros = watch::cpu().saturating_sub(began).as_micros() as u64;
         let wall_micros = at.elapsed().as_micros() as u64;
         let report = match result {
@@ -231,14 +265,15 @@ impl Runner {
                 limits.output_bytes,
             )?);
         };
+        let unfinished = system::files_being_written();
         system::end_descendants();
         if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
             return Err(self.failure(status, streams.stderr.text()));
         } else if let Some(hint) = advice::of_refusal(&streams.stderr.text(), &self.host.allowance)
         {
-            streams.stderr.write(format!("essaim: {hint}\n").as_bytes());
+            streams.remark(&hint);
         }
-        self.output(&job, streams)
+        self.output(&job, streams, &unfinished)
     }
 
     /// Prepares the working folder for a chunk.
@@ -293,7 +328,12 @@ impl Runner {
             _ => "check that this machine has the program's interpreter and libraries",
         };
         let message = bounded(format!("`{}` cannot be started: {error}", self.native.command));
-        Failure::Native { message, hint: hint.to_owned(), code: None, stderr: String::new() }
+        Failure::Native {
+            message,
+            hint: hint.to_owned(),
+            code: Some(NOT_STARTED),
+            stderr: String::new(),
+        }
     }
 
     /// Returns the failure of a program that has ended with a status that is no success.
@@ -312,13 +352,36 @@ impl Runner {
     }
 
     /// Joins what a program has printed, its output files, and the end of its standard error.
-    fn output(&self, job: &JobSpec, streams: Streams) -> Result<Output, Failure> {
-        let Streams { stdout, stderr } = streams;
+    /// `unfinished` are the files that were open for writing when its last processes were killed.
+    fn output(
+        &self,
+        job: &JobSpec,
+        mut streams: Streams,
+        unfinished: &[PathBuf],
+    ) -> Result<Output, Failure> {
         let files = outputs::find(&self.scratch, &job.out_files).map_err(|message| {
-            Failure::OutFile { message: bounded(message), stderr: stderr.text() }
+            Failure::OutFile { message: bounded(message), stderr: streams.stderr.text() }
         })?;
-        let lost_files =
-            stdout.is_empty() && files.is_empty() && !outputs::written(&self.scratch).is_empty();
+        if let Some(path) = outputs::unfinished(&self.scratch, &files, unfinished) {
+            return Err(Failure::Native {
+                message: bounded(format!(
+                    "a process in the background was killed while it wrote `{path}`"
+                )),
+                hint: "let the program wait for its processes, as `wait` does in a script"
+                    .to_owned(),
+                code: None,
+                stderr: streams.stderr.text(),
+            });
+        }
+        let lost = outputs::unsaved(&self.scratch, &files);
+        if let Some(lost) = &lost {
+            streams.remark(&format!(
+                "the program has written files that are lost: {lost}; --out-file 'PLACE=FILE' saves \
+                 one, and --collect 'FOLDER/{{#}}=.' all"
+            ));
+        }
+        let Streams { stdout, stderr } = streams;
+        let lost_files = stdout.is_empty() && files.is_empty() && lost.is_some();
         let read = |path: &str, into: &mut [u8]| {
             let read = File::open(self.scratch.folder.join(path))
                 .and_then(|mut file| file.read_exact(into));
@@ -337,6 +400,10 @@ impl Runner {
         )?;
         Ok(Output { lost_files, ..output })
     }
+}
+
+fn terminated() -> Failure {
+    Failure::Internal { message: "its processes have got SIGTERM".to_owned() }
 }
 
 /// True if an argument of a job is a placeholder for a whole value, such as `{}` or `{2}`.

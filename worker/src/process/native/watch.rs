@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
-use essaim_jobs::Limits;
+use essaim_jobs::{Limits, printable_line};
 use essaim_os::native::{Running, reaped_cpu, usage};
 use essaim_wasi::{Input, Tail};
 
@@ -23,9 +23,11 @@ const LOOK_AT_FILES: Duration = Duration::from_secs(1);
 const REST: u32 = 20;
 /// Time for which the other processes of a program may finish after the first one has ended.
 const GRACE: Duration = Duration::from_secs(1);
-/// Line that is added to standard error after this time.
-const KILLED: &[u8] =
-    b"essaim: the program has left processes in the background; they were killed\n";
+/// Remark on a program whose processes are killed after this time.
+const KILLED: &str = "the program has left processes in the background; they were killed, and their \
+                      output may be missing; `wait` at the end of a script waits for them";
+/// Exit status by which a shell reports a program whose file has become too long (SIGXFSZ).
+const TOO_LONG: i32 = 153;
 /// Maximum number of bytes that are passed at once. It is the usual capacity of a pipe.
 const PIECE: usize = 64 << 10;
 /// Length of the number before each input and output of a program that serves many chunks.
@@ -49,6 +51,16 @@ pub(super) struct Watch<'a> {
 pub(super) struct Streams {
     pub(super) stdout: Vec<u8>,
     pub(super) stderr: Tail,
+}
+
+impl Streams {
+    /// Adds a line of essaim's own to standard error. The author shows such lines in any case.
+    pub(super) fn remark(&mut self, text: &str) {
+        let is_in_line = self.stderr.bytes().last().is_some_and(|byte| *byte != b'\n');
+        let text = printable_line(text);
+        self.stderr
+            .write(format!("{}essaim: {text}\n", if is_in_line { "\n" } else { "" }).as_bytes());
+    }
 }
 
 /// Returns the CPU time of all programs that this process has started.
@@ -103,7 +115,9 @@ impl Watch<'_> {
             if let Some((status, is_alone)) = ended {
                 let is_late = *leaving.get_or_insert(slept) + GRACE <= slept;
                 if is_idle && (is_alone || is_late || self.serves) {
-                    streams.stderr.write(if is_alone { b"" } else { KILLED });
+                    if !is_alone {
+                        streams.remark(KILLED);
+                    }
                     return Ok(Some(status));
                 }
             }
@@ -179,7 +193,7 @@ pub(super) fn no_room(most: u64, stderr: String) -> Failure {
             "the chunk's files have more than the {most} bytes that its machine allows"
         ),
         hint: "raise --disk there, or make the chunks smaller".to_owned(),
-        code: None,
+        code: Some(TOO_LONG),
         stderr,
     }
 }
