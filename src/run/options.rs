@@ -109,7 +109,7 @@ impl RunOptions {
         JobOptions { limits, strict, ok, trust, copies, retries, halt, reduces, keep_seconds }
     }
 
-    /// True if the run takes no results of earlier jobs, although it may keep its own.
+    /// True if the run takes no results of earlier jobs, except to continue a stopped one.
     pub(super) fn is_fresh(&self) -> bool {
         self.is_native && !self.native.reuses
     }

@@ -125,6 +125,13 @@ impl Remembered {
         }
     }
 
+    /// Returns the options `given` with the remembered form of the output, such as its tags.
+    pub fn form(&self, given: OutputOptions) -> OutputOptions {
+        let (file, results, job_log, unordered) = Default::default();
+        Remembered { file, results, job_log, unordered, appends_log: false, ..self.clone() }
+            .output(given)
+    }
+
     /// Returns the folder at which the paths of output files begin. It is empty if that is the
     /// current folder.
     pub fn base(&self) -> PathBuf {

@@ -19,9 +19,10 @@ use super::segments::StreamInput;
 use super::template::JobTemplate;
 use super::trial::ThreadCount;
 use crate::node::obstacle_for_tabs;
-use crate::report::format::{count, is_command_line};
+use crate::report::format::{age, count, is_command_line};
 use crate::report::{Error, Reporter};
 use crate::service::{Continuing, Opened, Service, blocking};
+use crate::store::Origin;
 
 /// Checks, plans and submits a job whose events and output go to the returned handle.
 ///
@@ -108,7 +109,7 @@ impl Plan {
             false => Divider::default(),
         };
         let writer = to.map(|to| {
-            let to = to.beside(used, PathBuf::new()).dividing(divider.clone());
+            let to = to.at(service.me()).beside(used, PathBuf::new()).dividing(divider.clone());
             let to = if job.again { to.continuing(0) } else { to };
             let compile = folds.then_some(move || program.compiled().cloned());
             to.writer(compile, job.spec(), combiner)
@@ -116,7 +117,7 @@ impl Plan {
         let time_limit = options.wall.map(|limit| TimeLimit {
             began: began.0,
             limit,
-            keeps_results: template.reuse && !options.is_fresh(),
+            keeps_results: template.reuse,
         });
         let followed = Followed {
             began: began.1,
@@ -163,20 +164,36 @@ fn report_earlier_work(reporter: &Reporter, job: &Opened, resume: bool) {
     if job.again {
         let message = format!("essaim: continues the unfinished job {id}: {here} of {chunks} here");
         reporter.report(message, "resumed", fields);
-    } else if resume {
+    } else if resume && job.reused == 0 {
         let message = format!(
             "essaim: no unfinished job of this kind is in this home: job {id} is a new one"
         );
         reporter.report(message, "resumed", fields);
     }
     if job.reused > 0 {
+        let origins = if job.manifest.is_native() {
+            origins(&job.outputs.runs().origins())
+        } else {
+            String::new()
+        };
         let message = format!(
-            "essaim: {} of {chunks} were run before; their results are taken from this machine \
-             (--no-cache runs them again)",
+            "essaim: {} of {chunks} were run before{origins}; their results are taken from this \
+             machine (--no-cache runs them again)",
             job.reused
         );
         reporter.report(message, "reused", json!({ "reused": job.reused, "chunks": all }));
     }
+}
+
+/// Names the jobs whose results a native job has taken. Each may have met other files or commands.
+fn origins(origins: &[Origin]) -> String {
+    let describe = |Origin { job, created_ms, chunks, has_moved }: &Origin| {
+        let chunks = if origins.len() > 1 { format!("{chunks} ") } else { String::new() };
+        let moved = if *has_moved { ", with other numbers in ESSAIM_CHUNK" } else { "" };
+        format!("{chunks}in job {} ({}{moved})", job.short(), age(*created_ms))
+    };
+    let several = if origins.len() > 1 { ", in different runs:" } else { "" };
+    format!("{several} {}", origins.iter().map(describe).collect::<Vec<_>>().join(", "))
 }
 
 /// Says that invited browsers cannot run a job. Otherwise, if the node `is_shared` with other commands,

@@ -120,7 +120,8 @@ fn destination(
     Ok(Destination::new(reporter, output)?.beside(Arc::new(used), base))
 }
 
-/// Writes the outputs that a stored job has. `rest` says how to get the missing ones. Blocks.
+/// Writes the outputs that a stored job has, in the form in which its command has. `rest` says how to
+/// get the missing ones. Blocks.
 ///
 /// # Errors
 /// Returns an error if an output is missing, or if the outputs cannot be folded or written. The
@@ -132,6 +133,7 @@ pub fn write(
     reporter: &Reporter,
     rest: &str,
 ) -> Result<(), Error> {
+    let output = &Remembered::of(job).form(output.clone());
     let to = destination(reporter, Some(job), output, PathBuf::new(), None)?;
     let (me, manifest) = (home.me()?, Arc::new(job.row().manifest.body.clone()));
     let (inputs, outputs) = job.open().map_err(StoreError::into_error)?;

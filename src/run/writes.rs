@@ -122,7 +122,7 @@ pub fn check_stored(
     let chunks = (0..manifest.chunks).map(|chunk| {
         let input = (manifest.values > 0).then(|| labels.values(chunk)).flatten();
         let input = input.unwrap_or_default().to_vec();
-        Chunk { number: labels.number(chunk), input, name: labels.of(chunk).name }
+        Chunk { number: labels.number(chunk), input, name: labels.short_name(chunk) }
     });
     let writes = Writes { out_files: &manifest.out_files, values: manifest.values, ..writes };
     writes.check(sources, chunks)

@@ -4,22 +4,29 @@
 //! A chunk that has stayed within its limits does the same with higher ones. A chunk that was
 //! refused memory and went on may not, nor one whose standard error was too long to be kept. So the
 //! outputs of such chunks are reused only with the same limits on memory and output.
+//!
+//! The outputs of a native program can change from job to job. So only the latest job that has had an
+//! input counts for it, even if it has no output: no gap is filled from an older one. The input may
+//! have had another number there, unless the job uses the numbers.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use essaim_jobs::{BlobRef, IntervalSet, JobId, Manifest, NodeId, Page, bounds, decode};
+use essaim_jobs::{
+    BlobId, BlobRef, IntervalSet, JobId, Manifest, NodeId, Page, bounds, decode, encode,
+};
 use essaim_os::file::AtOffset;
 
-use super::inputs::PAGES;
+use super::inputs::{PAGES, PROGRAM};
 use super::layout::OUTPUTS;
 use super::outputs::{Disk, PIECE};
-use super::result_cache::{CachedOutput, cache_dir, cached_outputs, files, limits};
+use super::result_cache::{CachedOutput, cache_dir, cached_outputs, files, find};
 use super::rows::{Batch, BatchDigest};
-use super::{Store, StoreError, runs};
+use super::runs::{self, Origin};
+use super::{Store, StoreError};
 use crate::private_files;
 
 /// Maximum number of cached jobs compared with a new job. The latest are compared first.
@@ -27,6 +34,12 @@ const COMPARED: usize = 16;
 /// Number and total size (in bytes) of reused outputs at which a batch is complete. A batch that
 /// reaches either is recorded in the database.
 const STEP: (usize, u64) = (1 << 16, 256 << 20);
+
+/// Number of first bytes of a native program in which a script would mention the number of its chunk.
+const SCRIPT_BYTES: u64 = 1 << 20;
+
+/// Number of the new job's chunk with the same input, for each chunk of a cached job.
+type Places = Vec<Option<u32>>;
 
 /// A job's list of chunks (chunk table), read page by page.
 struct Table<'a> {
@@ -76,6 +89,31 @@ impl<'a> Table<'a> {
         }
         Ok(())
     }
+
+    /// Returns the hash of each chunk's input.
+    fn inputs(&self) -> io::Result<Vec<BlobId>> {
+        let (mut inputs, mut at) = (Vec::new(), 0);
+        for (number, name) in self.pages.iter().enumerate() {
+            inputs.extend(self.page(number, at)?.0.iter().map(|input| BlobId::of(&encode(input))));
+            at += name.len;
+        }
+        Ok(inputs)
+    }
+
+    /// Returns the places of another job's chunks among the `chunks` of this one. If they `may_move`,
+    /// equal inputs are paired in their order, so that no output is used twice.
+    fn places(&self, other: &Table<'_>, chunks: u32, may_move: bool) -> io::Result<Places> {
+        if !may_move || self.pages == other.pages {
+            let mut places = vec![None; chunks as usize];
+            self.same(other, places.len(), |chunk| places[chunk] = Some(chunk as u32))?;
+            return Ok(places);
+        }
+        let mut ours = HashMap::<BlobId, Vec<u32>>::new();
+        for (chunk, input) in (0..chunks).zip(self.inputs()?).rev() {
+            ours.entry(input).or_default().push(chunk);
+        }
+        Ok(other.inputs()?.iter().map(|input| ours.get_mut(input)?.pop()).collect())
+    }
 }
 
 /// Copies cached outputs into a new job. The outputs are written to the job's file, and then
@@ -84,7 +122,7 @@ pub(super) struct CacheLookup<'a> {
     store: &'a Store,
     job: JobId,
     disk: &'a dyn Disk,
-    /// True for each chunk that has no output yet.
+    /// True for each chunk that has no output yet, and may get one.
     missing: Vec<bool>,
     /// Nodes that were banned for wrong results. Their cached outputs are not reused.
     banned: HashSet<NodeId>,
@@ -123,27 +161,26 @@ impl<'a> CacheLookup<'a> {
         })
     }
 
-    /// Copies outputs of one batch from a cached job to the new job. Only the `wanted` outputs that
-    /// are still missing are copied; `file` contains them. Returns false, and copies nothing, if
+    /// Copies outputs of one batch from a cached job to the new job. Only the outputs with a
+    /// place that is still missing are copied; `file` contains them. Returns false, and copies nothing, if
     /// the batch does not match its digest.
     fn take(
         &mut self,
         file: &File,
         batch: &Batch,
         sum: &BatchDigest,
-        wanted: &[bool],
+        places: &[Option<u32>],
     ) -> Result<bool, StoreError> {
-        let is_wanted = |chunk: u32| {
-            let at = chunk as usize;
-            wanted.get(at).is_some_and(|wanted| *wanted) && self.missing[at]
+        let place = |good: CachedOutput| {
+            let chunk = places.get(good.chunk as usize).copied().flatten()?;
+            self.missing[chunk as usize].then_some(CachedOutput { chunk, ..good })
         };
         let is_banned = |good: &CachedOutput| {
             let worker = batch.workers.get(good.worker as usize);
             worker.is_some_and(|worker| self.banned.contains(worker))
         };
-        let mut chosen: Vec<CachedOutput> = cached_outputs(batch, sum)
-            .filter(|good| is_wanted(good.chunk) && !is_banned(good))
-            .collect();
+        let mut chosen: Vec<CachedOutput> =
+            cached_outputs(batch, sum).filter(|good| !is_banned(good)).filter_map(place).collect();
         if chosen.is_empty() {
             return Ok(true);
         }
@@ -191,6 +228,10 @@ impl<'a> CacheLookup<'a> {
         Ok(true)
     }
 
+    fn count_missing(&self) -> u32 {
+        self.missing.iter().filter(|missing| **missing).count() as u32
+    }
+
     /// Returns the index of a worker in the list of workers, adding the worker if necessary.
     fn worker(&mut self, worker: NodeId) -> u32 {
         let workers = &mut self.batch.workers;
@@ -220,18 +261,18 @@ impl<'a> CacheLookup<'a> {
         Ok(())
     }
 
-    /// Copies the `wanted` outputs of a cached job to the new job. `file` contains the outputs of
+    /// Copies the outputs of a cached job to their `places` in the new job. `file` contains the outputs of
     /// the cached `job`. A corrupt batch counts as missing.
     pub(super) fn take_all(
         &mut self,
         job: JobId,
         file: &File,
-        wanted: &[bool],
+        places: &[Option<u32>],
     ) -> Result<(), StoreError> {
         let store = self.store;
         // A chunk may occur twice: the last occurrence counts.
         store.outputs_back(job, |batch, sum| {
-            if !self.take(file, &batch, &sum, wanted)? {
+            if !self.take(file, &batch, &sum, places)? {
                 tracing::warn!(job = %job.short(), "outputs of a cached job are corrupt");
             }
             Ok(())
@@ -239,8 +280,24 @@ impl<'a> CacheLookup<'a> {
     }
 }
 
+/// True if the outputs of the job with the folder `dir` may depend on the numbers of its chunks.
+fn uses_numbers(dir: &Path, manifest: &Manifest) -> bool {
+    if !manifest.is_native() {
+        return true;
+    }
+    let mut script = Vec::new();
+    let read =
+        File::open(dir.join(PROGRAM)).and_then(|it| it.take(SCRIPT_BYTES).read_to_end(&mut script));
+    let paths = manifest.out_files.iter().map(|file| &file.path);
+    let mut words = manifest.argv.iter().chain(paths).map(|word| word.as_str());
+    read.is_err()
+        || memchr::memmem::find(&script, b"ESSAIM_CHUNK").is_some()
+        || words.any(|word| word.contains("{#}") || word.contains("ESSAIM_CHUNK"))
+}
+
 /// Copies outputs of cached jobs into a new job, and returns the number of copied outputs. Searches
-/// the jobs with the same cache key.
+/// the jobs with the same cache key. A job that `is_fresh` only continues the latest one with the
+/// same inputs, if the time limit has stopped that.
 ///
 /// # Errors
 /// Returns an error if the database cannot be used. Any other fault counts as a cache miss.
@@ -250,21 +307,29 @@ pub(super) fn look_up(
     id: JobId,
     dir: &Path,
     manifest: &Manifest,
+    is_fresh: bool,
 ) -> Result<u32, StoreError> {
     let Some(key) = store.cache_key(id)? else { return Ok(0) };
-    let past = cache_dir(home);
+    let (past, ours, is_native) = (cache_dir(home), manifest.options.limits, manifest.is_native());
     let mut alike = store.cached_jobs()?;
     let newest = alike.iter().map(|(_, past)| past.used).max().unwrap_or(0);
     alike.retain(|(_, past)| past.key == key && past.copies >= manifest.options.assurance());
+    alike.retain(|(_, past)| !is_fresh || past.pages == manifest.pages);
     alike.sort_by_key(|(_, past)| std::cmp::Reverse(past.used));
-    let ours = manifest.options.limits;
-    let within = |(job, about)| {
-        let (dir, theirs) = limits(home, job).filter(|(_, theirs)| theirs.are_within(&ours))?;
-        let is_raised =
-            (theirs.memory_bytes, theirs.output_bytes) != (ours.memory_bytes, ours.output_bytes);
-        Some((job, about, runs::limited(&dir), is_raised))
+    let alike = alike
+        .into_iter()
+        .filter_map(|(job, _)| find(home, job).map(|(dir, row)| (job, dir, row.manifest.body)));
+    let mut alike: Vec<_> = match is_native {
+        true => alike.collect(),
+        false => {
+            alike.filter(|(.., it)| it.options.limits.are_within(&ours)).take(COMPARED).collect()
+        }
     };
-    let alike: Vec<_> = alike.into_iter().filter_map(within).take(COMPARED).collect();
+    if is_native {
+        alike.sort_by_key(|(.., theirs)| std::cmp::Reverse(theirs.created_ms));
+        alike.truncate(if is_fresh { 1 } else { COMPARED });
+        alike.retain(|(_, dir, _)| !is_fresh || runs::is_stopped(dir));
+    }
     if alike.is_empty() {
         return Ok(0);
     }
@@ -272,37 +337,61 @@ pub(super) fn look_up(
     let file = Arc::new(private_files::options().create(true).truncate(true).open(path)?);
     let table = Table::open(&dir.join(PAGES), &manifest.pages)?;
     let mut taking = CacheLookup::new(store, id, &file, manifest.chunks)?;
-    let mut of_use = Vec::new();
-    for (job, about, limited, is_raised) in &alike {
-        let before = taking.missing.iter().filter(|missing| **missing).count();
+    let (may_move, mut origins) = (!uses_numbers(dir, manifest), Vec::new());
+    for (job, folder, theirs) in alike {
+        let before = taking.count_missing();
         if before == 0 {
             break;
         }
-        let [outputs, pages] = files(&past, *job);
-        let mut wanted = vec![false; manifest.chunks as usize];
-        let opened = Table::open(&pages, &about.pages).and_then(|theirs| {
-            table.same(&theirs, wanted.len(), |chunk| wanted[chunk] = true)?;
-            File::open(&outputs)
+        let [outputs, pages] = files(&past, job);
+        let opened = Table::open(&pages, &theirs.pages).and_then(|theirs| {
+            Ok((table.places(&theirs, manifest.chunks, may_move)?, File::open(&outputs)?))
         });
-        let is_wanted = |chunk: &u32| wanted[*chunk as usize] && taking.missing[*chunk as usize];
-        let limited: IntervalSet =
-            limited.iter().take_while(|chunk| *chunk < manifest.chunks).filter(is_wanted).collect();
-        if *is_raised {
-            limited.iter().for_each(|chunk| wanted[chunk as usize] = false);
-        } else {
+        let (mut places, outputs) = match opened {
+            Ok(opened) => opened,
+            Err(error) => {
+                tracing::warn!(job = %job.short(), %error, "a cached job cannot be read");
+                continue;
+            }
+        };
+        places
+            .iter_mut()
+            .for_each(|place| *place = place.filter(|it| taking.missing[*it as usize]));
+        let has_moved =
+            (0..).zip(&places).any(|(chunk, place)| place.is_some_and(|it| it != chunk));
+        let decided: Vec<u32> = places.iter().flatten().copied().filter(|_| is_native).collect();
+        let limits = theirs.options.limits;
+        let is_raised =
+            (limits.memory_bytes, limits.output_bytes) != (ours.memory_bytes, ours.output_bytes);
+        let mut limited = IntervalSet::new();
+        for chunk in runs::limited(&folder).iter().take(places.len()) {
+            let place = places.get_mut(chunk as usize);
+            place
+                .and_then(|it| if is_raised { it.take() } else { *it })
+                .inspect(|it| limited.add(*it));
+        }
+        if !is_raised {
             runs::add_limited(dir, &limited)?;
         }
-        match opened {
-            Ok(outputs) => taking.take_all(*job, &outputs, &wanted)?,
-            Err(error) => tracing::warn!(job = %job.short(), %error, "a cached job cannot be read"),
+        if limits.are_within(&ours) {
+            taking.take_all(job, &outputs, &places)?;
         }
-        if taking.missing.iter().filter(|missing| **missing).count() < before {
-            of_use.push(*job);
-        }
+        let chunks = before - taking.count_missing();
+        origins.extend((chunks > 0).then_some(Origin {
+            job,
+            created_ms: theirs.created_ms,
+            chunks,
+            has_moved,
+        }));
+        decided.into_iter().for_each(|chunk| taking.missing[chunk as usize] = false);
     }
     taking.list()?;
-    if !of_use.is_empty() {
-        store.touch_cached(&of_use, newest + 1)?;
+    if !origins.is_empty() {
+        store.touch_cached(
+            &origins.iter().map(|origin| origin.job).collect::<Vec<_>>(),
+            newest + 1,
+        )?;
+        runs::set_origins(dir, &origins)?;
     }
     Ok(taking.taken)
 }

@@ -74,6 +74,7 @@ pub use partial_blob::PartialBlob;
 pub use programs::{ProgramName, Programs, ProgramsError, verified_program};
 pub use repair::Repair;
 pub use rows::{CacheKey, JobRow};
+pub(crate) use runs::Origin;
 pub use runs::{ChunkTimes, FatalFailure, Runs};
 pub use saved_job::SavedJob;
 pub use sealed_output::{SealedOutput, Written};

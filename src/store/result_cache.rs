@@ -55,7 +55,7 @@ pub(super) fn find(home: &Path, job: JobId) -> Option<(PathBuf, JobRow)> {
 }
 
 /// Returns the folder and the limits of a cached job.
-pub(super) fn limits(home: &Path, job: JobId) -> Option<(PathBuf, Limits)> {
+fn limits(home: &Path, job: JobId) -> Option<(PathBuf, Limits)> {
     find(home, job).map(|(dir, row)| (dir, row.manifest.body.options.limits))
 }
 
@@ -80,7 +80,8 @@ pub(super) fn keep(
         good += here;
         news += if sum.is_some_and(|sum| sum.from_cache) { 0 } else { here };
     })?;
-    if good == 0 {
+    // A native job without outputs still keeps those of older ones from being reused.
+    if good == 0 && !manifest.is_native() {
         return Ok(false);
     }
     let dir = job_dir(home, job);

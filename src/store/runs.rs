@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use essaim_jobs::{FailureNote, IntervalSet, NodeId, decode, encode};
+use essaim_jobs::{FailureNote, IntervalSet, JobId, NodeId, decode, encode};
 use essaim_os::file::{AtOffset, sync};
 
 use super::Output;
@@ -20,8 +20,12 @@ const TIMES: &str = "times";
 const LIMITED: &str = "limited";
 /// Name of the file with the encoded [`FatalFailure`].
 const FATAL: &str = "fatal";
-/// Names of all files of this module.
-pub(super) const FILES: [&str; 3] = [TIMES, LIMITED, FATAL];
+/// Name of the empty file that a job has if its time limit has stopped it.
+const STOPPED: &str = "stopped";
+/// Name of the file with the encoded list of the job's [`Origin`]s.
+const ORIGINS: &str = "origins";
+/// Names of the files of this module that a cached job keeps.
+pub(super) const FILES: [&str; 4] = [TIMES, LIMITED, FATAL, STOPPED];
 /// Length of the record of a chunk: the arrival in milliseconds since 1970 (64 bits), and the CPU
 /// time in microseconds (32 bits), both big-endian.
 const TIME_BYTES: usize = 12;
@@ -46,6 +50,18 @@ pub struct FatalFailure {
     pub note: FailureNote,
     /// Time at which the author received the failure, since 1970.
     pub arrived: Duration,
+}
+
+/// Earlier job from which a job has taken outputs.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Origin {
+    pub job: JobId,
+    /// Time of its submission, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// Number of the outputs.
+    pub chunks: u32,
+    /// True if some of its chunks have other numbers now.
+    pub has_moved: bool,
 }
 
 /// Facts about the runs of one job's chunks. The default has no folder, and stores nothing.
@@ -124,9 +140,35 @@ impl Runs {
         decode(&bytes, bytes.len()).ok()
     }
 
+    /// Records that the job's time limit stops it, so that the same command continues it. An error
+    /// is only logged.
+    pub(crate) fn set_stopped(&self) {
+        if let Some(Err(error)) =
+            self.dir.as_ref().map(|dir| private_files::write(&dir.join(STOPPED), b""))
+        {
+            tracing::warn!(%error, "the stop of a job was not recorded");
+        }
+    }
+
+    /// Returns the jobs from which this one has taken outputs, the latest first. Reads the disk.
+    pub(crate) fn origins(&self) -> Vec<Origin> {
+        let bytes = self.dir.as_ref().and_then(|dir| fs::read(dir.join(ORIGINS)).ok());
+        bytes.and_then(|bytes| decode(&bytes, bytes.len()).ok()).unwrap_or_default()
+    }
+
     fn unsaved(&self) -> MutexGuard<'_, IntervalSet> {
         self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// True if its time limit has stopped the job with the folder `dir`.
+pub(super) fn is_stopped(dir: &Path) -> bool {
+    dir.join(STOPPED).exists()
+}
+
+/// Stores the jobs from which the job with the folder `dir` has taken outputs.
+pub(super) fn set_origins(dir: &Path, origins: &Vec<Origin>) -> io::Result<()> {
+    private_files::write(&dir.join(ORIGINS), &encode(origins))
 }
 
 /// Returns the chunks that have met a limit, of the job with the folder `dir`. If the file is

@@ -153,8 +153,13 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the database cannot be used, or if the disk is full.
     pub fn reuse(&self) -> Result<u32, StoreError> {
+        self.take_earlier(false)
+    }
+
+    /// Works as [`SavedJob::reuse`] does. A job that `is_fresh` only continues a stopped one.
+    pub(crate) fn take_earlier(&self, is_fresh: bool) -> Result<u32, StoreError> {
         let manifest = &self.row.manifest.body;
-        cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest)
+        cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest, is_fresh)
             .map_err(|error| error.at(&self.home))
     }
 

@@ -57,6 +57,7 @@ pub struct NativeJobArgs {
     pub speculate: bool,
     /// Reuse the results of earlier jobs, as is the default for WebAssembly
     ///
+    /// For each input, only the latest job that has had it counts, and a message names that job.
     /// essaim does not notice if a command or the files of a machine have changed since.
     #[arg(long, conflicts_with = "no_cache", hide_short_help = true)]
     pub cache: bool,

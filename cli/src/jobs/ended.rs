@@ -56,10 +56,16 @@ pub fn failed_fold(outcome: &JobOutcome) -> Option<&Finding> {
 /// Returns what can still be done about a job that has ended for the given reason. `command` is the
 /// command line that submitted the job, if it is known.
 pub fn remedy(cause: Cause, command: Option<&str>) -> String {
-    let has_no_cache = |command: &str| command.split(' ').any(|word| word == "--no-cache");
+    let has = |command: &str, option| {
+        command.split(' ').take_while(|it| *it != "--").any(|it| it == option)
+    };
     let command = match command {
-        Some(command) if has_no_cache(command) => {
-            format!("without --no-cache, `{}`", in_this_folder(command))
+        Some(command) if has(command, "--no-cache") => {
+            let with = if has(command, "--native") { "with --cache instead of" } else { "without" };
+            format!("{with} --no-cache, `{}`", in_this_folder(command))
+        }
+        Some(command) if has(command, "--native") && !has(command, "--cache") => {
+            format!("with --cache, `{}`", in_this_folder(command))
         }
         Some(command) => format!("`{}`", in_this_folder(command)),
         None => "the same `essaim run` command".to_owned(),

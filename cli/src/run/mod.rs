@@ -1,5 +1,6 @@
 //! `essaim run`: starts a job, shows its progress, and turns signals into orders.
 
+mod commands;
 mod earlier;
 mod progress;
 
@@ -48,6 +49,7 @@ pub async fn run(
         false => None,
     };
     let running = running.filter(|service| service.invites() || invite.is_none());
+    let is_alone = hosts.is_empty() && !options.swarm.is_private();
     let (service, kept) = match (running, earlier) {
         (Some(service), _) => (service, None),
         (None, earlier) => {
@@ -57,7 +59,6 @@ pub async fn run(
                 let plan = tokio::task::block_in_place(|| Plan::new(invocation, &home, &|| cpus));
                 return plan.map(|plan| plan.report());
             }
-            let is_alone = hosts.is_empty() && !options.swarm.is_private();
             let options = options.for_jobs(&home, &hosts)?;
             let kept = match hosts.is_empty() {
                 true => earlier::kept_results(&options, &home, &command).await,
@@ -72,6 +73,7 @@ pub async fn run(
             (service, kept)
         }
     };
+    commands::report(console, &service, &invocation, is_alone);
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
     if let Some(on_start) = on_start {
         on_start(&service).await?;

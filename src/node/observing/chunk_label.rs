@@ -99,6 +99,14 @@ impl ChunkLabels {
         ChunkLabel { name: self.file_name(chunk).or(label.name), ..label }
     }
 
+    /// Returns the name in the label of a chunk. That of a file has no folder. Reads the disk.
+    pub(crate) fn short_name(&mut self, chunk: u32) -> Option<String> {
+        let file = self.file_name(chunk);
+        let name =
+            file.as_deref().and_then(|file| std::path::Path::new(file).file_name()?.to_str());
+        name.map(str::to_owned).or_else(|| self.of(chunk).name)
+    }
+
     /// Describes the input of a chunk in a message. The description is a short value, the name of a
     /// file, or the position in a text. Reads the disk.
     pub fn text(&mut self, chunk: u32) -> Option<String> {

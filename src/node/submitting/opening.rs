@@ -119,9 +119,7 @@ impl Node {
         let (key, is_fresh) = (work.reuse.then(|| cache_key(&manifest)), draft.is_fresh);
         let row = JobRow::new(Signed::sign(manifest, &author));
         let saved = draft.save(&self.home, row, program, key)?;
-        let lookup = tokio::task::spawn_blocking(move || {
-            (if is_fresh { Ok(0) } else { saved.reuse() }, saved)
-        });
+        let lookup = tokio::task::spawn_blocking(move || (saved.take_earlier(is_fresh), saved));
         let (reused, saved) =
             lookup.await.map_err(|error| StoreError::Io(std::io::Error::other(error)))?;
         let reused = reused.unwrap_or_else(|error| {

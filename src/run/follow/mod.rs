@@ -232,6 +232,10 @@ async fn follow(
     let bottleneck = service.bottleneck(segments.latest()).await;
     let is_left = followed.keeps || matches!(result, Err(Stop::Left(_) | Stop::Now(_)));
     let remains = segments.forget(&home, is_left).err();
+    let has_promised = is_out_of_time && followed.time_limit.is_some_and(|it| it.keeps_results);
+    if has_promised && end.progress.sealed > 0 && matches!(home.job(id), Ok(None)) {
+        reporter.warn(&time_limit::not_kept(), "not-kept");
+    }
     let summary = notices.summary.without(segments.failures().chunks());
     Ended {
         detached: detaches.then(|| (id, outcome::key_file(&service, id))),
@@ -337,6 +341,7 @@ impl State<'_> {
         let is_over = self.time_limit.is_some_and(|limit| limit.is_over());
         if is_over && !self.is_out_of_time && !self.segments.are_left() {
             self.is_out_of_time = true;
+            self.segments.jobs().for_each(|job| job.outputs.runs().set_stopped());
             // A running fold cannot be cancelled otherwise.
             self.stop.stop();
             self.segments.cancel(service).await;

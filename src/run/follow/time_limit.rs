@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use essaim_jobs::Diagnostic;
+
 use crate::node::Progress;
 use crate::report::format::{count, exact_duration};
 use crate::report::{Error, ErrorKind};
@@ -39,4 +41,14 @@ impl TimeLimit {
         };
         Error::new(message, hint).of_kind(ErrorKind::TimedOut)
     }
+}
+
+/// Returns the warning for a stopped run whose results the cache has not taken.
+pub fn not_kept() -> Diagnostic {
+    let message = "the finished chunks could not be kept, so the same command starts over: they are \
+                   too large for the result cache, or a data file has changed";
+    Diagnostic::new(
+        message,
+        "a job that is interrupted, as by `timeout`, keeps results of any size",
+    )
 }

@@ -9,6 +9,7 @@ use essaim_jobs::{bounds, printable_line};
 use serde_json::json;
 
 use super::labels::{Labels, Tagger};
+use super::remarks::split_remarks;
 use super::sink::Sink;
 use super::table::Table;
 use super::{OutputError, copy, not_written, unreadable};
@@ -89,7 +90,7 @@ impl Copier {
         self.has_any = true;
         let printed = sealed.printed().map_err(|e| unreadable(&e))?;
         if segment.manifest.is_native() {
-            let stderr = sealed.stderr();
+            let stderr = split_remarks(&sealed.stderr()).0.to_owned();
             if !stderr.is_empty() && !self.reporter.0.wants().stderr {
                 self.warning.get_or_insert((segment.number(chunk), stderr, 0)).2 += 1;
             }
@@ -176,6 +177,6 @@ impl Copier {
             return Err(OutputError::AllFailed);
         }
         self.table.map_or(Ok(()), |table| table.finish(&mut self.to))?;
-        self.to.finish()
+        self.to.finish(self.divider.has_gap())
     }
 }

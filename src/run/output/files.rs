@@ -1,6 +1,7 @@
 //! Writes the files of a job to this machine. A file appears only when it is complete, and a file
 //! that has the same content already stays as it is.
 
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::{OutFile, bounds};
 use essaim_os::file::{identify, persist};
 
+use super::remarks::Remarks;
 use super::sink::new_beside;
 use super::{OutputError, copy, not_written, unreadable};
 use crate::blob::{Blob, PIECE};
@@ -56,6 +58,7 @@ pub struct ChunkFiles {
     pub used: Arc<UsedFiles>,
     /// Folder at which the paths of `--out-file` and `--collect` begin.
     pub base: PathBuf,
+    pub remarks: Remarks,
 }
 
 impl ChunkFiles {
@@ -105,6 +108,9 @@ impl ChunkFiles {
             self.write_inside(folder, path, content)?;
             written.push((path, identity(path), content));
         }
+        let own: HashSet<PathBuf> = written.iter().map(|(path, ..)| folder.join(path)).collect();
+        let is_earlier = |path: &PathBuf| !own.contains(path) && self.used.check(path).is_ok();
+        self.remarks.add_earlier(files_below(folder).filter(is_earlier));
         for (path, id, content) in written {
             let full = folder.join(path);
             if identity(path) != id && !has_content(&full, content)? {
@@ -159,6 +165,15 @@ impl ChunkFiles {
         let hint = "choose a new folder for the files of all chunks with the option --results DIR";
         self.used.check(path).map_err(|fail| OutputError::Refused(Error::new(fail.parts().0, hint)))
     }
+}
+
+/// Returns the paths of all files below a folder. Follows no links.
+fn files_below(folder: &Path) -> Box<dyn Iterator<Item = PathBuf>> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    Box::new(entries.flat_map(|entry| match entry.file_type().is_ok_and(|it| it.is_dir()) {
+        true => files_below(&entry.path()),
+        false => Box::new(std::iter::once(entry.path())),
+    }))
 }
 
 fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {

@@ -6,6 +6,7 @@
 //! the job has output files, the name is that of a folder with them, and what the program has
 //! printed is in a file with the extension `.stdout`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,12 +26,16 @@ use crate::store::SealedOutput;
 /// Maximum length of the chunk label in a file name, in bytes. File systems allow 255 bytes for the
 /// whole name.
 const MAX_LABEL_BYTES: usize = 200;
+/// Minimum number of digits of the chunk's number in a file name.
+const DIGITS: usize = 6;
 
 /// Folder with a separate file for each chunk's output.
 pub struct Folder {
     dir: PathBuf,
     files: ChunkFiles,
     labels: Labels,
+    /// Paths with the number of a chunk that were in the folder, and belong to no chunk so far.
+    earlier: BTreeSet<PathBuf>,
 }
 
 impl Folder {
@@ -49,7 +54,19 @@ impl Folder {
     /// Returns an error if the folder cannot be created.
     pub fn open(dir: &Path, files: ChunkFiles) -> Result<Folder, Error> {
         fs::create_dir_all(dir).map_err(|error| refused(dir, &error))?;
-        Ok(Folder { dir: dir.to_owned(), files, labels: Labels::default() })
+        let is_numbered = |entry: &fs::DirEntry| {
+            let name = entry.file_name();
+            name.as_encoded_bytes().iter().take_while(|it| it.is_ascii_digit()).count() >= DIGITS
+        };
+        let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+        let earlier = entries.filter(is_numbered).map(|entry| entry.path()).collect();
+        Ok(Folder { dir: dir.to_owned(), files, labels: Labels::default(), earlier })
+    }
+
+    /// Notes the results of earlier runs that remain, after all chunks have been written.
+    pub fn finish(self) {
+        let is_result = |path: &&PathBuf| self.files.used.check(path).is_ok();
+        self.files.remarks.add_earlier(self.earlier.iter().filter(is_result));
     }
 
     /// Writes the output of a chunk to the folder. Files with the same content stay as they are.
@@ -59,9 +76,13 @@ impl Folder {
         chunk: u32,
         sealed: &SealedOutput,
     ) -> Result<(), OutputError> {
-        let (label, files) = (self.labels.of(segment).of(chunk).name, &self.files);
+        let (label, files) = (self.labels.of(segment).short_name(chunk), &self.files);
         let names = result_names(segment.number(chunk), label.as_deref());
-        let [plain, stdout, stderr, message] = names.map(|name| self.dir.join(name));
+        let paths = names.map(|name| self.dir.join(name));
+        for path in &paths {
+            self.earlier.remove(path);
+        }
+        let [plain, stdout, stderr, message] = paths;
         let has_files = !segment.manifest.out_files.is_empty();
         let output = if has_files { &stdout } else { &plain };
         if let Some(failure) = sealed.failure() {
@@ -100,7 +121,7 @@ fn refused(dir: &Path, error: &io::Error) -> Error {
 /// Returns all names that the files of a chunk can have: without an extension, and with `.stdout`,
 /// `.stderr` and `.err`. Each special character of the chunk's label becomes `_`.
 pub fn result_names(number: u32, label: Option<&str>) -> [String; 4] {
-    let mut name = format!("{number:06}");
+    let mut name = format!("{number:0DIGITS$}");
     if let Some(label) = label.filter(|label| !label.is_empty()) {
         let is_plain = |c: char| c.is_alphanumeric() || ".,-+=@%~".contains(c);
         let label = label.chars().map(|c| if is_plain(c) { c } else { '_' }).collect();

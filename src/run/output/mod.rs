@@ -8,6 +8,7 @@ mod fold;
 mod folder;
 mod job_log;
 mod labels;
+mod remarks;
 mod sink;
 mod table;
 
@@ -18,7 +19,7 @@ use std::thread::JoinHandle;
 
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
-use essaim_jobs::{FailureNote, OutFile, printable_line};
+use essaim_jobs::{FailureNote, NodeId, OutFile, printable_line};
 use essaim_os::error::is_device_lost;
 use essaim_worker::{JobSpec, Program, StopFlag};
 
@@ -27,6 +28,7 @@ use self::copier::Copier;
 use self::files::ChunkFiles;
 use self::folder::Folder;
 use self::job_log::JobLog;
+use self::remarks::Remarks;
 use self::sink::Sink;
 use super::combine::Combiner;
 use super::divide::Divider;
@@ -118,7 +120,12 @@ impl Destination {
     /// Names the files that no file of a chunk may replace, and the folder at which the paths of
     /// output files begin.
     pub fn beside(self, used: Arc<UsedFiles>, base: PathBuf) -> Destination {
-        Destination { files: ChunkFiles { used, base }, ..self }
+        Destination { files: ChunkFiles { used, base, ..self.files }, ..self }
+    }
+
+    /// Names the node that has submitted the run.
+    pub fn at(self, me: NodeId) -> Destination {
+        Destination { files: ChunkFiles { remarks: Remarks::at(me), ..self.files }, ..self }
     }
 
     /// Continues the log of a job whose first chunk has the number `first_chunk`.
@@ -244,6 +251,7 @@ pub fn write_outputs(
 ) -> Result<(), OutputError> {
     let (options, reporter, divider) =
         (to.options.clone(), to.reporter.clone(), to.divider.clone());
+    let remarks = to.files.remarks.clone();
     let (order, arrivals) = to.open()?;
     let (thread, sender) = arrivals.start()?.unzip();
     let segments = in_step(sender, segments);
@@ -254,27 +262,32 @@ pub fn write_outputs(
             let segments =
                 segments.map_while(move |segment| segment.map_err(|Lost| stopping.stop()).ok());
             match combiner {
-                None => fold::fold(divider.clone().printed(segments), fold, sink, stop),
+                None => fold::fold(divider.clone().printed(segments), fold, (sink, &divider), stop),
                 Some(combiner) => {
                     let combined = combiner.combine(segments, divider.clone());
                     let combined = combined.map_err(|error| no_thread(&error))?;
-                    fold::fold(combined.outputs(), fold, sink, stop)
+                    fold::fold(combined.outputs(), fold, (sink, &divider), stop)
                 }
             }
         }
         (Order::ByNumber(sink), None) => {
-            let mut copier = Copier::new(sink, &options, reporter, divider.clone());
-            in_order(segments, |segment, chunk, sealed| copier.copy(segment, chunk, sealed))
-                .and_then(|()| copier.finish())
+            let mut copier = Copier::new(sink, &options, reporter.clone(), divider.clone());
+            in_order(segments, &remarks, |segment, chunk, sealed| {
+                copier.copy(segment, chunk, sealed)
+            })
+            .and_then(|()| copier.finish())
         }
         (Order::ByArrival(sink), _) => {
-            let mut copier = Copier::new(sink, &options, reporter, divider.clone());
-            unordered(segments, |segment, chunk, sealed| copier.copy(segment, chunk, sealed))
-                .and_then(|()| copier.finish())
+            let mut copier = Copier::new(sink, &options, reporter.clone(), divider.clone());
+            unordered(segments, &remarks, |segment, chunk, sealed| {
+                copier.copy(segment, chunk, sealed)
+            })
+            .and_then(|()| copier.finish())
         }
-        (Order::Files(mut folder), _) => {
-            unordered(segments, |segment, chunk, sealed| folder.write(segment, chunk, sealed))
-        }
+        (Order::Files(mut folder), _) => unordered(segments, &remarks, |segment, chunk, sealed| {
+            folder.write(segment, chunk, sealed)
+        })
+        .map(|()| folder.finish()),
     };
     let written = divider.take_trouble().map_or(written, |it| Err(OutputError::Failed(it)));
     if !matches!(written, Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed)) {
@@ -282,7 +295,9 @@ pub fn write_outputs(
         return written;
     }
     let join = |thread: JoinHandle<_>| thread.join().unwrap_or(Err(OutputError::JobEnded));
-    match thread.map_or(Ok(()), join) {
+    let handled = thread.map_or(Ok(()), join);
+    remarks.report(&reporter);
+    match handled {
         // The end of the job matters more than one wrong output.
         Err(OutputError::Failed(_)) if written.is_err() => written,
         handled => handled.and(written),
@@ -293,6 +308,7 @@ pub fn write_outputs(
 /// are skipped.
 fn in_order(
     segments: impl Iterator<Item = Result<Segment, Lost>>,
+    remarks: &Remarks,
     mut each: impl FnMut(&Segment, u32, &SealedOutput) -> Result<(), OutputError>,
 ) -> Result<(), OutputError> {
     let mut complete = Ok(());
@@ -300,7 +316,10 @@ fn in_order(
         let segment = segment.map_err(|Lost| OutputError::JobEnded)?;
         for chunk in 0..segment.manifest.chunks {
             match segment.outputs.wait(chunk) {
-                Some(sealed) => each(&segment, chunk, &sealed)?,
+                Some(sealed) => {
+                    remarks.add(&segment, chunk, &sealed);
+                    each(&segment, chunk, &sealed)?;
+                }
                 None if segment.outputs.skips_missing() => complete = Err(OutputError::JobEnded),
                 None => return Err(OutputError::JobEnded),
             }
@@ -312,12 +331,14 @@ fn in_order(
 /// Calls `each` for every output, in the order of arrival.
 fn unordered(
     segments: impl Iterator<Item = Result<Segment, Lost>>,
+    remarks: &Remarks,
     mut each: impl FnMut(&Segment, u32, &SealedOutput) -> Result<(), OutputError>,
 ) -> Result<(), OutputError> {
     for segment in segments {
         let segment = segment.map_err(|Lost| OutputError::JobEnded)?;
         for nth in 0..segment.manifest.chunks as usize {
             let (chunk, sealed) = segment.outputs.wait_nth(nth).ok_or(OutputError::JobEnded)?;
+            remarks.add(&segment, chunk, &sealed);
             each(&segment, chunk, &sealed)?;
         }
     }

@@ -287,7 +287,7 @@ fn take(writes: Option<u32>, seed: u64) -> u32 {
 
     *power.lock().unwrap() = Power { left: writes, used: 0 };
     let later = JobId([4; 32]);
-    let all = [true; CHUNKS as usize];
+    let all: Vec<_> = (0..CHUNKS).map(Some).collect();
     let taken =
         Database::builder().create_with_backend(db.clone()).map_err(Into::into).and_then(Store::of);
     let taken = taken.and_then(|store| {

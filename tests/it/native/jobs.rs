@@ -1,25 +1,13 @@
 //! Tests of what a native chunk gets and returns, and of native jobs that meet failures.
 
 use std::fs;
-use std::path::Path;
 use std::process::Stdio;
 
-use essaim_test_support::{
-    World, guest, process, random_lines, run, script, spawn, submitted, until,
+use essaim_test_support::{guest, process, random_lines, run, script, spawn, submitted, until};
+
+use super::{
+    author, fails, logged, long_time, open_folder, private, sh, sleepers, text, with_script, worker,
 };
-
-use super::{author, fails, long_time, open_folder, private, sleepers, text, with_script, worker};
-
-/// Returns the lines that chunks have appended to the file `log` in a folder.
-fn logged(folder: &Path) -> Vec<String> {
-    let log = fs::read_to_string(folder.join("log")).unwrap_or_default();
-    log.lines().map(str::to_owned).collect()
-}
-
-/// Runs a script for `sh` on this machine, once for each value.
-fn sh(world: &World, options: &[&str], script: &str, values: &[&str]) -> essaim_test_support::Ran {
-    run(with_script(author(world, &[]).args(options), script, values), b"")
-}
 
 #[test]
 fn values_and_names_stay_text() {
@@ -117,8 +105,7 @@ fn output_of_a_process_that_outlives_the_first_one_is_kept() {
 fn a_success_that_may_be_none_is_reported() {
     let world = private();
     let file = world.file("unsent", "").display().to_string();
-    let said =
-        |script| sh(&world, &[], script, &[&file]).well().event("complaints")["stderr"].to_string();
+    let said = |script| sh(&world, &[], script, &[&file]).well().event("remark").to_string();
     assert!(said("cat $1 | wc -l").contains(&format!("--allow-read {file}")));
     assert!(said("sleep 900 & echo early").contains("they were killed"));
     assert_eq!(sh(&world, &[], ": >lost", &["a"]).well().event("done")["lost_files"], true);

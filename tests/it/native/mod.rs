@@ -2,17 +2,32 @@
 
 mod confinement;
 mod consent;
+mod continuing;
 mod jobs;
+mod losses;
+mod shells;
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
-use essaim_test_support::Ran;
 use essaim_test_support::native::{author, fails, open_folder, private, worker};
+use essaim_test_support::{Ran, World, run};
 
 /// Completes a command with a script for `sh`, which gets each of `values` as `$1`.
 fn with_script<'a>(command: &'a mut Command, script: &str, values: &[&str]) -> &'a mut Command {
     command.args(["sh", "--", "-c", script, "sh", "{}", ":::"]).args(values)
+}
+
+/// Runs a script for `sh` on this machine, once for each value.
+fn sh(world: &World, options: &[&str], script: &str, values: &[&str]) -> Ran {
+    run(with_script(author(world, &[]).args(options), script, values), b"")
+}
+
+/// Returns the lines that chunks have appended to the file `log` in a folder.
+fn logged(folder: &Path) -> Vec<String> {
+    let log = fs::read_to_string(folder.join("log")).unwrap_or_default();
+    log.lines().map(str::to_owned).collect()
 }
 
 /// Returns the output of a command that has succeeded.

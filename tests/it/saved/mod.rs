@@ -6,5 +6,6 @@ mod formats;
 mod headings;
 mod hints;
 mod lists;
+mod outputs;
 mod settings;
 mod tables;

@@ -1,0 +1,90 @@
+//! Commands of a native job that are others in a chunk than in the user's shell, for example because a
+//! virtual environment is active.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use essaim::run::Invocation;
+use essaim::service::Service;
+use essaim_jobs::Diagnostic;
+use essaim_jobs::native::{Native, Origin};
+
+use crate::console::Console;
+
+/// Folders whose commands count as those of the system, which each machine has by itself.
+const SYSTEM: [&str; 7] = [
+    "/bin",
+    "/sbin",
+    "/usr/bin",
+    "/usr/sbin",
+    "/usr/local/bin",
+    "/usr/local/sbin",
+    "/run/current-system/sw/bin",
+];
+/// Commands whose arguments and scripts name further commands.
+const STARTERS: [&str; 12] = [
+    "sh", "bash", "dash", "ksh", "zsh", "env", "nice", "nohup", "stdbuf", "time", "timeout",
+    "xargs",
+];
+/// Number of bytes of a script in which commands are searched.
+const SCRIPT_BYTES: u64 = 64 << 10;
+
+/// Returns the words of a native job that may be names of commands.
+fn names(invocation: &Invocation, native: &Native) -> BTreeSet<String> {
+    let mut text = native.requires.join(" ").into_bytes();
+    let is_starter = |path: &String| STARTERS.iter().any(|name| Path::new(path).ends_with(name));
+    if native.requires.iter().any(is_starter) {
+        text.extend(format!(" {}\n", invocation.args.join(" ")).bytes());
+        let script = File::open(&invocation.program).ok().filter(|_| native.origin == Origin::Job);
+        script.map(|script| script.take(SCRIPT_BYTES).read_to_end(&mut text));
+    }
+    let text = String::from_utf8_lossy(&text);
+    let code = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let words =
+        code.flat_map(|line| line.split(|it: char| it.is_whitespace() || "|&;()`'\"".contains(it)));
+    words.filter(|word| !word.is_empty() && !word.contains('/')).map(str::to_owned).collect()
+}
+
+/// Returns the file that the user's shell runs for a name, unless it is one of the system.
+fn of_shell(name: &str) -> Option<PathBuf> {
+    let folder =
+        std::env::split_paths(&std::env::var_os("PATH")?).find(|it| it.join(name).is_file())?;
+    let is_of_system = SYSTEM.iter().any(|system| folder == Path::new(system));
+    std::path::absolute(folder.join(name)).ok().filter(|_| !is_of_system)
+}
+
+/// Warns of the commands of a job that chunks do not take from where the user's shell does. The job
+/// `is_alone` if no other machine can take part.
+pub fn report(console: Console, service: &Service, invocation: &Invocation, is_alone: bool) {
+    let Some(native) = &invocation.native else { return };
+    let host = service.node().filter(|node| node.terms().cpus > 0).and_then(|node| node.native());
+    for name in names(invocation, native) {
+        let Some(file) = of_shell(&name) else { continue };
+        let here = host.map(|host| host.find(&name));
+        let mut places = match &here {
+            Some(Some(here)) if *here == file => Vec::new(),
+            Some(Some(here)) => vec![format!("{} on this machine", here.display())],
+            Some(None) => vec!["none on this machine".to_owned()],
+            None if service.node().is_none() => vec!["that of your running node here".to_owned()],
+            None => Vec::new(),
+        };
+        places.extend((!is_alone).then(|| "each other machine's own".to_owned()));
+        if places.is_empty() {
+            continue;
+        }
+        let (shown, folder) = (file.display(), file.parent().unwrap_or(&file));
+        // A program needs the libraries beside its folder, too.
+        let whole = folder.parent().filter(|_| folder.ends_with("bin")).unwrap_or(folder).display();
+        let message = format!(
+            "your shell runs {shown} as `{name}`, but chunks run {}",
+            places.join(", and ")
+        );
+        let hint = format!(
+            "chunks can use it where a machine has it in its PATH, and --allow-read {whole}; with \
+             `env -- {shown} …` as the command, they run no other"
+        );
+        console.warn(&Diagnostic::new(message, hint), "other-command");
+    }
+}

@@ -1,0 +1,106 @@
+//! Warnings at the end of a run whose chunks have succeeded, about what its outputs may lack, and about
+//! files that lie among them.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use essaim_jobs::{Diagnostic, NodeId, printable_line};
+
+use crate::node::Segment;
+use crate::report::Reporter;
+use crate::report::format::count;
+use crate::store::SealedOutput;
+
+/// Beginning of the lines that a worker adds to the standard error of a native program.
+const OF_WORKER: &str = "essaim: ";
+/// Maximum number of kinds of remarks, and of files, that a run names.
+const NAMED: usize = 4;
+/// Number of characters at the beginning of a remark that show its kind.
+const KIND_CHARS: usize = 24;
+
+/// Warnings of one run. All clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Remarks(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// For each kind, the first chunk with such a remark, the remark, and the number of further chunks.
+    of_workers: BTreeMap<String, (u32, String, u64)>,
+    /// Files that the run has not written, in folders that it has. One more than are named.
+    earlier: Vec<String>,
+    /// This machine's node, while all outputs are empty and from other machines.
+    doubting: Option<NodeId>,
+    has_any: bool,
+}
+
+/// Divides the standard error of a native chunk into the program's text and the worker's remarks.
+pub fn split_remarks(stderr: &str) -> (&str, &str) {
+    let remarks = stderr.split_inclusive('\n').rev().take_while(|line| line.starts_with(OF_WORKER));
+    stderr.split_at(stderr.len() - remarks.map(str::len).sum::<usize>())
+}
+
+impl Remarks {
+    /// Creates the warnings of a run that the node `me` has submitted.
+    pub fn at(me: NodeId) -> Remarks {
+        Remarks(Arc::new(Mutex::new(State { doubting: Some(me), ..State::default() })))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Examines the output of a chunk. Reads the disk.
+    pub fn add(&self, segment: &Segment, chunk: u32, sealed: &SealedOutput) {
+        let mut state = self.state();
+        // Only this machine's own runs tell if a program in WebAssembly has written files.
+        let is_native = segment.manifest.is_native();
+        state.doubting.take_if(|me| is_native || sealed.worker == *me || !sealed.bytes.is_empty());
+        state.has_any = true;
+        let stderr = if is_native { sealed.stderr() } else { return };
+        for remark in split_remarks(&stderr).1.lines().map(|line| &line[OF_WORKER.len()..]) {
+            let kind: String = remark.chars().take(KIND_CHARS).collect();
+            if let Some((.., more)) = state.of_workers.get_mut(&kind) {
+                *more += 1;
+            } else if state.of_workers.len() < NAMED {
+                state.of_workers.insert(kind, (segment.number(chunk), printable_line(remark), 0));
+            }
+        }
+    }
+
+    /// Adds files that the run has not written, but that lie among those that it has.
+    pub fn add_earlier(&self, files: impl Iterator<Item = impl AsRef<Path>>) {
+        let earlier = &mut self.state().earlier;
+        let room = (NAMED + 1).saturating_sub(earlier.len());
+        earlier.extend(files.take(room).map(|it| printable_line(&it.as_ref().to_string_lossy())));
+    }
+
+    /// Sends the warnings.
+    pub fn report(&self, reporter: &Reporter) {
+        let State { of_workers, earlier, doubting, has_any } = &*self.state();
+        for (chunk, remark, more) in of_workers.values() {
+            let (message, hint) = remark.rsplit_once("; ").unwrap_or((remark, ""));
+            let more =
+                if *more > 0 { format!(" and {}", count(*more, "other")) } else { String::new() };
+            reporter.warn(
+                &Diagnostic::new(format!("on chunk {chunk}{more}, {message}"), hint),
+                "remark",
+            );
+        }
+        if !earlier.is_empty() {
+            let named = earlier[..earlier.len().min(NAMED)].join(", ");
+            let more = if earlier.len() > NAMED { " and more" } else { "" };
+            let message =
+                format!("among the results are files that this run has not written: {named}{more}");
+            let hint = "if they are of an earlier run, delete them, or choose a new folder";
+            reporter.warn(&Diagnostic::new(message, hint), "earlier-files");
+        }
+        if doubting.is_some() && *has_any {
+            let message = "the program has printed nothing; if it has written files, they are lost";
+            reporter.warn(
+                &Diagnostic::new(message, "--out-file and --collect keep files"),
+                "no-output",
+            );
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Tests of native jobs that continue earlier ones, or take their results.
+
+use std::fs;
+
+use essaim_test_support::run;
+
+use super::{fails, logged, open_folder, private, sh, text};
+
+#[test]
+fn no_gap_of_a_failed_job_is_filled_from_an_older_one() {
+    let world = private();
+    let folder = open_folder(&world, "reference");
+    let script = format!("cd {}; ! grep -q $1 down && cat version", folder.display());
+    let options = ["--allow-read", folder.to_str().unwrap(), "--halt", "never", "--cache"];
+    let job = |version: &str, down: &str, options: &[&str]| {
+        fs::write(folder.join("version"), version).unwrap();
+        fs::write(folder.join("down"), down).unwrap();
+        sh(&world, options, &script, &["a", "b", "c"])
+    };
+    assert_eq!(text(job("1", "", &options[..4])), "111");
+    fails(&job("2", "b", &options[..4]), &["with --cache"]);
+    assert_eq!(text(job("2", "", &options)), "222");
+    fails(&job("3", "abc", &options[..4]), &["3 of 3 chunks failed"]);
+    assert_eq!(text(job("3", "", &options)), "333");
+}
+
+#[test]
+fn the_same_command_continues_a_job_that_its_time_limit_has_stopped() {
+    let world = private();
+    let folder = open_folder(&world, "shared");
+    let script = format!(
+        "cd {}; echo $1 >>log; [ $1 = a ] || [ -e go ] || sleep 900; echo $1",
+        folder.display()
+    );
+    let job = |wall: &str| {
+        sh(
+            &world,
+            &["--allow-write", folder.to_str().unwrap(), "--wall", wall],
+            &script,
+            &["a", "b"],
+        )
+    };
+    let count = || logged(&folder).iter().filter(|line| *line == "a").count();
+    // On a busy machine, the first chunk may need longer.
+    let stopped = (2..).map(|it| job(&format!("{it}s"))).find(|ran| ran.stdout == b"a\n").unwrap();
+    fails(&stopped, &["run the same command again"]);
+    let before = count();
+    fs::write(folder.join("go"), "").unwrap();
+    assert_eq!((text(job("1h")), count()), ("a\nb\n".to_owned(), before));
+    assert_eq!(
+        (text(job("1h")), count()),
+        ("a\nb\n".to_owned(), before + 1),
+        "that job is complete"
+    );
+}
+
+#[test]
+fn a_result_follows_its_input_to_another_place_unless_the_number_is_used() {
+    let world = private();
+    let draw = |end: &str, values: &[&str]| {
+        let script = format!("cat /proc/sys/kernel/random/uuid # {end}");
+        let mut command = world.at(&world.dir.path().join("home"), "run");
+        command.args(["--native", "--cache", "--cpus", "1"]);
+        let ran = run(super::with_script(&mut command, &script, values), b"").well();
+        (
+            String::from_utf8(ran.stdout).unwrap().lines().map(str::to_owned).collect::<Vec<_>>(),
+            ran.stderr,
+        )
+    };
+    let (first, other) = (draw("", &["a", "b"]).0, draw("", &["c"]).0);
+    let (all, said) = draw("", &["new", "c", "a", "a", "b"]);
+    assert_eq!([&all[1], &all[2], &all[4]], [&other[0], &first[0], &first[1]]);
+    assert_ne!(all[2], all[3]);
+    assert!(said.contains("in different runs: 1 in job") && said.contains(", 2 in job"), "{said}");
+    for end in ["{#}", "$ESSAIM_CHUNK"] {
+        assert_ne!(draw(end, &["a"]).0[0], draw(end, &["new", "a"]).0[1]);
+    }
+}
+
+#[test]
+fn the_hint_for_an_ended_job_names_the_option_that_continues_it() {
+    let world = private();
+    let job = sh(&world, &[], "[ $1 = a ]", &["a", "b"]).event("submitted")["job"].clone();
+    let attached = run(world.author("attach").arg(job.as_str().unwrap()), b"");
+    fails(&attached, &["with --cache, `"]);
+}

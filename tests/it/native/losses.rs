@@ -1,0 +1,94 @@
+//! Tests of native chunks that lose files, and of those whose machines fail them.
+
+use std::fs;
+use std::process::Stdio;
+
+use essaim_test_support::{process, run, spawn, until};
+
+use super::{
+    author, fails, logged, long_time, open_folder, private, sh, sleepers, with_script, worker,
+};
+
+#[test]
+fn the_files_that_a_peer_loses_are_named() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let script = "echo progress; printf noise >&2; : >kept; [ $1 = a ] || : >$1.bai";
+    for options in [&["--out-file", "{}=kept"][..], &["--out-file", "kept", "--results", "all"]] {
+        let mut command = author(&world, &[&peer]);
+        let ran = run(with_script(command.args(options), script, &["a", "b", "c"]), b"").well();
+        let remark = ran.event("remark").to_string();
+        assert!(remark.contains("and 1 other") && remark.contains(".bai`"), "{remark}");
+        assert!(remark.contains("--collect") && !remark.contains("`kept`"), "{remark}");
+    }
+    let ran = sh(&world, &["--collect", "all{#}=."], script, &["b"]).well();
+    assert!(!ran.stderr.contains("remark") && world.dir.path().join("all1/b.bai").exists());
+}
+
+#[test]
+fn a_chunk_whose_writer_is_killed_has_failed() {
+    let world = private();
+    let script = "(echo head; sleep 900) >$1 & until [ -s $1 ]; do sleep 0.05; done; : >>o";
+    fails(&sh(&world, &["--out-file", "saved=o"], script, &["o"]), &["killed while it wrote `o`"]);
+    assert!(!world.dir.path().join("saved").exists());
+    sh(&world, &["--out-file", "saved=o"], script, &["log"]).well();
+}
+
+#[test]
+fn machines_that_lack_memory_or_a_command_use_up_no_retries() {
+    let world = private();
+    let folder = open_folder(&world, "shared");
+    let allowed = ["--allow-write", folder.to_str().unwrap()];
+    let peer = worker(&world, &[&allowed[..], &["--memory", "32MiB"]].concat());
+    let own = open_folder(&world, "own");
+    fs::write(own.join("file"), "").unwrap();
+    for fault in ["head -c 200M /dev/zero | tail -c 200M | sleep 900", "missing", "kill -KILL $$"] {
+        // Only the author can read the file. It waits until the peer has begun a chunk.
+        let script = format!(
+            "cd {}; cat {}/file || {{ echo >>log; {fault}; exit; }}; until [ -e log ]; do sleep 0.05; done; echo $1",
+            folder.display(),
+            own.display()
+        );
+        let mut command = author(&world, &[]);
+        command
+            .args(["--peer", &peer.address, "--retries", "0", "--allow-read"])
+            .arg(&own)
+            .args(allowed);
+        let ran = run(with_script(&mut command, &script, &["a", "b", "c"]), b"").well();
+        assert!(ran.stdout == b"a\nb\nc\n" && ran.event("done")["retried"] != 0, "{ran:?}");
+        fs::remove_file(folder.join("log")).unwrap();
+    }
+}
+
+#[test]
+fn sigterm_to_all_processes_of_a_worker_neither_fails_nor_cuts_a_chunk() {
+    fn family(root: u32) -> Vec<u32> {
+        let children = process::children(root).into_iter().flat_map(|(child, _)| family(child));
+        std::iter::once(root).chain(children).collect()
+    }
+    // The second script ends like a program that saves what it has.
+    for (start, time) in [("", long_time(6)), ("trap 'echo cut; exit 0' TERM;", long_time(7))] {
+        let world = private();
+        let folder = open_folder(&world, "shared");
+        let allowed = ["--allow-write", folder.to_str().unwrap()];
+        let (doomed, next) = (worker(&world, &allowed), worker(&world, &allowed));
+        let script = format!(
+            "{start} cd {}; [ -e log ] || {{ echo >log; sleep {time}; }}; echo $1",
+            folder.display()
+        );
+        let mut command = author(&world, &[&doomed, &next]);
+        with_script(command.args(["--retries", "0", "-o", "out"]), &script, &["a"]);
+        let (mut job, events) = spawn(command.stdout(Stdio::null()));
+        until("a worker runs the chunk", || {
+            sleepers(&time).len() == 1 && logged(&folder).len() == 1
+        });
+        let busy = [&doomed, &next].map(|it| family(it.process())).into_iter().max_by_key(Vec::len);
+        // The node gets the signal last, so that it still receives what the chunk reports.
+        let busy = busy.unwrap();
+        busy[1..].iter().for_each(|pid| _ = process::signal(*pid, "TERM"));
+        until("the chunk has ended", || sleepers(&time).is_empty());
+        process::signal(busy[0], "TERM");
+        assert!(job.wait().unwrap().success(), "{:?}", events.try_iter().collect::<Vec<_>>());
+        assert_eq!(fs::read(world.dir.path().join("out")).unwrap(), b"a\n");
+    }
+}

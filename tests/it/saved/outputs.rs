@@ -1,0 +1,115 @@
+//! Outputs that could be taken for others: those with the same name, of earlier runs, and parts.
+
+use std::fs;
+
+use essaim_test_support::saved::Person;
+use essaim_test_support::{Ran, Worker, run};
+
+/// Returns a person with the files `liver/n` and `heart/n`.
+fn with_namesakes() -> Person {
+    let person = Person::new();
+    for organ in ["liver", "heart"] {
+        fs::create_dir(person.0.dir.path().join(organ)).unwrap();
+        person.save(&format!("{organ}/n"), organ);
+    }
+    person
+}
+
+/// Runs `essaim VERB` for the job of an earlier run with `--json`.
+fn again(person: &Person, verb: &str, earlier: &Ran, options: &[&str]) -> Ran {
+    let mut command = person.0.at(&person.0.dir.path().join("home"), verb);
+    command
+        .current_dir(person.0.dir.path())
+        .arg(earlier.event("submitted")["job"].as_str().unwrap());
+    run(command.args(options), b"")
+}
+
+#[test]
+fn files_with_one_name_are_told_apart_by_their_folders() {
+    let person = with_namesakes();
+    assert_eq!(
+        person.prints("--per-file --tag @echo liver/n heart/n"),
+        "liver/n\tliver\nheart/n\theart\n"
+    );
+    assert_eq!(person.prints("--per-file --tag @echo liver/n"), "n\tliver\n");
+    person.prints("--per-file --results all @echo liver/n heart/n");
+    assert!(person.0.dir.path().join("all/000001-n").exists());
+}
+
+#[test]
+fn no_input_hides_another_file_from_the_program() {
+    let person = with_namesakes();
+    person.save("n", "own");
+    person.is_refused(
+        "--per-file --data liver/n @args n -- {}",
+        &["the input n and the data file liver/n"],
+    );
+    person.is_refused(
+        "--per-file --data heart=liver @args heart/n -- {}",
+        &["data file liver/n as heart/n"],
+    );
+    person.prints("--dry-run --per-file --data liver @args liver/n -- {}");
+    let mut command = person.command("--per-file @args n ../n -- {}");
+    essaim_test_support::refused(
+        command.current_dir(person.0.dir.path().join("liver")),
+        2,
+        &["both n and ../n"],
+    );
+}
+
+#[test]
+fn files_of_an_earlier_run_among_the_results_are_named() {
+    let person = Person::new();
+    person.prints("--results all @echo ::: a b");
+    person.save("all/README", "");
+    let said = person.told("--results all @echo ::: a").1;
+    assert!(said.contains("has not written: all/000001-b\n"), "{said}");
+    person.prints("--collect some/{#}=/ @scribe ::: old");
+    person.prints("--collect some/{#}=/ @scribe ::: old");
+    person.is_warned("--collect some/{#}=/ @scribe ::: new", &["has not written: some/1/old\n"]);
+}
+
+#[test]
+fn a_program_that_prints_nothing_on_other_machines_is_reported() {
+    let person = Person::new();
+    let peer = Worker::start(person.0.alone("join"));
+    let mut command = person.0.author("run");
+    command
+        .args(["--cpus", "0", "--peer", &peer.address])
+        .arg(essaim_test_support::guest("scribe"));
+    let hint =
+        run(command.args([":::", "file"]), b"").well().event("no-output")["hint"].to_string();
+    assert!(hint.contains("--out-file"), "{hint}");
+}
+
+#[test]
+fn results_and_attach_print_what_run_has_printed() {
+    let person = Person::new();
+    person.save("t.csv", "id\na\nb\n");
+    for line in [
+        "--out-header 1 --header : --lines 1 @through t.csv",
+        "--out-csv --csv --header : @through :::: t.csv",
+        "--tag @echo ::: a b",
+    ] {
+        let ran = person.run(&format!("--json {line}"), "").well();
+        for verb in ["results", "attach"] {
+            assert_eq!(again(&person, verb, &ran, &[]).well().stdout, ran.stdout, "{verb}: {line}");
+        }
+    }
+}
+
+#[test]
+fn a_part_never_replaces_a_whole() {
+    let person = Person::new();
+    let read = |name: &str| fs::read_to_string(person.0.dir.path().join(name)).ok();
+    let ran = person.run("--json --halt never -o out @uneven ::: a ? c", "");
+    assert_eq!((ran.status, read("out")), (1, Some("ac".into())));
+    person.save("out", "abc");
+    let said = again(&person, "results", &ran, &["-o", "out"]).stderr;
+    assert!(said.contains("out is unchanged") && said.contains("out.essaim-part"), "{said}");
+    assert_eq!([read("out"), read("out.essaim-part")], [Some("abc".into()), Some("ac".into())]);
+    assert_eq!(person.run("--halt never -o out @uneven ::: ? d", "").status, 1);
+    assert_eq!(read("out").unwrap(), "abc");
+    person.prints("-o out @uneven ::: e");
+    assert_eq!([read("out"), read("out.essaim-part")], [Some("e".into()), None]);
+}
