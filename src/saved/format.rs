@@ -16,6 +16,8 @@ pub const SAMPLE_BYTES: usize = 64 << 10;
 const MAGIC_BYTES: usize = 12;
 /// Minimum number of bytes of a text per meaningless control character. Random bytes have 18.
 const TEXT_PER_ODD: usize = 200;
+/// Maximum number of names without a sequence at the beginning of a pipe with FASTA.
+const NAMES: usize = 8;
 
 /// Format of a text, which determines where it may be cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,11 +123,11 @@ pub(crate) fn needs_more(start: &[u8]) -> bool {
     }
     let text = text::with_line_feeds(start.to_vec());
     let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-    let mut lines = lines.skip_while(|line| line.starts_with(b";")).peekable();
+    let mut lines = lines.skip_while(|line| line.starts_with(b";"));
     !text.trim_ascii_start().contains(&b'\n')
         || heading::is_open(&text)
         || match lines.next() {
-            Some([b'>', ..]) => lines.peek().is_none(),
+            Some([b'>', ..]) => lines.enumerate().all(|(nth, it)| nth < NAMES && it[0] == b'>'),
             Some([b'@', ..]) => lines.all(is_sequence),
             _ => false,
         }
@@ -267,7 +269,7 @@ mod tests {
         for (text, format) in [
             (format!("@a\n{long}\n+\n{long}\n"), Format::Fastq),
             (format!("@{long}\nAC\n+\nII\n"), Format::Fastq),
-            (format!(">{long}\nAC\n>b\nAC\n"), Format::Fasta),
+            (format!(">a\n>{long}\nAC\n>b\nAC\n"), Format::Fasta),
             (format!("id,note\n1,\"{}\"\n2,b\n", "a\n".repeat(40_000)), Format::Csv),
             (format!("1,\"{}\"\n2,b\n", "a\n".repeat(40_000)), Format::Csv),
             (format!("1,{long}\n2,{long}\n"), Format::Csv),

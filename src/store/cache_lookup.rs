@@ -9,14 +9,15 @@
 //! input counts for it, even if it has no output: no gap is filled from an older one. The input may
 //! have had another number there, unless the job uses the numbers.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_jobs::{
-    BlobId, BlobRef, IntervalSet, JobId, Manifest, NodeId, Page, bounds, decode, encode,
+    BlobId, BlobRef, IntervalSet, JobId, Limits, Manifest, NodeId, Page, bounds, decode, encode,
 };
 use essaim_os::file::AtOffset;
 
@@ -24,7 +25,7 @@ use super::inputs::{PAGES, PROGRAM};
 use super::layout::OUTPUTS;
 use super::outputs::{Disk, PIECE};
 use super::result_cache::{CachedOutput, cache_dir, cached_outputs, files, find};
-use super::rows::{Batch, BatchDigest};
+use super::rows::{Batch, BatchDigest, CachedJob};
 use super::runs::{self, Origin};
 use super::{Store, StoreError};
 use crate::private_files;
@@ -295,9 +296,60 @@ fn uses_numbers(dir: &Path, manifest: &Manifest) -> bool {
         || words.any(|word| word.contains("{#}") || word.contains("ESSAIM_CHUNK"))
 }
 
+/// Cached job with the cache key of a new one.
+struct Alike {
+    job: JobId,
+    dir: PathBuf,
+    manifest: Manifest,
+}
+
+/// Returns the cached jobs from which a new one may take outputs, in the order in which it does. A job
+/// that `is_fresh` only continues the latest one with the same inputs, if its time limit has stopped that.
+fn alike(
+    home: &Path,
+    mut cached: Vec<(JobId, CachedJob)>,
+    manifest: &Manifest,
+    is_fresh: bool,
+) -> Vec<Alike> {
+    cached.retain(|(_, past)| past.copies >= manifest.options.assurance());
+    cached.retain(|(_, past)| !is_fresh || past.pages == manifest.pages);
+    cached.sort_by_key(|(_, past)| Reverse(past.used));
+    let open = |(job, _)| {
+        find(home, job).map(|(dir, row)| Alike { job, dir, manifest: row.manifest.body })
+    };
+    let alike = cached.into_iter().filter_map(open);
+    if !manifest.is_native() {
+        let is_within =
+            |it: &Alike| it.manifest.options.limits.are_within(&manifest.options.limits);
+        return alike.filter(is_within).take(COMPARED).collect();
+    }
+    let mut alike: Vec<Alike> = alike.collect();
+    alike.sort_by_key(|it| Reverse(it.manifest.created_ms));
+    alike.truncate(if is_fresh { 1 } else { COMPARED });
+    alike.retain(|it| !is_fresh || runs::is_stopped(&it.dir));
+    alike
+}
+
+/// Removes the places of a cached job's chunks whose outputs may differ with the new job's limits.
+/// Returns the chunks of the new job that have met a limit if they take the other outputs.
+fn apply_limits(places: &mut Places, theirs: &Alike, ours: Limits) -> IntervalSet {
+    let limits = theirs.manifest.options.limits;
+    if !limits.are_within(&ours) {
+        places.clear();
+    }
+    let is_raised =
+        (limits.memory_bytes, limits.output_bytes) != (ours.memory_bytes, ours.output_bytes);
+    let (limited, len) = (runs::limited(&theirs.dir), places.len());
+    let limited = limited.iter().map(|chunk| chunk as usize).take_while(|chunk| *chunk < len);
+    if is_raised {
+        limited.for_each(|chunk| places[chunk] = None);
+        return IntervalSet::new();
+    }
+    limited.filter_map(|chunk| places[chunk]).collect()
+}
+
 /// Copies outputs of cached jobs into a new job, and returns the number of copied outputs. Searches
-/// the jobs with the same cache key. A job that `is_fresh` only continues the latest one with the
-/// same inputs, if the time limit has stopped that.
+/// the jobs with the same cache key. [`alike`] explains `is_fresh`.
 ///
 /// # Errors
 /// Returns an error if the database cannot be used. Any other fault counts as a cache miss.
@@ -310,26 +362,10 @@ pub(super) fn look_up(
     is_fresh: bool,
 ) -> Result<u32, StoreError> {
     let Some(key) = store.cache_key(id)? else { return Ok(0) };
-    let (past, ours, is_native) = (cache_dir(home), manifest.options.limits, manifest.is_native());
-    let mut alike = store.cached_jobs()?;
-    let newest = alike.iter().map(|(_, past)| past.used).max().unwrap_or(0);
-    alike.retain(|(_, past)| past.key == key && past.copies >= manifest.options.assurance());
-    alike.retain(|(_, past)| !is_fresh || past.pages == manifest.pages);
-    alike.sort_by_key(|(_, past)| std::cmp::Reverse(past.used));
-    let alike = alike
-        .into_iter()
-        .filter_map(|(job, _)| find(home, job).map(|(dir, row)| (job, dir, row.manifest.body)));
-    let mut alike: Vec<_> = match is_native {
-        true => alike.collect(),
-        false => {
-            alike.filter(|(.., it)| it.options.limits.are_within(&ours)).take(COMPARED).collect()
-        }
-    };
-    if is_native {
-        alike.sort_by_key(|(.., theirs)| std::cmp::Reverse(theirs.created_ms));
-        alike.truncate(if is_fresh { 1 } else { COMPARED });
-        alike.retain(|(_, dir, _)| !is_fresh || runs::is_stopped(dir));
-    }
+    let mut cached = store.cached_jobs()?;
+    let newest = cached.iter().map(|(_, past)| past.used).max().unwrap_or(0);
+    cached.retain(|(_, past)| past.key == key);
+    let alike = alike(home, cached, manifest, is_fresh);
     if alike.is_empty() {
         return Ok(0);
     }
@@ -338,59 +374,33 @@ pub(super) fn look_up(
     let table = Table::open(&dir.join(PAGES), &manifest.pages)?;
     let mut taking = CacheLookup::new(store, id, &file, manifest.chunks)?;
     let (may_move, mut origins) = (!uses_numbers(dir, manifest), Vec::new());
-    for (job, folder, theirs) in alike {
-        let before = taking.count_missing();
+    for theirs in alike {
+        let (job, before) = (theirs.job, taking.count_missing());
         if before == 0 {
             break;
         }
-        let [outputs, pages] = files(&past, job);
-        let opened = Table::open(&pages, &theirs.pages).and_then(|theirs| {
+        let [outputs, pages] = files(&cache_dir(home), job);
+        let opened = Table::open(&pages, &theirs.manifest.pages).and_then(|theirs| {
             Ok((table.places(&theirs, manifest.chunks, may_move)?, File::open(&outputs)?))
         });
-        let (mut places, outputs) = match opened {
-            Ok(opened) => opened,
-            Err(error) => {
-                tracing::warn!(job = %job.short(), %error, "a cached job cannot be read");
-                continue;
-            }
-        };
-        places
-            .iter_mut()
-            .for_each(|place| *place = place.filter(|it| taking.missing[*it as usize]));
+        let warn = |error: &io::Error| tracing::warn!(job = %job.short(), %error, "a cached job cannot be read");
+        let Ok((mut places, outputs)) = opened.inspect_err(warn) else { continue };
+        for place in &mut places {
+            place.take_if(|chunk| !taking.missing[*chunk as usize]);
+        }
         let has_moved =
             (0..).zip(&places).any(|(chunk, place)| place.is_some_and(|it| it != chunk));
-        let decided: Vec<u32> = places.iter().flatten().copied().filter(|_| is_native).collect();
-        let limits = theirs.options.limits;
-        let is_raised =
-            (limits.memory_bytes, limits.output_bytes) != (ours.memory_bytes, ours.output_bytes);
-        let mut limited = IntervalSet::new();
-        for chunk in runs::limited(&folder).iter().take(places.len()) {
-            let place = places.get_mut(chunk as usize);
-            place
-                .and_then(|it| if is_raised { it.take() } else { *it })
-                .inspect(|it| limited.add(*it));
-        }
-        if !is_raised {
-            runs::add_limited(dir, &limited)?;
-        }
-        if limits.are_within(&ours) {
-            taking.take_all(job, &outputs, &places)?;
-        }
-        let chunks = before - taking.count_missing();
-        origins.extend((chunks > 0).then_some(Origin {
-            job,
-            created_ms: theirs.created_ms,
-            chunks,
-            has_moved,
-        }));
-        decided.into_iter().for_each(|chunk| taking.missing[chunk as usize] = false);
+        let decided = if manifest.is_native() { places.clone() } else { Vec::new() };
+        runs::add_limited(dir, &apply_limits(&mut places, &theirs, manifest.options.limits))?;
+        taking.take_all(job, &outputs, &places)?;
+        let (chunks, created_ms) = (before - taking.count_missing(), theirs.manifest.created_ms);
+        origins.extend((chunks > 0).then_some(Origin { job, created_ms, chunks, has_moved }));
+        decided.into_iter().flatten().for_each(|chunk| taking.missing[chunk as usize] = false);
     }
     taking.list()?;
     if !origins.is_empty() {
-        store.touch_cached(
-            &origins.iter().map(|origin| origin.job).collect::<Vec<_>>(),
-            newest + 1,
-        )?;
+        let jobs: Vec<JobId> = origins.iter().map(|origin| origin.job).collect();
+        store.touch_cached(&jobs, newest + 1)?;
         runs::set_origins(dir, &origins)?;
     }
     Ok(taking.taken)

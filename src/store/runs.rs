@@ -167,8 +167,8 @@ pub(super) fn is_stopped(dir: &Path) -> bool {
 }
 
 /// Stores the jobs from which the job with the folder `dir` has taken outputs.
-pub(super) fn set_origins(dir: &Path, origins: &Vec<Origin>) -> io::Result<()> {
-    private_files::write(&dir.join(ORIGINS), &encode(origins))
+pub(super) fn set_origins(dir: &Path, origins: &[Origin]) -> io::Result<()> {
+    private_files::write(&dir.join(ORIGINS), &encode(&origins))
 }
 
 /// Returns the chunks that have met a limit, of the job with the folder `dir`. If the file is

@@ -25,6 +25,8 @@ fn regex(text: &str) -> Regex {
 
 /// Placeholder for a value, with the backslash or the dollar sign before it.
 static VALUE: LazyLock<Regex> = LazyLock::new(|| regex(r"([\\$]?)\{[0-9]*(?:/\.|//|/|\.)?\}"));
+/// Number in braces at the beginning of a word or a name, where a pattern seldom has one.
+static NUMBER: LazyLock<Regex> = LazyLock::new(|| regex(r"[ =/_-](\{[1-9]\})"));
 /// Parameter of a shell.
 static PARAMETER: LazyLock<Regex> = LazyLock::new(|| regex(r"\$(\{[^{}]+\})"));
 /// Argument that is a word in braces, or begins with a number in braces, perhaps as the value of an
@@ -144,6 +146,10 @@ pub fn check(options: &mut RunOptions, has_values: bool, reporter: &Reporter) ->
         let is_named = has_heading || options.input.csv && !has_values;
         let mut args = options.args.iter_mut();
         args.try_for_each(|arg| check_lone(arg, has_values, is_named, reporter))?;
+        let number = options.args.iter().find_map(|arg| NUMBER.captures(arg));
+        number
+            .filter(|_| !has_values)
+            .inspect(|it| reporter.warn(&no_column(&it[1]), "placeholder"));
     }
     Ok(())
 }
@@ -185,20 +191,24 @@ fn check_lone(
     let Some(found) = LONE.captures(arg) else { return Ok(()) };
     let (word, is_escaped) = (found.get(3).map(|word| word.as_str()), !found[2].is_empty());
     let braces = word.or(found.get(4).map(|number| number.as_str())).unwrap_or_default();
-    let message = format!("`{braces}` is no placeholder here, because no list has such a column");
-    let hint = format!(
-        "a list follows `::::`, as in `--csv --header : PROGRAM -- {braces} :::: runs.csv`; for the \
-         text itself, write `\\{braces}`"
-    );
     match word {
         Some(_) if is_escaped => *arg = arg.replacen('\\', "", 1),
         None if is_escaped || has_values => {}
         // The names of a list's heading are checked with the list.
         Some(_) if has_values && is_named => {}
-        Some(_) if !is_named => reporter.warn(&Diagnostic::new(message, hint), "placeholder"),
-        _ => return Err(Error::new(message, hint).wrong_use()),
+        Some(_) if !is_named => reporter.warn(&no_column(braces), "placeholder"),
+        _ => return Err(Error::from(no_column(braces)).wrong_use()),
     }
     Ok(())
+}
+
+fn no_column(braces: &str) -> Diagnostic {
+    let message = format!("`{braces}` is no placeholder here, because no list has such a column");
+    let hint = format!(
+        "a list follows `::::`, as in `--csv --header : PROGRAM -- {braces} :::: runs.csv`; for the \
+         text itself, write `\\{braces}`"
+    );
+    Diagnostic::new(message, hint)
 }
 
 #[cfg(test)]

@@ -78,13 +78,17 @@ impl TextOptions {
     ) -> Result<Form, Error> {
         let start = self.sample(text).map_err(|error| unreadable(name, &error))?;
         let (shown, mut doubts) = (shown(name), Vec::new());
+        if self.records.is_none()
+            && !matches!(self.format, Some(Format::Lines | Format::Raw))
+            && let Some(form) = no_text(&shown, &start, is_whole.then_some(text.len()))?
+        {
+            return Ok(Form { packing, ..form });
+        }
         let format = match self.format {
             _ if self.records.is_some() => Format::Lines,
             Some(format) => format,
             None => {
-                if let Some(form) = no_text(&shown, &start, is_whole.then_some(text.len()))? {
-                    return Ok(Form { packing, ..form });
-                } else if let Some((what, first)) = format::document(&start) {
+                if let Some((what, first)) = format::document(&start) {
                     let message = format!("{shown} is {what}, and no chunk of its lines is valid");
                     let text = Diagnostic::new(message, format!("{first}; {NO_TEXT}"));
                     doubts.push(Doubt { name: "document", text, needs_cut: true });

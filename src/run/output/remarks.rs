@@ -17,7 +17,7 @@ const OF_WORKER: &str = "essaim: ";
 /// Maximum number of kinds of remarks, and of files, that a run names.
 const NAMED: usize = 4;
 /// Number of characters at the beginning of a remark that show its kind.
-const KIND_CHARS: usize = 24;
+const KIND_CHARS: usize = 28;
 
 /// Warnings of one run. All clones share them.
 #[derive(Clone, Debug, Default)]

@@ -21,6 +21,9 @@ fn the_files_that_a_peer_loses_are_named() {
         assert!(remark.contains("and 1 other") && remark.contains(".bai`"), "{remark}");
         assert!(remark.contains("--collect") && !remark.contains("`kept`"), "{remark}");
     }
+    let remark =
+        sh(&world, &[], ": >~/$1; : >~/.cache", &["x.png"]).well().event("remark").to_string();
+    assert!(remark.contains("`x.png`, which are lost"), "{remark}");
     let ran = sh(&world, &["--collect", "all{#}=."], script, &["b"]).well();
     assert!(!ran.stderr.contains("remark") && world.dir.path().join("all1/b.bai").exists());
 }

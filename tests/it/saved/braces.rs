@@ -17,6 +17,10 @@ fn a_column_without_a_list_is_no_text() {
         &["`{dose}` stays", "::::"],
     );
     person.is_warned("--dry-run @args -- {seed} ::: 1 2", &["`{seed}` is no placeholder"]);
+    person.is_warned(
+        "--dry-run --header : @args runs.csv -- out/{2}.png",
+        &["`{2}` is no placeholder"],
+    );
     let printed = person.prints(r"--header : @args runs.csv -- \{id} \{1} a{2}");
     assert!(printed.ends_with("{id}\n{1}\na{2}\nid,dose\na,1.5\n"), "{printed}");
 }

@@ -127,6 +127,7 @@ fn a_file_that_is_no_text_is_refused_unless_the_user_says_how_to_cut_it() {
     ] {
         person.save("file", start);
         person.is_refused("--lines 1 @through file", &[name, "--per-file", "--format lines"]);
+        person.is_refused("--csv @through file", &[name]);
         person.save("file.gz", packed("gzip", start));
         person.is_refused("@through file.gz", &[name]);
         assert_eq!(person.run("--format raw @through file", "").well().stdout, start);

@@ -58,6 +58,12 @@ pub(super) fn unsaved(scratch: &Scratch, saved: &Files) -> Option<String> {
     (!named.is_empty()).then(|| named.join(", ") + more)
 }
 
+/// Returns the name of any entry of a folder that is not hidden, as caches are.
+pub(super) fn visible_file(folder: &Path) -> Option<String> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.map(|it| it.file_name().to_string_lossy().into_owned()).find(|it| !it.starts_with('.'))
+}
+
 /// Returns the path of a `saved` file that is among the files `open`.
 pub(super) fn unfinished<'a>(
     scratch: &Scratch,

@@ -373,15 +373,23 @@ impl Runner {
                 stderr: streams.stderr.text(),
             });
         }
-        let lost = outputs::unsaved(&self.scratch, &files);
+        let (lost, is_empty) = (
+            outputs::unsaved(&self.scratch, &files),
+            streams.stdout.is_empty() && files.is_empty(),
+        );
         if let Some(lost) = &lost {
             streams.remark(&format!(
                 "the program has written files that are lost: {lost}; --out-file 'PLACE=FILE' saves \
                  one, and --collect 'FOLDER/{{#}}=.' all"
             ));
+        } else if is_empty && let Some(name) = outputs::visible_file(&self.temporary) {
+            streams.remark(&format!(
+                "the program has written only temporary files, such as `{name}`, which are lost; let \
+                 it write into its working folder instead of ~ or /tmp, and add --out-file"
+            ));
         }
         let Streams { stdout, stderr } = streams;
-        let lost_files = stdout.is_empty() && files.is_empty() && lost.is_some();
+        let lost_files = is_empty && lost.is_some();
         let read = |path: &str, into: &mut [u8]| {
             let read = File::open(self.scratch.folder.join(path))
                 .and_then(|mut file| file.read_exact(into));
