@@ -47,7 +47,10 @@ fn print_key(new: SwarmName) -> Result<SwarmName, Fail> {
     if let Ok(out) = stdout_file()
         && is_regular(&out)
     {
-        restrict_open(&out).map_err(stdio::unwritten)?;
+        restrict_open(&out).map_err(|error| {
+            let message = format!("cannot keep others from reading the file for the key: {error}");
+            Fail::new(message, "write it to a new file that belongs to you")
+        })?;
     }
     print(new.key_text().unwrap_or_default())?;
     Ok(new)

@@ -6,7 +6,6 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use essaim_jobs::manifest::FIRST_PART;
@@ -26,11 +25,7 @@ use crate::store::SealedOutput;
 
 /// Divider of the chunks of one run. The default divides none. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
-pub struct Divider {
-    shared: Option<Arc<Shared>>,
-    /// True once a failed chunk or part has been left out.
-    has_gap: Arc<AtomicBool>,
-}
+pub struct Divider(Option<Arc<Shared>>);
 
 #[derive(Debug)]
 struct Shared {
@@ -64,24 +59,18 @@ fn cutting_of(segment: &Segment) -> Option<Cutting> {
 impl Divider {
     /// Creates a divider that submits its jobs to `service`, on the current runtime.
     pub fn new(service: &Service, reporter: &Reporter) -> Divider {
-        let shared = Some(Arc::new(Shared {
+        Divider(Some(Arc::new(Shared {
             service: service.clone(),
             runtime: Handle::current(),
             reporter: reporter.clone(),
             stopped: watch::Sender::new(false),
             divided: Mutex::default(),
-        }));
-        Divider { shared, has_gap: Arc::default() }
-    }
-
-    /// True if the outputs so far lack that of a failed chunk or part.
-    pub fn has_gap(&self) -> bool {
-        self.has_gap.load(Relaxed)
+        })))
     }
 
     /// True if the divider takes care of the chunks of `segment` that exceed a limit.
     pub fn divides(&self, segment: &Segment) -> bool {
-        self.shared.is_some() && cutting_of(segment).is_some()
+        self.0.is_some() && cutting_of(segment).is_some()
     }
 
     /// Returns the outputs that stand for a chunk, in order. Those of failed chunks and parts are
@@ -108,22 +97,19 @@ impl Divider {
 
     /// Cancels the parts that are running. The outputs of their chunk are lost.
     pub fn stop(&self) {
-        if let Some(shared) = &self.shared {
+        if let Some(shared) = &self.0 {
             shared.stopped.send_replace(true);
         }
     }
 
     /// Removes and returns the reason why outputs are lost, if the divider knows it.
     pub fn take_trouble(&self) -> Option<Error> {
-        self.shared.as_ref()?.divided().trouble.take()
+        self.0.as_ref()?.divided().trouble.take()
     }
 
     /// Removes and returns the outcome of the chunks so far.
     pub fn take_divided(&self) -> Divided {
-        self.shared
-            .as_ref()
-            .map(|shared| std::mem::take(&mut *shared.divided()))
-            .unwrap_or_default()
+        self.0.as_ref().map(|shared| std::mem::take(&mut *shared.divided())).unwrap_or_default()
     }
 }
 
@@ -157,8 +143,7 @@ impl Iterator for Outputs {
             let Ok(parts) = &mut self.parts else { return Some(Err(Lost)) };
             let part = parts.pop()?;
             let is_last = parts.is_empty();
-            let Some(shared) = self.divider.shared.as_ref().map(Arc::clone) else {
-                self.divider.has_gap.fetch_or(part.output.failed, Relaxed);
+            let Some(shared) = self.divider.0.as_ref().map(Arc::clone) else {
                 return (!part.output.failed).then_some(Ok(part.output));
             };
             let Some(note) = part.output.failure() else {
@@ -189,7 +174,6 @@ impl Outputs {
         if cutting.is_none() && part.piece.is_none() {
             // The job itself has counted and lists this failure.
             shared.divided().failed += 1;
-            self.divider.has_gap.store(true, Relaxed);
             return Ok(());
         }
         let mut labels = ChunkLabels::new(self.segment.clone());
@@ -243,7 +227,6 @@ impl Outputs {
         note: &FailureNote,
     ) -> Result<(), Error> {
         self.is_whole = false;
-        self.divider.has_gap.store(true, Relaxed);
         let (worker, me) = (part.output.worker, shared.service.me());
         // No chunk is smaller than one record.
         let hint = note.hint.split(", or make the chunks smaller").next().unwrap_or_default();

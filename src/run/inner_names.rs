@@ -4,6 +4,7 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
+use essaim_jobs::Diagnostic;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
 use essaim_os::file::identify;
@@ -11,14 +12,14 @@ use essaim_os::file::identify;
 use super::data::own_name;
 use super::files::{name_for_program, namesakes, shown};
 use super::options::RunOptions;
-use crate::report::Error;
+use crate::report::{Error, Reporter};
 
-/// Checks the names of a run's input files.
+/// Checks the names of a run's input files, and warns if the program gets other ones.
 ///
 /// # Errors
 /// Returns an error if an input has the name of another one or of a data file, or if its output files
 /// are meant to lie beside it, and would not.
-pub fn check(run: &RunOptions, files: &[OsString]) -> Result<(), Error> {
+pub fn check(run: &RunOptions, files: &[OsString], reporter: &Reporter) -> Result<(), Error> {
     let wrong = |message: String, hint| Err(Error::new(message, hint).wrong_use());
     let inner = |file: &OsStr| archive_path(&name_for_program(file));
     let differ = |one: &Path, other: &Path| {
@@ -56,11 +57,19 @@ pub fn check(run: &RunOptions, files: &[OsString]) -> Result<(), Error> {
     let is_shortened = |file: &&OsString| {
         Path::new(&name_for_program(file)) != Path::new(&*file.to_string_lossy())
     };
-    match files.iter().find(is_shortened).filter(|_| destinations.any(is_beside)) {
-        Some(file) => {
-            let message = format!("the output files for {} would not lie beside it", shown(file));
-            wrong(message, "give its path without `..`, or name a folder, as in out/{/}")
-        }
-        None => Ok(()),
+    if let Some(file) = files.iter().find(is_shortened).filter(|_| destinations.any(is_beside)) {
+        let message = format!("the output files for {} would not lie beside it", shown(file));
+        return wrong(message, "give its path without `..`, or name a folder, as in out/{/}");
     }
+    let is_other =
+        |file: &&OsString| is_shortened(file) || run.is_native && Path::new(file).has_root();
+    let has_folder = |arg: &String| ["{}", "{.}", "{//}", "{1}"].iter().any(|it| arg.contains(it));
+    if let Some(file) = files.iter().find(is_other).filter(|_| run.args.iter().any(has_folder)) {
+        let message =
+            format!("the program gets {} as {}, inside its own folder", shown(file), inner(file));
+        let hint =
+            "if it prints such names, run essaim in a folder above the files, with relative paths";
+        reporter.warn(&Diagnostic::new(message, hint), "other-name");
+    }
+    Ok(())
 }

@@ -86,7 +86,7 @@ impl Invocation {
             None => options.input.files.clone(),
         };
         if method.values_for(&options.args, &options.out_files) > 0 {
-            inner_names::check(&options, &files)?;
+            inner_names::check(&options, &files, &reporter)?;
         }
         for data in &options.data {
             metadata(data.file.as_os_str(), NO_DATA)?;

@@ -164,7 +164,7 @@ fn report_earlier_work(reporter: &Reporter, job: &Opened, resume: bool) {
     if job.again {
         let message = format!("essaim: continues the unfinished job {id}: {here} of {chunks} here");
         reporter.report(message, "resumed", fields);
-    } else if resume && job.reused == 0 {
+    } else if resume {
         let message = format!(
             "essaim: no unfinished job of this kind is in this home: job {id} is a new one"
         );

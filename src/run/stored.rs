@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use essaim_jobs::Diagnostic;
 use essaim_worker::{Engine, EngineConfig, Mode, Program, StopFlag};
@@ -152,7 +152,20 @@ pub fn write(
     }
     let fold = folds.then(|| fold(job, &inputs)).transpose()?;
     let fold = fold.map(|fold| Folding { fold, combiner: None });
-    let to = to.with_files_of(job.row())?;
+    let has_content =
+        |file: &&PathBuf| file.metadata().is_ok_and(|it| it.is_file() && it.len() > 0);
+    let is_part = sealed == chunks && !outputs.given_up().is_empty() && !output.is_printed();
+    if let Some(file) = output.file.as_ref().filter(|_| is_part).filter(has_content) {
+        let reason = format!("{} is not replaced by a part of the output", file.display());
+        return Err(incomplete(&reason, "-o with a new name saves the part"));
+    }
+    let submitted = UNIX_EPOCH + Duration::from_millis(manifest.created_ms);
+    let to = to.with_files_of(job.row())?.sparing(submitted);
+    if output.folder.is_none() && !manifest.out_files.is_empty() {
+        let message =
+            "essaim: the job's output files are written again, from the current folder on";
+        reporter.report(message, "out-files", json!({}));
+    }
     let segment = Segment { manifest, inputs: Arc::new(inputs), outputs: Arc::new(outputs) };
     match write_outputs(std::iter::once(segment.clone()), to, fold, &StopFlag::default()) {
         Ok(()) | Err(OutputError::AllFailed) => {

@@ -247,8 +247,13 @@ impl Paths {
             }
             if !self.written.insert(caseless(full)) {
                 let message = format!("{destination} would be written twice");
-                let hint = "write {#} for the number of the chunk; with --per-file or `:::`, write \
-                            {/} for the name of the file, or {} for the value";
+                let hint = if pattern.as_str().contains("{/") {
+                    "if inputs in two folders have one name, write {} or {.}, which keep the \
+                     folder, or {#} for the number of the chunk"
+                } else {
+                    "write {#} for the number of the chunk; with --per-file or `:::`, write {/} for \
+                     the name of the file, or {} for the value"
+                };
                 return wrong(message, hint);
             }
         }

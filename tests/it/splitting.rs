@@ -156,14 +156,14 @@ fn options_that_exclude_one_another_are_refused() {
         (&["--range", "0..10", &echo, ":::", "1"], &["--range", "`:::`"]),
         (&["--block", "2", &echo, ":::", "1"], &["--block", "`:::`"]),
         (&["--per-file", "--lines", "2", &echo, &text], &["--per-file", "--lines"]),
-        (&["--per-file", &echo, &text, "--", "{2}"], &["`{2}`", "1 values", r"`\{2}`"]),
+        (&["--per-file", &echo, &text, "--", "{2}"], &["`{2}`", "only one value", r"`\{2}`"]),
         (&[&echo, ":::", "1", "--", "{%}"], &["`{%}`", "{/.}", r"`\{%}`"]),
         (&[&echo, "{}", ":::", "1"], &["`{}` is no INPUT", "after `--`"]),
         (&[&echo, &text, "--", "-f{}"], &["`-f{}`", "`:::: FILE`", "--per-file", r"`\{}`"]),
         (&["-N", "2", &echo, &text], &["--max-args", "`:::: -`"]),
         (&["--colsep", ",", &echo, "::::", &long], &["70000 bytes", "--per-file"]),
         (&["--delimiter", r"\q", &echo, &text], &[r"`\q` is not a valid delimiter"]),
-        (&[&echo, ":::", "1", "--", "{2}"], &["`{2}`", "1 values"]),
+        (&[&echo, ":::", "1", "--", "{2}"], &["`{2}`", "only one value"]),
         (&[&echo, "::::", &path(&world.file("none", ""))], &["no values in"]),
     ];
     for (args, words) in cases {

@@ -343,7 +343,8 @@ pub struct Out {
     pub out_csv: bool,
     /// Print the first N lines of the outputs only once, because each output repeats this heading
     ///
-    /// An output that begins with other lines is an error, unless it is empty.
+    /// An output that begins with other lines is an error, unless it is empty. In VCF, GFF and SAM,
+    /// 1 stands for the whole heading.
     #[arg(long, value_name = "N", value_parser = values::positive, conflicts_with = "results")]
     pub out_header: Option<std::num::NonZeroU64>,
     /// Write the output to FILE instead of standard output

@@ -10,6 +10,7 @@ use essaim::run::Invocation;
 use essaim::service::Service;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::{Native, Origin};
+use essaim_worker::native::folder_to_allow;
 
 use crate::console::Console;
 
@@ -74,9 +75,7 @@ pub fn report(console: Console, service: &Service, invocation: &Invocation, is_a
         if places.is_empty() {
             continue;
         }
-        let (shown, folder) = (file.display(), file.parent().unwrap_or(&file));
-        // A program needs the libraries beside its folder, too.
-        let whole = folder.parent().filter(|_| folder.ends_with("bin")).unwrap_or(folder).display();
+        let (shown, whole) = (file.display(), folder_to_allow(&file).display());
         let message = format!(
             "your shell runs {shown} as `{name}`, but chunks run {}",
             places.join(", and ")

@@ -2,15 +2,13 @@
 //! to doubt that the options cut it as the user expects.
 
 use std::ffi::OsStr;
-use std::io;
 use std::num::NonZeroU64;
 
-use bytes::Bytes;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::split::{Items, Records};
 
 use super::MAX_CHUNK_BYTES;
-use super::stdin::MAX_FIRST_BYTES;
+use super::stdin::telling_start;
 use crate::blob::Blob;
 use crate::report::Error;
 use crate::run::cutting::Layout;
@@ -76,7 +74,8 @@ impl TextOptions {
         text: &Blob,
         is_whole: bool,
     ) -> Result<Form, Error> {
-        let start = self.sample(text).map_err(|error| unreadable(name, &error))?;
+        let start = if self.examines() { telling_start(text) } else { text.read(0, SAMPLE_BYTES) };
+        let start = start.map_err(|error| unreadable(name, &error))?;
         let (shown, mut doubts) = (shown(name), Vec::new());
         if self.records.is_none()
             && !matches!(self.format, Some(Format::Lines | Format::Raw))
@@ -114,18 +113,6 @@ impl TextOptions {
         };
         doubts.extend(top.unreplaced(&shown, &self.braced));
         Ok(Form { layout: Layout { records, heading }, packing, format, doubts })
-    }
-
-    /// Returns the beginning of a text, with as much of a long first record as shows its format.
-    fn sample(&self, text: &Blob) -> io::Result<Bytes> {
-        let mut start = text.read(0, SAMPLE_BYTES)?;
-        while (start.len() as u64) < text.len().min(MAX_FIRST_BYTES)
-            && self.examines()
-            && format::needs_more(&start)
-        {
-            start = text.read(0, 4 * start.len())?;
-        }
-        Ok(start)
     }
 
     /// Returns the description of the cut that belongs to the key of a remembered chunk size.

@@ -14,6 +14,7 @@ use std::sync::mpsc as threads;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use essaim_jobs::split::Block;
 use essaim_os::file::AtOffset;
 use tokio::sync::mpsc;
@@ -29,7 +30,9 @@ use crate::store::{self, Draft, FileNumber};
 /// Number of bytes to read at a time: the capacity of a pipe.
 const PIECE_BYTES: usize = 64 << 10;
 /// Maximum input length of the first job, in bytes, if standard input has not ended.
-pub const MAX_FIRST_BYTES: u64 = 64 << 20;
+const MAX_FIRST_BYTES: u64 = 64 << 20;
+/// Maximum length of the beginning that shows the format of a text, in bytes. It has any heading.
+const MAX_TELLING_BYTES: u64 = 16 << 20;
 /// Maximum time spent reading standard input before the first job is submitted. The time starts
 /// with the first byte. An input that ends by then becomes an ordinary job.
 const FIRST_TIME: Duration = Duration::from_millis(500);
@@ -72,6 +75,15 @@ pub struct FirstPart {
     trouble: Option<Error>,
 }
 
+/// Returns the beginning of a text, with as much of a long first record as shows its format.
+pub fn telling_start(text: &Blob) -> io::Result<Bytes> {
+    let mut start = text.read(0, format::SAMPLE_BYTES)?;
+    while (start.len() as u64) < text.len().min(MAX_TELLING_BYTES) && format::needs_more(&start) {
+        start = text.read(0, 4 * start.len())?;
+    }
+    Ok(start)
+}
+
 /// Reads the beginning of standard input into a file of the job in preparation. If it `is_examined`,
 /// the beginning is long enough to show the format and the heading. Blocks.
 ///
@@ -90,11 +102,10 @@ pub fn read_beginning(
     while part.len < MAX_FIRST_BYTES {
         let timeout = part.began.map(|began| patience.saturating_sub(began.elapsed()));
         if timeout == Some(Duration::ZERO) {
-            let needs_more = || {
-                let start = part.content().read(0, part.len as usize);
-                start.is_ok_and(|start| format::needs_more(&start))
-            };
-            if !is_examined || part.len > examined && !needs_more() {
+            let needs_more =
+                || telling_start(&part.content()).is_ok_and(|it| format::needs_more(&it));
+            if !is_examined || part.len >= MAX_TELLING_BYTES || part.len > examined && !needs_more()
+            {
                 break;
             }
             (patience, examined) = (patience + FIRST_TIME, part.len);

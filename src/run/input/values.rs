@@ -69,7 +69,7 @@ impl InputCutter<'_> {
         if let Some(file) = values.find(|value| Path::new(value).is_file()) {
             let message = format!(
                 "essaim: {} is a file, and the program gets only its name; to send the file, too, \
-                 write it before `--`, and add --per-file",
+                 add --data with its folder, or name files with --per-file instead of the list",
                 shown(&file)
             );
             self.reporter.report(message, "name-only", json!({ "file": shown(&file) }));

@@ -6,6 +6,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
@@ -59,6 +60,8 @@ pub struct ChunkFiles {
     /// Folder at which the paths of `--out-file` and `--collect` begin.
     pub base: PathBuf,
     pub remarks: Remarks,
+    /// Time after which a change to a file keeps it from being replaced or removed.
+    pub spared_after: Option<SystemTime>,
 }
 
 impl ChunkFiles {
@@ -143,6 +146,10 @@ impl ChunkFiles {
         check_names(path).map_err(OutputError::Refused)?;
         self.check_unused(path)?;
         check_place(path).map_err(OutputError::Refused)?;
+        if self.is_spared(path) && !has_content(path, content)? {
+            self.remarks.add_spared(path);
+            return Ok(());
+        }
         replace(path, content).map_err(|error| match error {
             OutputError::Failed(fail) => OutputError::Refused(fail.in_context(path.display())),
             other => other,
@@ -155,10 +162,19 @@ impl ChunkFiles {
             return Ok(());
         }
         self.check_unused(path)?;
+        if self.is_spared(path) {
+            self.remarks.add_spared(path);
+            return Ok(());
+        }
         fs::remove_file(path).map_err(|error| {
             let message = format!("cannot remove {}: {error}", path.display());
             OutputError::Refused(Error::new(message, "move it to another place"))
         })
+    }
+
+    fn is_spared(&self, path: &Path) -> bool {
+        let changed = || fs::metadata(path).and_then(|about| about.modified());
+        self.spared_after.is_some_and(|time| changed().is_ok_and(|changed| changed > time))
     }
 
     fn check_unused(&self, path: &Path) -> Result<(), OutputError> {

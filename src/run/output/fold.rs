@@ -11,10 +11,9 @@ use super::{OutputError, not_written};
 use crate::blob::Blob;
 use crate::node::{Fold, Lost};
 use crate::report::Error;
-use crate::run::divide::Divider;
 
 /// Folds all outputs into one result, and writes the result to `sink`. Without any output, because
-/// all chunks have failed, the program does not run. The outputs have passed `divider`.
+/// all chunks have failed, the program does not run.
 ///
 /// # Errors
 /// Returns an error if the program fails, if there is no output or one is missing, or if the sink
@@ -22,7 +21,7 @@ use crate::run::divide::Divider;
 pub fn fold(
     outputs: impl Iterator<Item = Result<Blob, Lost>> + Send + 'static,
     fold: Fold,
-    (sink, divider): (Sink, &Divider),
+    sink: Sink,
     stop: &StopFlag,
 ) -> Result<(), OutputError> {
     let mut outputs = outputs.peekable();
@@ -35,7 +34,7 @@ pub fn fold(
     let State { sink, error } =
         std::mem::take(&mut *state.lock().unwrap_or_else(PoisonError::into_inner));
     match done {
-        Ok(()) => sink.map_or(Err(OutputError::JobEnded), |sink| sink.finish(divider.has_gap())),
+        Ok(()) => sink.map_or(Err(OutputError::JobEnded), Sink::finish),
         Err(_) if stop.is_stopped() => Err(OutputError::JobEnded),
         Err(Failure::Sink { .. }) => {
             Err(not_written(error.unwrap_or_else(|| io::ErrorKind::BrokenPipe.into())))

@@ -2,10 +2,12 @@
 //! order, as they arrive, or folded by the program itself.
 
 mod arrivals;
+mod complaints;
 mod copier;
 mod files;
 mod fold;
 mod folder;
+mod heading;
 mod job_log;
 mod labels;
 mod remarks;
@@ -16,6 +18,7 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
+use std::time::SystemTime;
 
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
@@ -126,6 +129,11 @@ impl Destination {
     /// Names the node that has submitted the run.
     pub fn at(self, me: NodeId) -> Destination {
         Destination { files: ChunkFiles { remarks: Remarks::at(me), ..self.files }, ..self }
+    }
+
+    /// Keeps each output file that has other content, and was changed after `time`.
+    pub fn sparing(self, time: SystemTime) -> Destination {
+        Destination { files: ChunkFiles { spared_after: Some(time), ..self.files }, ..self }
     }
 
     /// Continues the log of a job whose first chunk has the number `first_chunk`.
@@ -262,11 +270,11 @@ pub fn write_outputs(
             let segments =
                 segments.map_while(move |segment| segment.map_err(|Lost| stopping.stop()).ok());
             match combiner {
-                None => fold::fold(divider.clone().printed(segments), fold, (sink, &divider), stop),
+                None => fold::fold(divider.clone().printed(segments), fold, sink, stop),
                 Some(combiner) => {
                     let combined = combiner.combine(segments, divider.clone());
                     let combined = combined.map_err(|error| no_thread(&error))?;
-                    fold::fold(combined.outputs(), fold, (sink, &divider), stop)
+                    fold::fold(combined.outputs(), fold, sink, stop)
                 }
             }
         }

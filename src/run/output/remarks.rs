@@ -29,6 +29,8 @@ struct State {
     of_workers: BTreeMap<String, (u32, String, u64)>,
     /// Files that the run has not written, in folders that it has. One more than are named.
     earlier: Vec<String>,
+    /// Files that were changed since the job, and are not replaced. One more than are named.
+    spared: Vec<String>,
     /// This machine's node, while all outputs are empty and from other machines.
     doubting: Option<NodeId>,
     has_any: bool,
@@ -38,6 +40,17 @@ struct State {
 pub fn split_remarks(stderr: &str) -> (&str, &str) {
     let remarks = stderr.split_inclusive('\n').rev().take_while(|line| line.starts_with(OF_WORKER));
     stderr.split_at(stderr.len() - remarks.map(str::len).sum::<usize>())
+}
+
+/// Adds paths to a list, until it has one more than are named.
+fn add_paths(list: &mut Vec<String>, paths: impl Iterator<Item = impl AsRef<Path>>) {
+    let room = (NAMED + 1).saturating_sub(list.len());
+    list.extend(paths.take(room).map(|it| printable_line(&it.as_ref().to_string_lossy())));
+}
+
+fn listed(paths: &[String]) -> Option<String> {
+    let more = if paths.len() > NAMED { " and more" } else { "" };
+    (!paths.is_empty()).then(|| paths[..paths.len().min(NAMED)].join(", ") + more)
 }
 
 impl Remarks {
@@ -70,14 +83,17 @@ impl Remarks {
 
     /// Adds files that the run has not written, but that lie among those that it has.
     pub fn add_earlier(&self, files: impl Iterator<Item = impl AsRef<Path>>) {
-        let earlier = &mut self.state().earlier;
-        let room = (NAMED + 1).saturating_sub(earlier.len());
-        earlier.extend(files.take(room).map(|it| printable_line(&it.as_ref().to_string_lossy())));
+        add_paths(&mut self.state().earlier, files);
+    }
+
+    /// Adds a file that is not replaced, because it was changed since the job.
+    pub fn add_spared(&self, file: &Path) {
+        add_paths(&mut self.state().spared, [file].into_iter());
     }
 
     /// Sends the warnings.
     pub fn report(&self, reporter: &Reporter) {
-        let State { of_workers, earlier, doubting, has_any } = &*self.state();
+        let State { of_workers, earlier, spared, doubting, has_any } = &*self.state();
         for (chunk, remark, more) in of_workers.values() {
             let (message, hint) = remark.rsplit_once("; ").unwrap_or((remark, ""));
             let more =
@@ -87,13 +103,19 @@ impl Remarks {
                 "remark",
             );
         }
-        if !earlier.is_empty() {
-            let named = earlier[..earlier.len().min(NAMED)].join(", ");
-            let more = if earlier.len() > NAMED { " and more" } else { "" };
+        if let Some(files) = listed(earlier) {
             let message =
-                format!("among the results are files that this run has not written: {named}{more}");
+                format!("among the results are files that this run has not written: {files}");
             let hint = "if they are of an earlier run, delete them, or choose a new folder";
             reporter.warn(&Diagnostic::new(message, hint), "earlier-files");
+        }
+        if let Some(files) = listed(spared) {
+            let message =
+                format!("files that have changed since the job stay as they are: {files}");
+            reporter.warn(
+                &Diagnostic::new(message, "delete them to get those of the job"),
+                "changed-files",
+            );
         }
         if doubting.is_some() && *has_any {
             let message = "the program has printed nothing; if it has written files, they are lost";

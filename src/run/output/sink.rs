@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal, LineWriter, Write};
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::{Diagnostic, TerminalFilter};
+use essaim_jobs::TerminalFilter;
 use essaim_os::file::{is_of_this_process, is_pipe, persist, successor, sync_open};
 use tempfile::NamedTempFile;
 
@@ -13,15 +13,12 @@ use super::{OutputError, not_written};
 use crate::report::{Error, Reporter, Writer};
 use crate::run::used_files::check_names;
 
-/// Extension of the file with an output that lacks some chunks.
-const PART: &str = "essaim-part";
-
 /// Destination of the output.
 pub enum Sink {
     /// Standard output, a pipe or a device, which receives the output directly.
     Stream(Stream<Writer>),
     /// Temporary file that is renamed to the given path when it is complete.
-    New(NamedTempFile, PathBuf, Reporter),
+    New(NamedTempFile, PathBuf),
 }
 
 /// Standard output, a pipe or a device. A terminal receives the output without the control
@@ -118,38 +115,29 @@ impl Sink {
                 if is_of_this_process(&path) {
                     return stream();
                 }
-                Ok(Sink::New(new_beside(&path).map_err(refused)?, path, reporter.clone()))
+                Ok(Sink::New(new_beside(&path).map_err(refused)?, path))
             }
             Err(_) => {
                 check_names(path)?;
-                Ok(Sink::New(new_beside(path).map_err(refused)?, path.to_owned(), reporter.clone()))
+                Ok(Sink::New(new_beside(path).map_err(refused)?, path.to_owned()))
             }
         }
     }
 
-    /// Writes all buffered bytes, and renames a new output file to its final name. An output that
-    /// `is_part` of the whole replaces no file with content, but gets a name beside it.
+    /// Writes all buffered bytes, and renames a new output file to its final name.
     ///
     /// # Errors
     /// Returns an error if the last bytes cannot be written.
-    pub fn finish(mut self, is_part: bool) -> Result<(), OutputError> {
+    pub fn finish(mut self) -> Result<(), OutputError> {
         let finished = match &mut self {
             Sink::Stream(to) => to.finish(),
-            Sink::New(file, ..) => file.flush(),
+            Sink::New(file, _) => file.flush(),
         };
         finished.map_err(not_written)?;
-        let Sink::New(file, path, reporter) = self else { return Ok(()) };
-        sync_open(file.as_file()).map_err(not_written)?;
-        let part = path.with_added_extension(PART);
-        if !is_part || !fs::metadata(&path).is_ok_and(|about| about.len() > 0) {
-            // There is usually no such file.
-            return persist(file, &path).map_err(not_written).map(|()| drop(fs::remove_file(part)));
+        if let Sink::New(file, path) = self {
+            sync_open(file.as_file()).map_err(not_written)?;
+            persist(file, &path).map_err(not_written)?;
         }
-        persist(file, &part).map_err(not_written)?;
-        let message =
-            format!("{} is unchanged, because the output lacks failed chunks", path.display());
-        reporter
-            .warn(&Diagnostic::new(message, format!("the rest is in {}", part.display())), "part");
         Ok(())
     }
 }
@@ -167,14 +155,14 @@ impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Sink::Stream(to) => to.write(bytes),
-            Sink::New(file, ..) => file.write(bytes),
+            Sink::New(file, _) => file.write(bytes),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         match self {
             Sink::Stream(to) => to.flush(),
-            Sink::New(file, ..) => file.flush(),
+            Sink::New(file, _) => file.flush(),
         }
     }
 }

@@ -29,6 +29,24 @@ fn the_files_that_a_peer_loses_are_named() {
 }
 
 #[test]
+fn trouble_in_a_pipeline_is_shown_before_what_all_chunks_say() {
+    let world = private();
+    let script = "[ $1 = a ] || echo 'gzip: unexpected end of file' >&2; seq 9 >&2; echo $1";
+    let mut command = world.at(&world.dir.path().join("home"), "run");
+    let said =
+        run(with_script(command.args(["--native", "--cpus", "1"]), script, &["a", "b"]), b"")
+            .well()
+            .stderr;
+    assert!(said.contains("as on chunk 1:\n  | gzip: unexpected end of file\n  hint:"), "{said}");
+}
+
+#[test]
+fn what_a_chunk_has_said_before_its_time_limit_arrives() {
+    let script = "echo so far >&2; while :; do :; done";
+    fails(&sh(&private(), &["--timeout", "200ms"], script, &["a"]), &["CPU time", "so far"]);
+}
+
+#[test]
 fn a_chunk_whose_writer_is_killed_has_failed() {
     let world = private();
     let script = "(echo head; sleep 900) >$1 & until [ -s $1 ]; do sleep 0.05; done; : >>o";

@@ -29,6 +29,18 @@ fn a_value_that_becomes_code_is_reported() {
 }
 
 #[test]
+fn a_program_gets_the_path_that_was_typed_or_the_user_is_told() {
+    let world = private();
+    let whole = world.file("a", "").display().to_string();
+    let echo =
+        |file| run(author(&world, &[]).args(["--per-file", "echo", file, "--", "{}"]), b"").well();
+    let ran = echo("./a");
+    assert!(ran.stdout == b"./a\n" && !ran.stderr.contains("other-name"), "{ran:?}");
+    let message = echo(&whole).event("other-name")["message"].to_string();
+    assert!(message.contains(&format!("gets {whole} as {}", &whole[1..])), "{message}");
+}
+
+#[test]
 fn a_command_that_is_another_one_in_the_shell_is_reported() {
     let world = private();
     let folder = open_folder(&world, "venv/bin");

@@ -38,6 +38,9 @@ fn each_chunk_of_vcf_and_sam_has_the_whole_heading() {
         ("##gff-version 3\n##sequence-region c 1 9\n".to_owned(), "c\t.\tgene\t1\t9\n"),
     ] {
         person.save("calls", heading.clone() + row + row);
+        let whole = heading.clone() + row + row;
+        assert!(person.prints("--header : --out-header 1 --lines 1 @through calls") == whole);
+        person.is_warned("--header : --lines 1 @through calls", &["--out-header 1 prints it once"]);
         let chunk = (heading + row).into_bytes();
         assert!(person.chunks("--header : --lines 1 calls", "") == [chunk.clone(), chunk]);
         person.is_warned("--dry-run --lines 2 @through calls", &["seems to have a heading"]);
@@ -80,4 +83,18 @@ fn a_pipe_that_pauses_in_its_heading_or_first_record_is_cut_like_a_file() {
         });
         assert_eq!(job.is_done().0, 0);
     }
+}
+
+#[test]
+fn a_heading_of_any_length_is_printed_once_and_a_difference_is_shown() {
+    let (person, names) = (Person::new(), "name,".repeat(20_000));
+    person.save("a", format!("{names}x\n1\n2\n"));
+    person.save("b", format!("{names}y\n3\n"));
+    let ran = person.run("--header 1 --out-header 1 --lines 1 @through a b", "");
+    assert!(ran.stdout == format!("{names}x\n1\n2\n").as_bytes());
+    assert!(
+        ran.stderr.contains("name,y`, not `") && ran.stderr.contains("name,x`, in line 1"),
+        "{}",
+        ran.stderr
+    );
 }

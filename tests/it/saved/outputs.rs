@@ -106,10 +106,19 @@ fn a_part_never_replaces_a_whole() {
     assert_eq!((ran.status, read("out")), (1, Some("ac".into())));
     person.save("out", "abc");
     let said = again(&person, "results", &ran, &["-o", "out"]).stderr;
-    assert!(said.contains("out is unchanged") && said.contains("out.essaim-part"), "{said}");
-    assert_eq!([read("out"), read("out.essaim-part")], [Some("abc".into()), Some("ac".into())]);
-    assert_eq!(person.run("--halt never -o out @uneven ::: ? d", "").status, 1);
-    assert_eq!(read("out").unwrap(), "abc");
-    person.prints("-o out @uneven ::: e");
-    assert_eq!([read("out"), read("out.essaim-part")], [Some("e".into()), None]);
+    assert!(said.contains("out is not replaced by a part"), "{said}");
+    assert_eq!(again(&person, "results", &ran, &["-o", "new"]).status, 1);
+    assert_eq!([read("out"), read("new")], [Some("abc".into()), Some("ac".into())]);
+}
+
+#[test]
+fn results_replaces_no_file_that_was_changed_since_the_job() {
+    let person = Person::new();
+    let path = |name: &str| person.0.dir.path().join(name);
+    let ran = person.run("--json --out-file {}.txt={} @scribe ::: a b", "").well();
+    person.save("a.txt", "edited");
+    fs::remove_file(path("b.txt")).unwrap();
+    let said = again(&person, "results", &ran, &[]).well().stderr;
+    assert!(said.contains("stay as they are: a.txt\n"), "{said}");
+    assert_eq!(["a.txt", "b.txt"].map(|it| fs::read_to_string(path(it)).unwrap()), ["edited", "b"]);
 }

@@ -20,6 +20,8 @@ use crate::message::{Report, Request};
 
 /// CPU time after which a sandbox process reports that a chunk has started.
 const BEFORE_SAID: Duration = Duration::from_millis(20);
+/// CPU time beyond its limit in which a native chunk's own watch ends it, and keeps its standard error.
+const NATIVE_GRACE: Duration = Duration::from_secs(2);
 /// Maximum number of jobs stored in a sandbox process. Above it, all of them are sent again.
 const KNOWN_JOBS: usize = 64;
 
@@ -156,7 +158,9 @@ pub(super) fn sort(
     };
     match report {
         Report::Started { .. } => {
-            let limit = Duration::from_millis(state.window[at].spec.limits.millis);
+            let spec = &state.window[at].spec;
+            let grace = if spec.native.is_some() { NATIVE_GRACE } else { Duration::ZERO };
+            let limit = Duration::from_millis(spec.limits.millis) + grace;
             let base = process.clock.read().saturating_sub(BEFORE_SAID);
             process.started = Some((ticket, base, limit));
             state.started = Some(ticket);

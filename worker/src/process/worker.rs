@@ -266,7 +266,8 @@ fn check(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> Duration
     if let Some((ticket, base, limit)) = process.started {
         let ran = cpu.saturating_sub(base);
         if ran >= limit {
-            let millis = limit.as_millis() as u64;
+            let item = state.window.iter().find(|item| item.chunk.ticket == ticket);
+            let millis = item.map_or(limit.as_millis() as u64, |item| item.spec.limits.millis);
             state.kill(ticket, Failure::TimedOut { millis, stderr: String::new() });
             return LOOK;
         }

@@ -210,10 +210,7 @@ impl Host {
                 .find(|it| it.is_file())
             {
                 Some(file) => {
-                    let folder = file.parent().unwrap_or(&file);
-                    // A program needs the libraries beside its folder, too.
-                    let whole =
-                        folder.parent().filter(|_| folder.ends_with("bin")).unwrap_or(folder);
+                    let whole = folder_to_allow(&file);
                     (
                         format!("chunks may not read its command `{command}`, {}", file.display()),
                         format!("allow it there with --allow-read {}", whole.display()),
@@ -249,6 +246,16 @@ impl Host {
             message: bounded(format!("cannot prepare the native program: {error}")),
         })
     }
+}
+
+/// Returns the folder that chunks must be allowed to read for a command. It has the libraries beside a
+/// folder `bin`, but is never the user's home.
+#[must_use]
+pub fn folder_to_allow(command: &Path) -> &Path {
+    let folder = command.parent().unwrap_or(command);
+    let is_prefix =
+        |above: &&Path| folder.ends_with("bin") && std::env::home_dir().as_deref() != Some(above);
+    folder.parent().filter(is_prefix).unwrap_or(folder)
 }
 
 /// Returns the folders in which this process would look for a command.

@@ -224,8 +224,11 @@ impl Runner {
         // A program such as ffmpeg takes its standard input for keys that the user presses.
         let input = if has_value_argument(job) { &Input::from("") } else { &chunk.input };
         // A program would take a name that begins with a dash for an option.
-        let name = file
-            .map(|file| if file.starts_with('-') { format!("./{file}") } else { file.to_owned() });
+        let has_dot = |file: &str| {
+            file.starts_with('-') || chunk.file.as_ref().is_some_and(|it| it.starts_with("./"))
+        };
+        let name =
+            file.map(|file| if has_dot(file) { format!("./{file}") } else { file.to_owned() });
         let job = with_values(job, Role::Map, &Chunk { file: name, ..chunk.clone() })?;
         self.fill(&job, file.zip(Some(&chunk.input)))?;
         let serves = self.native.origin == Origin::Environment;

@@ -1,0 +1,74 @@
+//! Summary of what a native program has written to standard error on the chunks that have succeeded.
+
+use serde_json::json;
+
+use crate::report::Reporter;
+use crate::report::format::count;
+
+/// Number of lines that are shown.
+const LINES: usize = 3;
+/// Words by which programs report trouble. In a pipeline, that changes no exit status.
+const ALARMS: [&str; 14] = [
+    "error",
+    "fail",
+    "fatal",
+    "cannot",
+    "could not",
+    "unexpected",
+    "not found",
+    "no such",
+    "denied",
+    "truncated",
+    "corrupt",
+    "invalid",
+    "killed",
+    "segmentation",
+];
+
+/// Standard error of the chunks so far.
+#[derive(Default)]
+pub struct Complaints {
+    /// Number of chunks with a text, and of those with an alarming line.
+    chunks: (u64, u64),
+    /// First chunk with an alarming line, or else with any text, and its text.
+    shown: Option<(u32, String)>,
+}
+
+fn is_alarming(line: &&str) -> bool {
+    let line = line.to_lowercase();
+    ALARMS.iter().any(|word| line.contains(word))
+}
+
+impl Complaints {
+    pub fn add(&mut self, chunk: u32, stderr: &str) {
+        let has_alarm = is_alarming(&stderr);
+        if !stderr.is_empty() && (self.shown.is_none() || has_alarm && self.chunks.1 == 0) {
+            self.shown = Some((chunk, stderr.to_owned()));
+        }
+        self.chunks.0 += u64::from(!stderr.is_empty());
+        self.chunks.1 += u64::from(has_alarm);
+    }
+
+    pub fn report(self, reporter: &Reporter) {
+        let (Some((chunk, stderr)), (chunks, alarms)) = (self.shown, self.chunks) else { return };
+        let lines: Vec<&str> = stderr.lines().filter(|it| alarms == 0 || is_alarming(it)).collect();
+        let lines = &lines[lines.len().saturating_sub(LINES)..];
+        let lines: String = lines.iter().map(|line| format!("\n  | {line}")).collect();
+        let shown = match alarms {
+            0 => format!("on chunk {chunk}, it ends with{lines}"),
+            _ => format!(
+                "on {alarms}, it seems to report trouble, as on chunk {chunk}:{lines}\n  hint: \
+                 only the last command of a script decides if it fails, except in `bash -eo pipefail`"
+            ),
+        };
+        let all = count(chunks, "chunk");
+        let message = format!(
+            "essaim: the program has written to standard error on {all} (-v shows it); {shown}"
+        );
+        reporter.report(
+            message,
+            "complaints",
+            json!({ "chunk": chunk, "chunks": chunks, "stderr": stderr }),
+        );
+    }
+}
