@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import textwrap
 import time
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from essaim._connection import command
 CACHE = Path(os.environ.get("ESSAIM_TEST_CACHE") or Path(__file__).parents[2] / "target" / "python-cache")
 
 IS_WINDOWS = sys.platform == "win32"
+linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux: the native mode")
 windows = pytest.mark.skipif(not IS_WINDOWS, reason="optional: only for Windows")
 # Beginning of a script. After its call of `await_ctrl_c`, `interrupt` presses Ctrl-C for it.
 CTRL_C = """
@@ -162,3 +164,44 @@ def spin(steps):
 def forever(_=None):
     while True:
         pass
+
+
+@pytest.fixture(scope="module")
+def key(_folders, tmp_path_factory):
+    """Key file of a private swarm."""
+    path = tmp_path_factory.mktemp("key") / "lab.swarm"
+    path.write_bytes(subprocess.check_output([command(), "swarm", "new", "lab"]))
+    path.chmod(0o600)
+    return str(path)
+
+
+@pytest.fixture(scope="module")
+def native(key):
+    with Swarm(key, python="native", cpus=2) as swarm:
+        yield swarm
+        swarm.shutdown(cancel_futures=True)
+
+
+@pytest.fixture
+def run(key, tmp_path):
+    """Runs a main program with a function `swarm`, and returns what it has printed. It can import from `site-packages`."""
+
+    def run(text, python=sys.executable):
+        head = f"""
+            import essaim, functools, os, site, sys, warnings
+            site.addsitedir({str(tmp_path / "site-packages")!r})
+            warnings.simplefilter("error", essaim.DifferenceWarning)
+            swarm = functools.partial(essaim.Swarm, {key!r}, python="native", cpus=1)
+        """
+        (tmp_path / "main.py").write_text(textwrap.dedent(head) + textwrap.dedent(text))
+        done = subprocess.run([python, tmp_path / "main.py"], capture_output=True, text=True, cwd=tmp_path)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.splitlines()
+
+    return run
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(textwrap.dedent(text))

@@ -16,7 +16,7 @@ import warnings
 from pathlib import Path
 
 import pytest
-from conftest import until
+from conftest import linux, until, write
 
 import essaim
 from essaim import BadResult, CallFailed, CannotSend, DifferenceWarning, Swarm
@@ -24,48 +24,7 @@ from essaim._connection import command
 from essaim._guest import sections
 from essaim._native import layers, status
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux: the native mode")
-
-
-@pytest.fixture(scope="module")
-def key(_folders, tmp_path_factory):
-    """Key file of a private swarm."""
-    path = tmp_path_factory.mktemp("key") / "lab.swarm"
-    path.write_bytes(subprocess.check_output([command(), "swarm", "new", "lab"]))
-    path.chmod(0o600)
-    return str(path)
-
-
-@pytest.fixture(scope="module")
-def native(key):
-    with Swarm(key, python="native", cpus=2) as swarm:
-        yield swarm
-        swarm.shutdown(cancel_futures=True)
-
-
-@pytest.fixture
-def run(key, tmp_path):
-    """Runs a main program with a function `swarm`, and returns what it has printed. It can import from `site-packages`."""
-
-    def run(text, python=sys.executable):
-        head = f"""
-            import essaim, functools, os, site, sys, warnings
-            site.addsitedir({str(tmp_path / "site-packages")!r})
-            warnings.simplefilter("error", essaim.DifferenceWarning)
-            swarm = functools.partial(essaim.Swarm, {key!r}, python="native", cpus=1)
-        """
-        (tmp_path / "main.py").write_text(textwrap.dedent(head) + textwrap.dedent(text))
-        done = subprocess.run([python, tmp_path / "main.py"], capture_output=True, text=True, cwd=tmp_path)
-        assert done.returncode == 0, done.stderr
-        return done.stdout.splitlines()
-
-    return run
-
-
-def write(folder, files):
-    for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(textwrap.dedent(text))
+pytestmark = linux
 
 
 def install(folder, name, text, requires=(), files={}):
