@@ -7,6 +7,7 @@ calls whose files were saved. All are JSON. The process that follows the map loc
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 from collections.abc import Iterable
 from pathlib import Path
@@ -14,6 +15,9 @@ from typing import IO
 
 from . import _files, _system
 from ._errors import SwarmError
+
+# Fields of a map's description in every release. A file without them is damaged.
+DESCRIPTION = {"allow_pickle", "calls", "function", "home", "id", "swarm", "time"}
 
 
 class Journal:
@@ -65,7 +69,7 @@ class Journal:
         The description also lists the first calls of the batches whose files were `saved`.
         """
         entries = _entries(self._file)
-        if not entries:
+        if not entries or not DESCRIPTION <= entries[0].keys():
             raise SwarmError(f"the file {self._path} is damaged", "delete it, and run the map again")
         jobs, saved = [entry for entry in entries if "job" in entry], [entry["saved"] for entry in entries if "saved" in entry]
         description = entries[0] | {"classes": jobs[-1].get("classes", []) if jobs else [], "saved": saved}
@@ -88,7 +92,7 @@ def _entries(file: IO[str]) -> list[dict]:
     entries = []
     # A crash may have cut off the last line.
     with contextlib.suppress(ValueError):
-        entries.extend(map(json.loads, file))
+        entries.extend(itertools.takewhile(lambda entry: isinstance(entry, dict), map(json.loads, file)))
     return entries
 
 

@@ -278,7 +278,8 @@ class Swarm(Executor):
     def jobs(self) -> list[Unfinished]:
         """Returns the maps that `attach` can continue, oldest first: those of this swarm, and those of ended processes."""
         found = [about for about, *_ in self._session.maps() if about["calls"]]
-        found += [about for about in _journal.abandoned() if about["swarm"] == self._session.dispatcher.node["swarm"]]
+        whole = (about for about in _journal.abandoned() if _journal.DESCRIPTION <= about.keys())
+        found += [about for about in whole if about["swarm"] == self._session.dispatcher.node["swarm"]]
         maps = [
             Unfinished(one["id"], one["function"], one["calls"], datetime.datetime.fromtimestamp(one["time"])) for one in found
         ]

@@ -91,6 +91,17 @@ def test_a_map_that_ends_while_the_maps_are_listed_is_not_among_them(monkeypatch
     assert _journal.abandoned() == []
 
 
+@pytest.mark.parametrize("text", ['{"id": "damaged", "calls": 1}', '{"saved": 0}', "[]", "7"])
+def test_a_damaged_journal_is_not_listed_and_cannot_be_attached(swarm, text):
+    (path := _files.folder("maps") / "damaged").write_text(f"{text}\n")
+    try:
+        assert "damaged" not in [job.id for job in swarm.jobs()]
+        with pytest.raises(SwarmError, match="is damaged\n  hint"):
+            swarm.attach("damaged")
+    finally:
+        path.unlink()
+
+
 def test_ctrl_c_in_a_notebook_leaves_the_map_running(worker, script):
     worker()
     notebook = script(SLOW_MAP.format(on_interrupt="print(sum(square.value for square in swarm.attach(job.id)))"))
