@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import _system
+from . import _hints, _system
 from ._errors import BrokenSwarm, CallFailed, SwarmError
 from ._files import DataFile
 
@@ -162,7 +162,7 @@ class Connection:
         with contextlib.suppress(OSError):
             self._process.stdin.close()
         with self._process:
-            return self._process.stderr.read().decode(errors="replace")
+            return _hints.in_messages(self._process.stderr.read().decode(errors="replace"))
 
     def _next_event(self) -> dict | None:
         read = self._process.stdout.read
@@ -170,6 +170,9 @@ class Connection:
         if not length or len(encoded := read(length)) < length:
             return None
         event = json.loads(encoded)
+        for part in [event, *event.get("findings", ())]:
+            if part.get("hint"):
+                part["hint"] = _hints.in_python(part["hint"])
         event["data"] = read(event["len"])
         return event if len(event["data"]) == event["len"] else None
 
@@ -185,7 +188,7 @@ class Connection:
     def _forward_messages(self) -> None:
         with self._process.stderr:
             for line in self._process.stderr:
-                self._lines = [*self._lines[-_LAST_LINES:], line.decode(errors="replace")]
+                self._lines = [*self._lines[-_LAST_LINES:], _hints.in_messages(line.decode(errors="replace"))]
                 # A test runner may have closed the stream.
                 with contextlib.suppress(AttributeError, OSError, ValueError):
                     sys.stderr.write(self._lines[-1])

@@ -342,8 +342,9 @@ def test_a_shutdown_can_cancel_running_calls():
 def test_without_any_core_the_user_learns_why_nothing_happens(capsys):
     with Swarm(cpus=0) as swarm:
         future = swarm.submit(abs, 1)
-        assert "essaim join" in until(lambda: capsys.readouterr().err)
+        told = until(lambda: capsys.readouterr().err)
         future.cancel()
+    assert "essaim join" in told and "Swarm(cpus=…)" in told and "--" not in told
 
 
 @pytest.mark.parametrize(
@@ -357,7 +358,7 @@ def test_without_any_core_the_user_learns_why_nothing_happens(capsys):
         ({"data": {"a": "no/such/file"}}, FileNotFoundError, "no/such/file"),
         ({"packages": ["no_such_package"]}, ModuleNotFoundError, "no_such_package"),
         ({"cpus": -1}, BrokenSwarm, "--cpus"),
-        ({"home": f"{__file__}/home"}, BrokenSwarm, "hint"),
+        ({"home": f"{__file__}/home"}, BrokenSwarm, "hint.*home="),
         ({"cores": 2}, ValueError, 'python="native"'),
         ({"allow_network": True}, ValueError, 'python="native"'),
     ],

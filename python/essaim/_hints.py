@@ -1,0 +1,36 @@
+"""Rewrites the node's hints, which are worded for the command `essaim`, for users of this package."""
+
+from __future__ import annotations
+
+import re
+
+_SPELLINGS = {
+    "--block": "chunksize=…",
+    "--copies": "copies=…",
+    "--cores": "cores=…",
+    "--cpus": "Swarm(cpus=…)",
+    "--home": "Swarm(home=…)",
+    "--needs": "needs=[…]",
+    "--peer": "Swarm(peers=[…])",
+    "--swarm": "Swarm(swarm=…)",
+    "--timeout": "swarm.options(timeout=…)",
+    "--trust own": 'trust="own"',
+    "--trust": "trust=…",
+    "`essaim attach": "swarm.attach()",
+    "`essaim explain": "job.explain()",
+    "`essaim peers": "swarm.peers()",
+}
+# Command between backticks, or option with the name of its value.
+_PART = re.compile(r"(`essaim \w+)[^`]*`|(--trust own|(?<![\w-])--[a-z][a-z-]*)(?: [A-Z]+\b)?")
+_OF_NODE = " (options of `essaim join` on another machine, and of Swarm(node_options=[…]) on this one)"
+
+
+def in_python(hint: str) -> str:
+    """Returns a hint with the options and methods of `Swarm`. Commands that have no method stay as they are."""
+    text = _PART.sub(lambda found: _SPELLINGS.get(found[1] or found[2], found[0]), hint)
+    return text + _OF_NODE * any(found[2] for found in _PART.finditer(text))
+
+
+def in_messages(text: str) -> str:
+    """Returns the messages of a node, with its hints as `in_python` returns them."""
+    return re.sub(r"(?<=hint: ).*", lambda found: in_python(found[0]), text)
