@@ -177,3 +177,38 @@ def test_fitted_neighbors_travel(scientific):
     here = neighbors.KNeighborsClassifier().fit(POINTS, labels)
     assert (scientific.submit(here.predict, POINTS).result() == there.predict(POINTS)).all()
     assert (here.predict(POINTS) == there.predict(POINTS)).all()
+
+
+LEGACY = {"binomial": [9, 0.5], "hypergeometric": [9, 7, 5], "multinomial": [9, [0.5, 0.5]], "negative_binomial": [9, 0.5]}
+LEGACY |= {"chisquare": [3], "geometric": [0.5], "logseries": [0.5], "poisson": [9], "zipf": [3], "choice": [9]}
+FURTHER = {"multinomial": [9, [0.5, 0.5]], "multivariate_hypergeom": [[9, 7], 5], "random_table": [[3, 4], [5, 2]]}
+FURTHER |= {"wishart": [3, 2], "invwishart": [3, 2], "dirichlet": [[1, 2]], "ortho_group": [2], "poisson_binom": [[0.1, 0.6]]}
+
+
+def drawn(kind, name, args):
+    """Returns a draw of each generator of numpy, and one for arguments that are arrays of the default integer."""
+    arrays = [np.array([one, one]) if type(one) is int and name in LEGACY.keys() - FURTHER.keys() else one for one in args]
+    found = []
+    for given in [args, arrays]:
+        for generator in [np.random.RandomState(1), np.random.default_rng(1)]:
+            draw = getattr(generator, name) if kind == "numpy" else getattr(stats, name)(*given).rvs
+            found.append(draw(*given, size=2) if kind == "numpy" else draw(size=2, random_state=generator))
+    return found
+
+
+def test_every_distribution_draws(scientific):
+    from scipy.stats._distr_params import distcont, distdiscrete
+
+    # These need seconds for each number.
+    slow = {"geninvgauss", "ksone", "kstwo", "levy_stable", "studentized_range"}
+    cases = [("numpy", *case) for case in LEGACY.items()]
+    cases += [("scipy", *case) for case in [*distdiscrete, *FURTHER.items()] if isinstance(case[0], str)]
+    # Versions of scipy draw some continuous numbers in other ways.
+    exact = len(cases)
+    cases += [("scipy", name, args) for name, args in distcont if name not in slow]
+    results = list(scientific.starmap(drawn, cases, return_exceptions=True))
+    assert [(case[1], there) for case, there in zip(cases, results) if isinstance(there, Exception)] == []
+    for case, there in zip(cases[:exact], results):
+        for one, here in zip(there, drawn(*case)):
+            np.testing.assert_allclose(one, here, err_msg=case[1])
+            assert np.asarray(one).dtype == np.asarray(here).dtype, case

@@ -175,6 +175,9 @@ def install(libraries):
     _narrow(np.ndarray, "searchsorted", 3, "sorter")
     _narrow(np.ufunc, "reduceat", 2, "indices")
     _narrow(np, "bincount", 0, None)
+    _narrow(np.random.RandomState, "binomial", 1, "n")
+    for position, keyword in enumerate(["ngood", "nbad", "nsample"], 1):
+        _narrow(np.random.RandomState, "hypergeometric", position, keyword)
     _lift_geometric()
     for name, is_heavy in _HEAVY_TAILS.items():
         _warn_of_tail(name, is_heavy)
