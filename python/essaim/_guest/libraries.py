@@ -2,18 +2,17 @@
 
 import functools
 import sys
-from collections.abc import Callable, Sequence
-from importlib.machinery import ModuleSpec
+from collections.abc import Callable
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import numpy as np
 
-from . import longs, plots
+from . import imports, longs, plots
 from .notices import differs
 
-# Changes by the name of their module. Each gets the empty module, and the function that runs its code.
-_CHANGES: dict[str, Callable[[Any, Callable[[], None]], None]] = {"matplotlib": plots.load}
+# Changes by the name of their module.
+_CHANGES: dict[str, imports.Load] = {"matplotlib": plots.load}
 # numpy as it is before `integers.py` widens the indices that the user gets.
 _narrow_numpy = ModuleType("numpy")
 
@@ -113,32 +112,10 @@ def _explain_fonts(fonts: Any) -> None:
         return original(*args, **kwargs)
 
 
-class _Loader:
-    """Loader that changes one module."""
-
-    def __init__(self, spec: ModuleSpec) -> None:
-        self._spec, self._loader = spec, spec.loader
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._loader, name)
-
-    def exec_module(self, module: ModuleType) -> None:
-        loader: Any = self._loader
-        module.__loader__ = self._spec.loader = loader
-        _CHANGES.get(self._spec.name, _load_compiled)(module, lambda: loader.exec_module(module))
-
-
-class _Finder:
-    def find_spec(self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
-        is_changed = name in _CHANGES or ("." in name and name in sys.builtin_module_names)
-        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :] if is_changed else []:
-            if spec := finder.find_spec(name, path, target):
-                spec.loader = _Loader(spec)  # type: ignore[assignment]
-                return spec
-        return None
-
-
 def install() -> None:
     """Must precede the import of the libraries, and the widening of numpy's functions."""
     vars(_narrow_numpy).update(vars(np))
-    sys.meta_path.insert(0, _Finder())
+    imports.Hook(
+        lambda name: name in _CHANGES or ("." in name and name in sys.builtin_module_names),
+        lambda module, execute: _CHANGES.get(module.__spec__.name, _load_compiled)(module, execute),
+    )
