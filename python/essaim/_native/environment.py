@@ -122,6 +122,7 @@ class Environment:
         libraries = [_TREE + interpreter.LIBRARIES, *filter(None, [options.env.get("LD_LIBRARY_PATH")])]
         environment = {
             "TZ": os.environ.get("TZ") or (f":{_TREE}/etc/localtime" if os.path.exists("/etc/localtime") else "UTC"),
+            **{name: _TREE + path for name, path in interpreter.data().items()},
             **options.env,
             "PYTHONHOME": f"{_TREE}{sys.base_prefix}:{_TREE}{sys.base_exec_prefix}",
             "PYTHONPATH": _TREE + startup.FOLDER,

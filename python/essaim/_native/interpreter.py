@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+import functools
+import importlib
 import os
 import re
 import subprocess
 import sys
+import zoneinfo
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -34,9 +38,24 @@ def executable() -> str:
     return os.path.realpath(sys.executable)
 
 
+@functools.cache
+def data() -> dict[str, str]:
+    """Returns the paths of this interpreter's time zones and certificates, by the environment variables that name them.
+
+    The interpreter would look for them at the paths that it has here, which in conda are below its own folder.
+    """
+    found = dict.fromkeys(["PYTHONTZPATH", "TZDIR"], next(filter(os.path.isdir, zoneinfo.TZPATH), None))
+    with contextlib.suppress(ImportError):
+        found["SSL_CERT_FILE"] = importlib.import_module("ssl").get_default_verify_paths().cafile
+    return {name: os.path.abspath(path) for name, path in found.items() if path}
+
+
 def files() -> list[File]:
-    """Returns the interpreter, its standard library, the libraries that both need, and the time zone."""
+    """Returns the interpreter, its standard library, the libraries that both need, the local time zone, and `data`."""
     found = [*layers.listed(executable()), *layers.listed("/etc/localtime")]
+    for place in set(data().values()):
+        # These folders repeat all zones.
+        found += layers.listed(place, lambda path: path not in (f"{place}/posix", f"{place}/right"))
     for folder in STANDARD:
         found += layers.listed(folder, lambda path: not (os.path.dirname(path) in STANDARD and _is_unused(path)))
     return sorted({*found, *libraries(found)})
