@@ -15,7 +15,7 @@ use super::console::{Console, print};
 use super::fail::Fail;
 use super::format::count;
 use super::node::NodeOptions;
-use super::{removal, staying, stdio};
+use super::{removal, staying};
 
 /// Runs one subcommand of `essaim swarm`, and names the running nodes that it leaves behind.
 ///

@@ -10,7 +10,7 @@ Each machine that runs ``essaim join`` helps. It needs neither Python nor your p
 travels with the job. On machines of your own, ``Swarm(python="native")`` sends your own interpreter and packages instead.
 """
 
-from . import _joblib_hook
+from . import _imported, _joblib_hook
 from ._errors import BadResult, BrokenSwarm, CallFailed, CannotSend, DifferenceWarning, RemoteError, RemoteTraceback, SwarmError
 from ._executor import Executor, Future
 from ._files import Reference
@@ -43,3 +43,4 @@ for _name in __all__:
     globals()[_name].__module__ = __name__
 
 _joblib_hook.install()
+_imported.install()

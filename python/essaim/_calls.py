@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from . import _copies, _notices, _system
+from . import _copies, _system
 from ._copies import Arguments, Copy
 from ._files import DataFile
 from ._guest import sections
@@ -38,19 +38,16 @@ class Settings:
 
 
 class Context(NamedTuple):
-    """State of this process that calls take along: the filters of warnings, and the working folder."""
+    """State of this process that calls take along: the filters of warnings, the working folder, and settings."""
 
     filters: tuple[Filter, ...] = ()
     folder: str = "/"
+    settings: tuple = ()
 
-    @classmethod
-    def now(cls, options: Options) -> Context:
-        return cls(_notices.filters(), os.getcwd() if options.files or options.outputs else "/")
-
-    def places(self, options: Options) -> tuple:
+    def places(self, options: Options, doubted: Sequence[str] = ()) -> tuple:
         home = _system.guest_path(os.path.expanduser("~")) if options.files or options.outputs else ""
         files, outputs = (tuple(map(_system.guest_path, paths)) for paths in [options.files, options.outputs])
-        return tuple(Places(_system.guest_path(self.folder), home, files, outputs, tuple(options.data)))
+        return tuple(Places(_system.guest_path(self.folder), home, files, outputs, tuple(options.data), doubted))
 
 
 class Batch(NamedTuple):
@@ -59,12 +56,14 @@ class Batch(NamedTuple):
     calls: Calls
     numbers: Sequence[int]
     items: list
+    # Outputs for which the batch must find out if machine code appends to them; see `_outputs.Doubt`.
+    doubted: tuple[str, ...] = ()
 
     def split(self, count: int) -> list[Batch]:
         """Splits the batch into at most `count` parts."""
         size = -(-len(self.numbers) // count)
         parts = [slice(at, at + size) for at in range(0, len(self.numbers), size)]
-        return [Batch(self.calls, self.numbers[part], self.items[part]) for part in parts]
+        return [Batch(self.calls, self.numbers[part], self.items[part], self.doubted) for part in parts]
 
 
 class Calls(abc.ABC):
@@ -116,7 +115,8 @@ class Calls(abc.ABC):
             seed, numbers = hashlib.sha256(b"".join([seed, *parts])).digest(), range(len(numbers))
         options, context = self.settings.options, self._context
         is_repeatable = options.seed is not None or options.cache
-        settings = seed, numbers, options.env, options.allow_pickle, context.filters, context.places(options), is_repeatable
+        places = context.places(options, batch.doubted)
+        settings = seed, numbers, context.settings, options.allow_pickle, context.filters, places, is_repeatable
         parts.insert(0, pickle.dumps(settings, 5))
         return [*parts, sections.trailer(parts)]
 

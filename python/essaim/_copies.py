@@ -19,7 +19,9 @@ from ._classes import Call
 from ._errors import CannotSend
 from ._files import DataFile, Reference
 from ._guest import copies
-from ._pack import CACHED_FUNCTION, Packed, Packer, Pickler
+from ._guest.rebuild import CACHED_FUNCTION
+from ._pack import Packed, Packer, Pickler
+from ._variables import Use
 
 _CONSTANT = frozenset([bool, bytes, complex, float, int, range, str, type(None)])
 
@@ -100,6 +102,8 @@ class _Copier(Pickler):
     def reducer_override(self, value: object) -> Any:
         if value is copies.shared:
             return NotImplemented
+        if type(value) is Use:
+            return self._share(value, value).__reduce__()
         is_definition = issubclass(type(value), (type, types.ModuleType, types.FunctionType, CACHED_FUNCTION))
         if is_definition and (isinstance(value, types.ModuleType) or _is_constant(value)):
             return self._share(id(value), value).__reduce__()
@@ -119,7 +123,7 @@ class _Copier(Pickler):
         """Pickles the values of one call. The copy is complete after `finish`."""
         self.clear_memo()
         self.files, self.futures, self._is_sharing = set(), [], False
-        parts, error = [], None
+        parts, error, roots = [], None, len(self.roots)
         try:
             for value in values:
                 self._file.seek(0)
@@ -132,7 +136,7 @@ class _Copier(Pickler):
         if len(self.modules) > len(self._modules):
             self._modules = frozenset(self.modules)
         made = Copy(parts, self._modules, frozenset(self.files), tuple(self.futures), bool(self.files), error=error)
-        if self._is_sharing:
+        if self._is_sharing or len(self.roots) > roots:
             self._sharing.append(made)
         return made
 
@@ -141,7 +145,7 @@ class _Copier(Pickler):
         if not self._sharing:
             return
         try:
-            shared = self._shrink(self._packer.pack(self._shared))
+            shared = self._shrink(self._packer.pack(self._shared, roots=self.roots))
         except CannotSend as error:
             for copy in self._sharing:
                 copy.error = copy.error or error

@@ -355,7 +355,14 @@ class Dispatcher:
             self.images.add_lacking(lacking)
             calls.retried.append(batch)
         elif event["event"] == "output":
-            calls.deliver(batch, self._saved(batch, event["data"], event["peer"]), event["peer"])
+            output = self._saved(batch, event["data"], event["peer"])
+            is_doubted = self._is_native and isinstance(output, _outputs.Doubt)
+            if is_doubted and job.is_attached:
+                self._maps[calls].errors.append((batch.numbers, output))
+            elif is_doubted and not {*output.paths} <= {*batch.doubted}:
+                calls.retried.append(batch._replace(doubted=(*batch.doubted, *output.paths)))
+            else:
+                calls.deliver(batch, output, event["peer"])
         elif job.is_attached:
             self._maps[calls].errors.append((batch.numbers, failure(event, self._is_native)))
         elif count > 1:

@@ -16,7 +16,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 
 from . import _check, _copies, _system
-from ._calls import Context, Item, Mapped, Settings
+from ._calls import Item, Mapped, Settings
 from ._check import Outcome
 from ._copies import Copy
 from ._errors import CannotSend
@@ -139,7 +139,7 @@ class Executor(concurrent.futures.Executor):
             native = self._run_here(f"a call of {name}", _check.native(fn, args, kwargs), call)
         with session.open() as dispatcher:
             session.watch(future)
-            how = key, name, settings, Context.now(settings.options), self._seed, next(self._calls)
+            how = key, name, settings, session.context(settings.options), self._seed, next(self._calls)
             if not call.futures:
                 dispatcher.post(dispatcher.submit, *how, Item(future, call, native))
                 return future
@@ -268,11 +268,12 @@ class Executor(concurrent.futures.Executor):
             if number is not None and number < 1:
                 raise ValueError(f"{name} must be None or > 0")
         executor, session = self.options(**options) if options else self, self._session
+        session.packer.variables.forget()
         settings, function = executor._settings, _copies.callable_of(_callable(fn), session.packer, self._shrunk)
         position = 0 if settings.options.cache else next(executor._maps)
         seed = hashlib.sha256(b"%b %d" % (executor._seed, position)).digest()[:16]
         results = Results(settings.unpacker, is_stream=bool(buffersize))
-        calls = Mapped(_name(fn), settings, Context.now(settings.options), seed, chunksize, function, results)
+        calls = Mapped(_name(fn), settings, session.context(settings.options), seed, chunksize, function, results)
         calls.snapshot = session.snapshots.take(settings.options.files, settings.options.outputs)
         read = functools.partial(self._read, calls, fn, function, iter(inputs))
         id, items = secrets.token_hex(4), [] if buffersize else read(None)
@@ -346,11 +347,11 @@ class Executor(concurrent.futures.Executor):
         CannotSend
             If the object cannot be pickled, or has more than 256 MiB.
         """
-        return self._stored(self._session.packer.pack(value), rebuild.stored)
+        return self._stored(packed := self._session.packer.pack(value, is_lasting=True), rebuild.stored, packed.roots)
 
-    def _stored(self, packed: Packed, load: Callable) -> Reference:
+    def _stored(self, packed: Packed, load: Callable, roots: tuple = ()) -> Reference:
         file = self._session.store.add(packed.data)
-        return Reference((load, (f"/{file.name}",)), packed.modules, packed.files | {file})
+        return Reference((load, (f"/{file.name}",)), packed.modules, packed.files | {file}, roots)
 
     def __reduce__(self) -> tuple:
         raise CannotSend("a function uses the Swarm itself", "a call cannot submit further calls; return their arguments")

@@ -9,7 +9,7 @@ import os
 import shutil
 import tempfile
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, Any, Generic, NamedTuple, TypeVar
 
@@ -44,6 +44,8 @@ class Reference(Generic[T]):
     call: tuple
     modules: frozenset[str]
     files: frozenset[DataFile]
+    # Definitions in the object that travel by name. Each call brings their changed variables.
+    _roots: tuple = field(default=(), compare=False)
 
 
 def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> Reference[IO[Any]]:

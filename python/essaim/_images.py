@@ -68,6 +68,8 @@ class Images:
 
     def __init__(self, modules: Modules, store: _files.Store, memory: int, engine: str, notices: Notices) -> None:
         self._notices, self._versions = notices, {}
+        # Versions of the user's own files in the archive of packages.
+        self._own: dict[str, object] = {}
         self._modules, self._store, self._interpreter = modules, store, modules.interpreter
         self._memory = max(memory, self._interpreter.memory)
         self._folder = _files.folder("images")
@@ -112,6 +114,9 @@ class Images:
             for _, error in self._notices.show(report, sent, lambda tree: None):
                 raise error
         self._notices.compare_versions(modules, self._versions)
+        present = _modules.own_versions(self._latest.packages) if self._own else {}
+        for path in sorted(path for path in {*present, *self._own} if present.get(path) != self._own.get(path))[:1]:
+            self._notices.differs(f"{path} has changed, but calls see its package as it was sent\n  hint: create a new Swarm")
         return self._latest
 
     def _extend(self, entry: str, settings: tuple, initializer: bytes, packages: frozenset[str], *files: DataFile) -> dict:
@@ -119,6 +124,7 @@ class Images:
         parent = self._latest
         data = dict(parent.data)
         if packages != parent.packages:
+            self._own = _modules.own_versions(packages - parent.packages) | self._own
             data[_PACKAGES] = self._store.add(_modules.archive(_modules.package_files(packages))).path
         # The name of a file in the store is its hash.
         contents = [Path(data.get(_PACKAGES, "")).name, *((file.name, _key(Path(file.path).read_bytes())) for file in files)]

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path, PurePosixPath
 from types import ModuleType
 
-from . import _system
+from . import _imported, _system
 from ._errors import CannotSend
 from ._interpreters import Interpreter
 
@@ -143,6 +143,7 @@ def _dependencies(package: str) -> set[str]:
 
 def package_files(packages: Iterable[str]) -> Iterator[tuple[str, bytes]]:
     """Returns the name and the content of each file of the given packages, except machine code."""
+    imported = _imported.sources()
     for package in sorted(packages):
         for place in _places(package):
             # Many packages look their version up there.
@@ -150,7 +151,16 @@ def package_files(packages: Iterable[str]) -> Iterator[tuple[str, bytes]]:
                 yield file.relative_to(place.parent).as_posix(), file.read_bytes()
             for file in _files([place]):
                 if not file.name.endswith(_COMPILED):
-                    yield f"{package}/{file.relative_to(place).as_posix()}" if place.is_dir() else file.name, file.read_bytes()
+                    name = f"{package}/{file.relative_to(place).as_posix()}" if place.is_dir() else file.name
+                    yield name, imported.get(str(file.absolute())) or file.read_bytes()
+
+
+def own_versions(packages: Iterable[str]) -> dict[str, object]:
+    """Returns something that changes with what calls should see of each file of those packages that are not installed."""
+    files = list(_files(place for package in packages for place in _places(package) if not _is_installed(place)))
+    imported = _imported.sources() if files else {}
+    code = {str(file): imported.get(str(file.absolute())) or file.read_bytes() for file in files if file.suffix == ".py"}
+    return {str(file): (file.stat().st_mtime_ns, file.stat().st_size) for file in files} | code
 
 
 def _entry(name: str) -> zipfile.ZipInfo:

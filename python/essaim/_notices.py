@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 import importlib.metadata
+import logging
 import os
 import re
 import sys
@@ -16,9 +17,11 @@ from typing import Any
 
 from . import _system
 from ._errors import DifferenceWarning, printable
+from ._guest import logs
 from ._guest.notices import MOST, Filter
 from ._guest.paths import is_below
 from ._guest.windows import has_root
+from ._settings import OF_MACHINE
 
 # Maximum number of characters of a peer's warning.
 _LENGTH = 4_000
@@ -83,6 +86,20 @@ def _matters(kind: str, path: str, sent: Sequence[str], own: Set[str]) -> bool:
     return os.path.exists(here) and path not in own
 
 
+def _log(attributes: Mapping[str, object]) -> None:
+    """Passes a record of a call to the handlers of this process."""
+    plain = {name: value for name, value in attributes.items() if type(value) in (bool, float, int, str, type(None))}
+    record = logging.makeLogRecord({})
+    for name, value in plain.items():
+        if not hasattr(logging.LogRecord, name) and name not in logs.LEFT_OUT:
+            vars(record)[name] = printable(value) if isinstance(value, str) else value
+    # A peer must not fill this process with loggers.
+    name, known = str(record.name)[:_LENGTH], logging.root.manager.loggerDict
+    while name and name not in known:
+        name = name.rpartition(".")[0]
+    logging.getLogger(name).handle(record)
+
+
 class Notices:
     """Warnings of one `Swarm`. Each method raises a warning of which the user's filters make an error."""
 
@@ -135,6 +152,13 @@ class Notices:
             warning = warning if isinstance(warning, Warning) else UserWarning(printable(summary, _LENGTH))
             place = printable(file, _LENGTH), min(int(line), 1 << 30), printable(module, _LENGTH)
             yield [call], functools.partial(self._repeat, warning, *place)
+        for attributes in report.get("logs", ())[: logs.MOST]:
+            _log(attributes)
+        for name, calls in list(report.get("notes", {}).get("variable", {}).items())[:MOST]:
+            if name in os.environ and not OF_MACHINE.fullmatch(name):
+                text = f"a call has read the environment variable `{name}`, which was not sent"
+                hint = f'unless it is a secret, name it: Swarm(env={{"{name}": os.environ["{name}"]}})'
+                yield list(calls), functools.partial(self.differs, f"{text}\n  hint: {hint}")
         own = self.created.intersection(path for path, *_ in report.get("files", ()))
         for kind in ["differs", *_PATHS]:
             for subject, calls in list(report.get("notes", {}).get(kind, {}).items())[:MOST]:
@@ -154,7 +178,8 @@ class Notices:
     def _of_path(self, kind: str, path: str) -> None:
         # A sandbox without the options `files` and `outputs` works in its root folder.
         top = _system.host_path("/" + path.lstrip("/").partition("/")[0])
-        is_relative = kind == "lost" and not has_root(path) and _system.is_local(top) and not os.path.isdir(top)
+        is_relative = kind == "lost" and path.startswith("/") and not has_root(path)
+        is_relative = is_relative and _system.is_local(top) and not os.path.isdir(top)
         (text, hint), group = _PATHS[kind], (kind, os.path.dirname(path))
         if self._per_folder[group] < _PER_FOLDER:
             name = repr(_system.host_path(path[is_relative:_LENGTH]))

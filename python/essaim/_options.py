@@ -46,8 +46,8 @@ class Options:
     data : mapping of str to path-like or bytes
         Files that each call can read, by their relative paths in the sandbox; at most 256 MiB each.
     env : mapping of str to str
-        Environment variables of each call. It sees none of this process. In WebAssembly, imports and the initializer do not
-        see them.
+        Environment variables of each call. In a private swarm, and with ``python="native"``, it also gets those that your
+        program has set. Those that this process has inherited are never sent.
     seed : int, optional
         Seed of `random`, `numpy.random` and, in WebAssembly, `os.urandom`. Each call gets a stream of its own, which does not
         depend on machines and batches. By default, the seed is new each time.

@@ -1,7 +1,7 @@
 """Saves the files that calls have written under the option `outputs`. Their paths and contents come from peers.
 
 A file arrives with its way: `None` replaces the file, `True` appends to it, and a text is the SHA-256 of the content that
-the call has read or changed. That text is empty if the call has found no file.
+the call has read or changed. That text is empty if the call has found no file. `UNKNOWN` stands for `None` or `True`.
 """
 
 from __future__ import annotations
@@ -17,11 +17,28 @@ from pathlib import Path
 
 from . import _system
 from ._errors import BadResult, SwarmError, printable
-from ._guest.paths import is_below
+from ._guest.paths import UNKNOWN, is_below
 from ._unpack import split_report
 
 # Maximum number of files and folders of one chunk.
 _MOST = 100_000
+# Beginnings of the formats to which nothing can be appended: Parquet, Arrow, ORC, HDF5, NumPy, ZIP, PDF, and images.
+_WHOLE = (b"PAR1", b"ARROW", b"ORC", b"\x89HDF", b"\x93NUMPY", b"PK\3", b"%PDF", b"\x89PNG", b"\xff\xd8", b"II*", b"RIFF")
+
+
+class Doubt(SwarmError):
+    """Machine code may have appended to the files `paths`, which exist here. A second run of the batch can tell."""
+
+    def __init__(self, paths: list[str]) -> None:
+        message = f"machine code may have appended to {paths[0]!r}, so the files of its batch were not saved"
+        super().__init__(message, "run this call again")
+        self.paths = paths
+
+
+def _is_doubtful(path: str, content: memoryview) -> bool:
+    """True if a file has a content, and the new one may be meant to follow it."""
+    is_json = bytes(content[:1]) + bytes(content[-1:]) == b"{}"
+    return os.path.isfile(path) and os.path.getsize(path) > 0 and not (is_json or bytes(content[:8]).startswith(_WHOLE))
 
 
 def save(output: bytes, roots: Sequence[str], peer: str, created: set[str]) -> None:
@@ -47,6 +64,9 @@ def save(output: bytes, roots: Sequence[str], peer: str, created: set[str]) -> N
     except Exception as error:
         message = f"the files from {peer} are refused: {printable(str(error), 500)}"
         raise BadResult(message, "if a link leads out of a folder, name its target in `outputs`, too") from None
+    unknown = [(path, content) for path, way, content in files if way == UNKNOWN and content is not None]
+    if doubted := [path for path, content in unknown if _is_doubtful(_system.host_path(path), content)]:
+        raise Doubt(doubted)
     listings: dict[str, set[str]] = {}
     for path, way, content in files:
         here = _system.host_path(path)
@@ -54,7 +74,7 @@ def save(output: bytes, roots: Sequence[str], peer: str, created: set[str]) -> N
         try:
             if _system.IGNORES_CASE and (content is not None or path not in named):
                 _check_spelling(path, named, listings)
-            _save(Path(os.path.realpath(here)), way, content)
+            _save(Path(os.path.realpath(here)), None if way == UNKNOWN else way, content)
         except OSError as error:
             hint = "check the free space, your rights to the folder, and that no other program locks the file"
             raise SwarmError(f"cannot save {here!r}: {error.strerror}", hint) from None

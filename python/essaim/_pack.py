@@ -25,16 +25,21 @@ from collections import Counter
 from concurrent.futures import Future
 from dataclasses import dataclass
 
-from . import _classes, _modules, _source, _system
+from . import _classes, _imported, _modules, _source, _system, _variables
 from ._classes import Call
 from ._errors import CannotSend, DifferenceWarning, warn_of_generator
-from ._files import DataFile, Reference
+from ._files import DataFile, Reference, Store
 from ._guest import arrays, copies, rebuild
+from ._guest import initializer as guest_initializer
+from ._guest import variables as guest_variables
+from ._guest.rebuild import CACHED_FUNCTION
 from ._modules import Modules, Way
+from ._variables import Use
 
+# Length of a pickled variable from which on it is sent once, as a file, in bytes.
+_VARIABLE_BYTES = 1 << 20
 # Flag of the classes that were created while Python was running.
 _HEAP_TYPE = 1 << 9
-CACHED_FUNCTION = type(functools.lru_cache(len))
 _DISPATCHER_CODE = functools.singledispatch(len).__code__
 # Types that `pickle` cannot find by name, each with its name in the module `types`.
 _UNNAMED_TYPES = {kind: name for name, kind in vars(types).items() if isinstance(kind, type) and kind.__module__ == "builtins"}
@@ -58,6 +63,8 @@ class Packed:
     futures: tuple[Future, ...] = ()
     # True if the pickle contains a `Reference`.
     references: bool = False
+    # Definitions that travel by name, whose variables are not in the pickle; see `_variables.py`.
+    roots: tuple = ()
 
 
 class Packer:
@@ -71,15 +78,56 @@ class Packer:
         self._tokens: dict[int, str] = {}
         self._namesakes: Counter[str] = Counter()
         self._lock = threading.Lock()
+        self.store: Store | None = None
+        self.variables = _variables.Variables(self.imports, self._pack_variable)
+        # Module, name and value of the variables that the initializer may change, and number and object of its cells. Both
+        # are by the identities of the objects.
+        self.homes: dict[int, tuple] | None = None
+        self.cells: dict[int, tuple] = {}
 
-    def pack(self, value: object, takes_futures: bool = False) -> Packed:
-        """Pickles an object. Raises `CannotSend` if the guest could not rebuild it."""
+    def way(self, module: str) -> Way | None:
+        """Returns how a module reaches the guest, or `None` if it cannot."""
+        try:
+            return self.modules.way(module)
+        except CannotSend:
+            return None
+
+    def imports(self, module: str) -> bool:
+        """True if the guest imports a module from its files."""
+        return self.way(module) is Way.AS_FILES
+
+    def pack(self, value: object, takes_futures: bool = False, roots: typing.Iterable = (), is_lasting: bool = False) -> Packed:
+        """Pickles an object. Raises `CannotSend` if the guest could not rebuild it.
+
+        The pickle brings the changed variables that the object and `roots` reach, unless it outlasts their values.
+        """
         file = io.BytesIO()
         pickler = self.pickler(file, self, takes_futures)
+        pickler.roots += roots
         pickler.send(value)
-        return Packed(
-            file.getvalue(), frozenset(pickler.modules), frozenset(pickler.files), tuple(pickler.futures), bool(pickler.files)
-        )
+        data, steps = file.getvalue(), [] if is_lasting else self.steps(pickler)
+        return pickler.packed(pickle.dumps(Call(guest_variables.loaded, steps, data), 5) if steps else data)
+
+    def steps(self, pickler: Pickler) -> list:
+        """Returns the steps that set the changed variables of a pickler's objects, and adds their needs to the pickler."""
+        steps = self.variables.steps(pickler.roots) if pickler.roots else []
+        for *_, part in (change for _, changes in steps for change in changes):
+            pickler.modules |= part.modules
+            pickler.files |= part.files
+        return [(module, [(*change, part.data) for *change, part in changes]) for module, changes in steps]
+
+    def _pack_variable(self, key: tuple[str, str], value: object) -> tuple[bytes, Packed]:
+        """Returns the pickle of a variable of an imported module, and the same with a file's name in place of long data."""
+        file = io.BytesIO()
+        pickler = self.pickler(file, self, False)
+        pickler.variable, pickler.bound = key, _imported.records()
+        pickler._holders.append((".".join(key), value))
+        pickler.send(value)
+        data = sent = file.getvalue()
+        if len(data) > _VARIABLE_BYTES:
+            pickler.files.add(stored := self.store.add(data))
+            sent = f"/{stored.name}"
+        return data, pickler.packed(sent)
 
     def token(self, kind: type) -> str:
         """Returns the name by which results refer to a class. It is the same in each run of a script."""
@@ -101,14 +149,24 @@ def _is_named(value: object, module: str) -> bool:
 
 
 class Pickler(pickle.Pickler):
-    def __init__(self, file: io.BytesIO, packer: Packer, takes_futures: bool) -> None:
+    """Pickler for one guest. It refers to each object in `homes` by its module and its variable; see `Packer.homes`."""
+
+    def __init__(self, file: io.BytesIO, packer: Packer, takes_futures: bool, homes: dict | None = None) -> None:
+        if homes:
+            self.persistent_id = self._home
         super().__init__(file, protocol=5)
+        self._homes = homes
+        # Imported modules whose functions use the module's variables in the guest, and no copies, if they travel by value.
+        self.bound: typing.Container[str] = ()
+        self.roots: list[object] = []
+        # Module and path of the variable that is pickled, if it is one.
+        self.variable: tuple[str, str] | None = None
         self._packer, self._takes_futures = packer, takes_futures
         # Functions that return how pickle rebuilds an object, or `NotImplemented`.
         self.reducers = [reduce_standard, rebuild.reduce_common, arrays.reduce]
         self.futures: list[Future] = []
         # Global variables of the functions that belong to no module of the user, by the identity of the originals.
-        self._namespaces: dict[int, dict] = {}
+        self.namespaces: dict[int, dict] = {}
         self.modules: set[str] = set()
         self.files: set[DataFile] = set()
         # Name of the latest function that was sent by value.
@@ -133,6 +191,18 @@ class Pickler(pickle.Pickler):
             if _reaches(holder, generators):
                 warn_of_generator(name)
 
+    def packed(self, data: bytes) -> Packed:
+        """Returns a pickle with all that this pickler's objects need."""
+        files = frozenset(self.files)
+        return Packed(data, frozenset(self.modules), files, tuple(self.futures), bool(files), tuple(self.roots))
+
+    def _home(self, value: object) -> tuple[str, str] | None:
+        if not (home := self._homes.get(id(value))):
+            return None
+        self._way(home[0])
+        self.roots.append(Use(sys.modules[home[0]], frozenset([home[1]])))
+        return home[:2]
+
     def global_variables(self, function: types.FunctionType, values: dict[str, object]) -> object:
         """Returns what stands for the values of the global variables that a function uses."""
         return values
@@ -141,6 +211,12 @@ class Pickler(pickle.Pickler):
         kind = type(value)
         if kind is Call:
             return NotImplemented
+        if kind is Use:
+            self.roots.append(value)
+            self._way(value.module.__name__)
+            return importlib.import_module, (value.module.__name__,)
+        if kind is types.CellType and id(value) in self._packer.cells:
+            return rebuild.cell, (self._packer.cells[id(value)][0],)
         for reduce in _system.REDUCERS:
             if (reduced := reduce(value)) is not NotImplemented:
                 return reduced
@@ -153,6 +229,7 @@ class Pickler(pickle.Pickler):
         if kind is Reference:
             self.modules |= value.modules
             self.files |= value.files
+            self.roots += value._roots
             return value.call
         if issubclass(kind, Future):
             if not self._takes_futures:
@@ -186,7 +263,11 @@ class Pickler(pickle.Pickler):
 
     def _is_sent_by_name(self, value: object) -> bool:
         module = getattr(value, "__module__", None) or "__main__"
-        return _is_named(value, module) and self._way(module) is not Way.BY_VALUE
+        if not _is_named(value, module) or self._way(module) is Way.BY_VALUE or (module, value.__qualname__) == self.variable:
+            return False
+        if module in _imported.records():
+            self.roots.append(Use(sys.modules[module], frozenset(value.__qualname__.split(".")[:1])))
+        return True
 
     def _reduce_class(self, kind: type) -> object:
         if kind.__module__ == "builtins" and not _is_named(kind, "builtins") and kind in _UNNAMED_TYPES:
@@ -201,6 +282,7 @@ class Pickler(pickle.Pickler):
 
     def _reduce_module(self, module: types.ModuleType) -> tuple:
         if self._way(module.__name__) is not Way.BY_VALUE:
+            self.roots += [module] * (module.__name__ in _imported.records())
             return importlib.import_module, (module.__name__,)
         values = {name: value for name, value in vars(module).items() if _is_content(name)}
         fill = Call(rebuild.fill_module, module.__name__, values)
@@ -215,20 +297,44 @@ class Pickler(pickle.Pickler):
         variables = function.__globals__
         cells = dict(zip(function.__code__.co_freevars, function.__closure__ or ()))
         imported = list(self._imported(found, variables))
-        values = {name: self._used(name, variables[name], found, imported) for name in found.global_names if name in variables}
+        imported += _subclasses(function) if "__subclasses__" in found.names else []
+        self.roots += _variables.imported_by(function)
+
+        def used(name: str, value: object) -> object:
+            if (sent := self._used(name, value, found, imported)) is value and issubclass(type(value), types.ModuleType):
+                return _variables.use(name, value, function.__code__) if self._own_module(vars(value)) else value
+            return sent
+
+        module = self._own_module(variables)
+        if is_bound := module and module.__name__ in self.bound:
+            self.roots.append(function)
+        values = {name: used(name, variables[name]) for name in found.global_names if name in variables and not is_bound}
         values.pop("__builtins__", None)
-        if any(one.module.startswith(".") for one in found.imports):
+        if any(one.module.startswith(".") for one in found.imports) and not is_bound:
             values["__package__"] = variables.get("__package__")
-        free = {name: self._used(name, cell.cell_contents, found, imported) for name, cell in cells.items() if _is_filled(cell)}
+        free = {name: used(name, cell.cell_contents) for name, cell in cells.items() if _is_filled(cell)}
         contents = [(cells[name], value) for name, value in free.items()]
         defaults = function.__defaults__, function.__kwdefaults__
         self._holders += [*values.items(), *free.items(), (function.__name__, defaults)]
         names = "__name__ __qualname__ __module__ __defaults__ __kwdefaults__ __dict__ __doc__".split()
         attributes = {name: getattr(function, name) for name in names}
         attributes["__annotations__"] = annotations
-        empty = found.source, self._namespace(variables), cells
+        empty = found.source, Call(vars, Use(module, frozenset())) if is_bound else self._namespace(variables), cells
+        if self._packer.homes is not None:
+            values = {name: self._initialized(module, name, value) for name, value in values.items()}
         state = attributes, self.global_variables(function, values), contents, imported
         return build, empty, state, None, None, rebuild.fill_function
+
+    def _own_module(self, variables: dict) -> types.ModuleType | None:
+        """Returns the user's module with these global variables, if the guest imports it from its file."""
+        name = variables.get("__name__")
+        record = _imported.records().get(name)
+        return record.module if record and vars(record.module) is variables and self._packer.imports(name) else None
+
+    def _initialized(self, module: types.ModuleType | None, name: str, value: object) -> object:
+        """Returns what stands for a function's global variable, which the initializer may have changed in its module."""
+        home = (module.__name__, name) if module else self._packer.homes.get(id(value))
+        return Call(guest_initializer.variable, *home[:2], not module, value) if home else value
 
     def _described(self, function: types.FunctionType) -> tuple[typing.Callable, _source.Definition, dict]:
         """Returns the guest's function that builds a function from its source, that source, and the annotations."""
@@ -241,7 +347,7 @@ class Pickler(pickle.Pickler):
         is_module = getattr(sys.modules.get(name), "__dict__", None) is variables
         if is_module and self._packer.modules.way(name) is Way.BY_VALUE:
             return Call(rebuild.namespace, name)
-        return self._namespaces.setdefault(id(variables), {"__name__": name})
+        return self.namespaces.setdefault(id(variables), {"__name__": name})
 
     def _used(self, variable: str, value: object, by: _source.Definition, imported: list, outer: tuple = ()) -> object:
         """Returns what stands for a variable of a function. Of a module of the user, only the attributes in use are sent.
@@ -277,6 +383,15 @@ class Pickler(pickle.Pickler):
             except (CannotSend, ImportError):
                 if not is_optional:
                     raise
+
+
+def _subclasses(function: types.FunctionType) -> list[type]:
+    """Returns the classes that descend from the user's classes that a function names, or to which it belongs."""
+    names, own = [function.__qualname__.partition(".")[0], *function.__code__.co_names], _imported.namespaces()
+    bases = [one for one in map(function.__globals__.get, names) if isinstance(one, type) and one.__module__ in own]
+    for base in bases:
+        bases += type.__subclasses__(base)
+    return bases
 
 
 def _is_global_generator(value: object) -> bool:

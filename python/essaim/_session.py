@@ -12,8 +12,8 @@ import weakref
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, InvalidStateError
 
-from . import _files, _system
-from ._calls import Mapped
+from . import _files, _notices, _settings, _system
+from ._calls import Context, Mapped
 from ._dispatcher import Dispatcher
 from ._errors import BrokenSwarm, tell
 from ._files import DataFile, Store
@@ -34,6 +34,7 @@ class Session:
     def __init__(self, options: Sequence[str], home: str | None, packer: Packer) -> None:
         self._options, self.interpreter = options, packer.modules.interpreter
         self.packer, self.store = packer, Store()
+        packer.store = self.store
         self.notices, self.snapshots = Notices(), Snapshots(self.store.folder)
         # Initializer, until the option `check` has run it in this interpreter.
         self.initializer: Callable[[], object] | None = None
@@ -43,6 +44,7 @@ class Session:
         except BaseException:
             self.store.close(keep=False)
             raise
+        self._reader = _settings.Reader(packer, self.is_native, self.dispatcher.node["private"])
         # Dispatchers by their homes. A job can be attached only in the home that has submitted it.
         self._dispatchers = {self.dispatcher.node["home"]: self.dispatcher}
         self._futures: weakref.WeakSet[Future] = weakref.WeakSet()
@@ -63,6 +65,11 @@ class Session:
         for _, dispatcher, calls in maps:
             if dispatcher is self.dispatcher:
                 calls.results.fail_missing(dispatcher.broken)
+
+    def context(self, options: Options) -> Context:
+        """Returns the present state of this process for calls with some options."""
+        folder = os.getcwd() if options.files or options.outputs else "/"
+        return Context(_notices.filters(), folder, self._reader.now(options.env))
 
     def data_files(self, options: Options) -> frozenset[DataFile]:
         """Returns the files of the option `data`."""

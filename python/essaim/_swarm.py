@@ -12,7 +12,7 @@ import weakref
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from . import _html, _journal, _modules, _system
+from . import _html, _initializer, _journal, _modules, _system
 from ._calls import Context, Mapped
 from ._errors import SwarmError, tell
 from ._executor import Executor
@@ -123,7 +123,7 @@ class Swarm(Executor):
         Modules that are imported once, and not by each batch. Those that functions name are found by themselves.
     packages, modules : iterable of str
         Packages and modules in pure Python that the sandbox imports from their files. Needed only if functions import them
-        indirectly. All files in their folders are sent, with the modules that they import. Later changes are not.
+        indirectly. All files in their folders are sent, with the modules that they import.
     **options
         Default options of the calls; see `Options`. In addition, ``ssh=["n1", "n2"]`` names hosts on which workers are started
         until the swarm is shut down, as with ``essaim run -S``. With ``python="native"``, the calls on this machine and on
@@ -212,9 +212,9 @@ class Swarm(Executor):
         )
         call, snapshot = None, session.snapshots.take(options.files, options.outputs)
         if session.initializer:
-            places = Context.now(options).places(dataclasses.replace(options, outputs=()))
-            call = session.packer.pack(session.initializer)
-            call = dataclasses.replace(call, data=pickle.dumps((b"%d" % (options.seed or 0), places, call.data), 5))
+            context, call = session.context(options), _initializer.pack(session.initializer, session.packer)
+            head = b"%d" % (options.seed or 0), context.places(dataclasses.replace(options, outputs=())), context.settings
+            call = dataclasses.replace(call, data=pickle.dumps((*head, call.data), 5))
         needed = frozenset([*sent, *preload, *(call.modules if call else ())])
         images.having(needed, call, self._settings.files.union(snapshot.archives), options.files)
         return images
@@ -228,8 +228,8 @@ class Swarm(Executor):
             hint = 'for more machines, use `essaim pair` and run `essaim join --native`, or use ssh=["host"]'
             tell(str(SwarmError("native calls run only on this machine, because your swarm is public", hint)))
         session.snapshots.take(options.files, options.outputs)
-        initializer = session.initializer and session.packer.pack(session.initializer)
-        return Environment(session.store, session.notices, sent, preload, initializer)
+        initializer = session.initializer and _initializer.pack(session.initializer, session.packer)
+        return Environment(session.store, sent, preload, initializer)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Leaves the swarm when all calls have ended. Their results can still be read.

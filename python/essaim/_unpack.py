@@ -78,7 +78,7 @@ class Unpacker:
         """Warns of the differences in an output whose results nobody may read."""
         # A malformed output is reported when it is read.
         with contextlib.suppress(Exception):
-            report = split_report(output)[1] | {"warnings": []} if b'"notes"' in output else {}
+            report = split_report(output)[1] | {"warnings": [], "logs": []} if b'"notes"' in output else {}
             for error in {error for _, error in self.notices.show(report, self._sent, lambda tree: None)}:
                 tell(str(error))
 
@@ -189,6 +189,9 @@ class _Unpickler(pickle.Unpickler):
     def __init__(self, data: memoryview, sent_class: Callable[[str], type]) -> None:
         super().__init__(io.BytesIO(data))
         self._sent_class = sent_class
+
+    def persistent_load(self, path: object) -> object:
+        return path
 
     def find_class(self, module: str, name: str) -> object:
         if (module, name) == (rebuild.__name__, "sent_class"):

@@ -1,16 +1,21 @@
 """`Swarm(python="native")`: the user's own interpreter and packages on the workers."""
 
+import ctypes
 import glob
 import importlib
 import json
+import logging
 import os
 import random
 import secrets
 import shutil
+import signal
 import socket
+import struct
 import subprocess
 import sys
 import sysconfig
+import tempfile
 import textwrap
 import warnings
 from pathlib import Path
@@ -129,6 +134,18 @@ def test_a_crash_fails_its_call_alone_and_shows_the_last_words(native):
     assert (first, type(error), last) == (0, CallFailed, 2) and "last words" in str(error)
 
 
+def test_what_a_call_has_printed_and_logged_arrives_when_it_dies(native, swarm):
+    def fragile(end):
+        print("step", 41)
+        logging.warning("step 42")
+        end()
+
+    ends = [(native, os.abort, 60), (native, signal.pause, 3), (swarm, os.abort, 60)]
+    for future in [one.options(timeout=seconds, retries=0).submit(fragile, end) for one, end, seconds in ends]:
+        error = future.exception()
+        assert type(error) is CallFailed and "step 41" in str(error) and "step 42" in str(error)
+
+
 def test_results_of_any_class_return_unless_pickles_are_refused(native):
     assert native.submit(random.Random, 4).result().random() == random.Random(4).random()
     with pytest.raises(BadResult, match="allow_pickle"):
@@ -238,6 +255,65 @@ def test_another_process_replaces_no_file_that_it_has_not_seen(native, tmp_path,
     assert Path("out/log").read_text() == "old\nnew\n"
 
 
+def test_machine_code_appends_to_a_file_or_replaces_it_as_it_has_asked(native, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def put(path, mode):
+        libc = ctypes.CDLL(None)
+        libc.fopen.restype = ctypes.c_void_p
+        libc.fputs(b"new\n", file := ctypes.c_void_p(libc.fopen(path.encode(), mode.encode())))
+        libc.fclose(file)
+
+    for files in [[], ["out"]]:
+        write(tmp_path, {"out/a": "old\n", "out/w": "old\n"})
+        list(native.map(put, ["out/a", "out/a", "out/w"], "aaw", files=files, outputs=["out"], chunksize=1))
+        assert [Path("out", name).read_text() for name in "aw"] == ["old\nnew\nnew\n", "new\n"]
+
+
+def test_a_file_in_the_home_folder_arrives_or_gives_a_warning(native, tmp_path, monkeypatch):
+    def save(name):
+        Path(name).expanduser().parent.mkdir(exist_ok=True)
+        Path(name).expanduser().write_text("x")
+
+    def cache():
+        os.system("mkdir -p ~/.cache && touch ~/.cache/fonts")
+        os.close(tempfile.mkstemp()[0])
+
+    monkeypatch.setenv("HOME", str(tmp_path))
+    write(tmp_path, {"here.txt": ""})
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", DifferenceWarning)
+        native.submit(cache).result()
+        for call in [(save, "~/a.csv"), (save, "~/.tool/b"), (os.system, "touch ~/c")]:
+            assert "does not reach" in str(native.submit(*call).exception())
+        assert "has more in it" in str(native.submit(lambda: list(Path.home().glob("*.txt"))).exception())
+        native.options(outputs=["~"]).submit(save, "~/d.csv").result()
+    assert (tmp_path / "d.csv").read_text() == "x"
+
+
+def test_a_path_in_a_result_is_that_of_this_machine_or_gives_a_warning(native, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    functions = [os.path.abspath, str, lambda name: {"found": [Path(name).resolve(), os.getcwd()]}]
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", DifferenceWarning)
+        results = native.map(lambda function: function("a"), functions, return_exceptions=True)
+        assert list(map(type, results)) == [DifferenceWarning, str, DifferenceWarning]
+        assert list(native.map(lambda function: function("a"), functions, outputs="a")) == [one("a") for one in functions]
+
+
+def test_time_zones_and_certificates_are_those_of_this_interpreter(run, tmp_path, monkeypatch):
+    write(tmp_path, {"ssl/cacert.pem": "certificates", "zones/Own/keep": ""})
+    (tmp_path / "zones/Own/Zone").write_bytes(b"TZif" + bytes(32) + struct.pack(">2iibb", 1, 4, 3_600, 0, 0) + b"OWN\0")
+    monkeypatch.setenv("PYTHONTZPATH", str(tmp_path / "zones"))
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ssl/cacert.pem"))
+    printed = run("""
+        import ssl, zoneinfo
+        def look(): return zoneinfo.ZoneInfo("Own/Zone").utcoffset(None), open(ssl.get_default_verify_paths().cafile).read(20)
+        with swarm() as s: print(*s.submit(look).result())
+    """)
+    assert printed == ["1:00:00 certificates"]
+
+
 def test_each_batch_prints_only_its_own_text(native, capsys):
     for _ in range(3):
         native.submit(print, "once").result()
@@ -303,6 +379,27 @@ def test_classes_closures_and_the_initializer_of_the_main_program(run):
     assert printed == ["True", "4 True none", "True 4: no [-1]", "4: no"]
 
 
+def test_a_call_can_spawn_a_pool_for_functions_of_the_main_program(run):
+    printed = run("""
+        import multiprocessing, threading
+
+        def load():
+            global factor
+            factor = 10
+        @functools.cache
+        def scale(x): return factor * x
+        def locked(x): return lock
+        def nested(name):
+            with multiprocessing.get_context("spawn").Pool(1, load) as pool:
+                return pool.map_async({"scale": scale, "locked": locked}[name], [1]).get(60)
+
+        lock = threading.Lock()
+        with swarm() as s:
+            print(s.submit(nested, "scale").result(), s.submit(nested, "locked").exception())
+    """)
+    assert printed[0].startswith("[10] `locked` cannot reach a spawned process")
+
+
 def test_a_module_that_nothing_names_is_sent_when_a_call_imports_it(run, tmp_path):
     optional = """
         def speed():
@@ -366,10 +463,9 @@ def test_own_modules_editable_installs_and_pth_files(run, tmp_path):
             pathlib.Path("beside.py").write_text("SCALE = 10\\ndef scaled(x): return SCALE * x")
             print(s.submit(importlib.reload(beside).scaled, 2).result())
             beside.SCALE = 5
-            print(s.submit(beside.scaled, 2).exception())
+            print(s.submit(beside.scaled, 2).result())
     """)
-    assert printed[:2] == ["['linked', 'hooked'] ['__init__.py', '__pycache__', 'table.txt'] 1 2", "20"]
-    assert "`beside.SCALE` has changed" in printed[2]
+    assert printed == ["['linked', 'hooked'] ['__init__.py', '__pycache__', 'table.txt'] 1 2", "20", "10"]
 
 
 @pytest.mark.skipif(not shutil.which("cc"), reason="optional: there is no C compiler")

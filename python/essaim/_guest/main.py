@@ -14,7 +14,7 @@ import traceback
 import warnings
 import zipimport
 
-from . import arrays, clock, copies, data, generators, notices, paths, rebuild, sections, seeds
+from . import arrays, clock, copies, data, generators, initializer, notices, paths, process, rebuild, sections, seeds, settings
 
 # Data file with the packages that the host has sent as source.
 PACKAGES = "/essaim/packages.zip"
@@ -86,8 +86,8 @@ class Output:
         state = notices.State
         files = tree.changes(self.buffers) if tree else []
         warned = [[call, _summary(one), self._exception(one), *place] for call, one, *place in state.warned]
-        report = {"warnings": warned, "notes": state.notes, "files": files}
-        state.warned, state.notes = [], {}
+        report = {"warnings": warned, "notes": state.notes, "files": files, "logs": state.logs}
+        state.warned, state.notes, state.logs = [], {}, []
         return {name: part for name, part in report.items() if part}
 
 
@@ -132,7 +132,7 @@ def _ending(entry):
             report.stack[:] = [
                 frame for frame in report.stack if "importlib" not in frame.filename and frame.filename != __file__
             ]
-            os.write(2, "".join(report.format()).encode(errors="replace"))
+            notices.echo("".join([_stdout.getvalue(), _stderr.getvalue(), *report.format()]))
             os._exit(1)
 
     return ending
@@ -175,15 +175,19 @@ def run():
     The input consists of the settings, the function, and the list of all arguments. If the function is empty, each
     further section is a function with its arguments. Arguments are a tuple, or a copy of `copies`.
     """
-    settings, function, *rest = _read()
-    seed, numbers, environment, as_pickles, filters, places, _ = pickle.loads(settings)
-    os.environ.update(environment)
+    head, function, *rest = _read()
+    seed, numbers, state, as_pickles, filters, places, _ = pickle.loads(head)
     notices.use_filters(filters)
     tree = paths.Tree(paths.Places(*places))
+    settings.use(dict(state))
+    process.report_missed()
+    # A batch that dies is split, so only a single call needs last words.
+    for stream in [_stdout, _stderr] if len(numbers) == 1 else ():
+        stream.write = lambda text, write=stream.write: (write(text), notices.echo(text))[0]
     seeds.begin_batch(seed)
     call, arguments = calls(len(numbers), function, rest)
     # The input may be large, and these views keep it in memory.
-    del settings, function, rest
+    del head, function, rest
     output = Output(as_pickles)
     values = make(call, arguments, seed, numbers, output)
     generators.report()
@@ -214,8 +218,8 @@ def make(call, arguments, seed, numbers, output):
 @_ending
 def prepare():
     """Imports modules, and calls the initializer. The caller then writes the memory, which is the new image."""
-    settings, initializer = _read()
-    required, optional, libraries = pickle.loads(settings)
+    head, call = _read()
+    required, optional, libraries = pickle.loads(head)
     # The archive of packages may have changed since the last image.
     sys.path_importer_cache.clear()
     zipimport._zip_directory_cache.pop(PACKAGES, None)
@@ -232,8 +236,8 @@ def prepare():
             pass
     # Warnings of imports would come at a moment that depends on the cache of images.
     output = Output(False)
-    output.notices(None)
-    report = output.notices(_initialize(*pickle.loads(initializer))) if initializer else {}
+    process.missed.update(output.notices(None).get("notes", {}).get("variable", ()))
+    report = output.notices(_initialize(*pickle.loads(call))) if call else {}
     versions = {name: vars(sys.modules[name]).get("__version__") for name in notices.State.libraries & sys.modules.keys()}
     _write({"modules": sorted(sys.modules), "versions": versions, **report}, [])
     gc.unfreeze()
@@ -243,13 +247,12 @@ def prepare():
     gc.freeze()
 
 
-def _initialize(seed, places, call):
+def _initialize(seed, places, state, call):
     """Calls the initializer. Returns its tree of files."""
-    tree, filters = paths.Tree(paths.Places(*places)), list(warnings.filters)
-    rebuild.begin_call()
+    tree = paths.Tree(paths.Places(*places))
+    settings.use(dict(state))
     seeds.begin(seed, -1)
-    rebuild.initialize(pickle.loads(call))
-    notices.State.own_filters = [one for one in warnings.filters if not any(one is old for old in filters)]
+    initializer.run(call)
     return tree
 
 
@@ -259,8 +262,9 @@ def boot():
     sys.path.append(PACKAGES)
     sys.dont_write_bytecode = True
     warnings.showwarning = notices.record
-    for part in [seeds, clock, paths]:
+    for part in [seeds, clock, paths, process, settings]:
         part.install()
+    process.watch_folder()
     builtins._essaim_prepare()
 
 

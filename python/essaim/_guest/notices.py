@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import builtins
+import os
 import re
 import sys
 import types
@@ -11,6 +12,8 @@ from typing import Any, NamedTuple
 
 # Maximum number of warnings of a chunk, and of its notes of each kind.
 MOST = 64
+# Modules that call the function of a job.
+CALLING = ("essaim._guest.main", "essaim._guest.copies")
 # Action, pattern of the message, module and name of the category, pattern of the module, and line.
 Filter = tuple[str, tuple[str, int] | None, tuple[str, str], tuple[str, int] | None, int]
 
@@ -28,6 +31,15 @@ class State:
     warned: list[tuple[int, Warning, str, int, str]] = []
     # Positions of the calls, by the kind and the subject of a note.
     notes: dict[str, dict[str, list[int]]] = {}
+    # Attributes of the records of `logging` that go to the host.
+    logs: list[dict[str, object]] = []
+    # Descriptor whose last bytes the host shows if the chunk dies.
+    last_words = 2
+
+
+def echo(text: str) -> None:
+    """Lets a text reach the host even if the chunk dies."""
+    os.write(State.last_words, text[-4_096:].encode(errors="replace"))
 
 
 def note(kind: str, subject: str) -> None:

@@ -30,6 +30,8 @@ PASSING, MAIN = ("genericpath", "glob", "pathlib", "posixpath"), "essaim._guest.
 # Audit events that change the path in their first argument, and the way in which they do.
 EVENTS = dict.fromkeys(["os.mkdir", "os.remove", "os.rename", "os.rmdir", "shutil.rmtree"], "replace")
 EVENTS |= dict.fromkeys(["open", "os.truncate", "sqlite3.connect"], "update")
+# Way of a file that machine code has written, which may have replaced it or appended to it.
+UNKNOWN = "unknown"
 # Functions that are not watched.
 _stat, _scandir = os.stat, os.scandir
 
@@ -42,6 +44,8 @@ class Places(NamedTuple):
     files: Sequence[str] = ()
     outputs: Sequence[str] = ()
     data: Sequence[str] = ()
+    # Outputs for which the host must learn if machine code appends to them.
+    doubted: Sequence[str] = ()
 
 
 def is_below(path: str, roots: Iterable[str]) -> bool:
@@ -214,7 +218,7 @@ class Tree:
             is_file = all(one not in (None, (0, 0, 0)) for one in [first, _identity(path)])
             self._touched[path] = self._digest(path, length) if is_file else "", first
 
-    def _unseen_way(self, path: str) -> str | None:
+    def _unseen_way(self, path: str) -> int | str | None:
         """Returns the way of a file that was written without an audit event."""
         return None
 

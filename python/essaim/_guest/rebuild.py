@@ -6,6 +6,7 @@ import abc
 import ast
 import builtins
 import collections
+import contextlib
 import dataclasses
 import functools
 import io
@@ -18,21 +19,31 @@ import types
 import typing
 import weakref
 
+from . import notices
+
 # Text of a `def` or `lambda`, with its surroundings: the variables of enclosing functions (`free`), and the name of the
 # enclosing class (`owner`). `lazy` is true if annotations are not evaluated.
 Source = collections.namedtuple("Source", "text file line free owner lazy")
+
+CACHED_FUNCTION = type(functools.lru_cache(len))
 
 # Classes that the host has sent by value, by the name that the host has given them (token), and the other way round.
 classes = {}
 tokens = {}
 # Modules that the host has sent by value, by name.
-_modules = {}
-# Global variables and attributes of classes that the initializer has set or changed, as pairs of owner and name.
-_pinned = set()
+modules = {}
+# Earlier values of what the initializer has set or changed: variables by their owner and name, and cells by their identity.
+pinned = {}
+# Cells that the initializer has changed, by their numbers.
+cells = {}
+# Global variables whose values contain a copy of an object that the initializer has changed.
+outdated = set()
+# Restores the variables of imported modules that the present call has brought.
+undo = contextlib.ExitStack()
 # Classes and modules whose attributes have all been set once.
 _filled = set()
 # Global variables and attributes of classes that the pickles of the present call have set.
-_written = set()
+written = set()
 # Weak references to the files of `essaim.open`.
 _files = set()
 # Not empty while an object of `put` is loaded. Its copies of global variables may be old.
@@ -103,13 +114,13 @@ def remember(source):
 
 def module(name):
     """Returns the module that stands for a module of the user. It is empty at first."""
-    if name not in _modules:
-        made = _modules[name] = sys.modules[name] = sys.modules[name] if name == "__main__" else types.ModuleType(name)
+    if name not in modules:
+        made = modules[name] = sys.modules[name] = sys.modules[name] if name == "__main__" else types.ModuleType(name)
         made.__path__, made.__builtins__ = [], builtins
         parent, _, child = name.rpartition(".")
         if parent:
             vars(module(parent)).setdefault(child, made)
-    return _modules[name]
+    return modules[name]
 
 
 def namespace(name):
@@ -119,18 +130,28 @@ def namespace(name):
 
 def begin_call():
     """Lets the next pickle set all global variables. Later ones set only further variables, until the next call."""
-    _written.clear()
+    written.clear()
+    undo.close()
+
+
+def _check_age(variables, name):
+    if (id(variables), name) in outdated:
+        notices.differs(
+            f"`{name}` holds an object that the initializer has changed, but calls get it as it is in your program\n"
+            f"  hint: let the initializer set `{name}`, or use the object by the name that the initializer uses"
+        )
 
 
 def set_globals(variables, values):
     """Sets global variables, except those that have a better value."""
     for name, value in values.items():
         key = id(variables), name
+        _check_age(variables, name)
         if _loading_stored:
             variables.setdefault(name, value)
-        elif key not in _pinned and (key not in _written or name not in variables):
+        elif key not in pinned and (key not in written or name not in variables):
             variables[name] = value
-            _written.add(key)
+            written.add(key)
 
 
 def fill_module(name, values):
@@ -139,36 +160,15 @@ def fill_module(name, values):
     return module(name)
 
 
-def _state():
-    """Returns each global variable and each attribute of a class, with a text that changes when its content does."""
-
-    def content(value):
-        try:
-            return pickle.dumps(value)
-        except Exception:
-            return repr(value)
-
-    owners = [(id(vars(one)), vars(one)) for one in _modules.values()] + [(one, vars(one)) for one in tokens]
-    return {(owner, name): (value, content(value)) for owner, variables in owners for name, value in list(variables.items())}
-
-
-def initialize(initializer):
-    """Calls the initializer. Later calls cannot overwrite the variables that it has set or changed."""
-    before = _state()
-    initializer()
-    for key, (value, content) in _state().items():
-        if key not in before or before[key][0] is not value or before[key][1] != content:
-            _pinned.add(key)
-
-
 def is_generator(value):
     """True if a value is a generator of random numbers with a state of its own."""
     name = str(type(value).__module__).partition(".")[0], type(value).__name__
     return name in [("random", "Random"), ("numpy", "Generator"), ("numpy", "RandomState")]
 
 
-def cell():
-    return types.CellType()
+def cell(number=None):
+    """Returns an empty cell, or the initializer's cell with a number if the initializer has changed it."""
+    return cells[number] if number in cells else types.CellType()
 
 
 def function(source, variables, cells):
@@ -183,8 +183,10 @@ def fill_function(made, state):
     for name, value in attributes.items():
         setattr(made, name, value)
     set_globals(made.__globals__, values)
+    _check_age(made.__globals__, made.__qualname__)
     for variable, value in contents:
-        variable.cell_contents = value
+        if id(variable) not in pinned:
+            variable.cell_contents = value
 
 
 def _known(build):
@@ -240,15 +242,15 @@ def typed_dict(name, keys):
 
 def set_attribute(made, name, value):
     """Sets an attribute of a class, unless it has a better value; see `set_globals`."""
-    if (made, name) not in _pinned and not (made in _filled and (_loading_stored or (made, name) in _written)):
+    if (made, name) not in pinned and not (made in _filled and (_loading_stored or (made, name) in written)):
         type.__setattr__(made, name, value)
         if not _loading_stored:
-            _written.add((made, name))
+            written.add((made, name))
 
 
 def unpinned(made, attributes):
     """Returns those attributes of a class that the initializer has not set."""
-    return {name: value for name, value in attributes.items() if (made, name) not in _pinned}
+    return {name: value for name, value in attributes.items() if (made, name) not in pinned}
 
 
 def fill_member(made, name, attributes):

@@ -18,13 +18,13 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from .. import _files
+from .. import _files, _imported
 from .._errors import CannotSend, tell
 from .._guest.native import startup
-from .._notices import Notices
+from .._guest.paths import is_below
 from .._options import Options
 from .._pack import Packed
-from . import interpreter, layers, packages, variables
+from . import interpreter, layers, packages
 from .layers import File
 from .packages import Packages
 
@@ -69,10 +69,8 @@ class Environment:
     The modules in `sent` are always sent. Each process imports those in `preload`, and then calls the `initializer`.
     """
 
-    def __init__(
-        self, store: _files.Store, notices: Notices, sent: Sequence[str], preload: Sequence[str], initializer: Packed | None
-    ) -> None:
-        self._store, self._notices, self._preload, self._initializer = store, notices, list(preload), initializer
+    def __init__(self, store: _files.Store, sent: Sequence[str], preload: Sequence[str], initializer: Packed | None) -> None:
+        self._store, self._preload, self._initializer = store, list(preload), initializer
         self._interpreter = interpreter.files()
         # Modules that calls need. Those that they need in turn are not among them until the layers are built.
         self._wanted = _tops(["essaim", "cloudpickle", *sent, *preload, *(initializer.modules if initializer else ())])
@@ -80,11 +78,11 @@ class Environment:
         # Modules of this process that the latest layers lack.
         self.unsent: frozenset[str] = frozenset()
         self._packages, self._path = Packages([]), list[str]()
-        # Versions of the folders of `sys.path`, and of the user's own modules.
+        # Versions of the folders of `sys.path`, and of the files and folders of the user's own modules.
         self._folders: dict[str, tuple[int, ...]] = {}
         self._own: dict[str, tuple[int, ...]] = {}
-        # Path and version of each of the user's own modules, by its name.
-        self._modules: dict[str, tuple[str, object]] = {}
+        # Texts with which the files among them were imported.
+        self._sources: dict[str, bytes] = {}
         self._maps: weakref.WeakSet[Any] = weakref.WeakSet()
         self._layers: list[list[str]] = []
         # Processes keep the state of their calls, so no other `Swarm` may use them.
@@ -114,9 +112,6 @@ class Environment:
         has_changed = self._has_changed() if owner not in self._maps else not self._layers
         if has_changed or self._wanted - self._included - sys.stdlib_module_names:
             self._build()
-        # The initializer may set the variables.
-        for warning in variables.changed(self._modules) if owner not in self._maps and not self._initializer else ():
-            self._notices.differs(warning)
         if owner is not None:
             self._maps.add(owner)
         libraries = [_TREE + interpreter.LIBRARIES, *filter(None, [options.env.get("LD_LIBRARY_PATH")])]
@@ -141,7 +136,7 @@ class Environment:
         }
 
     def _has_changed(self) -> bool:
-        """True if `sys.path`, the modules in it, or the user's own code differ from those in the layers."""
+        """True if `sys.path`, the modules in it, or the user's own files differ from those in the layers."""
         path, has_changed = packages.search_path(), False
         folders = {folder: _version(folder) for folder in path}
         if path != self._path or folders != self._folders:
@@ -150,7 +145,9 @@ class Environment:
             if has_changed:
                 self._packages, self._layers = Packages(paths), []
             self._path, self._folders = path, folders
-        return not self._layers or any(_version(file) != version for file, version in self._own.items())
+        imported = _imported.sources()
+        is_reloaded = any(imported.get(file, source) != source for file, source in self._sources.items())
+        return not self._layers or is_reloaded or any(_version(file) != version for file, version in self._own.items())
 
     def _build(self) -> None:
         # After an error, the next job tries again.
@@ -159,6 +156,12 @@ class Environment:
         wanted = self._wanted | packages.imported_by("__main__") | known.at_start()
         places, units = known.closure(wanted, self._learned)
         own = units.pop("", [])
+        roots = [root for place in places.values() for root in place.folders or () if not packages.is_installed(root)]
+        folders = {*roots, *(os.path.dirname(file.path) for file in own if is_below(file.path, roots))}
+        self._own = {path: _version(path) for path in folders} | {file.path: (*file.version, file.length) for file in own}
+        # An edit counts from the next import of its module on, as in this process.
+        self._sources = {path: source for path, source in _imported.sources().items() if path in self._own}
+        own = [layers.generated(file.path, self._sources[file.path]) if file.path in self._sources else file for file in own]
         for path in interpreter.loaded_libraries():
             units[os.path.basename(path)] = list(layers.listed(path))
         present = {file.path for files in [self._interpreter, own, *units.values()] for file in files}
@@ -178,6 +181,7 @@ class Environment:
             "unsent": sorted(known.names - included),
             "installed": sorted(known.installed),
             "preload": self._preload,
+            "own": sorted(roots),
         }
         generated = [
             layers.generated(f"{startup.FOLDER}/sitecustomize.py", Path(startup.__file__).read_bytes()),
@@ -191,9 +195,6 @@ class Environment:
             layers.delete_old()
         if sum(map(len, made)) > _MOST_PARTS:
             raise CannotSend("the packages that the calls need are too large to be sent", "use an environment with fewer")
-        self._own = {file.path: (*file.version, file.length) for file in own if packages.is_code(file)}
-        named = ((name, getattr(module, "__dict__", {}).get("__file__")) for name, module in sys.modules.copy().items())
-        self._modules = {name: (path, self._own[path]) for name, path in named if path in self._own and name != "__main__"}
         self.unsent = frozenset(known.names - included)
         self._wanted, self._included, self._layers = included, set(included), made
 

@@ -173,13 +173,13 @@ def _bytecode(file: File) -> bytes | None:
             if known.read(16) == header and os.fstat(known.fileno()).st_mtime_ns >= file.version[1]:
                 return _UNCHECKED + known.read()
     try:
-        return _UNCHECKED + marshal.dumps(compile_quietly(b"".join(_blocks(file))))
+        return _UNCHECKED + marshal.dumps(_compile_quietly(b"".join(_blocks(file))))
     except (SyntaxError, ValueError, RecursionError):
         return None
 
 
-def compile_quietly(source: bytes, flags: int = 0) -> Any:
+def _compile_quietly(source: bytes) -> Any:
     """Compiles a module without the warnings that its import gives. The import also corrects the name of its file."""
     # `catch_warnings` would change the filters of all threads.
     warnings.filterwarnings("ignore", module="<essaim>")
-    return compile(source, "<essaim>", "exec", flags, dont_inherit=True)
+    return compile(source, "<essaim>", "exec", dont_inherit=True)

@@ -218,7 +218,7 @@ def _files_of(root: str, is_own: bool = False) -> Iterator[File]:
 
 def _own_files(root: str) -> list[File]:
     found = list(_files_of(root, is_own=True))
-    code = [file for file in found if is_code(file) or file.path == root]
+    code = [file for file in found if file.path.endswith(_CODE) or file.path == root]
     if sum(file.length for file in found) - sum(file.length for file in code) <= _OWN_DATA_BYTES:
         return found
     _tell_once(f"only the code in {root} is sent, because its data is large\n  hint: name the data in Swarm(files=[…])")
@@ -226,11 +226,6 @@ def _own_files(root: str) -> list[File]:
 
 
 _tell_once = functools.cache(tell)
-
-
-def is_code(file: File) -> bool:
-    """True if a file is a module."""
-    return file.path.endswith(_CODE)
 
 
 def _imports(files: Iterable[File]) -> Iterator[str]:

@@ -75,8 +75,8 @@ class Pickler(_pack.Pickler):
 
     dispatch_table = cloudpickle.Pickler.dispatch_table
 
-    def __init__(self, file: io.BytesIO, packer: _pack.Packer, takes_futures: bool) -> None:
-        super().__init__(file, packer, takes_futures)
+    def __init__(self, file: io.BytesIO, packer: _pack.Packer, takes_futures: bool, homes: Any = None) -> None:
+        super().__init__(file, packer, takes_futures, homes)
         self.reducers = [_reduce_other, definitions.reduce_exception]
 
     def _is_sent_by_name(self, value: object) -> bool:

@@ -6,14 +6,16 @@ So relative paths need no help. Python's own functions are replaced by ones that
 
 from __future__ import annotations
 
+import contextlib
 import glob
 import io
+import itertools
 import os
 import pathlib
 import stat
 import sys
 import types
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from .. import notices, paths
@@ -26,14 +28,22 @@ _QUIET = "chdir chmod getxattr link listxattr lstat mkdir readlink rmdir setxatt
 _TWO_PATHS = ("link", "rename", "replace")
 # Audit events that start another process.
 _STARTING = {"os.fork", "os.forkpty", "os.posix_spawn", "os.system", "subprocess.Popen"}
+# Content of a file that stands for one of the host while a batch finds out if machine code appends to it.
+_MARK = b"This file was not sent; name it in the option `files` of essaim.\n"
+# Maximum number of the files in the home folder that are watched.
+_AT_HOME = 1_000
 RELATIVE = "machine code and other programs find the paths of `files` and `outputs` only if they are relative"
-_lstat, _listdir, _unlink = os.lstat, os.listdir, os.unlink
+_lstat, _listdir, _open, _unlink, _utime = os.lstat, os.listdir, os.open, os.unlink, os.utime
 
 
 class _Process:
     """Folders of this process, and the places of its present batch."""
 
-    scratch = tree = home = ""
+    scratch = tree = temporary = home = ""
+    # Folders of the user's packages on the host, which the tree has.
+    packages: Sequence[str] = ()
+    # Result of `_at_home` at the end of the last batch.
+    at_home: set[tuple[str, int, int]] = set()
     places = Places()
     # Tree that gets the audit events. A hook cannot be removed.
     watched: Scratch | None = None
@@ -46,6 +56,27 @@ def exists(path: str) -> bool:
         return False
 
 
+def _is_readable(path: str) -> bool:
+    try:
+        os.close(_open(path, os.O_RDONLY | os.O_NONBLOCK))
+    except OSError:
+        return False
+    return True
+
+
+def _is_cache(path: str) -> bool:
+    """True if a path is in a hidden part of the home folder, where libraries keep what they can make again."""
+    return path.startswith(f"{_Process.home}/.")
+
+
+def _at_home(folder: str) -> Iterator[tuple[str, int, int]]:
+    """Returns the path, the time and the length of each file below a part of the home folder, except the caches."""
+    with contextlib.suppress(OSError):
+        for path in (f"{folder}/{name}" for name in sorted(_listdir(folder))):
+            if not _is_cache(path) and (about := _lstat(path)):
+                yield from _at_home(path) if stat.S_ISDIR(about.st_mode) else [(path, about.st_mtime_ns, about.st_size)]
+
+
 def _on_host(path: str) -> str:
     """Returns the path on the host for which an absolute path stands."""
     for here, there in [(_Process.scratch, ""), (_Process.tree, ""), (_Process.home, _Process.places.home or "~")]:
@@ -55,28 +86,31 @@ def _on_host(path: str) -> str:
 
 
 def _led(path: Any) -> Any:
-    """Returns the path in the scratch folder for an absolute path of the options `files` and `outputs`, or else `path`."""
+    """Returns the path here for an absolute path of the options `files` and `outputs` or of a package, or else `path`."""
     places = _Process.places
-    if not (places.files or places.outputs) or not isinstance(path, (str, bytes, os.PathLike)):
+    if not (places.files or places.outputs or _Process.packages) or not isinstance(path, (str, bytes, os.PathLike)):
         return path
     if not (given := os.fsdecode(path)).startswith("/") or is_below(given, [_Process.scratch]):
         return path
     name, roots = _on_host(given := os.path.normpath(given)), [*places.files, *places.outputs]
-    if is_below(given, [_Process.home]):
-        # Libraries keep their caches and temporary files there.
+    if _is_cache(given):
         roots = [root for root in roots if not is_below(places.home, [root])]
     if is_below(given, [_Process.tree]) and exists(given):
         return path
-    own = [_Process.scratch, _Process.tree, _Process.home, f"{places.home}/.", "/tmp", *paths.SYSTEM]
+    own = [_Process.scratch, _Process.tree, _Process.temporary, f"{places.home}/.", "/tmp", *paths.SYSTEM]
     is_above = any(is_below(root, [name]) for root in roots) and not any(is_below(one, [name]) for one in own)
-    if not (is_above or is_below(name, roots)):
+    if is_above or is_below(name, roots):
+        name = _Process.scratch + name
+    elif is_below(given, _Process.packages) and exists(_Process.tree + given) and not _is_readable(given):
+        name = _Process.tree + given
+    else:
         return path
-    return os.fsencode(_Process.scratch + name) if isinstance(path, bytes) else _Process.scratch + name
+    return os.fsencode(name) if isinstance(path, bytes) else name
 
 
 def _is_in_private_folder(path: str) -> bool:
-    """True if a file is in a /tmp that is this process's home. Elsewhere, the machine's owner has allowed it to write."""
-    name = _Process.home + path.removeprefix("/tmp")
+    """True if a file is in a /tmp that only this process has. Elsewhere, the machine's owner has allowed it to write."""
+    name = _Process.temporary + path.removeprefix("/tmp")
     return is_below(path, ["/tmp"]) and exists(path) and exists(name) and os.path.samestat(_lstat(path), _lstat(name))
 
 
@@ -105,8 +139,11 @@ def _note(kind: str, path: object, is_probe: bool = False) -> None:
     if not isinstance(path, (str, bytes, os.PathLike)) or asker in paths.SEARCHING or frame.f_code.co_name == "makedirs":
         return
     name = os.path.abspath(os.fsdecode(path))
-    is_of_worker = is_below(name, [_Process.tree, _Process.home, "/dev", "/proc", "/sys"])
-    if (kind == "listed" and is_of_worker) or (kind == "lost" and (is_of_worker or not _is_in_private_folder(name))):
+    is_at_home = is_below(name, [_Process.home]) and not is_below(name, [f"{_Process.home}/.cache"])
+    if is_below(name, [_Process.temporary]) and not is_at_home:
+        return
+    is_of_worker = _is_cache(name) or is_below(name, [_Process.tree, "/dev", "/proc", "/sys"])
+    if (kind == "listed" and is_of_worker) or (kind == "lost" and not (is_at_home or _is_in_private_folder(name))):
         return
     is_routine = is_probe and is_below(name, paths.Tree.outputs)
     is_routine |= not is_below(name, [_Process.scratch]) and (is_probe or is_of_worker or is_below(name, paths.SYSTEM))
@@ -179,9 +216,13 @@ class _Led:
         return str(self.__name__)
 
 
-def install(scratch: str, tree: str, home: str) -> None:
-    """Replaces the functions that take paths, also in the modules that have imported them by name."""
-    _Process.scratch, _Process.tree, _Process.home, Scratch.root = scratch, tree, home, scratch
+def install(scratch: str, tree: str, temporary: str, packages: Sequence[str]) -> None:
+    """Creates a home folder. Replaces the functions that take paths, also in the modules that have imported them by name."""
+    _Process.scratch, _Process.tree, _Process.temporary, Scratch.root = scratch, tree, temporary, scratch
+    _Process.home, _Process.packages = f"{temporary}/.home", packages
+    os.makedirs(_Process.home, exist_ok=True)
+    if os.environ.get("HOME") == temporary:
+        os.environ["HOME"] = _Process.home
     led = {id(function): _Led(function) for function in [io.open, *(vars(os)[name] for name in _NOTING + _QUIET)]}
     for able in [os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks]:
         able.update([led[id(function)] for function in able if id(function) in led])
@@ -196,6 +237,17 @@ def install(scratch: str, tree: str, home: str) -> None:
                 setattr(owner, name, led[found])
 
 
+def _marked(path: str) -> bytes:
+    """Returns the content of a file. Creates a missing one with a mark, which outlasts an append and nothing else."""
+    if not exists(path):
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        with io.FileIO(path, "w") as file:
+            file.write(_MARK)
+        _utime(path, (0, 0))
+    with io.FileIO(path) as file:
+        return file.readall()
+
+
 class Scratch(paths.Tree):
     """Files of a batch, from the moment at which this object is created. It enters the working folder."""
 
@@ -205,6 +257,8 @@ class Scratch(paths.Tree):
         files, outputs = ([root + path for path in group] for group in [places.files, places.outputs])
         # Hashes of the files under `outputs` before another process could change them. `None` if there was no such process.
         self._found: dict[str, str] | None = None
+        # Contents of the files for which the host must learn if machine code appends to them.
+        self._doubted = {root + path: _marked(root + path) for path in places.doubted}
         super().__init__(Places(root + places.folder, places.home, files, outputs, places.data))
         self._reopened = list(handles.reopen())
         if _has_children():
@@ -229,8 +283,15 @@ class Scratch(paths.Tree):
                     self._found[path] = self._digest(path, os.path.getsize(path))
             self._is_watching = True
 
-    def _unseen_way(self, path: str) -> str | None:
-        return None if self._found is None and not _has_children() else (self._found or {}).get(path, "")
+    def _unseen_way(self, path: str) -> int | str | None:
+        if self._found is not None or _has_children():
+            return (self._found or {}).get(path, "")
+        if path not in self._doubted:
+            return paths.UNKNOWN
+        if path in self.seen and self._doubted[path] == _MARK:
+            return ""
+        with io.FileIO(path) as file:
+            return len(self._doubted[path]) if file.readall().startswith(self._doubted[path]) else None
 
     def _touch(self, path: str, way: str) -> None:
         if is_below(path, [self.root]):
@@ -252,9 +313,14 @@ class Scratch(paths.Tree):
             # Machine code has used the absolute path.
             if path != "/tmp" and _discard(path):
                 notices.differs(f"a call has written {path!r}, but it does not reach this machine\n  hint: {RELATIVE}")
+        at_home = set(itertools.islice(_at_home(_Process.home), _AT_HOME))
+        for path, *_ in sorted(at_home - _Process.at_home):
+            if path not in notices.State.notes.get("lost", {}):
+                notices.note("lost", path)
+        _Process.at_home = at_home
         written = [[_on_host(str(path)), *rest] for path, *rest in super().changes(buffers)]
         notes, has_folder = notices.State.notes, _Process.places.files or _Process.places.outputs
-        for kind in notes.keys() - {"differs"}:
+        for kind in notes.keys() - {"differs", "variable"}:
             noted, notes[kind] = notes[kind], {}
             for path, calls in noted.items():
                 # In the root folder, the host knows better what a relative path means.

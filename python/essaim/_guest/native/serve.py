@@ -13,6 +13,7 @@ import gc
 import hashlib
 import importlib
 import json
+import mmap
 import os
 import pickle
 import signal
@@ -23,13 +24,13 @@ import warnings
 from collections.abc import Iterator
 from typing import Any
 
-from .. import copies, main, notices, paths, rebuild, sections, seeds
-from . import definitions, files
+from .. import copies, initializer, main, notices, paths, process, rebuild, sections, seeds, settings
+from . import files, libraries, results
 
 # Seconds that a chunk costs beside its calls.
 _CHUNK_SECONDS = 0.001
-# Number of the last printed bytes that the worker reports after a crash.
-_LAST_BYTES = 3_000
+# Number of the last printed bytes that the worker reports after a crash, and the seconds after which it has them.
+_LAST_BYTES, _ECHO_SECONDS = 3_000, 0.01
 # Maximum number of the functions, the definitions and the lacking imports that a process remembers.
 _REMEMBERED = 64
 
@@ -39,22 +40,35 @@ class _Printed:
 
     def __init__(self) -> None:
         self.file = tempfile.TemporaryFile("a+b", buffering=0)
+        # Number of the bytes that `echo` has passed on. The supervising process shares it.
+        self._echoed = memoryview(mmap.mmap(-1, 8)).cast("Q")
+
+    def echo(self) -> None:
+        """Passes the end of the new text to the worker, which reports it if the batch fails."""
+        start = max(self._echoed[0], os.fstat(self.file.fileno()).st_size - _LAST_BYTES)
+        if text := os.pread(self.file.fileno(), _LAST_BYTES, start):
+            self._echoed[0] = start + len(text)
+            os.write(2, text)
 
     def take(self) -> str:
         text = os.pread(self.file.fileno(), min(self.file.seek(0, os.SEEK_END), 4 * main.PRINTED + 1), 0)
         if text:
             self.file.truncate(self.file.seek(0))
+        self._echoed[0] = 0
         return str(main.shortened(text.decode(errors="replace")))
 
 
-def _supervise(errors: _Printed) -> None:
-    """Returns in a new process. The old one waits for its end, and then passes on its last messages and its status."""
+def _supervise(streams: list[_Printed]) -> None:
+    """Returns in a new process. The old one passes on its messages, because a limit ends both at once, and its status."""
     if not (child := os.fork()):
         return
-    status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    errors.file.seek(max(errors.file.seek(0, os.SEEK_END) - _LAST_BYTES, 0))
-    os.write(2, errors.file.read())
-    if status < 0:
+    has_ended = 0
+    while not has_ended:
+        time.sleep(_ECHO_SECONDS)
+        has_ended, status = os.waitpid(child, os.WNOHANG)
+        for stream in streams:
+            stream.echo()
+    if (status := os.waitstatus_to_exitcode(status)) < 0:
         with contextlib.suppress(OSError):
             signal.signal(-status, signal.SIG_DFL)
         os.kill(os.getpid(), -status)
@@ -84,16 +98,13 @@ class _Process:
             return [line.split(" ") for line in sorted(set(file.read().splitlines()))[:_REMEMBERED]]
 
     def _start(self) -> None:
-        self._is_started, before = True, list(warnings.filters)
+        self._is_started = True
         try:
             for module in self._startup.settings["preload"]:
                 importlib.import_module(module)
             if os.path.exists(path := f"{self._startup.tree}{self._startup.FOLDER}/initializer"):
                 with open(path, "rb") as file:
-                    initializer = pickle.load(file)
-                before = list(warnings.filters)
-                rebuild.initialize(initializer)
-                notices.State.own_filters = [one for one in warnings.filters if not any(one is old for old in before)]
+                    initializer.run(file.read())
         except BaseException as error:
             self._failure = error, error.__traceback__
 
@@ -123,7 +134,7 @@ class _Process:
 
     def run(self, parts: list[memoryview]) -> tuple[dict[str, Any], list[Any], float | None]:
         """Makes the calls of a batch. Returns its report, its buffers, and its seconds. Empties `parts`."""
-        seed, numbers, _, as_pickles, filters, places, is_repeatable = pickle.loads(parts.pop(0))
+        seed, numbers, state, as_pickles, filters, places, is_repeatable = pickle.loads(parts.pop(0))
         function, places, modules = parts.pop(0), paths.Places(*places), len(sys.modules)
         key = seed, hashlib.sha256(function).digest()
         is_warm = key[1] in self._warm
@@ -131,7 +142,8 @@ class _Process:
         if key != self._loaded[0] or copies.definitions.cache_info().currsize > _REMEMBERED:
             copies.definitions.cache_clear()
             self._loaded = None, None
-        tree, output = files.Scratch(places), main.Output(as_pickles, definitions.ResultPickler)
+        tree, output = files.Scratch(places), results.Output(as_pickles, places)
+        settings.use(dict(state))
         if not self._is_started:
             self._start()
         self._use_filters(filters)
@@ -145,6 +157,7 @@ class _Process:
         began = time.perf_counter()
         values = main.make(call, arguments, seed, numbers, output)
         seconds = time.perf_counter() - began + _CHUNK_SECONDS if is_warm and modules == len(sys.modules) else None
+        values = output.with_host_paths(values)
         report = {"values": values, **output.notices(tree)}
         for warning in report.get("warnings", ()):
             warning[3] = os.path.basename(warning[3])
@@ -170,7 +183,8 @@ def _inputs(file: Any) -> Iterator[list[memoryview]]:
 def run() -> None:
     """Serves batches until the input ends."""
     printed = {"stdout": _Printed(), "stderr": _Printed()}
-    _supervise(printed["stderr"])
+    _supervise(list(printed.values()))
+    notices.State.last_words = os.dup(2)
     inputs, outputs, pid = open(os.dup(0), "rb"), open(os.dup(1), "wb"), os.getpid()
     with open(os.devnull, "rb") as nothing:
         for number, file in enumerate([nothing, printed["stdout"].file, printed["stderr"].file]):
@@ -180,14 +194,16 @@ def run() -> None:
     del sys.argv[1:]
     notices.State.libraries = frozenset(startup.settings["installed"])
     warnings.showwarning = notices.record
-    files.install(rebuild.root, startup.tree, os.environ["ESSAIM_TMPDIR"])
-    process = _Process(startup)
+    files.install(rebuild.root, startup.tree, os.environ["ESSAIM_TMPDIR"], startup.settings["own"])
+    for part in [libraries, process, settings]:
+        part.install()
+    server = _Process(startup)
     gc.freeze()
     for parts in _inputs(inputs):
         report, buffers, seconds = dict[str, Any](), list[Any](), None
         with contextlib.suppress(startup.Lacking):
-            if not process.lacking():
-                report, buffers, seconds = process.run(parts)
+            if not server.lacking():
+                report, buffers, seconds = server.run(parts)
         if os.getpid() != pid:
             # A call has forked, and has returned twice.
             os._exit(0)
@@ -195,7 +211,7 @@ def run() -> None:
             with contextlib.suppress(AttributeError, OSError, ValueError):
                 stream.flush()
         report |= {name: stream.take() for name, stream in printed.items()}
-        if lacking := process.lacking():
+        if lacking := server.lacking():
             report, buffers, seconds = {}, [], None
         answer = main.encoded(report, [*buffers, json.dumps([seconds, lacking]).encode()])
         outputs.writelines([sum(map(len, answer)).to_bytes(8, "little"), *answer])

@@ -36,7 +36,7 @@ class _Finder:
     def find_spec(self, name: str, path: object = None, target: object = None) -> importlib.machinery.ModuleSpec | None:
         if (top := name.partition(".")[0]) in settings["unsent"]:
             frame = sys._getframe(1)
-            while frame.f_back and _package(frame.f_globals) in {*sys.stdlib_module_names, "_frozen_importlib"}:
+            while frame.f_back and _package(frame.f_globals) in {*sys.stdlib_module_names, "_frozen_importlib", "essaim"}:
                 frame = frame.f_back
             with open(lacking, "a") as file:
                 file.write(f"{_package(frame.f_globals)} {top}\n")

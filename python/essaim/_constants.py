@@ -1,0 +1,50 @@
+"""Compares a module with its file, for a module that may have changed before essaim could remember it."""
+
+from __future__ import annotations
+
+import ast
+import contextlib
+import types
+import warnings
+from collections import Counter
+from collections.abc import Iterator, Mapping
+
+from ._source import nested
+
+# Classes whose constructors depend only on their arguments.
+_CONSTRUCTORS = "dict frozenset list set tuple Decimal Fraction Namespace Path SimpleNamespace".split()
+
+
+def unlike(source: bytes, module: types.ModuleType, present: Mapping[str, object]) -> Iterator[str]:
+    """Returns the paths of the functions and constants among the `present` variables that differ from those in `source`."""
+    try:
+        with warnings.catch_warnings():
+            warnings.simplefilter("ignore")
+            tree = ast.parse(source)
+            codes = set(nested(compile(tree, "", "exec", dont_inherit=True)))
+    except (SyntaxError, ValueError):
+        return
+    for path, value in present.items():
+        if type(value) is types.FunctionType and value.__code__.co_filename == module.__file__ and value.__code__ not in codes:
+            yield path
+    classes = [(f"{one.name}.", one.body) for one in tree.body if isinstance(one, ast.ClassDef) and not one.bases]
+    for prefix, body in [("", tree.body), *classes]:
+        for name, expression in _constants(body):
+            with contextlib.suppress(Exception):
+                if eval(compile(ast.Expression(expression), "", "eval"), dict(vars(module))) != present[prefix + name]:
+                    yield prefix + name
+
+
+def _constants(body: list[ast.stmt]) -> Iterator[tuple[str, ast.expr]]:
+    """Returns the variables that one statement sets to a value that is the same on all machines, with its expression."""
+    outside = [one for one in body if not isinstance(one, (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef))]
+    names = (node for statement in outside for node in ast.walk(statement) if isinstance(node, ast.Name))
+    stores = Counter(node.id for node in names if isinstance(node.ctx, ast.Store))
+    for statement in outside:
+        match statement:
+            case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, ast.expr() as value):
+                called = [node.func for node in ast.walk(value) if isinstance(node, ast.Call)]
+                known = [one for one in called if ast.unparse(one).rpartition(".")[2] in _CONSTRUCTORS]
+                used = {node for node in ast.walk(value) if isinstance(node, ast.Name)}
+                if stores[name] == 1 and used <= {part for one in known for part in ast.walk(one)}:
+                    yield name, value

@@ -1,0 +1,86 @@
+"""Reads the settings of this process that calls take along. `_guest/settings.py` lists them, and sets them there."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import re
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from ._errors import CannotSend
+from ._guest import settings
+from ._guest.settings import Values
+from ._pack import Packer
+
+# Environment variables that describe this machine, its terminal or its interpreter. A worker has its own.
+OF_MACHINE = re.compile(
+    r"(ESSAIM|LC_|LD_|PYTHON|XDG_|NO_COLOR|FORCE_COLOR|CLICOLOR).*|COLORTERM|COLUMNS|HOME|LANG|LINES|MPLBACKEND|PATH"
+    r"|SSL_CERT_FILE|TERM|TMPDIR|TZ|TZDIR"
+)
+
+
+def _inherited() -> dict[str, str]:
+    """Returns the environment variables that the program has not set itself."""
+    present = dict(os.environ)
+    with contextlib.suppress(OSError, ValueError):
+        # A process that changes its title overwrites this text. Its entries then have no `=`.
+        entries = os.fsdecode(Path("/proc/self/environ").read_bytes()).split("\0")[:-1]
+        if first := dict(entry.split("=", 1) for entry in entries):
+            return first
+    return present
+
+
+_INHERITED = _inherited()
+
+
+@functools.lru_cache(maxsize=1)
+def _set_variables(_key: object) -> Values:
+    """Returns the environment variables that the program has set, and that mean something on another machine."""
+    changed = settings.changed(dict(os.environ), _INHERITED)
+    return {name: value for name, value in changed.items() if not OF_MACHINE.fullmatch(name)}
+
+
+class Reader:
+    """Settings for one `Swarm`. Only the user's own machines get the environment variables that the program has set."""
+
+    def __init__(self, packer: Packer, is_native: bool, is_private: bool) -> None:
+        self._packer, self._is_native, self._is_trusted = packer, is_native, is_native or is_private
+        # All settings of each module at the last look, with the pickle of the changed ones.
+        self._known: dict[str, tuple[Values, bytes | str]] = {}
+
+    def now(self, env: Mapping[str, str]) -> tuple[tuple[str, bytes | str], ...]:
+        """Returns the argument of `settings.use`, as pairs. `env` is the option of that name."""
+        found = []
+        for name, present in self._present(env):
+            # A library may keep its defaults elsewhere, and an array as a value has no plain answer to `==`.
+            with contextlib.suppress(AttributeError, ValueError):
+                if name not in self._known or self._known[name][0] != present:
+                    defaults = settings.LIBRARIES[name].defaults(sys.modules[name])
+                    self._known[name] = present, self._packed(settings.changed(present, defaults))
+                found += [(name, self._known[name][1])] if self._known[name][1] else []
+        return tuple(found)
+
+    def _present(self, env: Mapping[str, str]) -> Iterator[tuple[str, Values]]:
+        # To decode all variables takes longer than to submit a call.
+        variables = _set_variables(tuple(vars(os.environ).get("_data", os.environ).items())) if self._is_trusted else {}
+        variables = {name: value for name, value in variables.items() if name not in env}
+        # A native process starts with `env`.
+        yield "os", variables if self._is_native else variables | dict(env)
+        if not self._is_native and (time.timezone or time.altzone):
+            yield "time", {"has_zone": True}
+        for name, library in settings.LIBRARIES.items():
+            if name in sys.modules and name not in ("os", "time"):
+                # Another thread may be importing the module, or it may be one of the user's with that name.
+                with contextlib.suppress(AttributeError, KeyError):
+                    has_arguments = name == "sys" and len(sys.argv) > 1 and "ipykernel" not in sys.modules
+                    yield name, library.read(sys.modules[name]) | ({"has_arguments": True} if has_arguments else {})
+
+    def _packed(self, values: Values) -> bytes | str:
+        try:
+            return self._packer.pack(values).data if values else b""
+        except CannotSend as error:
+            return error.message
