@@ -117,15 +117,10 @@ impl Handle {
         }
     }
 
-    /// Waits until this node has a peer, and returns it.
-    pub(crate) async fn first_peer(&self) -> Option<NodeId> {
-        self.members.clone().wait_for(|members| *members > 0).await.ok()?;
-        self.peers().await.first().map(|peer| peer.node)
-    }
-
-    /// Keeps the connection to a peer open. Returns some time after it is closed or dead.
-    pub(crate) async fn hold(&self, peer: NodeId) {
-        let _ = tether::hold(&self.client, addr::peer_id(peer)).await;
+    /// Keeps the tunnel open whose other end has the address `end`. Returns some time after it is
+    /// closed or dead.
+    pub(crate) async fn hold(&self, end: &Multiaddr) {
+        tether::hold(&self.client, end).await;
     }
 
     /// Returns the names of this node and of the peers that it has met.

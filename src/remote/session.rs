@@ -38,6 +38,30 @@ const EXIT: Duration = Duration::from_secs(2);
 const TEXT_BYTES: usize = 1_024;
 /// Beginning of the line by which `start.sh` asks for a copy. The host's system follows.
 const MISSING: &str = "essaim-missing ";
+/// Reason for the end of a session about which ssh and the host have said nothing.
+const ENDED: &str = "the connection has ended";
+/// Maximum number of copies that a host gets in one session: one per folder that `start.sh` tries.
+const COPIES: usize = 4;
+/// Options of ssh that override the user's settings. Those decide how to reach a host, but what they
+/// add to a login is meant for the user's own. scp overrides nearly the same.
+const OPTIONS: [&str; 13] = [
+    // Nobody could tell which host asks for a password.
+    "BatchMode=yes",
+    "ConnectTimeout=20",
+    "LogLevel=ERROR",
+    // The user's later logins would end with a master. One that exists is still used.
+    "ControlMaster=no",
+    "ClearAllForwardings=yes",
+    "ForwardAgent=no",
+    "ForwardX11=no",
+    "PermitLocalCommand=no",
+    // The rest is from OpenSSH 7.6 and 8.7. This pattern replaces the user's, so it must include it.
+    "IgnoreUnknown=*",
+    "RemoteCommand=none",
+    "SessionType=default",
+    "StdinNull=no",
+    "ForkAfterAuthentication=no",
+];
 
 /// Hosts on which workers are started by ssh.
 #[derive(Clone, Debug, Default)]
@@ -75,10 +99,19 @@ pub(super) struct Sessions {
 struct Streams {
     from: BufReader<ChildStdout>,
     to: ChildStdin,
-    /// True once the host has answered.
-    is_starting: bool,
-    /// True once the worker has started.
-    has_started: bool,
+    stage: Stage,
+}
+
+/// Step that a session has reached.
+#[derive(Clone, Copy)]
+enum Stage {
+    Login,
+    /// The host has asked for a copy.
+    Copy,
+    /// The worker has asked for its order.
+    Order,
+    /// The worker's node has started.
+    Connection,
 }
 
 impl Sessions {
@@ -104,36 +137,42 @@ impl Sessions {
             unreachable!("all three streams are pipes");
         };
         let messages = tokio::spawn(last_words(messages));
-        let mut streams =
-            Streams { from: BufReader::new(from), to, is_starting: false, has_started: false };
+        let mut streams = Streams { from: BufReader::new(from), to, stage: Stage::Login };
         let _ = timeout(LOGIN_TURN, streams.from.fill_buf()).await;
         drop(turn);
         let done = self.converse(login, &mut streams, on_joined).await;
-        let Streams { is_starting, has_started, .. } = streams;
+        let stage = streams.stage;
         drop(streams);
         let status = timeout(EXIT, ssh.wait()).await.ok().and_then(Result::ok);
         drop(ssh);
         let said = timeout(EXIT, messages).await.ok().and_then(Result::ok).unwrap_or_default();
-        let reason =
-            |error: &io::Error| if said.is_empty() { error.to_string() } else { said.clone() };
-        match done {
-            Ok(Err(refusal)) => End::Failed(refusal),
-            Ok(Ok(())) if status.is_some_and(|status| status.success()) => End::Left,
-            Ok(Ok(())) => End::Failed(Error::new("the connection has ended", "")),
-            Err(error) if has_started => {
-                let message = format!("its worker does not connect: {error}");
-                End::Unreached(Error::new(message, "the host or this machine may be overloaded"))
-            }
-            Err(error) if is_starting => {
-                let hint = "make room in the home folder there, or install a package of essaim, \
-                            and run `essaim doctor`";
-                End::Failed(Error::new(format!("essaim does not start: {}", reason(&error)), hint))
-            }
-            Err(error) => {
+        let reason = |otherwise: String| if said.is_empty() { otherwise } else { said };
+        match (done, stage) {
+            (Ok(Err(refusal)), _) => End::Failed(refusal),
+            (Ok(Ok(())), _) if status.is_some_and(|status| status.success()) => End::Left,
+            (Ok(Ok(())), _) => End::Failed(Error::new(reason(ENDED.to_owned()), "")),
+            (Err(error), Stage::Login) => {
                 let port = login.port.map(|port| format!("-p {port} ")).unwrap_or_default();
                 let hint =
                     format!("`ssh {port}{} true` must work without a question", login.destination);
-                End::Unreached(Error::new(reason(&error), hint))
+                End::Unreached(Error::new(reason(error.to_string()), hint))
+            }
+            (Err(error), Stage::Copy) => {
+                let message =
+                    format!("no copy of essaim runs there: {}", reason(error.to_string()));
+                let hint = "install a package of essaim there; a copy needs gzip, and a folder in \
+                            which it can be written and run, such as TMPDIR";
+                End::Failed(Error::new(message, hint))
+            }
+            (Err(error), Stage::Order) => {
+                let message = format!("its worker does not start: {}", reason(error.to_string()));
+                let hint =
+                    "the options and settings for a worker must suit that host and its essaim";
+                End::Failed(Error::new(message, hint))
+            }
+            (Err(error), Stage::Connection) => {
+                let message = format!("its worker does not connect: {error}");
+                End::Unreached(Error::new(message, "the host or this machine may be overloaded"))
             }
         }
     }
@@ -142,8 +181,7 @@ impl Sessions {
         let lines = include_str!("start.sh").lines().map(str::trim);
         let script = lines.filter(|line| !line.starts_with('#')).collect::<Vec<_>>().join(" ");
         let mut ssh = std::process::Command::new("ssh");
-        // Nobody could tell which host asks for a password.
-        ssh.args(["-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=20"]);
+        ssh.arg("-T").args(OPTIONS.into_iter().flat_map(|option| ["-o", option]));
         ssh.args(login.port.iter().flat_map(|port| ["-p".to_owned(), port.to_string()]));
         let copy = copy_name(self.ssh.command.as_deref());
         ssh.args(["--", &login.destination, &format!("sh -c '{script}' sh {copy}")]);
@@ -153,15 +191,18 @@ impl Sessions {
         ssh
     }
 
-    /// Starts the worker, and carries its connection. The inner error is a reason on this machine
-    /// why there can be no worker.
+    /// Starts the worker, and carries its connection. The inner error is a reason that this machine
+    /// has found, and which the host's messages would not explain.
     async fn converse(
         &self,
         login: &Login,
         streams: &mut Streams,
         on_joined: impl FnOnce(NodeId),
     ) -> io::Result<Result<(), Error>> {
-        if let Some(system) = streams.wait_for(READY).await? {
+        let mut copies = 0..COPIES;
+        while let Some(system) = streams.wait_for(READY).await? {
+            streams.stage = Stage::Copy;
+            copies.next().ok_or_else(|| io::Error::other("it asks for ever more copies"))?;
             let packed = match self.copy_for(&system).await {
                 Ok(packed) => packed,
                 Err(refusal) => return Ok(Err(refusal)),
@@ -170,8 +211,8 @@ impl Sessions {
             for piece in packed.chunks(1 << 20) {
                 timeout(ANSWER, streams.to.write_all(piece)).await??;
             }
-            streams.wait_for(READY).await?;
         }
+        streams.stage = Stage::Order;
         let mut options = self.ssh.options.clone();
         if let Some(cores) = login.cores {
             options.retain(|option| !option.starts_with("--cpus="));
@@ -183,14 +224,19 @@ impl Sessions {
         let order = Order { key: self.net.swarm().key_text().unwrap_or_default(), options };
         streams.to.write_all(order.line().as_bytes()).await?;
         streams.wait_for(JOINED).await?;
-        streams.has_started = true;
-        self.carry(streams, on_joined).await.map(Ok)
+        streams.stage = Stage::Connection;
+        self.carry(streams, on_joined).await
     }
 
     /// Passes the bytes of one connection between this node and the worker.
-    async fn carry(&self, streams: &mut Streams, on_joined: impl FnOnce(NodeId)) -> io::Result<()> {
+    async fn carry(
+        &self,
+        streams: &mut Streams,
+        on_joined: impl FnOnce(NodeId),
+    ) -> io::Result<Result<(), Error>> {
         let entrance = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let port = Protocol::Tcp(entrance.local_addr()?.port());
+        let end = Multiaddr::from(Ipv4Addr::LOCALHOST).with(port);
         let pump = async {
             let (mut socket, _) = entrance.accept().await?;
             socket.set_nodelay(true)?;
@@ -201,17 +247,16 @@ impl Sessions {
             }
         };
         let mut pump = std::pin::pin!(pump);
-        let dialled = self.net.dial_tunnel(Multiaddr::from(Ipv4Addr::LOCALHOST).with(port));
+        let dialled = self.net.dial_tunnel(end.clone());
         let peer = tokio::select! {
             peer = timeout(ANSWER, dialled) => peer?.map_err(io::Error::other)?,
             ended = &mut pump => return Err(ended.err().unwrap_or(io::ErrorKind::UnexpectedEof.into())),
         };
         on_joined(peer);
         tokio::select! {
-            _ = pump => {}
-            () = self.net.hold(peer) => {}
+            _ = pump => Ok(Ok(())),
+            () = self.net.hold(&end) => Ok(Err(Error::new("its worker no longer answers", ""))),
         }
-        Ok(())
     }
 
     /// Returns the packed command for a host whose `uname -sm` prints `system`.
@@ -250,12 +295,11 @@ impl Streams {
             loop {
                 let (mut line, mut from) = (Vec::new(), (&mut self.from).take(TEXT_BYTES as u64));
                 if from.read_until(b'\n', &mut line).await? == 0 {
-                    return Err(io::Error::other("the connection has ended"));
+                    return Err(io::Error::other(ENDED));
                 }
                 let line = String::from_utf8_lossy(&line);
                 let system = line.trim_end().strip_prefix(MISSING).map(str::to_owned);
                 if system.is_some() || line.trim_end() == wanted {
-                    self.is_starting = true;
                     return Ok(system);
                 }
             }

@@ -6,13 +6,27 @@ touch -c "$copy" 2>/dev/null;
 for essaim in "$copy" essaim "$HOME/.local/bin/essaim" "$HOME/.cargo/bin/essaim"; do
     if "$essaim" remote-worker --probe </dev/null >/dev/null 2>&1; then exec "$essaim" remote-worker; fi;
 done;
-echo;
-echo "essaim-missing $(uname -sm)";
-read -r bytes || exit;
-umask 077;
-mkdir -p "$folder" && part=$(mktemp "$folder/part.XXXXXX") || exit;
+# Saves a copy as $part. Fails if it cannot be written or run in this folder, and exits if it would run in none.
+receive() {
+    echo;
+    echo "essaim-missing $(uname -sm)";
+    read -r bytes || exit;
+    head -c "$bytes" | { gzip -d >"$part" || { cat >/dev/null; false; }; } && chmod 700 "$part" || return;
+    "$part" remote-worker --probe </dev/null >/dev/null;
+    case $? in 0) ;; 126) false ;; *) exit 1 ;; esac;
+};
+part=;
+clean() { rm -f "$part"; };
+trap clean EXIT;
+trap exit HUP PIPE TERM;
 # Copies of other versions go once they have not been used for a month.
 find "$folder" -type f -mtime +30 -exec rm -f {} + 2>/dev/null;
-if head -c "$bytes" | gzip -d >"$part" && chmod 700 "$part" && mv "$part" "$copy"; then exec "$copy" remote-worker; fi;
-rm -f "$part";
+if (umask 077 && mkdir -p "$folder") && part=$(mktemp "$folder/part.XXXXXX") && receive && mv "$part" "$copy"; then
+    exec "$copy" remote-worker;
+fi;
+# The home is read-only, full, or forbids programs. A copy among the files of all users serves this session only.
+for folder in ${TMPDIR:+"$TMPDIR"} /var/tmp /tmp; do
+    clean;
+    if part=$(mktemp "$folder/essaim.XXXXXX") && receive; then "$part" remote-worker; exit; fi;
+done;
 exit 1;

@@ -4,6 +4,7 @@ use std::io::{self, BufRead, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::thread;
 
+use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -59,8 +60,8 @@ impl Order {
     }
 }
 
-/// Connects a node, which listens on TCP and has no peer yet, to the one at the other end of the
-/// streams. Returns when this connection has ended.
+/// Connects a node, which listens on TCP, to the one at the other end of the streams.
+/// Returns when this connection has ended.
 ///
 /// # Errors
 /// Returns an error if the connection cannot be made.
@@ -77,18 +78,14 @@ pub async fn tether(
     });
     let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port.unwrap_or_default()))?;
     socket.set_nodelay(true)?;
+    let end = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(socket.local_addr()?.port()));
     writeln!(to, "{JOINED}").and_then(|()| to.flush())?;
     let (ends, mut ended) = mpsc::channel(2);
     pump(from, socket.try_clone()?, ends.clone())?;
     pump(socket, to, ends)?;
-    let held = async {
-        if let Some(peer) = node.net().first_peer().await {
-            node.net().hold(peer).await;
-        }
-    };
     tokio::select! {
         _ = ended.recv() => {}
-        () = held => {}
+        () = node.net().hold(&end) => {}
     }
     Ok(())
 }

@@ -102,6 +102,8 @@ pub struct View {
 #[derive(Debug)]
 pub enum Command {
     Open(PeerId, Opening),
+    /// Declares the connection with this address at its other end a tunnel, and opens a tether on it.
+    Tether(Multiaddr, oneshot::Sender<Result<Stream, OpenError>>),
     Dial(Option<PeerId>, Vec<Multiaddr>, oneshot::Sender<Dialled>),
     /// Asks if a peer has shown that it belongs to another swarm.
     IsStranger(PeerId, oneshot::Sender<bool>),

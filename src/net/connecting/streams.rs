@@ -169,8 +169,7 @@ impl Behaviour {
     /// Opens a stream to `peer`, after connecting to the peer if necessary.
     pub fn open(&mut self, peer: PeerId, opening: Opening) {
         if let Some(connection) = self.connection_to(&peer) {
-            self.actions.push_back(notify(peer, connection, opening));
-            return;
+            return self.open_on(peer, connection, opening);
         }
         let waiting = self.waiting.entry(peer).or_default();
         waiting.retain(|opening| !opening.reply.is_canceled());
@@ -180,6 +179,12 @@ impl Behaviour {
         }
         waiting.push(opening);
         self.dial(peer);
+    }
+
+    /// Opens a stream on a certain connection to `peer`.
+    pub fn open_on(&mut self, peer_id: PeerId, connection: ConnectionId, event: Opening) {
+        let handler = NotifyHandler::One(connection);
+        self.actions.push_back(ToSwarm::NotifyHandler { peer_id, handler, event });
     }
 
     fn dial(&mut self, peer: PeerId) {
@@ -221,10 +226,6 @@ impl Behaviour {
             events: VecDeque::new(),
         }
     }
-}
-
-fn notify(peer_id: PeerId, connection: ConnectionId, event: Opening) -> ToSwarm<Event, Opening> {
-    ToSwarm::NotifyHandler { peer_id, handler: NotifyHandler::One(connection), event }
 }
 
 impl NetworkBehaviour for Behaviour {
@@ -278,7 +279,7 @@ impl NetworkBehaviour for Behaviour {
                 let link = Link { id: up.connection_id, is_relayed: up.endpoint.is_relayed() };
                 self.connections.entry(up.peer_id).or_default().push(link);
                 for opening in self.waiting.remove(&up.peer_id).unwrap_or_default() {
-                    self.actions.push_back(notify(up.peer_id, up.connection_id, opening));
+                    self.open_on(up.peer_id, up.connection_id, opening);
                 }
             }
             FromSwarm::ConnectionClosed(down) => {

@@ -1,28 +1,52 @@
-//! Streams that keep a connection open which could not be made again, such as one through ssh. A
-//! node closes no connection with an open stream. Each side opens one, and the other side echoes.
+//! Tunnels: connections that could not be made again, such as one through ssh. Each side opens a
+//! stream on the tunnel, the *tether*, and the other side echoes its signs of life.
+//!
+//! A node gives up other connections after seconds, because a mistake costs only another dial. The
+//! end of a tunnel ends a worker, so only a long silence of the tether counts against it.
 
 use std::io;
 
 use futures::{AsyncReadExt, AsyncWriteExt};
-use libp2p::{PeerId, Stream};
+use libp2p::{Multiaddr, Stream};
 use tokio::time::{sleep, timeout};
 
-use super::commands::Client;
-use super::streams::Kind;
+use super::commands::{Client, Command};
+use super::streams::OpenError;
 use crate::net::tuning::CONNECTIONS;
 
-/// Keeps the connection to `peer` open. Returns when it is closed, or when the peer is silent.
-pub async fn hold(client: &Client, peer: PeerId) -> io::Result<()> {
-    let mut stream = client.open(peer, Kind::Tether).await.map_err(io::Error::other)?;
+/// Keeps the connection open whose other end has the address `end`, and which may not be
+/// established yet. Returns when it has been silent or closed for a long time.
+pub async fn hold(client: &Client, end: &Multiaddr) {
+    let mut tether = None;
     loop {
-        let echo = async {
-            stream.write_all(&[0]).await?;
-            stream.flush().await?;
-            stream.read_exact(&mut [0]).await
+        let alive = async {
+            while let Err(error) = echo(client, end, &mut tether).await {
+                tracing::debug!(%end, %error, "a tunnel has no tether: trying again");
+                sleep(CONNECTIONS.check).await;
+            }
         };
-        timeout(CONNECTIONS.silence, echo).await??;
+        if timeout(CONNECTIONS.silence, alive).await.is_err() {
+            return;
+        }
         sleep(CONNECTIONS.keep_alive).await;
     }
+}
+
+/// Sends a sign of life on `tether`, or else on a new stream, and waits for the echo. Keeps the
+/// stream if it works.
+pub async fn echo(client: &Client, end: &Multiaddr, tether: &mut Option<Stream>) -> io::Result<()> {
+    let mut stream = match tether.take() {
+        Some(stream) => stream,
+        None => {
+            let opened = client.ask(|reply| Command::Tether(end.clone(), reply)).await;
+            opened.unwrap_or(Err(OpenError::Lost)).map_err(io::Error::other)?
+        }
+    };
+    stream.write_all(&[0]).await?;
+    stream.flush().await?;
+    stream.read_exact(&mut [0]).await?;
+    *tether = Some(stream);
+    Ok(())
 }
 
 /// Echoes the signs of life of a peer until it is silent.

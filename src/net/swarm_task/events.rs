@@ -146,6 +146,7 @@ impl SwarmTask {
             is_chosen: false,
             since: Instant::now(),
             connections: HashMap::new(),
+            tunnel: None,
             claimed: Vec::new(),
             is_relay: false,
             agent: String::new(),
@@ -320,6 +321,7 @@ impl SwarmTask {
         match event.result {
             Ok(rtt) => peer.rtt = Some(rtt),
             Err(ping::Failure::Unsupported) => {}
+            Err(_) if peer.tunnel == Some(event.connection) => {}
             // libp2p does not report the first failure after a success.
             Err(error) => {
                 tracing::debug!(parent: span(peer.node), %error, "a connection is closed after missed pings");

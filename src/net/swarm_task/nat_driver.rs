@@ -78,7 +78,7 @@ impl SwarmTask {
         let far: Vec<PeerId> = far.map(|(id, _)| *id).collect();
         tracing::debug!(peers = far.len(), "the network has changed: connecting anew");
         for peer in &far {
-            let _ = self.parts.swarm.disconnect_peer_id(*peer);
+            self.give_up(*peer);
         }
         self.nat.reconnect(now, far);
     }

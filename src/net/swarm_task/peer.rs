@@ -29,6 +29,8 @@ pub struct PeerState {
     /// Time at which the peer first connected.
     pub since: Instant,
     pub connections: HashMap<ConnectionId, Connection>,
+    /// Connection that could not be made again. Only its tether decides if it is dead.
+    pub tunnel: Option<ConnectionId>,
     /// Addresses announced by the peer.
     pub claimed: Vec<Multiaddr>,
     /// True if the peer has offered to relay connections between its peers.
@@ -126,6 +128,7 @@ impl PeerState {
     /// first to end, as a direct connection replaces them.
     pub fn on_closed(&mut self, connection: ConnectionId) -> Vec<ConnectionId> {
         let ended = self.connections.remove(&connection);
+        self.tunnel.take_if(|tunnel| *tunnel == connection);
         let was_direct = ended.is_some_and(|end| !is_relayed(&end.address));
         let is_lost = was_direct && self.is_relayed();
         let earlier = self.connections.keys().filter(|other| is_lost && **other < connection);
@@ -210,6 +213,7 @@ pub mod tests {
             is_chosen: false,
             since: Instant::now(),
             connections: connections.collect(),
+            tunnel: None,
             claimed: Vec::new(),
             is_relay: false,
             agent: String::new(),

@@ -201,7 +201,7 @@ impl SwarmTask {
         let late: Vec<PeerId> =
             self.peers.iter().filter(|(_, peer)| late(peer)).map(|(id, _)| *id).collect();
         for peer in late {
-            let _ = self.parts.swarm.disconnect_peer_id(peer);
+            self.give_up(peer);
         }
     }
 
@@ -220,6 +220,7 @@ impl SwarmTask {
         let behaviour = self.parts.swarm.behaviour_mut();
         match command {
             Command::Open(peer, opening) => behaviour.streams.open(peer, opening),
+            Command::Tether(end, reply) => self.tether(&end, reply),
             Command::Dial(peer, addresses, reply) => self.dial(peer, addresses, Some(reply)),
             Command::Hint { witness, peer, addresses } => self.hint(witness, peer, &addresses),
             Command::Try(addresses) => self.try_addresses(addresses),

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use libp2p::swarm::dial_opts::DialOpts;
-use libp2p::{Multiaddr, PeerId};
+use libp2p::{Multiaddr, PeerId, Stream};
 use tokio::time::Instant;
 
 use super::peer::PeerState;
 use super::state::{Query, SwarmTask};
 use crate::net::connecting::probe::{Probe, Step};
-use crate::net::connecting::streams::{Kind, Opening};
+use crate::net::connecting::streams::{Kind, OpenError, Opening};
 use crate::net::connecting::trimming::{Link, missing, surplus};
 use crate::net::finding::candidates::sample;
 use crate::net::limits;
@@ -163,7 +163,10 @@ impl SwarmTask {
         let me = addr::peer_id(self.parts.node);
         let link = |(id, peer): (&PeerId, &PeerState)| Link {
             peer: *id,
-            is_needed: needed.contains(id) || peer.has_streams() || peer.is_relayed_by(me),
+            is_needed: needed.contains(id)
+                || peer.has_streams()
+                || peer.tunnel.is_some()
+                || peer.is_relayed_by(me),
             is_chosen: peer.is_chosen,
             network: peer.public_network(),
             age: peer.since.elapsed(),
@@ -172,6 +175,31 @@ impl SwarmTask {
         for peer in surplus(&links) {
             tracing::debug!(%peer, "this node has nothing to do, and enough other members");
             let _ = self.parts.swarm.disconnect_peer_id(peer);
+        }
+    }
+
+    /// Closes the connections to a peer that seems dead, except for a tunnel.
+    pub fn give_up(&mut self, id: PeerId) {
+        let Some(peer) = self.peers.get(&id).filter(|peer| peer.tunnel.is_some()) else {
+            let _ = self.parts.swarm.disconnect_peer_id(id);
+            return;
+        };
+        for connection in peer.connections.keys().filter(|it| Some(**it) != peer.tunnel) {
+            self.parts.swarm.close_connection(*connection);
+        }
+    }
+
+    /// Declares the connection that ends at `end` a tunnel, and opens a tether on it. If there is no
+    /// such connection, `reply` is dropped.
+    pub fn tether(&mut self, end: &Multiaddr, reply: oneshot::Sender<Result<Stream, OpenError>>) {
+        let found = self.peers.iter_mut().find_map(|(id, peer)| {
+            let (tunnel, _) = peer.connections.iter().find(|(_, it)| it.address == *end)?;
+            peer.tunnel = Some(*tunnel);
+            Some((*id, *tunnel))
+        });
+        if let Some((peer, tunnel)) = found {
+            let opening = Opening { kind: Kind::Tether, reply };
+            self.parts.swarm.behaviour_mut().streams.open_on(peer, tunnel, opening);
         }
     }
 

@@ -12,6 +12,7 @@ mod pieces;
 mod private;
 mod private_figures;
 mod transfers;
+mod tunnels;
 
 use std::collections::HashMap;
 use std::future::Future;
