@@ -154,6 +154,7 @@ async fn run(
     configured: &str,
 ) -> Result<(), Fail> {
     survive_long_files();
+    command.check_paths()?;
     options.check_peers().await?;
     match command {
         Command::Join(join) => join::join(console, options, &join).await,

@@ -3,7 +3,7 @@
 use essaim::node::Node;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::Native;
-use essaim_worker::native::{Allowance, Protection, Terms};
+use essaim_worker::native::{Allowance, Protection};
 use serde_json::json;
 
 use crate::console::Console;
@@ -18,10 +18,9 @@ pub fn public_swarm() -> Fail {
     Fail::new("native programs run only in a private swarm", hint).wrong_use()
 }
 
-/// Returns the options of `essaim join` that allow the same as `terms`.
-pub fn words(terms: Option<&Terms>) -> Vec<String> {
-    let Some(Terms { allowance, .. }) = terms else { return Vec::new() };
-    let Allowance { read, write, has_network } = allowance;
+/// Returns the options of `essaim join` that allow native programs, with these rights.
+pub fn words(allowance: Option<&Allowance>) -> Vec<String> {
+    let Some(Allowance { read, write, has_network }) = allowance else { return Vec::new() };
     let paths = [("allow-read", read), ("allow-write", write)];
     let paths = paths
         .into_iter()
@@ -43,7 +42,9 @@ pub fn report_consent(console: Console, node: &Node) {
     if !host.terms.lends {
         return;
     }
-    let Allowance { read, write, has_network } = &host.terms.allowance;
+    let Ok(Allowance { read, write, has_network }) = &host.terms.allowance.resolved() else {
+        return;
+    };
     let and = |paths: &[std::path::PathBuf]| -> String {
         paths.iter().map(|path| format!(" and {}", path.display())).collect()
     };

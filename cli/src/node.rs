@@ -1,6 +1,7 @@
 //! Options for the node started by a command, and functions to start it.
 
-use std::path::{PathBuf, absolute};
+use std::io;
+use std::path::{Path, PathBuf, absolute};
 
 use essaim::machine::{Memory, all_cpus, half_memory, loopback_place};
 use essaim::net::{
@@ -11,7 +12,7 @@ use essaim::remote::{Login, Ssh};
 use essaim::run::Settings;
 use essaim::sandbox;
 use essaim::service::{About, Service, Storage};
-use essaim::store::{Home, SavedJob};
+use essaim::store::{Home, SavedJob, is_full};
 use essaim_jobs::Diagnostic;
 use essaim_os::process::this_executable;
 use essaim_worker::native::Terms as NativeTerms;
@@ -138,9 +139,7 @@ impl NodeOptions {
         let swarm = SwarmName::read(&file).ok().filter(is_used);
         let name = OCCASION.parse::<SwarmName>().unwrap_or_default();
         let swarm = swarm.unwrap_or_else(|| name.with_new_key());
-        swarm.write(&file).map_err(|error| {
-            Fail::new(format!("cannot write {}: {error}", file.display()), "make room there")
-        })?;
+        swarm.write(&file).map_err(|error| unwritable(&file, &error))?;
         Ok(NodeOptions { swarm, ..self.clone() })
     }
 
@@ -170,7 +169,9 @@ impl NodeOptions {
         words.extend(shared.chain(self.name.iter().map(|name| format!("name {name}"))));
         words.extend(self.listen.iter().map(|address| format!("listen {address}")));
         words.extend(self.peers.iter().map(|peer| format!("peer {peer}")));
-        words.extend(native::words(self.native.as_ref()));
+        let real =
+            |it: &NativeTerms| it.allowance.resolved().unwrap_or_else(|_| it.allowance.clone());
+        words.extend(native::words(self.native.as_ref().map(real).as_ref()));
         words
     }
 
@@ -335,10 +336,20 @@ pub async fn add_hosts(
     options: Vec<String>,
 ) -> Result<(), Fail> {
     let (mut ssh, host) = (Ssh::default(), service.node().and_then(Node::native));
-    let options =
-        if options.is_empty() { native::words(host.map(|it| &it.terms)) } else { options };
+    let options = if options.is_empty() {
+        native::words(host.map(|it| &it.terms.allowance))
+    } else {
+        options
+    };
     (ssh.logins, ssh.options, ssh.command) = (logins, options, this_executable().ok());
     service.add_hosts(ssh, console.reporter()).await
+}
+
+/// Returns the error for a file or folder in the home that cannot be written.
+pub fn unwritable(path: &Path, error: &io::Error) -> Fail {
+    let cure = if is_full(error) { "make room there" } else { "make it writable" };
+    let hint = format!("{cure}, or name another folder with --home DIR");
+    Fail::new(format!("cannot write {}: {error}", path.display()), hint)
 }
 
 /// Returns the option `--peer` that lets other machines connect to a node at `addresses`.

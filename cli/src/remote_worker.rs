@@ -58,13 +58,15 @@ pub fn order(words: Vec<OsString>) -> Result<(Option<Started>, Vec<OsString>), F
 /// Lends this machine's cores. The owner's settings decide the conditions, but not the network.
 ///
 /// # Errors
-/// Returns an error if the node cannot start, or if its connection has ended.
+/// Returns an error if an allowed path is missing, if the node cannot start, or if its connection has
+/// ended.
 pub async fn work(
     console: Console,
     settings: &NodeOptions,
     join: &Join,
     started: Started,
 ) -> Result<(), Fail> {
+    join.native.check_paths()?;
     // Many machines may share the user's data folder, and /tmp may be in memory.
     let parents = [std::env::var_os("TMPDIR"), Some("/var/tmp".into()), Some("/tmp".into())];
     let create =

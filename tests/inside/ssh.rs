@@ -2,14 +2,17 @@
 //! `tests/cluster/ssh` has real servers.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::thread;
 
+use essaim::remote::Order;
 use essaim::swarm::{Config, Swarm};
 use essaim_test_support::{
-    Ran, Worker, World, essaim, guest, process, run, script, spawn, until, with_path,
+    Ran, Worker, World, essaim, guest, process, run, script, spawn, tell, until, with_path,
 };
 use serde_json::Value;
 
@@ -117,6 +120,120 @@ fn a_bare_host_gets_a_copy_once_and_bad_hosts_cost_a_message() {
     script(lab.path("bare/bin/gzip"), "#!/bin/sh\nexit 1");
     assert_eq!(run(&mut lab.count("bare", 12), b"").well().stdout, numbers(12).as_bytes());
     assert_ne!(fs::read_to_string(lab.path("author/occasion.swarm")).unwrap(), key);
+}
+
+#[test]
+fn a_host_whose_home_is_read_only_or_full_runs_a_temporary_copy() {
+    let lab = Lab::new(&[]);
+    // This copy is shorter than the real one. In the home, it fails before it has read everything.
+    let gzip = format!(
+        "#!/bin/sh\n[ -z \"$(ls \"$HOME/.cache/essaim/bin\" 2>/dev/null)\" ] || exit 1\n\
+         cat >/dev/null; echo '#!/bin/sh'; echo 'exec {} \"$@\"'",
+        essaim().display()
+    );
+    for host in ["closed", "full"] {
+        lab.add(host);
+        script(lab.path(&format!("{host}/bin/gzip")), &gzip);
+    }
+    // Not even root can create a folder below a file.
+    lab.0.file("closed/.cache", "");
+    let mut join = lab.verb("join");
+    let (mut child, events) = spawn(join.args(["--json", "--cpus", "1", "--ssh", "closed,full"]));
+    for event in events.iter().filter(|it| it.get("host").is_some()).take(2) {
+        assert_eq!(event["event"], "host-joined", "{event}");
+    }
+    assert!(process::signal(child.id(), "INT") && child.wait().unwrap().success());
+    until("the workers have ended", || {
+        ["closed", "full"].iter().all(|it| lab.processes(it).is_empty())
+    });
+    for folder in ["closed/tmp", "full/tmp", "full/.cache/essaim/bin"] {
+        let mut left = fs::read_dir(lab.path(folder)).unwrap().map(|it| it.unwrap().path());
+        assert_eq!(left.find(|it| it.is_file()), None);
+    }
+}
+
+#[test]
+fn a_login_takes_over_nothing_that_is_meant_for_the_users_own() {
+    let lab = Lab::new(&["one"]);
+    run(&mut lab.count("one", 1), b"").well();
+    let words = fs::read_to_string(lab.path("words")).unwrap();
+    let place = |option: &str| words.find(&format!("-o {option} ")).expect(option);
+    for option in ["ControlMaster=no", "ClearAllForwardings=yes", "ForwardAgent=no"] {
+        place(option);
+    }
+    assert!(place("IgnoreUnknown=*") < place("RemoteCommand=none"), "for OpenSSH 7.4");
+}
+
+#[test]
+fn a_worker_outlives_its_first_peer_if_that_is_not_behind_the_tunnel() {
+    let world = World::private();
+    let home = world.dir.path().join("first");
+    let mut first = Worker::start(world.at(&home, "join"));
+    let mut worker = Command::new(essaim());
+    essaim_test_support::copy_env(&world.bare("join"), &mut worker);
+    worker.arg("remote-worker").env("TMPDIR", world.dir.path());
+    let timers = "Connections.keep_alive=10ms,Connections.handshake=1h,Connections.silence=1h";
+    worker.env("ESSAIM_TEST_TIMERS", timers);
+    let (mut worker, events) = spawn(worker.stdin(Stdio::piped()).stdout(Stdio::piped()));
+    let (mut to, mut from) =
+        (worker.stdin.take().unwrap(), BufReader::new(worker.stdout.take().unwrap()));
+    let options = ["--nice=0", "--listen=127.0.0.1:0", &format!("--peer={}", first.address)];
+    let key = fs::read_to_string(world.swarm()).unwrap().trim().to_owned();
+    to.write_all(Order { key, options: options.map(String::from).to_vec() }.line().as_bytes())
+        .unwrap();
+    assert!(from.by_ref().lines().any(|line| line.unwrap() == "essaim-joined"));
+    until("the worker has its first peer", || tell(&world, "status", &home)["connected"] == 1);
+    first.kill();
+
+    let entrance = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut job = world.alone("run");
+    job.args([
+        "--cpus",
+        "0",
+        "--peer",
+        &format!("/ip4/127.0.0.1/tcp/{}", entrance.local_addr().unwrap().port()),
+    ]);
+    let out = world.file("out", "");
+    job.arg(guest("echo")).args([":::", "a"]).stdout(fs::File::create(&out).unwrap());
+    let _job = spawn(&mut job);
+    let (mut near, _) = entrance.accept().unwrap();
+    let mut far = near.try_clone().unwrap();
+    // Between plain files, `copy` would wait in the call splice, which keeps the pipe locked.
+    thread::spawn(move || io::copy(&mut near as &mut dyn Read, &mut to));
+    thread::spawn(move || io::copy(&mut from as &mut dyn Read, &mut far));
+    worker.wait().unwrap();
+    assert_eq!(
+        fs::read_to_string(out).unwrap(),
+        "a\n",
+        "{:?}",
+        events.try_iter().collect::<Vec<_>>()
+    );
+}
+
+#[test]
+fn a_worker_that_stands_still_keeps_its_tunnel_while_other_peers_are_given_up() {
+    let lab = Lab::new(&["one"]);
+    let mut join = lab.verb("join");
+    join.env("ESSAIM_TEST_TIMERS", "Connections.ping=100ms,Connections.ping_answer=400ms");
+    join.args(["-v", "--ssh", "one"]);
+    let mut hub = Worker::start(join);
+    let other = World::new("other").in_swarm(hub.event("occasion")["file"].as_str().unwrap());
+    let worker = hub.event("host-joined")["peer"].as_str().unwrap().to_owned();
+    let connected = || tell(&lab.0, "status", &lab.path("author"))["connected"].as_u64().unwrap();
+    let signal_all =
+        |name| lab.processes("one").into_iter().for_each(|id| _ = process::signal(id, name));
+    until("the worker is connected", || connected() == 1);
+    signal_all("STOP");
+    // Another peer is the clock: it stands still later.
+    let mut join = other.alone("join");
+    join.args(["--peer", &hub.address]);
+    let peer = Worker::start(join);
+    until("the peer is connected", || connected() == 2);
+    assert!(process::signal(peer.process(), "STOP"));
+    hub.logs(&["missed pings", &peer.peer[..8]]);
+    let left = connected();
+    signal_all("CONT");
+    assert!(left > 0 && !hub.has_logged(&["missed pings", &worker[..8]]));
 }
 
 #[test]
@@ -230,4 +347,33 @@ fn hosts_opt_in_to_the_native_job_for_which_they_are_started() {
     let mut command = lab.verb("run");
     command.args(["--native", "--cpus", "0", "-S", "one", "echo", "--", "{}", ":::", "a", "b"]);
     assert_eq!(run(&mut command, b"").well().stdout, b"a\nb\n");
+}
+
+#[test]
+#[cfg(linux)]
+fn each_machine_looks_for_an_allowed_path_itself() {
+    let lab = Lab::new(&["one", "bare"]);
+    let (link, folder) =
+        (lab.path("reference"), essaim_test_support::native::open_folder(&lab.0, "disk"));
+    fs::set_permissions(lab.path(""), fs::metadata(&folder).unwrap().permissions()).unwrap();
+    lab.0.file("disk/chr1", "ACGT\n");
+    // The link exists, and leads to the folder, only from the login to `one` on.
+    let login = format!("[ \"$2\" != one ] || ln -sfn {folder:?} {link:?}\nprintf 'Welcome'");
+    script(lab.path("bin/ssh"), &SSH.replace("printf 'Welcome'", &login));
+    let job = |host: &str, cores: &str| {
+        let mut command = lab.verb("run");
+        command
+            .args(["--json", "--native", "--cpus", cores, "-S", host, "--allow-read"])
+            .arg(&link);
+        run(command.args(["cat", "--"]).arg(link.join("{}")).args([":::", "chr1"]), b"")
+    };
+    let missing = format!("--allow-read {}: No such file", link.display());
+    let ran = job("bare", "1");
+    assert!(ran.status == 1 && failure(&ran, "bare").contains(&missing), "{}", ran.stderr);
+    let ran = job("one", "1").well();
+    assert!(ran.event("no-native")["message"].as_str().unwrap().contains(&missing));
+    assert_eq!(ran.stdout, b"ACGT\n");
+    fs::remove_file(&link).unwrap();
+    symlink(lab.path("bin"), &link).unwrap();
+    assert_eq!(job("one", "0").well().stdout, b"ACGT\n", "the link leads elsewhere here");
 }

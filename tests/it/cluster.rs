@@ -21,7 +21,7 @@ fn count(world: &World, peer: &str, count: u32) -> Command {
 fn a_worker_leaves_when_it_is_idle_or_its_time_is_over() {
     let world = World::new("until");
     let bin = world.dir.path().join("bin");
-    script(bin.join("squeue"), "#!/bin/sh\necho 0:04");
+    script(bin.join("squeue"), "#!/bin/sh\necho 7 0:04");
     for (words, reason) in
         [(&["--idle-exit", "1s"][..], "no work for 1s"), (&["--for", "4s"], "time"), (&[], "time")]
     {
@@ -42,6 +42,33 @@ fn a_worker_leaves_when_it_is_idle_or_its_time_is_over() {
         assert!(wait_for(&events, "leaving")["reason"].as_str().unwrap().contains(reason));
         assert!(child.wait().unwrap().success());
     }
+}
+
+#[test]
+fn a_task_of_srun_has_its_share_and_the_end_of_its_own_job() {
+    let world = World::new("srun");
+    let bin = world.dir.path().join("bin");
+    // Job 7 is the last task of an array. With a filter or another cluster, squeue does not find it.
+    let squeue = "#!/bin/sh\n[ -z \"$SQUEUE_PARTITION$SLURM_CLUSTERS\" ] || exit 0\n\
+                  case $* in *%A*) printf '71 0:00\\n7 9:00:00\\n';; *) printf '0:00\\n9:00:00\\n';; esac";
+    script(bin.join("squeue"), squeue);
+    let join = |job: &str, defaults: &[(&str, &str)]| {
+        let mut join = with_path(world.alone("join"), bin.clone());
+        join.envs([("SLURM_JOB_ID", job), ("SLURM_CPUS_ON_NODE", "4"), ("SLURM_GTIDS", "0,1,2,3")]);
+        join.env("SLURM_MEM_PER_NODE", "1600").envs(defaults.iter().copied());
+        run(join.args(["--json", "--idle-exit", "1s"]), b"").well()
+    };
+    for defaults in [&[][..], &[("SQUEUE_PARTITION", "gpu"), ("SLURM_CLUSTERS", "other")]] {
+        let ran = join("7", defaults);
+        assert!(
+            ran.stderr.contains("no work for 1s") && !ran.stderr.contains("no-end"),
+            "{}",
+            ran.stderr
+        );
+        let joined = ran.event("joined");
+        assert_eq!((&joined["cpus"], &joined["memory_bytes"]), (&json!(1), &json!(300 << 20)));
+    }
+    assert!(join("8", &[]).event("no-end")["message"].as_str().unwrap().contains("job 8"));
 }
 
 #[test]
@@ -107,7 +134,8 @@ fn workers_are_submitted_once_find_the_submitter_and_are_cancelled() {
     assert!(process::signal(child.id(), "INT") && child.wait().unwrap().success());
     let log = fs::read_to_string(&log).unwrap();
     assert!(
-        log.contains("-p\ntwo words\n--array=1-3\n") && log.ends_with("cancelled 42\n"),
+        log.contains("-p\ntwo words\n--array=1-3\n")
+            && log.ends_with("cancelled --clusters=lab 42\n"),
         "{log}"
     );
     assert!(log.matches("--no-requeue").count() == 1 && !log.contains("essaim1-"), "{log}");
@@ -117,6 +145,36 @@ fn workers_are_submitted_once_find_the_submitter_and_are_cancelled() {
         "{}",
         refusal.stderr
     );
+}
+
+#[test]
+fn neither_an_outer_job_nor_the_users_defaults_reach_the_workers_or_their_end() {
+    let world = World::new("outer");
+    let (bin, log) = (world.dir.path().join("bin"), world.dir.path().join("bin/log"));
+    let variables = "env | grep -E '^(SLURM|SRUN|SBATCH|SCANCEL)_' | cut -d= -f1 | sort | xargs";
+    // The login node kills this sbatch, so the job remains in the queue.
+    let sbatch = "for word; do [ \"$word\" != -Q ] || exit; done; echo 42; kill -9 $$";
+    script(bin.join("sbatch"), &format!("#!/bin/sh\n{variables} >>\"$LOG\"\n{sbatch}"));
+    script(bin.join("scancel"), &format!("#!/bin/sh\n{{ echo \"$@\"; {variables}; }} >>\"$LOG\""));
+    let mut join = with_path(world.alone("join"), bin);
+    let of_job =
+        ["SLURM_JOB_ID", "SLURM_MEM_PER_NODE", "SLURM_STEP_NUM_TASKS", "SRUN_CPUS_PER_TASK"];
+    let of_user = ["SBATCH_ACCOUNT", "SCANCEL_STATE", "SLURM_CONF"];
+    join.env("LOG", &log)
+        .env("LC_ALL", "C")
+        .envs(of_job.iter().chain(&of_user).map(|it| (it, "1")));
+    let (mut child, events) =
+        spawn(join.args(["--json", "--slurm", "2", "--", "-Q", "--array=1-9"]));
+    assert!(wait_for(&events, "slurm")["message"].as_str().unwrap().contains("--array"));
+    wait_for(&events, "slurm-submitted");
+    until("sbatch has ended", || process::children(child.id()).is_empty());
+    assert!(process::signal(child.id(), "INT") && child.wait().unwrap().success());
+    let log = fs::read_to_string(&log).unwrap();
+    let [of_sbatch, "42", of_scancel] = log.lines().collect::<Vec<_>>()[..] else {
+        panic!("{log}")
+    };
+    assert_eq!(of_sbatch, of_user.join(" "));
+    assert!(of_scancel.contains("SLURM_CONF") && !of_scancel.contains("SCANCEL"), "{log}");
 }
 
 #[test]

@@ -14,6 +14,7 @@ use essaim::run::{
     InputOptions, JobSpec, OPTIONS, Options, OutputOptions, ReducePlace, RunOptions, Settings,
 };
 use essaim::sandbox::Kind as Sandbox;
+use essaim_jobs::Diagnostic;
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_worker::native::Terms as NativeTerms;
 use std::ffi::{OsStr, OsString};
@@ -230,9 +231,19 @@ pub fn job_options(words: &[String]) -> Result<Options, Fail> {
 }
 
 impl ThisMachine {
-    /// Returns the part of this machine that works on the jobs. Reports if it has fewer cores.
+    /// Returns the part of this machine that works on the jobs. Reports if it has fewer cores, or
+    /// lacks a path that native programs may need.
     pub fn resolved(&self, console: Console) -> Machine {
-        let cpus = node::cores(console, self.cpus.unwrap_or_else(all_cpus));
+        let mut cpus = node::cores(console, self.cpus.unwrap_or_else(all_cpus));
+        if self.native.native
+            && cpus > 0
+            && let Err(missing) = self.native.check_paths()
+        {
+            let (message, hint) = missing.parts();
+            let message = format!("this machine runs no chunks: {message}");
+            console.warn(&Diagnostic::new(message, hint), "no-native");
+            cpus = 0;
+        }
         Machine { cpus, lends: self.lend, sandbox: self.sandbox.into() }
     }
 }

@@ -7,6 +7,10 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 use essaim::run::values;
 use essaim_worker::native::{Allowance, Terms};
 
+use super::Command;
+use super::service::{ServiceAction, ServiceArgs};
+use crate::fail::Fail;
+
 /// Heading of the options in this file.
 pub const NATIVE: &str = "Native programs (Linux, private swarms)";
 
@@ -20,11 +24,11 @@ pub struct NativeArgs {
     ///
     /// Without it, they read only the system's folders, such as /usr, and the files of their chunk.
     /// They can never read essaim's keys.
-    #[arg(long, value_name = "PATH", value_parser = real_path(), help_heading = NATIVE)]
+    #[arg(long, value_name = "PATH", value_parser = whole_path(), help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub allow_read: Vec<PathBuf>,
     /// Let native programs change the files in PATH, or use the device PATH (can be repeated)
-    #[arg(long, value_name = "PATH", value_parser = real_path(), help_heading = NATIVE)]
+    #[arg(long, value_name = "PATH", value_parser = whole_path(), help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub allow_write: Vec<PathBuf>,
     /// Let native programs use the network, also the ports of this machine
@@ -72,9 +76,13 @@ pub fn tags(text: &str) -> Result<Tags, essaim::run::Error> {
     values::tags(text).map(Tags)
 }
 
-/// Returns a parser for the path of an existing file, which it makes absolute and frees of links.
-fn real_path() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(|path| path.canonicalize())
+/// Returns a parser that makes a path absolute. An absolute one stays as it is, because other machines
+/// may get it, whose files and links differ.
+fn whole_path() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| match path.is_absolute() {
+        true => Ok(path),
+        false => path.canonicalize().or_else(|_| std::path::absolute(path)),
+    })
 }
 
 impl NativeArgs {
@@ -85,8 +93,40 @@ impl NativeArgs {
         Terms { allowance, scratch: self.scratch.clone(), ..Terms::default() }
     }
 
+    /// Checks that this machine has the allowed paths.
+    ///
+    /// # Errors
+    /// Returns an error for the first one that is missing.
+    pub fn check_paths(&self) -> Result<(), Fail> {
+        let resolved = self.terms().allowance.resolved();
+        resolved.map(drop).map_err(|it| Fail::new(it.message, it.hint).wrong_use())
+    }
+
     /// Returns the conditions for native programs, if the option `--native` allows any.
     pub fn given(&self) -> Option<Terms> {
         self.native.then(|| self.terms())
+    }
+}
+
+impl Command {
+    /// Checks that this machine has the paths that the command allows, unless it starts workers on
+    /// others. Those check for themselves.
+    ///
+    /// # Errors
+    /// Returns an error for the first path that is missing.
+    pub fn check_paths(&self) -> Result<(), Fail> {
+        let machine = match self {
+            Command::Run(run) => &run.machine,
+            Command::Attach(attach) => &attach.machine,
+            Command::Serve(serve) => &serve.machine,
+            Command::Join(join)
+            | Command::Service(ServiceArgs {
+                action: ServiceAction::Install { join, .. }, ..
+            }) if join.cluster.ssh().is_empty() && join.cluster.slurm.is_none() => {
+                return join.native.check_paths();
+            }
+            _ => return Ok(()),
+        };
+        if machine.ssh.is_empty() { machine.native.check_paths() } else { Ok(()) }
     }
 }

@@ -41,8 +41,7 @@ const SYSTEM: [&str; 17] = [
 /// Folders with commands, if this process has no variable `PATH`.
 const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
-/// Rights of native programs, beyond the system's folders and their own. The paths are absolute,
-/// and lead through no links.
+/// Rights of native programs, beyond the system's folders and their own. The paths are absolute.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allowance {
     /// Files and folders that programs may read and run.
@@ -54,7 +53,25 @@ pub struct Allowance {
 }
 
 impl Allowance {
-    /// True if the allowance includes a path that leads through no links.
+    /// Returns the same rights with the paths that they have on this machine, without links.
+    ///
+    /// # Errors
+    /// Returns an error for the first path that this machine lacks.
+    pub fn resolved(&self) -> Result<Allowance, Diagnostic> {
+        let real = |option: &str, paths: &[PathBuf]| {
+            let real = |path: &PathBuf| {
+                path.canonicalize().map_err(|error| {
+                    let message = format!("--{option} {}: {error}", path.display());
+                    Diagnostic::new(message, "each machine that runs chunks needs this path")
+                })
+            };
+            paths.iter().map(real).collect::<Result<Vec<_>, _>>()
+        };
+        let (read, write) = (real("allow-read", &self.read)?, real("allow-write", &self.write)?);
+        Ok(Allowance { read, write, has_network: self.has_network })
+    }
+
+    /// True if a resolved allowance includes a path that leads through no links.
     pub(super) fn can_read(&self, path: &Path) -> bool {
         self.read.iter().chain(&self.write).any(|allowed| path.starts_with(allowed))
     }
@@ -158,7 +175,7 @@ impl Host {
                     let message = format!("it has no folder for native programs: {error}");
                     Diagnostic::new(message, "name one there with --scratch DIR")
                 })?;
-            let mut allowance = terms.allowance.clone();
+            let mut allowance = terms.allowance.resolved()?;
             allowance.read.extend(SYSTEM.iter().filter_map(|it| Path::new(it).canonicalize().ok()));
             let is_allowed =
                 |it: &PathBuf| it.canonicalize().is_ok_and(|it| allowance.can_read(&it));
