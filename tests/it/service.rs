@@ -3,7 +3,20 @@
 use std::fs;
 use std::process::Command;
 
-use essaim_test_support::{World, refused, run, script, with_path};
+use essaim_test_support::{World, cannot_run, copy_env, essaim, refused, run, script, with_path};
+
+/// Stands in for systemctl. It runs the unit's command, and knows its process by a file.
+const SYSTEMCTL: &str = r#"#!/bin/sh
+case $2 in
+show) [ -e "$ROOT/node" ] && case $* in *SubState) echo State=running;; *) echo State=active;; esac;;
+stop|disable) [ -e "$ROOT/node" ] && kill -9 "$(cat "$ROOT/node")"; rm -f "$ROOT/node";;
+restart) eval "$(sed -n 's/^ExecStart=/exec /p' /etc/systemd/system/essaim.service) >/dev/null 2>&1 &"
+    echo $! >"$ROOT/node";;
+esac
+exit 0"#;
+/// Stands in for install. It knows no accounts, and saves the time of a real copy.
+const INSTALL: &str = r#"#!/bin/sh
+if [ "$1" = -d ]; then for last; do :; done; mkdir -p "$last"; else mkdir -p "${5%/*}"; ln -sf "$4" "$5"; fi"#;
 
 #[test]
 fn the_unit_has_the_typed_options_and_whole_paths_but_no_key() {
@@ -30,6 +43,66 @@ fn the_unit_has_the_typed_options_and_whole_paths_but_no_key() {
     assert!(
         !unit.contains("essaim1-") && !unit.contains("--print") && !unit.contains("--nice"),
         "{unit}"
+    );
+}
+
+#[test]
+fn the_unit_has_the_path_of_the_shell() {
+    let world = World::private();
+    for scope in [&[][..], &["--system"]] {
+        let mut install = world.bare("service");
+        install
+            .args(["install", "--print"])
+            .args(scope)
+            .env("PATH", "/my tools/100%:.::bin:/usr/bin");
+        let unit = String::from_utf8(run(&mut install, b"").well().stdout).unwrap();
+        assert!(unit.contains("\nEnvironment=\"PATH=/my tools/100%%:/usr/bin\"\n"), "{unit}");
+    }
+}
+
+#[test]
+fn a_service_of_an_earlier_release_is_shown_upgraded_and_removed() {
+    if !Command::new("unshare").args(["-rm", "true"]).status().is_ok_and(|it| it.success()) {
+        return cannot_run("this machine allows no mount namespace");
+    }
+    let world = World::private();
+    let root = world.dir.path();
+    script(root.join("bin/systemctl"), SYSTEMCTL);
+    script(root.join("bin/install"), INSTALL);
+    for idle in ["id", "chown", "ssh"] {
+        script(root.join("bin").join(idle), "#!/bin/sh");
+    }
+    let mut service = with_path(world.bare("service"), root.join("bin"));
+    service.env("ROOT", root).env("ESSAIM", essaim()).env("SWARM", world.swarm());
+    let steps = r#"set -e
+        for folder in /etc /usr/local /var/lib; do mkdir -p "$ROOT$folder"; mount --bind "$ROOT$folder" $folder; done
+        trap 'systemctl --system stop' EXIT
+        service() { "$ESSAIM" service "$@" --system --swarm "$SWARM" --no-mdns --listen 127.0.0.1:0; }
+        earlier() {
+            install -D -m 755 "$ESSAIM" /usr/local/lib/essaim/essaim
+            mkdir -p /etc/systemd/system
+            echo "ExecStart=/usr/local/lib/essaim/essaim join" >/etc/systemd/system/essaim.service
+        }
+        left() { echo "left:" $({ find /usr/local -name 'essaim*'; find /etc -type f; } | sort); }
+        earlier; service status 2>/dev/null | grep unit; service uninstall; left
+        earlier; service install --cpus 1 --ssh n1 2>&1 | grep -o 'none of your keys'; left
+        grep -o '^ExecStart="[^"]*"' /etc/systemd/system/essaim.service
+        service status | grep -o 'service active'; service uninstall; left"#;
+    let mut shell = Command::new("unshare");
+    copy_env(&service, &mut shell);
+    let printed = run(shell.args(["-rm", "sh", "-c", steps]), b"").well().stdout;
+    assert_eq!(
+        String::from_utf8_lossy(&printed).lines().collect::<Vec<_>>(),
+        [
+            "  unit /etc/systemd/system/essaim.service",
+            "left:",
+            "none of your keys",
+            "left: /etc/essaim/service.swarm /etc/systemd/system/essaim.service \
+             /usr/local/bin/essaim-service",
+            "ExecStart=\"/usr/local/bin/essaim-service\"",
+            "service active",
+            "left:",
+        ]
     );
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use essaim::sandbox::check_public;
 use essaim::service::Service;
 use essaim::store::Home;
+use essaim_jobs::Diagnostic;
 use essaim_os::private::user_name;
 use serde_json::json;
 
@@ -19,8 +20,13 @@ use crate::fail::Fail;
 use crate::node::NodeOptions;
 use crate::stdio;
 
-/// Place of the command for the system's service, if the original is among a user's files.
-pub const COPY: &str = "/usr/local/lib/essaim/essaim";
+/// Folders from which the system's service runs the command. Its account may not reach others, and
+/// SELinux keeps a command from most others in systemd's own domain, without a network.
+const COMMANDS: [&str; 4] = ["/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin"];
+/// Place of the service's copy of a command that is in none of [`COMMANDS`].
+const COPY: &str = "/usr/local/bin/essaim-service";
+/// Folder in which earlier releases have put that copy.
+const EARLIER_COPY: &str = "/usr/local/lib/essaim";
 /// Options that concern this command, or that the unit gets in another form.
 const NOT_PASSED: [&str; 7] = ["system", "print", "home", "swarm", "json", "quiet", "help"];
 /// Options whose values are paths.
@@ -53,7 +59,7 @@ pub async fn install(
     }
     check_swarm(options, join)?;
     let own = std::env::current_exe().map_err(|error| Fail::of(&error, "install essaim again"))?;
-    let is_copied = is_system && !own.starts_with("/usr");
+    let is_copied = is_system && !COMMANDS.iter().any(|it| own.parent() == Some(Path::new(it)));
     let command = if is_copied { Path::new(COPY) } else { &own };
     let unit_with = |home: &Path| {
         let (words, variables) = command_line(options, scope, &join.typed, command, home)?;
@@ -93,8 +99,12 @@ pub async fn install(
     for words in [&["daemon-reload"][..], &["enable", NAME], &["restart", NAME]] {
         scope.systemctl(words)?;
     }
+    if is_system {
+        delete_copies(Some(command))?;
+    }
     wait_for_node(scope, &home).await?;
     report(console, options, scope, &file);
+    warn_of_hosts(console, scope, join);
     Ok(())
 }
 
@@ -145,7 +155,7 @@ pub fn command_line(
     words.push(format!("--home={}", text(home.as_os_str())?));
     words.extend(typed.words(|name| !NOT_PASSED.contains(&name)));
     let set = |name| Some((name, std::env::var_os(name).filter(|value| !value.is_empty())?));
-    let variables = match scope {
+    let mut variables: Variables = match scope {
         Scope::System => {
             let (state, config, runtime) = ("/var/lib/essaim", "/etc", "/run/essaim");
             let places = [
@@ -160,7 +170,30 @@ pub fn command_line(
             known.map(|(name, place)| Ok((name, text(&place)?))).collect::<Result<_, Fail>>()?
         }
     };
+    variables.extend(search_path().map(|path| ("PATH", path)));
     Ok((words, variables))
+}
+
+/// Returns the `PATH` in which the node finds ssh and native commands, as the user's shell does. The
+/// node has another working folder, so relative folders are left out.
+fn search_path() -> Option<String> {
+    let path = std::env::var_os("PATH")?;
+    let folders =
+        std::env::split_paths(&path).filter(|it| it.is_absolute() && it.to_str().is_some());
+    std::env::join_paths(folders).ok()?.into_string().ok().filter(|path| !path.is_empty())
+}
+
+/// Warns if the service logs in to hosts, but lacks the keys with which this command would.
+fn warn_of_hosts(console: Console, scope: Scope, join: &Join) {
+    let lack = match scope {
+        _ if join.cluster.ssh().is_empty() => return,
+        Scope::System => "as the account `essaim`, which has none of your keys",
+        Scope::User if std::env::var_os("SSH_AUTH_SOCK").is_none() => return,
+        Scope::User => "without the ssh agent of this session",
+    };
+    let hint = "it needs a key without a passphrase; `essaim service logs` names hosts that fail";
+    let message = format!("the service logs in to its hosts {lack}");
+    console.warn(&Diagnostic::new(message, hint), "no-agent");
 }
 
 /// Gives the service a copy of the swarm's key, so that it never falls back to the public swarm.
@@ -198,6 +231,15 @@ pub fn delete(files: impl IntoIterator<Item = PathBuf>) -> Result<(), Fail> {
             _ => {}
         }
     }
+    Ok(())
+}
+
+/// Deletes the copies of the command that any release has made for the system's service, except `used`.
+pub fn delete_copies(used: Option<&Path>) -> Result<(), Fail> {
+    let copies = [COPY.into(), Path::new(EARLIER_COPY).join("essaim")];
+    delete(copies.into_iter().filter(|copy| Some(copy.as_path()) != used))?;
+    // The folder may be missing, or have files of the user.
+    let _ = fs::remove_dir(EARLIER_COPY);
     Ok(())
 }
 

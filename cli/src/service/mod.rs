@@ -106,8 +106,10 @@ fn logs(scope: Scope, follow: bool) -> Result<(), Fail> {
 fn uninstall(console: Console, scope: Scope) -> Result<(), Fail> {
     scope.check()?;
     scope.systemctl(&["disable", "--now", NAME])?;
-    let copy = (scope == Scope::System).then(|| install::COPY.into());
-    install::delete([scope.unit_file()?, scope.key_file()?].into_iter().chain(copy))?;
+    install::delete([scope.unit_file()?, scope.key_file()?])?;
+    if scope == Scope::System {
+        install::delete_copies(None)?;
+    }
     scope.systemctl(&["daemon-reload"])?;
     let stays = match scope {
         Scope::System => "the account `essaim` and its folder /var/lib/essaim stay",
