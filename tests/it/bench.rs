@@ -57,15 +57,16 @@ fn workloads_are_measured_checked_and_reported() {
 }
 
 #[test]
-fn speedups_without_a_run_on_one_peer_name_their_assumption() {
+fn figures_that_were_not_measured_are_left_out() {
     let world = World::new("bench-two");
-    let html = world.dir.path().join("b.html");
-    let words = ["--scale", "0.02", "--on", "2", "--strong", "fixed-1ms", "--html"];
-    let report = report(&world, &[&words[..], &[html.to_str().unwrap()]].concat());
-    assert_eq!(report["workloads"][0]["runs"][0]["speedup"], 2.0);
+    let (html, program) = (world.dir.path().join("b.html"), guest("moody"));
+    let words = ["--on", "2", "--html", html.to_str().unwrap(), "run", program.to_str().unwrap()];
+    let work = &report(&world, &[&words[..], &[":::", "1", "2"]].concat())["workloads"][0];
+    let run = &work["runs"][0];
+    assert!(run["seconds"]["median"].is_number(), "{work}");
+    assert_eq!([&work["items"], &run["speedup"], &run["efficiency"]], [&Value::Null; 3]);
     let page = std::fs::read_to_string(html).unwrap();
-    assert!(page.contains("2 peers count as 2 times as fast"), "{page}");
-    assert!(!page.contains("as fast on 2 peers as on one"), "an assumption is no headline");
+    assert!(page.contains("one peer was not measured") && !page.contains("0 items"), "{page}");
 }
 
 #[test]
@@ -122,6 +123,15 @@ fn a_signal_ends_a_benchmark_with_its_workers_and_files() {
         until("a worker has a home", || entries().any(|swarm| swarm.join("worker0").exists()));
         let workers = process::children(bench.id());
         assert!(!workers.is_empty());
+        // Otherwise, other programs would slow the workers down, but not the native threads.
+        let priority = |process: u32| process::priority(&process.to_string());
+        until("a sandbox process has worked", || {
+            let sandboxes = workers.iter().flat_map(|(worker, _)| process::children(*worker));
+            let busy = sandboxes.filter(|(it, _)| process::cpu_seconds(&it.to_string()) > 0.05);
+            let found: Vec<_> = busy.filter_map(|(it, _)| priority(it)).collect();
+            assert!(found.iter().all(|it| Some(*it) == priority(bench.id())), "{found:?}");
+            signal != "INT" || !found.is_empty()
+        });
         assert!(process::signal(bench.id(), signal));
         assert_eq!(bench.wait().unwrap().code(), Some(130), "{signal}");
         until("the workers have ended", || {

@@ -63,18 +63,22 @@ pub struct Rounds {
 
 impl Rounds {
     /// Returns the median results over all rounds of one benchmark case. Returns `None` if there
-    /// are no rounds. `one_peer` is the time of one peer at `times` 1.
+    /// are no rounds. `one_peer` is the time of one peer at `times` 1, if it is known.
     fn median(mut self, case: &Case, one_peer: Option<f64>) -> Option<Run> {
         self.rounds.sort_by_key(|round| round.took);
         let seconds =
             Spread::of(self.rounds.iter().map(|round| round.took.as_secs_f64()).collect())?;
         let native = Spread::of(self.native);
         let Round { chunks, phases, spans, .. } = self.rounds.swap_remove(self.rounds.len() / 2);
-        let one_peer = one_peer.unwrap_or(seconds.median * f64::from(case.peers));
-        let speedup = one_peer * f64::from(case.times) / seconds.median;
-        let speedup = possible(speedup, case.peers);
-        let of_native = |native: Spread| possible(native.median / seconds.median, 1);
-        let efficiency = native.map_or(speedup / f64::from(case.peers), of_native);
+        let one_peer = one_peer.or((case.peers == 1).then_some(seconds.median));
+        let speedup =
+            one_peer.map(|one| possible(one * f64::from(case.times) / seconds.median, case.peers));
+        let of_native = native.map(|native| possible(native.median / seconds.median, 1));
+        let efficiency = of_native.or(speedup.map(|speedup| speedup / f64::from(case.peers)));
+        // If one figure is impossible, nobody knows which of the times was disturbed.
+        let is_possible = speedup.into_iter().chain(efficiency).all(f64::is_finite);
+        let [speedup, efficiency] =
+            [speedup, efficiency].map(|it| it.filter(|_| is_possible).unwrap_or(f64::NAN));
         Some(Run {
             peers: case.peers,
             times: case.times,
@@ -90,12 +94,60 @@ impl Rounds {
 }
 
 /// Returns the median results over all rounds, for each case of a workload. The first case is the
-/// reference of the speed-up: its time on p peers counts as p times as long on one peer.
+/// reference of the speed-up, if it has one peer.
 pub fn medians(cases: &[Case], rounds: Vec<Rounds>) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::new();
     for (case, rounds) in cases.iter().zip(rounds) {
-        let one_peer = runs.first().map(|first| first.seconds.median * f64::from(first.peers));
+        let one_peer =
+            runs.first().filter(|first| first.peers == 1).map(|first| first.seconds.median);
         runs.extend(rounds.median(case, one_peer));
     }
     runs
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::html::{page, sample};
+    use crate::report::{Phases, Report};
+
+    /// Returns the report on runs with a number of peers, their time, and that of native threads.
+    fn report(runs: &[(u16, f64, f64)]) -> Report {
+        let rounds = |&(_, seconds, native): &(u16, f64, f64)| {
+            let (took, answer) = (Duration::from_secs_f64(seconds), blake3::hash(b""));
+            let phases = Phases { run: seconds, ..Phases::default() };
+            let round = Round { took, chunks: 1, phases, spans: Vec::new(), answer };
+            Rounds { rounds: vec![round], native: vec![native] }
+        };
+        let cases: Vec<_> = runs.iter().map(|run| Case { peers: run.0, times: 1 }).collect();
+        let mut report = sample::empty();
+        report.workloads[0].runs = medians(&cases, runs.iter().map(rounds).collect());
+        report
+    }
+
+    #[test]
+    fn a_run_that_is_left_out_is_no_headline() {
+        let headlines = |report| page(report).matches("</b><span>").count();
+        let (calm, disturbed) =
+            (report(&[(1, 2.0, 1.0), (2, 1.0, 0.5)]), report(&[(1, 9.0, 1.0), (2, 1.0, 0.5)]));
+        assert_eq!((headlines(&calm), headlines(&disturbed)), (3, 0));
+        assert!(
+            disturbed.doubts().unwrap().message.contains("on 2 peers are impossible, and left out")
+        );
+        assert!(disturbed.workloads[0].runs[1].efficiency.is_nan());
+    }
+
+    #[test]
+    fn a_speedup_needs_a_run_on_one_peer() {
+        let report = report(&[(2, 1.0, 0.5), (4, 0.5, 0.25)]);
+        assert!(
+            report.workloads[0]
+                .runs
+                .iter()
+                .all(|run| run.speedup.is_nan() && run.efficiency == 0.5)
+        );
+        assert_eq!(report.doubts(), None);
+    }
 }

@@ -39,6 +39,14 @@ impl Report {
         })
     }
 
+    /// True if the figures of a run are impossible, and not just unknown.
+    pub(crate) fn leaves_out(&self, run: &Run) -> bool {
+        match self.lacking_reference() {
+            None => run.speedup.is_nan(),
+            Some(_) => run.native.is_some() && run.efficiency.is_nan(),
+        }
+    }
+
     fn load_before(&self) -> Option<String> {
         let share = self.machine.load? / f64::from(self.machine.cores);
         let share = Some(share.min(1.0)).filter(|share| *share > IDLE)?;
@@ -59,8 +67,7 @@ impl Report {
     }
 
     fn impossible_figures(&self) -> Option<String> {
-        let is_possible = |run: &Run| run.speedup.is_finite() && run.efficiency.is_finite();
-        let mut impossible = self.runs().filter(|(_, run)| !is_possible(run));
+        let mut impossible = self.runs().filter(|(_, run)| self.leaves_out(run));
         let first = impossible.next()?;
         let more = match impossible.count() as u64 {
             0 => String::new(),

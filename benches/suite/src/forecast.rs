@@ -23,7 +23,7 @@ impl Report {
         for workload in &mut self.workloads {
             let Some(run) = workload.runs.first() else { continue };
             // Without a known number of items, every chunk can be split.
-            let items = if workload.items == 0 { u64::MAX / 1_024 } else { workload.items };
+            let items = workload.items.unwrap_or(u64::MAX / 1_024);
             workload.forecasts.push(forecast(run, items, peers, latency)?);
         }
         Ok(())

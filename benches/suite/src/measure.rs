@@ -114,7 +114,7 @@ pub async fn measure_suite<S: Swarm>(
         measured.push(report::Workload {
             name: workload.name.to_owned(),
             about: workload.about.to_owned(),
-            items,
+            items: Some(items),
             sandbox: Some(sandbox),
             runs: medians(&cases, rounds),
             forecasts: Vec::new(),
@@ -193,7 +193,7 @@ pub async fn measure_program<S: Swarm>(
     Ok(vec![report::Workload {
         name,
         about: "your own program".to_owned(),
-        items: 0,
+        items: None,
         sandbox: None,
         runs: medians(&cases, rounds),
         forecasts: Vec::new(),

@@ -48,8 +48,9 @@ pub struct Workload {
     pub name: String,
     /// Human-readable description of the workload.
     pub about: String,
-    /// Number of input items at the workload's base size. Weak scaling multiplies it.
-    pub items: u64,
+    /// Number of input items at the workload's base size. Weak scaling multiplies it. `None` for a
+    /// user's program.
+    pub items: Option<u64>,
     /// Factor by which the sandbox slows the workload down. It is the processor time of one
     /// sandboxed thread, divided by that of one native thread. `None` without a native form, and
     /// NaN if the measured figure is impossible.
@@ -102,10 +103,10 @@ pub struct Run {
     /// native form.
     pub native: Option<Spread>,
     /// Speed-up of the run over a single peer, for the same amount of work. The reference is one
-    /// peer at `times` 1. NaN if the measured figure is impossible.
+    /// peer at `times` 1. NaN without it, or if a figure of the run is impossible.
     pub speedup: f64,
     /// Efficiency of the peers: the time of native code, divided by the time of the swarm. Without
-    /// a native form, the speed-up divided by the number of peers. NaN if the measured figure is
+    /// a native form, the speed-up divided by the number of peers. NaN if a figure of the run is
     /// impossible.
     pub efficiency: f64,
     /// Number of chunks in the round with the median running time.
@@ -167,11 +168,11 @@ pub struct Span {
 }
 
 impl Report {
-    /// Returns the assumption behind the speed-ups if no run had one peer alone.
-    pub(crate) fn assumption(&self) -> Option<String> {
+    /// Returns the reason why there are no speed-ups, if no run had one peer alone.
+    pub(crate) fn lacking_reference(&self) -> Option<&'static str> {
         let runs = self.workloads.iter().flat_map(|workload| &workload.runs);
-        let fewest = runs.map(|run| run.peers).min().filter(|fewest| *fewest > 1)?;
-        Some(format!("one peer was not measured: {fewest} peers count as {fewest} times as fast"))
+        let is_lacking = runs.map(|run| run.peers).min()? > 1;
+        is_lacking.then_some("one peer was not measured, so there are no speed-ups: add 1 to --on")
     }
 
     /// Describes how often and with how much work the workloads were measured.

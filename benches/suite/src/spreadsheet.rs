@@ -47,7 +47,7 @@ fn fields(workload: &Workload, run: &Run) -> [String; HEADING.len()] {
     let [split, start, busy, tail, other] = run.phases.named().map(|(_, value)| value.to_string());
     [
         text(&workload.name),
-        (workload.items * u64::from(run.times)).to_string(),
+        workload.items.map_or_else(String::new, |items| (items * u64::from(run.times)).to_string()),
         run.peers.to_string(),
         run.times.to_string(),
         median.to_string(),

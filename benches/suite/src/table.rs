@@ -23,8 +23,8 @@ pub fn table(report: &Report) -> String {
     );
     let _ = writeln!(out, "{}", report.conditions());
     let _ = writeln!(out, "seconds with peers up and warm; last column: largest loss");
-    if let Some(assumption) = report.assumption() {
-        let _ = writeln!(out, "{assumption}");
+    if let Some(reason) = report.lacking_reference() {
+        let _ = writeln!(out, "{reason}");
     }
     let words = "speed-up: against one peer; efficiency: against native code, if there is any";
     let _ = writeln!(out, "{words}\n");

@@ -71,6 +71,9 @@ impl LocalSwarm {
             "--json",
             "--cpus",
             "1",
+            // The native threads have this priority, too.
+            "--nice",
+            "0",
             "--no-mdns",
             "--on-battery",
             // No other machine can connect.
@@ -84,7 +87,7 @@ impl LocalSwarm {
             command.arg("--peer").arg(address.to_string());
         }
         // The settings of the machine's owner do not apply to these nodes.
-        command.env("XDG_CONFIG_HOME", self.dir.path());
+        command.env("XDG_CONFIG_HOME", self.dir.path()).env_remove("ESSAIM_CONFIG");
         command
             .stdin(Stdio::null())
             .stdout(Stdio::null())

@@ -42,10 +42,10 @@ pub fn page(report: &Report) -> String {
             body {
                 (heading(report))
                 main {
-                    (tiles::tiles(&report.workloads))
-                    (note_on_shared_cores(report))
                     (note_on_doubts(report))
-                    @if let Some(assumption) = report.assumption() { p class="note" { (assumption) } }
+                    (tiles::tiles(report))
+                    (note_on_shared_cores(report))
+                    @if let Some(reason) = report.lacking_reference() { p class="note" { (reason) } }
                     (tables::summary(report))
                     (speedups(report))
                     (efficiencies(report))
@@ -262,7 +262,10 @@ fn chunks(workloads: &[Workload]) -> Markup {
             @let chart = most.and_then(|run| Some((run, timeline::chart(&workload.name, run)?)));
             section class="card work" {
                 h3 { (Text(&workload.name)) }
-                p class="about" { (Text(&workload.about)) " · " (count(workload.items, "item")) }
+                p class="about" {
+                    (Text(&workload.about))
+                    @if let Some(items) = workload.items { " · " (count(items, "item")) }
+                }
                 @if let Some((run, chart)) = chart {
                     small { (count(run.chunks.into(), "chunk")) " on " (peers(run)) }
                     (chart)

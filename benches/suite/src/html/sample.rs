@@ -71,7 +71,7 @@ pub fn report(peers: u16) -> Report {
         Workload {
             name: sample.name.to_owned(),
             about: sample.about.to_owned(),
-            items: sample.items,
+            items: Some(sample.items),
             sandbox: sample.native.map(|_| sample.sandbox),
             runs,
             forecasts,
@@ -110,7 +110,7 @@ pub fn empty() -> Report {
     let workload = Workload {
         name: "n".to_owned(),
         about: "a".to_owned(),
-        items: 0,
+        items: None,
         sandbox: None,
         runs: Vec::new(),
         forecasts: Vec::new(),

@@ -56,7 +56,8 @@ pub fn summary(report: &Report) -> Markup {
                 @let last = runs.last();
                 tr {
                     th title=(Text(&workload.about)) {
-                        (Text(&workload.name)) small { (count(workload.items, "item")) }
+                        (Text(&workload.name))
+                        @if let Some(items) = workload.items { small { (count(items, "item")) } }
                     }
                     td class="strong" { (optional(last.map(|run| factor(run.speedup)))) }
                     td class="strong" { (optional(last.map(|run| percent(run.efficiency)))) }
