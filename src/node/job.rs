@@ -321,7 +321,9 @@ impl AuthorSide {
     pub fn bottleneck(&self, member: &Member, cpus: u16) -> Option<Bottleneck> {
         let cores = if cpus == 0 { all_cpus() } else { cpus };
         let (chunks, checked) = (self.manifest.body.chunks, member.view().checks.checked);
-        self.usage.bottleneck(&self.work, chunks, checked, cores)
+        let found = self.usage.bottleneck(&self.work, chunks, checked, cores)?;
+        // The results of a continued job may have waited at the peers for days.
+        Some(Bottleneck { speedup: found.speedup.filter(|_| !self.again), ..found })
     }
 
     /// Returns the state needed to continue a job after a restart.

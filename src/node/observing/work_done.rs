@@ -48,6 +48,11 @@ impl WorkDone {
         self.measured.add(chunks, cpu);
     }
 
+    /// Returns the number of chunks that the author's own node has run, and their CPU time.
+    pub fn measured(&self) -> (u32, Duration) {
+        (self.measured.chunks, self.measured.cpu)
+    }
+
     /// Returns the CPU time that each peer has given since the previous call. `me` is the author's
     /// node.
     pub fn news(&mut self, me: NodeId) -> Vec<(NodeId, Duration)> {

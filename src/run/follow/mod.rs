@@ -185,6 +185,7 @@ async fn follow(
 ) -> Ended {
     let Followed { job, reader, reporter, stream, combine, divider, detaches, .. } = followed;
     let (id, opened, me) = (job.id, Instant::now(), service.me());
+    let earlier = if job.again { view.borrow().sealed } else { 0 };
     let trusts_all = !job.manifest.options.are_results_checked();
     if let Some(node) = service.node().filter(|_| detaches) {
         node.will_detach(id).await;
@@ -243,7 +244,7 @@ async fn follow(
         fatal: notices.fatal,
         end,
         result,
-        summary: Summary { combined, trusts_all, bottleneck, ..summary },
+        summary: Summary { combined, earlier, trusts_all, bottleneck, ..summary },
         remains,
         view: view.borrow().clone(),
         times: (followed.began, job_took),

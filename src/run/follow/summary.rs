@@ -25,6 +25,8 @@ pub struct Summary {
     pub retried_combines: u64,
     /// Number of chunks used to combine the outputs of other chunks.
     pub combined: u32,
+    /// Number of chunks that a continued job had finished before this run.
+    pub earlier: u32,
     /// True if no results of other machines were to be checked.
     pub trusts_all: bool,
     /// Limit of the speed of the run's last job, if that is known.
@@ -67,6 +69,10 @@ impl Summary {
         }
         if self.combined > 0 {
             text.push_str(&format!(", combined in {}", count(self.combined.into(), "chunk")));
+        }
+        if self.earlier > 0 {
+            let earlier = count(self.earlier.into(), "chunk");
+            text.push_str(&format!("\n  the time does not include {earlier} of an earlier run"));
         }
         if let Some(bottleneck) = &self.bottleneck {
             text.push_str(&format!("\n  {bottleneck}"));
@@ -114,6 +120,7 @@ impl Summary {
             "job_seconds": job_took.as_secs_f64(),
             "by": by,
             "reused": reused(end),
+            "earlier": self.earlier,
             "failed": end.progress.given_up,
             "me": me.to_string(),
             "lost": lost,

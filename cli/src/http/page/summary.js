@@ -37,16 +37,16 @@ function cost({ cpu_seconds, bytes_in, bytes_out, peers }) {
   ];
 }
 
-function worth({ cpu_seconds, seconds, peers, samples, bottleneck }) {
+function worth({ cpu_seconds, seconds, peers, bottleneck }) {
   const [all, others] = [peers, peers.filter((peer) => !peer.here)].map((some) => sum(some, "sealed"));
-  const speedup = cpu_seconds / seconds;
-  // After an attach, the CPU time includes work from before `seconds` began. The ratio then exceeds the number of cores.
-  const comparable = seconds > 0 && speedup > 0 && speedup <= 1.05 * Math.max(0, ...samples.map(({ cores }) => cores));
-  const comparison = speedup >= 1.1
-    ? `That is ${rounded(Number(speedup.toFixed(1)))} times as fast as one core.`
-    : `On average, the program kept ${speedup < 0.9 ? "less than" : "about"} one core busy.`;
+  // Cores differ, so their number is no speed-up.
+  const cores = cpu_seconds / seconds;
+  const busy = cores >= 1.1
+    ? `${rounded(Number(cores.toFixed(1)))} cores`
+    : `${cores < 0.9 ? "less than" : "about"} one core`;
   const sentences = [
-    comparable && `${runningTime(cpu_seconds)} of work took ${runningTime(seconds)}. ${comparison}`,
+    seconds > 0 && cores > 0
+      && `${runningTime(cpu_seconds)} of work took ${runningTime(seconds)}. On average, it kept ${busy} busy.`,
     all > 0 && (others ? `Other machines ran ${percent(others, all)} of the finished chunks.` : "No other machine has helped."),
     bottleneck && `${capitalized(bottleneck)}.`,
   ];

@@ -16,6 +16,8 @@ use super::work_done::WorkDone;
 const MEASURABLE: Duration = Duration::from_secs(2);
 /// Share of their time for which the peers' cores must run chunks to count as busy.
 const BUSY: f64 = 0.7;
+/// Share of their time for which this machine's cores must run chunks to show their own speed.
+const ALONE: f64 = 0.8;
 /// Least speed of a line that can be the limit, in bytes per second.
 const SLOWEST_LINE: f64 = 20e3;
 
@@ -48,8 +50,12 @@ pub struct Bottleneck {
     pub peers: u32,
     /// Number of peers that the job keeps busy on average, rounded. At least 1 if any has helped.
     pub helping: u32,
-    /// CPU time of the finished chunks per core of this machine, divided by the job's time.
+    /// CPU time of the finished chunks per core of this machine, divided by the job's time. It is no
+    /// speed-up if these cores are busy with other things, or if chunks wait for a disk or a line.
     pub gain: f64,
+    /// Speed of the job as a multiple of this machine's alone: all finished chunks, divided by those
+    /// that it has run. `None` unless the job has kept this machine's cores busy from its start.
+    pub speedup: Option<f64>,
 }
 
 impl Bottleneck {
@@ -78,12 +84,10 @@ impl Bottleneck {
 impl fmt::Display for Bottleneck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cause())?;
-        let gain = self.gain;
-        match (gain * 10.0).round() as u64 {
-            0 => Ok(()),
-            _ if self.helping == 0 => Ok(()),
-            10 => write!(f, "; about as fast as this machine alone"),
-            _ => write!(f, "; about {gain:.1} times as fast as this machine alone"),
+        match self.speedup.filter(|_| self.helping > 0) {
+            None => Ok(()),
+            Some(0.95..1.05) => write!(f, "; about as fast as this machine alone"),
+            Some(times) => write!(f, "; about {times:.1} times as fast as this machine alone"),
         }
     }
 }
@@ -199,12 +203,15 @@ impl Usage {
         };
         let members = self.peers.len() as u32;
         let helping = ((ran / self.lent).min(1.0) * f64::from(members)).round() as u32;
+        let (own_chunks, own_cpu) = work.measured();
+        let is_measured = own_cpu.as_secs_f64() >= ALONE * f64::from(cores.max(1)) * seconds;
         Some(Bottleneck {
             limit,
             bytes_per_second: bytes.map(|bytes| (bytes as f64 / seconds) as u64),
             peers: if members == 0 { self.uninvited } else { members },
             helping: helping.max(has_helped.into()),
             gain: work.chunk_time().as_secs_f64() * sealed / f64::from(cores.max(1)) / seconds,
+            speedup: (is_measured && sealed > 0.0).then(|| sealed / f64::from(own_chunks.max(1))),
         })
     }
 }

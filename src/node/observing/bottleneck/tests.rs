@@ -20,6 +20,8 @@ struct Job {
     running: u32,
     /// True if the peers have not heard of the job.
     is_withheld: bool,
+    /// Number of chunks that this node has run, and the CPU time of each in milliseconds.
+    here: (u32, u32),
 }
 
 const JOB: Job = Job {
@@ -31,6 +33,7 @@ const JOB: Job = Job {
     chunks: 1_000,
     running: 0,
     is_withheld: false,
+    here: (10, 1_000),
 };
 
 impl Job {
@@ -64,9 +67,10 @@ impl Job {
         }
         usage.downloaded = bytes(seconds);
         for number in 0..=8 {
-            let chunks = if number == 0 { 10 } else { self.each };
+            let chunks = if number == 0 { self.here.0 } else { self.each };
             (0..chunks).for_each(|_| work.add(NodeId([number; 32]), SECOND));
         }
+        work.measure(self.here.0, self.here.0 * self.here.1 * SECOND / 1_000);
         usage.bottleneck(&work, self.chunks, 0, 1).map(|it| it.to_string())
     }
 }
@@ -109,6 +113,16 @@ fn the_upload_limits_a_job_that_is_withheld_from_its_peers() {
     let job = Job { each: 0, is_withheld: true, is_upload_full: true, ..JOB };
     assert_eq!(job.line(10).unwrap(), "the upload limits this job: 0 of 8 peers can help");
     assert_eq!(Job { is_upload_full: false, ..job }.line(10), None);
+}
+
+#[test]
+fn the_speed_of_this_machine_alone_is_not_guessed() {
+    let line = |here| Job { here, ..JOB }.line(10).unwrap();
+    // Other programs use the core, the chunks mostly wait, or this machine runs none.
+    for here in [(2, 1_000), (10, 30), (0, 0)] {
+        assert_eq!(line(here), "the cores limit this job: more machines would help");
+    }
+    assert!(line((80, 110)).ends_with("about 2.0 times as fast as this machine alone"));
 }
 
 #[test]
