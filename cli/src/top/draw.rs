@@ -9,7 +9,7 @@ use ratatui::widgets::{Block, Borders, Cell, Clear, Paragraph, Row, Sparkline, T
 
 use super::chunk_map;
 use super::model::{Job, Model};
-use super::text::{eta, state};
+use super::text::{eta, known_rate, state};
 use super::view::View;
 use crate::format::{count, rate, short, size};
 use crate::peer_label::label_of;
@@ -113,7 +113,7 @@ fn draw_jobs(frame: &mut Frame<'_>, area: Rect, view: &View) {
             Cell::new(state(job)),
             Cell::new(right(done)),
             Cell::new(right(format!("{:.0} %", percent.floor()))),
-            Cell::new(right(rate(job.rate))),
+            Cell::new(right(known_rate(job).unwrap_or_default())),
             Cell::new(right(eta(job))),
         ])
     };

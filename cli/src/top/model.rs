@@ -40,7 +40,8 @@ pub struct Job {
     /// State of the job.
     #[serde(flatten)]
     pub snapshot: JobSnapshot,
-    /// Number of chunks finished per second, averaged over five seconds.
+    /// Number of chunks finished per second, averaged over five seconds, or a minute if they are
+    /// few. Zero while too few have been seen to end.
     pub rate: f64,
     /// Network traffic of the job at one node, in bytes per second.
     pub bytes_rate: f64,
@@ -147,12 +148,20 @@ impl History {
             points.pop_front();
         }
         points.push_back(Point::new(at, &snapshot));
-        let Some(before) = points.iter().find(|point| at.saturating_sub(point.at) <= RATE_PERIOD)
-        else {
-            return Job { snapshot, ..Job::default() };
+        let since = |now: u32, then: u32| u64::from(now.saturating_sub(then));
+        let rates = points.iter().zip(points.iter().skip(1));
+        let rates = rates.map(|(a, b)| per_second(since(b.sealed, a.sealed), a.at, b.at)).collect();
+        let recent = points.iter().find(|point| at.saturating_sub(point.at) <= RATE_PERIOD);
+        let bytes = recent.zip(points.back());
+        let bytes_rate =
+            bytes.map_or(0.0, |(a, b)| per_second(b.bytes.saturating_sub(a.bytes), a.at, at));
+        // One chunk per core may have begun at any time before.
+        let cores: u64 = snapshot.members.iter().map(|member| u64::from(member.cores)).sum();
+        let is_enough = |point: &&Point| since(snapshot.sealed, point.sealed) > 2 * cores;
+        let Some(before) = recent.into_iter().chain(points.front()).find(is_enough) else {
+            return Job { snapshot, bytes_rate, rates, ..Job::default() };
         };
         let rate_of = |n: u64| per_second(n, before.at, at);
-        let since = |now: u32, then: u32| u64::from(now.saturating_sub(then));
         for member in &mut snapshot.members {
             if let Some((now, then)) = member.sealed.zip(before.by.get(&member.peer)) {
                 // The measured rate replaces the rate that the member reports.
@@ -160,12 +169,8 @@ impl History {
             }
         }
         let rate = rate_of(since(snapshot.sealed, before.sealed));
-        let bytes_rate =
-            rate_of(points.back().map_or(0, |now| now.bytes.saturating_sub(before.bytes)));
         let left = f64::from(snapshot.chunks.saturating_sub(snapshot.sealed));
         let eta_seconds = (rate > 0.0).then(|| (left / rate).ceil() as u64);
-        let rates = points.iter().zip(points.iter().skip(1));
-        let rates = rates.map(|(a, b)| per_second(since(b.sealed, a.sealed), a.at, b.at)).collect();
         Job { snapshot, rate, bytes_rate, eta_seconds, rates }
     }
 }
@@ -224,7 +229,7 @@ mod tests {
         let mut at = |seconds, sealed| {
             let observations = vec![
                 with(observation("a", false, 0), member(3, None)),
-                with(observation("b", true, 0), member(1, Some(sealed))),
+                with(observation("b", true, sealed), member(1, Some(sealed))),
             ];
             history.update(Duration::from_secs(seconds), observations).jobs[0].snapshot.members[0]
                 .clone()
@@ -232,6 +237,21 @@ mod tests {
         at(0, 10);
         let member = at(4, 30);
         assert_eq!((member.running, member.sealed, member.rate), (3, Some(30), 5.0));
+    }
+
+    #[test]
+    fn one_long_chunk_that_happens_to_end_gives_no_rate() {
+        let mut history = History::default();
+        let mut at = |seconds: u32| {
+            let members = vec![MemberSnapshot { cores: 1, ..MemberSnapshot::default() }];
+            // A chunk takes ten seconds, and the first one ends a second after the first look.
+            let sealed = seconds.div_ceil(10);
+            let job = JobSnapshot { sealed, chunks: 100, members, ..JobSnapshot::default() };
+            let job = history.add(Duration::from_secs(seconds.into()), job);
+            (job.rate, job.eta_seconds)
+        };
+        let seen: Vec<_> = (0..=40).map(&mut at).collect();
+        assert_eq!((seen[1], seen[40]), ((0.0, None), (0.1, Some(960))));
     }
 
     #[test]

@@ -54,11 +54,11 @@ fn of_job(out: &mut String, job: &Job) {
     line(
         out,
         &format!(
-            "job  {}  {}  {}: {here} of {chunks}, {} per second, {}",
+            "job  {}  {}  {}: {here} of {chunks}, {}{}",
             short(&snapshot.job),
             snapshot.name,
             state(job),
-            rate(job.rate),
+            known_rate(job).map_or_else(String::new, |rate| format!("{rate} per second, ")),
             eta(job)
         ),
     );
@@ -94,6 +94,11 @@ pub fn state(job: &Job) -> &'static str {
         (false, false) => "another's",
         (false, true) => "author away",
     }
+}
+
+/// Formats the number of chunks that a job finishes per second, if it is known.
+pub fn known_rate(job: &Job) -> Option<String> {
+    (job.rate > 0.0).then(|| rate(job.rate))
 }
 
 /// Describes the remaining time of a job.
