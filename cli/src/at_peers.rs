@@ -13,9 +13,9 @@ use essaim::net::{Config, Verdict};
 use essaim::node::{SurveyPurpose, SurveyedJob, survey};
 use essaim::store::{Home, SavedJob};
 
-/// Asks the peers how far `jobs` are. Without a network, no peer answers.
-pub async fn ask(options: &NodeOptions, purpose: SurveyPurpose, jobs: &mut [SurveyedJob]) {
-    let config = Config {
+/// Describes a network that asks peers, and serves nothing.
+pub fn network(options: &NodeOptions) -> Config {
+    Config {
         seed: [0; 32],
         name: None,
         swarm: options.swarm.clone(),
@@ -30,8 +30,12 @@ pub async fn ask(options: &NodeOptions, purpose: SurveyPurpose, jobs: &mut [Surv
         serve_pieces: Arc::new(|_| None),
         upload: None,
         validate: Arc::new(|_, _| Verdict::Ignore),
-    };
-    if let Err(error) = survey(config, purpose, jobs).await {
+    }
+}
+
+/// Asks the peers how far `jobs` are. Without a network, no peer answers.
+pub async fn ask(options: &NodeOptions, purpose: SurveyPurpose, jobs: &mut [SurveyedJob]) {
+    if let Err(error) = survey(network(options), purpose, jobs).await {
         tracing::warn!(%error, "the peers cannot be asked about jobs");
     }
 }
@@ -39,15 +43,17 @@ pub async fn ask(options: &NodeOptions, purpose: SurveyPurpose, jobs: &mut [Surv
 /// Message about the results of a stored job that its peers have kept or lost.
 pub struct KeptResults {
     pub job: JobId,
+    results: u32,
     message: String,
     event: &'static str,
     fields: Value,
 }
 
 impl KeptResults {
-    /// Tells the user.
-    pub fn report(self, console: Console) {
+    /// Tells the user. Returns the number of results that the peers have.
+    pub fn report(self, console: Console) -> u32 {
         console.report(format!("essaim: {}", self.message), self.event, self.fields);
+        self.results
     }
 }
 
@@ -74,11 +80,12 @@ pub async fn kept_results(
     let (left, id) = (missing.saturating_sub(kept), saved.id());
     let (forgetful, silent): (Vec<_>, Vec<_>) = (job.forgetful().collect(), job.silent().collect());
     let mut fields = json!({ "job": id.to_string(), "kept": kept, "left": left });
+    let results = kept as u32;
     let (kept, rest) = (count(kept, "chunk"), count(left, "chunk"));
     if left == 0 || forgetful.is_empty() && silent.is_empty() {
         let rest = if left == 0 { String::new() } else { format!(", and none yet of {rest}") };
         let message = format!("peers have the results of {kept}{rest}");
-        return Some(KeptResults { job: id, message, event: "kept", fields });
+        return Some(KeptResults { job: id, results, message, event: "kept", fields });
     }
     let reasons =
         [(&forgetful, "has lost", "have lost"), (&silent, "is gone with", "are gone with")];
@@ -105,5 +112,5 @@ pub async fn kept_results(
     (fields["forgetful"], fields["silent"]) = (names(&forgetful).into(), names(&silent).into());
     (fields["message"], fields["hint"]) = (message.as_str().into(), hint.into());
     let message = Diagnostic::new(message, hint).to_string();
-    Some(KeptResults { job: id, message, event: "results-lost", fields })
+    Some(KeptResults { job: id, results, message, event: "results-lost", fields })
 }

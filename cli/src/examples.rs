@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use essaim::machine::{cache_place, meeting_place};
+use essaim::saved::whole;
 use essaim_embedded::EXAMPLES;
 use essaim_jobs::BlobId;
 
@@ -22,7 +23,7 @@ pub fn file(name: &str) -> Result<Option<PathBuf>, Fail> {
         // Several versions of essaim may be in use.
         let folder = place.join("examples").join(BlobId::of(code).short());
         let file = folder.join(format!("{name}.wasm"));
-        if std::fs::read(&file).ok().as_deref() != Some(code) {
+        if whole::read(&file, code.len() as u64).ok().as_deref() != Some(code) {
             essaim_os::private::new_folder(&folder)?;
             let mut draft = tempfile::NamedTempFile::new_in(&folder)?;
             draft.write_all(code)?;

@@ -1,24 +1,90 @@
 //! Access to a home folder, in which another process may be running a node.
 
+use std::collections::HashSet;
 use std::io;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use essaim::control;
+use essaim::service::Service;
+use essaim::store::{Home, HomeError};
+use essaim_jobs::NodeId;
+use futures::future::join_all;
+use tokio::time::{sleep, timeout};
 
 use super::fail::Fail;
-use essaim::service::{Service, Storage};
-use essaim::store::{Home, HomeError};
 
-/// Opens a home, or connects to its node. Returns none if the process that uses the home accepts
-/// no clients.
+/// Maximum time for which a node has its home without answering. It may first ask its peers.
+const START: Duration = Duration::from_secs(15);
+/// Time after which a node that has accepted a request counts as stopped.
+const ANSWER: Duration = Duration::from_secs(2);
+/// Interval between two looks at a node that starts or ends.
+const POLL: Duration = Duration::from_millis(10);
+/// Maximum number of attempts to reach a home. A node may start or end during each of them.
+const ATTEMPTS: usize = 8;
+
+/// Result of [`reach`].
+pub enum Reached<H, T> {
+    /// No node runs in the home.
+    Free(H),
+    /// The node in the home has answered.
+    Node(T),
+    /// A process has the home, and gives no such answer.
+    Busy,
+}
+
+/// Opens a home with `open`, or else asks its node. Waits for a node that starts or ends.
 ///
 /// # Errors
-/// Returns an error if the home cannot be read.
-pub async fn storage(dir: &Path) -> Result<Option<Storage>, Fail> {
-    match Home::open(dir) {
-        Ok(home) => Ok(Some(Storage::Open(Arc::new(home)))),
-        Err(HomeError::InUse(_)) => Ok(Service::connect(dir).await.map(|service| service.home())),
-        Err(error) => Err(Fail::of(&error, error.hint())),
+/// Returns an error if the home cannot be used, or if each answer of its node is broken.
+pub async fn reach<H, T>(
+    dir: &Path,
+    open: fn(&Path) -> Result<H, HomeError>,
+    ask: impl AsyncFn() -> io::Result<Option<T>>,
+) -> Result<Reached<H, T>, Fail> {
+    let mut failure = None;
+    for _ in 0..ATTEMPTS {
+        match open(dir) {
+            Ok(home) => return Ok(Reached::Free(home)),
+            Err(HomeError::InUse(_)) => {}
+            Err(error) => return Err(Fail::of(&error, error.hint())),
+        }
+        match ask().await {
+            Ok(Some(answer)) => return Ok(Reached::Node(answer)),
+            other => failure = other.err(),
+        }
+        if !settle(dir).await {
+            break;
+        }
     }
+    failure.map_or(Ok(Reached::Busy), |error| Err(no_answer(dir, &error)))
+}
+
+/// Waits until a home is free, or its node answers. Returns false if neither happens in time.
+pub async fn settle(dir: &Path) -> bool {
+    let settled = async {
+        while Home::check_free(dir).is_err() {
+            match timeout(ANSWER, control::snapshot(dir)).await {
+                Ok(Ok(Some(_))) => break,
+                Ok(_) => sleep(POLL).await,
+                Err(_) => return false,
+            }
+        }
+        true
+    };
+    timeout(START, settled).await.unwrap_or(false)
+}
+
+/// Returns the nodes that run in some homes. These are no peers of their user.
+pub async fn nodes(homes: &[PathBuf]) -> HashSet<NodeId> {
+    let node = async |home: &PathBuf| {
+        let ask = async {
+            settle(home).await;
+            control::snapshot(home).await.ok()?
+        };
+        NodeId::parse(&timeout(ANSWER, ask).await.ok()??.peer)
+    };
+    join_all(homes.iter().map(node)).await.into_iter().flatten().collect()
 }
 
 /// Way to work on the jobs of a home.
@@ -29,17 +95,17 @@ pub enum Access {
     Node(Service),
 }
 
-/// Returns the way to work on the jobs of a home that [`storage`] has returned.
+/// Returns the way to work on the jobs of a home. Returns none if the process that uses the home
+/// accepts no clients.
 ///
 /// # Errors
-/// Returns an error if the home's node has ended since.
-pub async fn access(home: Storage) -> Result<Access, Fail> {
-    let dir = home.dir().to_owned();
-    let access = match home {
-        Storage::Open(home) => Arc::into_inner(home).map(Access::Free),
-        Storage::InUse(_) => Service::connect(&dir).await.map(Access::Node),
-    };
-    access.ok_or_else(|| no_answer(&dir, &io::ErrorKind::NotConnected.into()))
+/// Returns an error if the home cannot be used.
+pub async fn access(dir: &Path) -> Result<Option<Access>, Fail> {
+    Ok(match reach(dir, Home::open, async || Ok(Service::connect(dir).await)).await? {
+        Reached::Free(home) => Some(Access::Free(home)),
+        Reached::Node(service) => Some(Access::Node(service)),
+        Reached::Busy => None,
+    })
 }
 
 /// Returns the error for a job whose home is used by another process. `job` is the short identifier

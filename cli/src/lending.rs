@@ -9,7 +9,7 @@ use serde_json::json;
 use super::console::{Console, print};
 use super::fail::Fail;
 use super::format::{coarse_duration, count, running_time, size};
-use super::homes::no_answer;
+use super::homes::{no_answer, settle};
 use super::node::NodeOptions;
 use super::peer_label::label_of;
 use super::reachability;
@@ -32,7 +32,12 @@ pub async fn send(
 ) -> Result<(), Fail> {
     let mut nodes = Vec::new();
     for home in options.homes()? {
-        let status = control::lending(&home, request).await;
+        let ask = async || control::lending(&home, request).await;
+        let mut status = ask().await;
+        // The node may have ended during the request.
+        if status.is_err() && settle(&home).await {
+            status = ask().await;
+        }
         let Some(status) = status.map_err(|error| no_answer(&home, &error))? else { continue };
         let work = match request {
             LendingRequest::Status => work(&home).await,

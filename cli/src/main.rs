@@ -30,6 +30,7 @@ mod pair;
 mod peers;
 mod programs;
 mod python;
+mod rate;
 mod reachability;
 mod remote_worker;
 mod removal;
@@ -126,7 +127,7 @@ fn command() -> ExitCode {
 
 /// Prints a message about the command line, or the help text. If it repeats an argument that could
 /// control the terminal or fake a message, such as a strange file name, it is escaped and has no
-/// colours.
+/// colours. A huge value is abridged.
 ///
 /// # Errors
 /// Returns an error if the help text cannot be written to standard output.
@@ -137,10 +138,11 @@ fn print_usage(error: &clap::Error) -> Result<(), Fail> {
     }
     let is_harmless = |line: &str| printable(line) == line && !line.starts_with("essaim:");
     let has_only_colours = TerminalFilter::default().filter(coloured.as_bytes()) == coloured;
-    if has_only_colours && text.lines().all(is_harmless) {
+    let short = format::abridged(&text);
+    if has_only_colours && text.lines().all(is_harmless) && short == text {
         let _ = error.print();
     } else {
-        terminal::print_message(text.trim_end());
+        terminal::print_message(short.trim_end());
     }
     Ok(())
 }

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf, absolute};
 
 use essaim::machine::{Memory, all_cpus, half_memory, loopback_place};
 use essaim::net::{
-    Internet, KeyFolder, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached, shared_address,
+    Handle, Internet, KeyFolder, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached,
+    shared_address,
 };
 use essaim::node::{Config, Node, Terms, Whose, outdated_key};
 use essaim::remote::{Login, Ssh};
@@ -21,7 +22,7 @@ use serde_json::json;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::{count, size};
-use crate::{invite, native, node_failure, peer_label, ulimits};
+use crate::{homes, invite, native, node_failure, peer_label, ulimits};
 
 /// Name of a private swarm that is made for one occasion.
 const OCCASION: &str = "occasion";
@@ -203,6 +204,10 @@ impl NodeOptions {
 
     /// Returns the first running node that fits, or else describes all that do not.
     async fn search(&self, machine: Machine, memory_bytes: u64) -> Result<Service, Vec<About>> {
+        // No other home can serve instead of a named one, whose node may be starting or ending.
+        if let Some(home) = &self.home {
+            homes::settle(home).await;
+        }
         let (wanted, mut unfit) = (self.network(), Vec::new());
         let homes = self.homes().ok().filter(|_| machine.sandbox == sandbox::Kind::Process);
         for home in homes.into_iter().flatten() {
@@ -240,7 +245,7 @@ impl NodeOptions {
         report_gaps(console, &node);
         let service = Service::start(node.clone(), &self.swarm, None)?;
         invite::start(console, &service);
-        report_unreached(console, &node);
+        report_unreached(console, node.net());
         Ok(service)
     }
 
@@ -276,10 +281,13 @@ impl NodeOptions {
     /// Returns an error if no node runs, and the home cannot be used.
     pub async fn records(&self) -> Result<Storage, Fail> {
         let machine = Machine { cpus: all_cpus(), lends: false, sandbox: sandbox::Kind::Process };
-        Ok(match self.running(machine, 0).await {
-            Some(service) => service.home(),
-            None => Storage::Open(self.open_home()?.into()),
-        })
+        if let Some(dir) = &self.home {
+            return Ok(Storage::InUse(dir.clone()));
+        } else if let Some(service) = self.running(machine, 0).await {
+            return Ok(service.home());
+        }
+        let home = Home::visit_default().map_err(|e| Fail::of(&e, e.hint()))?;
+        Ok(Storage::InUse(home.dir().to_owned()))
     }
 
     /// Starts a node that lends this machine's cores under the conditions in `terms`.
@@ -409,8 +417,8 @@ pub fn replaced(home: &Home) -> Option<Diagnostic> {
 /// Reports in the background which of the peers named by the user cannot be reached. Each is
 /// reported once, and again if it was reached in between. Also reports if the internet cannot be
 /// searched for peers, peers with whose version this node cannot work, and a key that is out of date.
-pub fn report_unreached(console: Console, node: &Node) {
-    let mut others = node.net().other_versions();
+pub fn report_unreached(console: Console, net: &Handle) {
+    let mut others = net.other_versions();
     tokio::spawn(async move {
         for next in 0.. {
             let Ok(all) = others.wait_for(|all| all.len() > next).await else { return };
@@ -419,13 +427,13 @@ pub fn report_unreached(console: Console, node: &Node) {
             console.warn(&Diagnostic::new(message, hint), "other-version");
         }
     });
-    let mut is_outdated = node.net().outdated();
+    let mut is_outdated = net.outdated();
     tokio::spawn(async move {
         if is_outdated.wait_for(|is_outdated| *is_outdated).await.is_ok() {
             console.warn(&outdated_key(), "outdated-key");
         }
     });
-    let mut searchable = node.net().searchable();
+    let mut searchable = net.searchable();
     tokio::spawn(async move {
         // The channel is closed if the node does not search.
         if searchable.wait_for(|searchable| !searchable).await.is_ok() {
@@ -435,7 +443,7 @@ pub fn report_unreached(console: Console, node: &Node) {
             console.warn(&Diagnostic::new(message, hint), "no-dht");
         }
     });
-    let mut unreached = node.net().unreached();
+    let mut unreached = net.unreached();
     tokio::spawn(async move {
         let mut reported: Vec<PeerAddr> = Vec::new();
         loop {

@@ -1,9 +1,10 @@
 //! `essaim peers`: lists the peers that lend cores, as found through the distributed hash table.
 
 use std::collections::{BTreeMap, HashSet};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use essaim_jobs::{Diagnostic, NodeId, printable_line};
+use essaim_jobs::{NodeId, printable_line};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -15,11 +16,12 @@ use super::fail::Fail;
 use super::format::{coarse_duration, count, size};
 use super::invite::{self, Wish};
 use super::node::{NodeOptions, report_unreached};
-use super::peer_label::{label_of, peer_label, peer_name};
-use essaim::net::Found;
-use essaim::node::{self, Node, PeerReputation, TabReport, Terms};
-use essaim::sandbox::Kind;
+use super::peer_label::{label_of, learn_from_net, peer_label, peer_name};
+use super::{at_peers, homes};
+use essaim::net::{Config, Found, Handle, Internet};
+use essaim::node::{self, PeerReputation, TabReport};
 use essaim::service::Storage;
+use essaim::store::Home;
 
 /// Number of consecutive searches without a new peer before the list is considered complete.
 const QUIET_QUERIES: u32 = 2;
@@ -30,7 +32,7 @@ const QUERY_INTERVAL: Duration = Duration::from_millis(300);
 /// home knows of one peer instead.
 ///
 /// # Errors
-/// Returns an error if the node cannot start, or if no peer was found.
+/// Returns an error if the network cannot start, or if nobody lends cores.
 pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Result<(), Fail> {
     let is_list = peers.forgive.is_none() && peers.mine.is_none() && peers.not_mine.is_none();
     let mut tabs = Vec::new();
@@ -38,11 +40,6 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
         tabs.extend(invite::ask(home, &Wish::Show).await?.into_iter().flat_map(|it| it.tabs));
     }
     tabs.retain(|tab| tab.cores > 0 || tab.banned);
-    if options.home.is_some() && !tabs.is_empty() {
-        let hint = "a search for machines needs a home that is not in use: leave out --home";
-        console.warn(&Diagnostic::new("only browsers are listed", hint), "only-browsers");
-        return list_tabs(console, &tabs);
-    }
     let home = options.records().await?;
     if let Some(name) = &peers.forgive {
         return forgive(console, &home, name);
@@ -55,24 +52,25 @@ pub async fn peers(console: Console, options: &NodeOptions, peers: &Peers) -> Re
     if let Some(node) = peers.mine.as_deref().and_then(NodeId::parse) {
         return set_own(console, &home, node, true);
     }
-    drop(home);
-    let node =
-        options.start(options.open_home()?, Kind::Process, Terms::always(0, u64::MAX)).await?;
-    report_unreached(console, &node);
-    let found = find_lenders(&node, peers.within).await;
-    let connected = node.net().peers().await.len();
-    node.shutdown().await;
+    let net = search_network(options, home.dir()).await?;
+    report_unreached(console, &net);
+    let Lenders { found, cores_here, connected } =
+        find_lenders(&net, &options.homes()?, peers.within).await;
+    net.shutdown().await;
     if let Some(name) = &peers.mine {
-        let home = options.records().await?;
-        let node = identify(name, found.keys().copied())?;
-        return set_own(console, &home, node, true);
+        return set_own(console, &home, identify(name, found.keys().copied())?, true);
     }
     own.extend(found.keys().copied().filter(node::runs_here));
     report_distrusted(console, &known);
     if !found.is_empty() {
         list(console, &found, &known, &own)?;
-    } else if tabs.is_empty() {
+    } else if tabs.is_empty() && cores_here == 0 {
         return Err(no_lenders(options, connected));
+    }
+    if cores_here > 0 {
+        let alone = if found.is_empty() { ", and no peer lends any" } else { "" };
+        let message = format!("essaim: this machine lends {}{alone}", count(cores_here, "core"));
+        console.report(message, "this-machine", json!({ "cores": cores_here }));
     }
     list_tabs(console, &tabs)
 }
@@ -104,20 +102,48 @@ fn list_tabs(console: Console, tabs: &[TabReport]) -> Result<(), Fail> {
     Ok(())
 }
 
+/// Starts the network for a search. It leaves the home folder `home` to the user's other commands.
+async fn search_network(options: &NodeOptions, home: &Path) -> Result<Handle, Fail> {
+    let peers_dir = Some(Home::peers_dir_of(home));
+    let internet = options.internet.clone().map(|internet| Internet { peers_dir, ..internet });
+    let net = node::onlooker(Config { internet, ..at_peers::network(options) }, home).await;
+    net.inspect(learn_from_net).map_err(|error| Fail::of(&error, error.hint()))
+}
+
+/// Result of a search for peers. The nodes in the user's own homes are no peers.
+pub struct Lenders {
+    /// Peers that lend cores.
+    pub found: BTreeMap<NodeId, Found>,
+    /// Number of connected peers.
+    pub connected: usize,
+    /// Number of cores that the user's own nodes lend.
+    cores_here: u64,
+}
+
 /// Searches for peers that lend cores until no new ones appear, for the time `within` at most.
-pub async fn find_lenders(node: &Node, within: Duration) -> BTreeMap<NodeId, Found> {
+pub async fn find_lenders(net: &Handle, homes: &[PathBuf], within: Duration) -> Lenders {
     let until = Instant::now() + within;
-    let mut found: BTreeMap<_, Found> = BTreeMap::new();
+    let (mut found, mut own, mut here) = (BTreeMap::new(), BTreeMap::new(), HashSet::new());
     let mut quiet = 0;
     while Instant::now() < until && quiet < QUIET_QUERIES {
-        let before = found.len();
-        found.extend(node.net().find_spare().await.into_iter().map(|found| (found.node, found)));
+        let (before, lenders) = (found.len(), net.find_spare().await);
+        // A node may start during the search.
+        here.extend(homes::nodes(homes).await);
+        for lender in lenders {
+            let all = if here.contains(&lender.node) { &mut own } else { &mut found };
+            all.insert(lender.node, lender);
+        }
         quiet = if found.len() > before || found.is_empty() { 0 } else { quiet + 1 };
         if quiet < QUIET_QUERIES {
             sleep(QUERY_INTERVAL).await;
         }
     }
-    found
+    let connected = net.peers().await.iter().filter(|peer| !here.contains(&peer.node)).count();
+    Lenders {
+        found,
+        connected,
+        cores_here: own.values().map(|own| u64::from(own.advert.cores)).sum(),
+    }
 }
 
 /// Returns the error for a swarm in which no peer lends cores.

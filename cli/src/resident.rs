@@ -108,7 +108,7 @@ impl Resident<'_> {
             report_start(console, options, &node);
         }
         node::report_gaps(console, &node);
-        node::report_unreached(console, &node);
+        node::report_unreached(console, node.net());
         Ok(Resident { service, node, console, options, interrupts })
     }
 

@@ -35,7 +35,7 @@ pub use authoring::handover::Handed;
 pub use authoring::job_handle::{End, Job, OpenJob, Progress};
 pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
-pub use authoring::survey::{SurveyPurpose, SurveyedJob, survey};
+pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError};
 pub use failure::NodeFailure;
 pub use lending::admission::{Admission, JOBS_PER_AUTHOR};

@@ -7,6 +7,8 @@ use essaim_jobs::Diagnostic;
 use essaim_os::error::is_out_of_files;
 use serde::{Deserialize, Serialize};
 
+use super::format::abridged;
+
 /// Reason why a job did not start or did not succeed. It is displayed with its hint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Error {
@@ -88,7 +90,8 @@ impl Error {
 }
 
 impl From<Diagnostic> for Error {
-    fn from(diagnostic: Diagnostic) -> Error {
+    fn from(Diagnostic { message, hint }: Diagnostic) -> Error {
+        let diagnostic = Diagnostic { message: abridged(&message), hint: abridged(&hint) };
         Error { diagnostic, kind: ErrorKind::Failed }
     }
 }

@@ -4,6 +4,25 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytesize::ByteSize;
 
+/// Maximum length of a message's line that is shown in full, in bytes. A path or a chunk's failure
+/// fits.
+const LINE_BYTES: usize = 8 << 10;
+/// Number of bytes that are shown at each end of a longer line.
+const END_BYTES: usize = 200;
+
+/// Leaves out the middle of each line that is too long for a message. Such a line quotes a file,
+/// and has the cause at one of its ends.
+pub fn abridged(message: &str) -> String {
+    let abridge = |line: &str| {
+        if line.len() <= LINE_BYTES {
+            return line.to_owned();
+        }
+        let start = &line[..line.floor_char_boundary(END_BYTES)];
+        format!("{start}…{}", &line[line.ceil_char_boundary(line.len() - END_BYTES)..])
+    };
+    message.split_inclusive('\n').map(abridge).collect()
+}
+
 /// Formats a count with its noun, such as `1 chunk` or `1,200 chunks`.
 pub fn count(n: u64, noun: &str) -> String {
     let plural = if n == 1 { "" } else { "s" };

@@ -3,7 +3,7 @@
 
 use std::sync::{LazyLock, OnceLock};
 
-use crate::net::PeerNames;
+use crate::net::{Handle, PeerNames};
 use crate::node::{BROWSERS, Node};
 use essaim_jobs::NodeId;
 
@@ -17,8 +17,13 @@ static TOLD: LazyLock<PeerNames> = LazyLock::new(PeerNames::default);
 /// Adds the names of machines to all later labels. `node` is this command's node, which learns the
 /// names from its peers.
 pub fn learn_from(node: &Node) {
+    learn_from_net(node.net());
+}
+
+/// Works as [`learn_from`] does, for a command that has a network but no node.
+pub fn learn_from_net(net: &Handle) {
     // The nodes of a command that starts several of them have the same peers.
-    let _ = NAMES.set(node.net().names().clone());
+    let _ = NAMES.set(net.names().clone());
 }
 
 /// Adds a name that the node of another process has learnt to all later labels.

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use essaim_jobs::native::{Native, Origin};
-use essaim_worker::{Engine, Program, ProgramInfo};
+use essaim_worker::{Engine, PROGRAM_BYTES, Program, ProgramInfo};
 use serde_json::json;
 
 use super::files::OpenInput;
@@ -14,7 +14,7 @@ use crate::build::{self, OnLine, SIMD, Step, TARGET};
 use crate::report::format::size;
 use crate::report::{Error, Reporter};
 use crate::sandbox;
-use crate::store::verified_program;
+use crate::store::{PROGRAM_FILE_BYTES, verified_program};
 
 /// Minimum length of a program whose compilation is reported, in bytes. It takes about a second.
 const LARGE_BYTES: usize = 1 << 20;
@@ -120,9 +120,21 @@ impl CheckedProgram {
 /// Reads the program in the file `path`. An installed program is verified.
 ///
 /// # Errors
-/// Returns an error if the file cannot be read, or if an installed program is damaged.
+/// Returns an error if the file cannot be read or is too long, or if an installed program is damaged.
 pub fn read(path: &Path) -> Result<Bytes, Error> {
-    let content = OpenInput::open(path.as_os_str())?.read_all(u64::MAX)?;
+    let check = |len: u64| {
+        let message = format!(
+            "{} has more than the {} that a program may have",
+            path.display(),
+            size(PROGRAM_BYTES)
+        );
+        let hint = "name the program before its input; `wasm-tools strip` makes a program smaller";
+        if len > PROGRAM_FILE_BYTES { Err(Error::new(message, hint)) } else { Ok(()) }
+    };
+    check(fs::metadata(path).map_or(0, |about| about.len()))?;
+    let content = OpenInput::open(path.as_os_str())?.read_all(PROGRAM_FILE_BYTES)?;
+    // A pipe states no length.
+    check(content.len() as u64)?;
     verified_program(path, content.into()).map_err(|e| Error::of(&e, e.hint()))
 }
 

@@ -18,6 +18,7 @@ use crate::net::SwarmName;
 use crate::node::ALLOW_BROWSERS;
 use crate::report::Error;
 use crate::saved::text::decode_string;
+use crate::saved::whole::{self, SHORT_BYTES};
 
 /// Settings whose values are paths, or end with one behind `=`.
 const PATHS: [&str; 15] = [
@@ -66,13 +67,16 @@ impl Settings {
         let Some(path) = named.clone().or_else(|| Some(own()?.join("essaim.toml"))) else {
             return Ok(Settings::default());
         };
-        let wrong = |message| Error::new(message, "").wrong_use();
-        let mut table = match std::fs::read(&path) {
+        let mut table = match whole::read(&path, SHORT_BYTES) {
             Ok(saved) => parse(saved).map_err(|it| it.in_context(path.display()).wrong_use())?,
             Err(error) if error.kind() == io::ErrorKind::NotFound && named.is_none() => {
                 Table::new()
             }
-            Err(error) => return Err(wrong(format!("cannot read {}: {error}", path.display()))),
+            Err(error) => {
+                let message = format!("cannot read {}: {error}", path.display());
+                let hint = "essaim expects its settings there; ESSAIM_CONFIG can name another file";
+                return Err(Error::new(message, hint).wrong_use());
+            }
         };
         if let Some(home) = std::env::home_dir() {
             expand_home(&mut table, &home.to_string_lossy());

@@ -6,3 +6,4 @@ pub(crate) mod heading;
 pub mod packing;
 pub mod table;
 pub mod text;
+pub mod whole;

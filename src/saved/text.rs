@@ -1,6 +1,6 @@
 //! Decoding of text that a person has typed or saved.
 
-use std::io::{self, Read};
+use std::io;
 
 use encoding_rs::{DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 use essaim_jobs::Diagnostic;
@@ -47,12 +47,7 @@ pub fn decode_string(saved: Vec<u8>) -> Result<String, Diagnostic> {
 /// # Errors
 /// Returns an error if the file cannot be read, is no text, or has more than `most` bytes.
 pub fn read_short(path: &std::path::Path, most: u64) -> io::Result<String> {
-    let mut saved = Vec::new();
-    std::fs::File::open(path)?.take(most + 1).read_to_end(&mut saved)?;
-    if saved.len() as u64 > most {
-        return Err(io::Error::other(format!("it has more than {most} bytes")));
-    }
-    decode_string(saved).map_err(|wrong| io::Error::other(wrong.message))
+    decode_string(super::whole::read(path, most)?).map_err(|wrong| io::Error::other(wrong.message))
 }
 
 /// Returns the number of the line that contains the byte at `offset`, counted from 1.

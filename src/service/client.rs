@@ -34,16 +34,18 @@ pub async fn ask<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<T, Err
 }
 
 async fn begin<T: DeserializeOwned>(home: &Path, call: &Call) -> Result<(T, Connection), Error> {
-    let exchange = async {
-        let mut node = control::connect(home, &json!({ "client": PROTOCOL })).await?;
-        send(&mut node, &encode(call)).await?;
-        io::Result::Ok((receive(&mut node).await?, node))
-    };
-    let (reply, node) = exchange.await.map_err(|_| {
+    let (reply, node) = exchange(home, call).await.map_err(|_| {
         let hint = "nothing that it has stored is lost; run the command again";
         Error::new(format!("the node in {} has ended", home.display()), hint)
     })?;
     Ok((reply_of(&reply)?, node))
+}
+
+/// Sends a call to the node in a home, and returns the encoded reply. Fails if no node answers.
+pub async fn exchange(home: &Path, call: &Call) -> io::Result<(Vec<u8>, Connection)> {
+    let mut node = control::connect(home, &json!({ "client": PROTOCOL })).await?;
+    send(&mut node, &encode(call)).await?;
+    Ok((receive(&mut node).await?, node))
 }
 
 /// Lets the node in a home open a job, and returns a handle that mirrors the node's own.

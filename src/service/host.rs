@@ -301,10 +301,15 @@ impl Host {
     async fn discard(&self, id: JobId) -> Result<usize, Error> {
         let (_held, saved) = (self.reserve(id)?, self.saved(id)?);
         let key = saved.author_key().map_err(SubmitError::from)?;
-        let informed = match self.node.attach(saved).await {
-            // Without its data files, a job cannot be opened.
-            Err(SubmitError::Changed(_)) => self.node.revoke_known(id, key).await?,
-            job => self.cancel_everywhere(job?).await,
+        // A job cannot be opened without room for its outputs, or without its data files.
+        let job = if blocking(|| self.node.home().is_full()) {
+            None
+        } else {
+            Some(self.node.attach(saved).await)
+        };
+        let informed = match job {
+            None | Some(Err(SubmitError::Changed(_))) => self.node.revoke_known(id, key).await?,
+            Some(job) => self.cancel_everywhere(job?).await,
         };
         self.node.forget(id).map_err(StoreError::into_error)?;
         Ok(informed)

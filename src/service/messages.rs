@@ -93,7 +93,7 @@ pub enum Call {
 }
 
 /// Request that needs only a home. The method of [`Storage`](super::Storage) describes it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum HomeCall {
     Me,
     Notes,

@@ -20,10 +20,12 @@ use crate::store::{Draft, IndexPart, JobFiles, Outputs};
 
 /// Answers a connection whose first line is `request`.
 pub async fn serve(host: Arc<Host>, (request, mut client): Guest) -> io::Result<()> {
+    // The node of a single command only answers for its home.
+    let is_embedded = host.about.network.is_none();
     let is_invitation = request.get("invite").is_some();
     if let Some(inviter) = host.inviter.get().filter(|_| is_invitation) {
         return inviter.send((request, client)).await.map_err(io::Error::other);
-    } else if is_invitation || host.about.network.is_none() {
+    } else if is_invitation || is_embedded && request.get("client").is_none() {
         return control::respond(&mut client, &Response::NotApplicable).await;
     }
     let Some(protocol) = request.get("client") else {
@@ -34,6 +36,7 @@ pub async fn serve(host: Arc<Host>, (request, mut client): Guest) -> io::Result<
     }
     let call = receive(&mut client).await?;
     let (opening, cores) = match decode(&call, call.len()).map_err(io::Error::other)? {
+        call if is_embedded && !matches!(call, Call::Home(_)) => return Ok(()),
         Call::Open(opening, cores) => (opening, cores),
         call => return send(&mut client, &host.answer(call).await).await,
     };

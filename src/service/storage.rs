@@ -1,11 +1,12 @@
 //! Home folder, as the code that plans a job or prints its outputs sees it. Only one process can
-//! open the database of a home, so the others ask its node. All functions block, and fail if
-//! the home cannot be used or its node has ended.
+//! open the database of a home, so the others ask its node, or visit the home if it has none. All
+//! functions block, and fail if the home cannot be used.
 
 use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use essaim_jobs::{FailureNote, JobId, NodeId};
 use serde::de::DeserializeOwned;
@@ -16,15 +17,20 @@ use super::{blocking, client};
 use crate::node::{self, Node, PeerReputation, record_fold};
 use crate::report::Error;
 use crate::store::{
-    ChunkSizeKey, Cleaning, Draft, Home, JobFiles, SavedJob, StoreError, StoredChunkSize,
+    ChunkSizeKey, Cleaning, Draft, Home, HomeError, JobFiles, SavedJob, StoreError, StoredChunkSize,
 };
 
-/// Home folder that this process has opened, or in which a node accepts clients.
+/// Maximum time to wait for a node that starts or ends.
+const SILENCE: Duration = Duration::from_secs(15);
+/// Interval between two calls to such a node.
+const POLL: Duration = Duration::from_millis(10);
+
+/// Home folder that this process has opened, or that it leaves to others.
 #[derive(Clone, Debug)]
 pub enum Storage {
     /// Home of this process.
     Open(Arc<Home>),
-    /// Path of the home of another process.
+    /// Path of a home that another process may use, now or later.
     InUse(PathBuf),
 }
 
@@ -118,8 +124,29 @@ impl Storage {
     fn ask<T: DeserializeOwned>(&self, call: HomeCall) -> Result<T, Error> {
         blocking(|| match self {
             Storage::Open(home) => reply_of(&answer(home, call)),
-            Storage::InUse(dir) => Handle::current().block_on(client::ask(dir, &Call::Home(call))),
+            Storage::InUse(dir) => reply_of(&answer_at(dir, call)?),
         })
+    }
+}
+
+/// Returns the encoded reply of the node in the home folder `dir`, or else of the home itself.
+fn answer_at(dir: &Path, call: HomeCall) -> Result<Vec<u8>, Error> {
+    let (began, request) = (Instant::now(), Call::Home(call.clone()));
+    loop {
+        if let Ok((reply, _)) = Handle::current().block_on(client::exchange(dir, &request)) {
+            return Ok(reply);
+        }
+        match Home::visit(dir) {
+            Ok(home) => return Ok(answer(&home, call)),
+            Err(HomeError::InUse(_)) if began.elapsed() < SILENCE => std::thread::sleep(POLL),
+            Err(HomeError::InUse(_)) => {
+                let message =
+                    format!("another process uses {}, and does not answer", dir.display());
+                let hint = "end that process first: `essaim stop`, or Ctrl-C where it runs";
+                return Err(Error::new(message, hint));
+            }
+            Err(error) => return Err(Error::of(&error, error.hint())),
+        }
     }
 }
 

@@ -6,7 +6,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,6 +15,7 @@ use essaim_jobs::{AuthorId, decode, encode};
 use super::Home;
 use super::layout::ACCOUNT;
 use crate::private_files;
+use crate::saved::whole;
 
 /// Maximum number of people in an account. Those who have given least are forgotten first.
 const PEOPLE: usize = 4_096;
@@ -82,7 +82,7 @@ impl Account {
 
 /// Reads the account in a file. It is empty if there is no such file.
 fn read(file: &Path) -> io::Result<Given> {
-    match fs::read(file) {
+    match whole::read(file, FILE_BYTES as u64) {
         Ok(bytes) => decode(&bytes, FILE_BYTES).map_err(io::Error::other),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Given::new()),
         Err(error) => Err(error),

@@ -1,7 +1,6 @@
 //! Copy of an unfinished job's database rows, one per line, in a file in the job's folder. A line is
 //! added after its transaction, and is not synced: a lost line only means that some chunks run again.
 
-use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
@@ -12,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::layout::job_dir;
 use super::rows::{Batch, BatchDigest, CacheKey, JobRow};
 use crate::private_files;
+use crate::saved::whole::{self, TABLE_BYTES};
 
 /// Name of the file with the copy of a job's database rows.
 const BACKUP: &str = "backup";
@@ -44,7 +44,7 @@ impl Backup {
 
     /// Returns the intact rows in the backup of a job.
     pub(super) fn read(home: &Path, job: JobId) -> io::Result<Vec<Backup>> {
-        let text = unless_missing(fs::read(path(home, job)))?;
+        let text = unless_missing(whole::read(path(home, job), TABLE_BYTES))?;
         let intact = |line: &[u8]| {
             let line = BASE64.decode(line).ok()?;
             let (_, bytes) =

@@ -3,15 +3,15 @@
 //! Locks keep running nodes safe. Only the process that has the lock of a home deletes files there,
 //! and a compiled program is deleted only if no process has locked its file.
 
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::JobId;
-use essaim_os::file::{bytes_on_disk, try_lock, try_lock_shared};
+use essaim_os::file::{bytes_on_disk, try_lock};
 
 use super::http_files::UPLOADS;
-use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, LOCK, PAST, STORE};
+use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, PAST, STORE};
 use super::{Home, HomeError, result_cache};
 use crate::{machine, private_files};
 
@@ -83,10 +83,9 @@ impl Cleaning {
         let before = size(&past);
         // Opening a home can change it.
         let home = match self.is_dry {
-            true if is_locked(&dir.join(LOCK)) => Err(HomeError::InUse(dir.to_owned())),
-            true => Ok(None),
+            true => Home::check_free(dir).map(|()| None),
             false => {
-                Home::open(dir).and_then(|home| Self::outputs_of(&home, only).map(|()| Some(home)))
+                Home::visit(dir).and_then(|home| Self::outputs_of(&home, only).map(|()| Some(home)))
             }
         };
         let is_freed = home.is_ok() || matches!(home, Err(HomeError::InUse(_))) && ask_node();
@@ -142,7 +141,10 @@ impl Space {
         for (path, bytes) in files(folder) {
             // The file stays locked until it is deleted. NFS locks only files open for writing.
             let file = private_files::options().write(true).open(&path);
-            if file.as_ref().is_ok_and(|file| is_refused(try_lock(file))) {
+            if file
+                .as_ref()
+                .is_ok_and(|file| matches!(try_lock(file), Err(TryLockError::WouldBlock)))
+            {
                 self.kept += bytes;
                 continue;
             }
@@ -156,15 +158,6 @@ impl Space {
         }
         done
     }
-}
-
-/// True if a process has an exclusive lock on a file.
-fn is_locked(path: &Path) -> bool {
-    File::open(path).is_ok_and(|file| is_refused(try_lock_shared(&file)))
-}
-
-fn is_refused(lock: Result<(), TryLockError>) -> bool {
-    matches!(lock, Err(TryLockError::WouldBlock))
 }
 
 /// Returns the regular files in a folder and its subfolders, with their sizes. Follows no links.

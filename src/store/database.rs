@@ -137,7 +137,7 @@ impl Store {
         of: impl FnOnce(&WriteTransaction) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let run = || {
-            let database = self.file.database()?;
+            let database = self.file.for_writing()?;
             let mut change = database.begin_write()?;
             change.set_durability(Durability::Immediate)?;
             // Bytes sent by a peer must not be able to pass for a complete transaction.
@@ -151,7 +151,7 @@ impl Store {
 
     /// Opens a snapshot of the database for reading.
     pub(super) fn read(&self) -> Result<ReadTransaction, StoreError> {
-        let begin = || Ok(self.file.database()?.begin_read()?);
+        let begin = || Ok(self.file.for_reading()?.begin_read()?);
         begin().map_err(|error| self.file.on_failure(error))
     }
 

@@ -1,20 +1,21 @@
 //! Open file of a node's database. After one failed write, redb refuses all further ones until the
-//! file is opened again. A node can run for weeks, so it opens the file again once the disk has
-//! room.
+//! file is opened again. A node can run for weeks, so it opens the file again: for reading at once,
+//! and for writing once the disk has room.
 
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use essaim_os::file::free_bytes;
-use redb::backends::FileBackend;
+use essaim_os::file::{free_bytes, sync_open};
+use redb::backends::{FileBackend, InMemoryBackend};
 use redb::{Builder, Database, DatabaseError, StorageError};
 
-use super::StoreError;
+use super::{StoreError, is_full};
 use crate::private_files;
 
 /// Maximum memory for the database's cache, in bytes.
 const CACHE_BYTES: usize = 4 << 20;
-/// Free disk space at which a database is opened again, in bytes. Its repair writes to the file.
+/// Free disk space that a database needs for its next changes, in bytes.
 const ROOM_BYTES: u64 = 2 << 20;
 
 /// Database that recovers from a full disk.
@@ -47,7 +48,22 @@ pub(super) fn open_existing(path: &Path) -> Result<Database, DatabaseError> {
     open(path)
 }
 
-/// True if the disk of `path` has enough free space to open a database again.
+/// Creates a database without a file.
+pub(super) fn in_memory() -> Result<Database, DatabaseError> {
+    Builder::new().create_with_backend(InMemoryBackend::new())
+}
+
+/// True if a database in the folder `dir` cannot grow. Only an attempt reveals a quota.
+pub(super) fn is_full_at(dir: &Path) -> bool {
+    let attempt = || {
+        let mut file = tempfile::tempfile_in(dir)?;
+        file.write_all(&vec![1; ROOM_BYTES as usize])?;
+        sync_open(&file)
+    };
+    !has_room(dir) || attempt().is_err_and(|error| is_full(&error))
+}
+
+/// True if the disk of `path` has enough free space for the next changes of a database.
 fn has_room(path: &Path) -> bool {
     free_bytes(path).is_ok_and(|free| free >= ROOM_BYTES)
 }
@@ -58,14 +74,29 @@ impl DatabaseFile {
         DatabaseFile { path: None, state: Mutex::new(state) }
     }
 
-    /// Returns the database for one transaction.
-    pub(super) fn database(&self) -> Result<Arc<Database>, DatabaseError> {
+    /// Returns the database for one transaction that writes.
+    pub(super) fn for_writing(&self) -> Result<Arc<Database>, DatabaseError> {
+        self.database(has_room)
+    }
+
+    /// Returns the database for one transaction that only reads.
+    pub(super) fn for_reading(&self) -> Result<Arc<Database>, DatabaseError> {
+        self.database(|_| true)
+    }
+
+    /// Returns the database. After a failure, it is opened again if `is_worth` is true of its path.
+    fn database(&self, is_worth: fn(&Path) -> bool) -> Result<Arc<Database>, DatabaseError> {
         let mut state = self.state();
-        let reopened = self.path.as_ref().filter(|path| state.has_failed && has_room(path));
-        if let Some(path) = reopened {
+        if let Some(path) = self.path.as_ref().filter(|path| state.has_failed && is_worth(path)) {
             // The old database has locked the file.
             state.database = None;
-            *state = State { database: Some(Arc::new(open_existing(path)?)), has_failed: false };
+            match open_existing(path) {
+                Ok(database) => {
+                    *state = State { database: Some(database.into()), has_failed: false }
+                }
+                Err(error) if has_room(path) => return Err(error),
+                Err(_) => {}
+            }
         }
         let full = || std::io::Error::from(std::io::ErrorKind::StorageFull).into();
         state.database.clone().ok_or_else(full)
@@ -92,14 +123,12 @@ impl DatabaseFile {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use redb::backends::InMemoryBackend;
-
     use super::*;
 
     #[test]
     fn an_earlier_failure_is_blamed_on_the_disk_only_if_that_has_no_room() {
         let message = |dir: &Path| {
-            let database = Builder::new().create_with_backend(InMemoryBackend::new()).unwrap();
+            let database = in_memory().unwrap();
             let file = DatabaseFile { path: Some(dir.join("file")), ..DatabaseFile::new(database) };
             let error = file.on_failure(redb::StorageError::PreviousIo.into());
             assert!(file.state().has_failed);

@@ -49,6 +49,12 @@ from_redb!(
     TransactionError
 );
 
+/// Tolerates that a full disk has prevented the deletion of rows. The files that they describe must
+/// be deleted all the same, and readers ignore rows without files.
+pub(super) fn unless_full(deleted: Result<(), StoreError>) -> Result<(), StoreError> {
+    deleted.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
+}
+
 /// Returns the message for an error of the database.
 fn describe(error: &redb::Error) -> String {
     match damage(error) {
@@ -111,6 +117,11 @@ impl StoreError {
     /// True if the database refuses to work because an earlier read or write has failed.
     pub(super) fn is_of_earlier_failure(&self) -> bool {
         matches!(self, StoreError::Database(error) if matches!(**error, redb::Error::PreviousIo))
+    }
+
+    /// True if the database is open in another process.
+    pub(super) fn is_of_other_process(&self) -> bool {
+        matches!(self, StoreError::Database(error) if matches!(**error, redb::Error::DatabaseAlreadyOpen))
     }
 
     /// Returns the operating system's error, if there is one.

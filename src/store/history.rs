@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::layout::HISTORY;
 use crate::private_files;
+use crate::saved::whole;
 
 /// Maximum number of days with work that a history lists. Earlier ones count only in its total.
 const DAYS: usize = 366;
@@ -56,7 +57,7 @@ pub struct History {
 impl History {
     /// Reads the history in a home folder. It is empty if there is none.
     pub fn read(home: &Path) -> io::Result<History> {
-        match std::fs::read(home.join(HISTORY)) {
+        match whole::read(home.join(HISTORY), FILE_BYTES as u64) {
             Ok(bytes) => decode(&bytes, FILE_BYTES).map_err(io::Error::other),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(History::default()),
             Err(error) => Err(error),

@@ -1,24 +1,28 @@
 //! The home folder of a node, with its keys, blobs and database. A lock ensures that no two nodes
 //! share a home.
 
-use std::fs::{self, DirEntry, File, TryLockError};
+use std::fs::{self, DirEntry};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_jobs::{JobId, Keypair};
-use essaim_os::file::{try_lock, unlock};
 use essaim_os::place::{self, Kind};
 
 use super::layout::{
     self, AUTHOR_KEY, BLOBS, CONTROL, HTTP, JOBS, LOCK, NAMES, PAST, PEERS, STORE,
 };
-use super::{Repair, Store, StoreError, is_full, migration, repair, result_cache};
+use super::lock::{Holder, Lock};
+use super::{Repair, Store, StoreError, database_file, is_full, migration, repair, result_cache};
 use crate::private_files;
+use crate::saved::whole;
 
 /// Maximum number of default home folders per user. A node that starts without a named folder uses
 /// one of them.
 const SLOTS: usize = 64;
+
+/// Function that opens a home folder.
+type Opener = fn(&Path) -> Result<Home, HomeError>;
 
 /// Reason why a home folder cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -101,18 +105,7 @@ pub struct Home {
     store: Arc<Store>,
     /// Reason why the home is among the temporary files, if it is there.
     refused: Option<HomeError>,
-    _lock: Lock,
-}
-
-/// Locked file that keeps other nodes out of a home folder.
-#[derive(Debug)]
-struct Lock(File);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        // Closing is not enough: a process that is just being started has a copy of the handle.
-        unlock(&self.0);
-    }
+    lock: Arc<Lock>,
 }
 
 impl Home {
@@ -120,11 +113,47 @@ impl Home {
     /// the folder. They lose their access to the folder itself if it contains nothing but a home.
     ///
     /// # Errors
-    /// Returns [`HomeError::InUse`] if another process has locked the home, [`HomeError::Foreign`]
+    /// Returns [`HomeError::InUse`] if a node has the home, [`HomeError::Foreign`]
     /// if other files are in the way, [`HomeError::Io`] if the folder cannot be written, and
     /// [`HomeError::Store`] if the home is damaged or belongs to a later version of essaim.
     pub fn open(dir: &Path) -> Result<Home, HomeError> {
-        Home::open_locked(dir, Home::lock(dir)?)
+        let home = Home::open_locked(dir, Home::lock(dir, Holder::Node)?)?;
+        result_cache::trim(&home.store, dir).map_err(|e| spoilt(dir, e))?;
+        Ok(home)
+    }
+
+    /// Opens a home as [`Home::open`] does, but only for a moment: other processes wait until it is
+    /// dropped, and so does this one. No cached output is deleted for lack of space.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Home::open`].
+    pub fn visit(dir: &Path) -> Result<Home, HomeError> {
+        Home::open_locked(dir, Home::lock(dir, Holder::Visitor)?)
+    }
+
+    /// Checks that no node has the home folder `dir`, which is not opened.
+    ///
+    /// # Errors
+    /// Returns [`HomeError::InUse`] if a node has the home.
+    pub fn check_free(dir: &Path) -> Result<(), HomeError> {
+        let is_used =
+            dir.join(LOCK).exists() && matches!(Lock::take(dir, Holder::Visitor), Ok(None));
+        if is_used { Err(HomeError::InUse(dir.to_owned())) } else { Ok(()) }
+    }
+
+    /// True if the disk, or the user's quota, has no room for the database to grow.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        database_file::is_full_at(&self.dir)
+    }
+
+    /// Returns this home with an empty database in memory. A node can start there on a full disk.
+    ///
+    /// # Errors
+    /// Returns an error if the database cannot be created.
+    pub fn in_memory(&self) -> Result<Home, StoreError> {
+        let store = Arc::new(Store::of(database_file::in_memory()?)?);
+        Ok(Home { dir: self.dir.clone(), store, refused: None, lock: Arc::clone(&self.lock) })
     }
 
     /// Repairs the home folder `dir`, and opens it. Keys, installed programs and accounts are never
@@ -134,7 +163,7 @@ impl Home {
     /// # Errors
     /// Returns the errors of [`Home::open`].
     pub fn repair(dir: &Path) -> Result<(Home, Repair), HomeError> {
-        let lock = Home::lock(dir)?;
+        let lock = Home::lock(dir, Holder::Visitor)?;
         let lost = repair::set_aside_if_damaged(dir).map_err(|e| spoilt(dir, e))?;
         let before = repair::job_folders(dir);
         let home = Home::open_locked(dir, lock)?;
@@ -143,8 +172,8 @@ impl Home {
         Ok((home, Repair { lost, unrestored, shortened: shortened.map_err(|e| spoilt(dir, e))? }))
     }
 
-    /// Creates the home folder `dir` if it does not exist, and returns its locked lock file.
-    fn lock(dir: &Path) -> Result<Lock, HomeError> {
+    /// Creates the home folder `dir` if it does not exist, and locks it.
+    fn lock(dir: &Path, holder: Holder) -> Result<Lock, HomeError> {
         let io = |path: &Path, source| HomeError::Io { path: path.to_owned(), source };
         migration::refuse_later(dir).map_err(|e| spoilt(dir, e))?;
         private_files::new_folder(dir).map_err(|e| io(dir, e))?;
@@ -154,13 +183,8 @@ impl Home {
         if is_only_home(dir) {
             private_files::restrict(dir);
         }
-        let lock = private_files::options().create(true).append(true).open(dir.join(LOCK));
-        let lock = lock.map_err(|e| io(dir, e))?;
-        let lock = match try_lock(&lock) {
-            Ok(()) => Lock(lock),
-            Err(TryLockError::WouldBlock) => return Err(HomeError::InUse(dir.to_owned())),
-            Err(TryLockError::Error(e)) => return Err(io(dir, e)),
-        };
+        let lock = Lock::take(dir, holder).map_err(|e| io(dir, e))?;
+        let lock = lock.ok_or_else(|| HomeError::InUse(dir.to_owned()))?;
         migration::refuse_later_database(dir).map_err(|e| spoilt(dir, e))?;
         Ok(lock)
     }
@@ -171,7 +195,7 @@ impl Home {
         private_files::folder(&jobs).map_err(|source| HomeError::Io { path: jobs, source })?;
         repair::restore(dir).map_err(spoilt)?;
         let store = Arc::new(Store::open(&dir.join(STORE)).map_err(spoilt)?);
-        let home = Home { dir: dir.to_owned(), store, refused: None, _lock: lock };
+        let home = Home { dir: dir.to_owned(), store, refused: None, lock: lock.into() };
         migration::run(dir, &home.store, &mut || Ok(()))
             .and_then(|()| repair::complete_backups(dir, &home.store))
             .and_then(|()| repair::sweep_jobs(dir, &home.store))
@@ -190,21 +214,33 @@ impl Home {
     /// # Errors
     /// Returns the errors of [`Home::open`], and [`HomeError::NoDefault`].
     pub fn open_default() -> Result<Home, HomeError> {
-        let refused = match Home::root().and_then(|root| Home::open_unused(&root)) {
+        Home::default_by(Home::open)
+    }
+
+    /// Visits the home that [`Home::open_default`] would open; see [`Home::visit`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`Home::open_default`].
+    pub fn visit_default() -> Result<Home, HomeError> {
+        Home::default_by(Home::visit)
+    }
+
+    fn default_by(open: Opener) -> Result<Home, HomeError> {
+        let refused = match Home::root().and_then(|root| Home::open_unused(&root, open)) {
             Err(refused) if refused.is_unwritable() => refused,
             other => return other,
         };
         let spare = private_files::temporary_place();
-        match private_files::is_usable(&spare).then(|| Home::open_unused(&spare)) {
+        match private_files::is_usable(&spare).then(|| Home::open_unused(&spare, open)) {
             Some(Ok(home)) => Ok(Home { refused: Some(refused), ..home }),
             _ => Err(refused),
         }
     }
 
     /// Opens the first home folder in `root` that no other node is using.
-    fn open_unused(root: &Path) -> Result<Home, HomeError> {
+    fn open_unused(root: &Path, open: Opener) -> Result<Home, HomeError> {
         for slot in 1..=SLOTS {
-            match Home::open(&root.join(slot.to_string())) {
+            match open(&root.join(slot.to_string())) {
                 Err(HomeError::InUse(_)) => {}
                 other => return other,
             }
@@ -301,7 +337,13 @@ impl Home {
     /// Returns the folder in which the node remembers the addresses of its peers.
     #[must_use]
     pub fn peers_dir(&self) -> PathBuf {
-        self.dir.join(PEERS)
+        Home::peers_dir_of(&self.dir)
+    }
+
+    /// Works as [`Home::peers_dir`] does, for a home that may be in use.
+    #[must_use]
+    pub fn peers_dir_of(home: &Path) -> PathBuf {
+        home.join(PEERS)
     }
 
     /// Returns the folder for the author's jobs.
@@ -364,6 +406,10 @@ pub(crate) fn author_key_file(home: &Path, job: JobId) -> PathBuf {
 
 /// Returns the error for a home whose database cannot be used.
 fn spoilt(dir: &Path, source: StoreError) -> HomeError {
+    // A node that ends can release the home before its last task closes the database.
+    if source.is_of_other_process() {
+        return HomeError::InUse(dir.to_owned());
+    }
     HomeError::Store { path: dir.to_owned(), source: source.at(dir) }
 }
 
@@ -401,23 +447,10 @@ pub(crate) fn derived_seed(home: &Path, context: &str) -> Option<[u8; 32]> {
 
 /// Returns the secret key in a file. Returns none if there is no such file.
 pub(super) fn read_key(path: &Path) -> Result<Option<[u8; 32]>, HomeError> {
-    match fs::read(path) {
+    match whole::read(path, 32) {
         Ok(bytes) => bytes.try_into().map(Some).map_err(|_| HomeError::BadKey(path.to_owned())),
         Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
+        Err(e) if e.kind() == ErrorKind::InvalidData => Err(HomeError::BadKey(path.to_owned())),
         Err(source) => Err(HomeError::Io { path: path.to_owned(), source }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_closed_home_is_free_while_a_new_process_has_a_copy_of_its_lock() {
-        let dir = tempfile::tempdir().unwrap();
-        let lock = Home::lock(dir.path()).unwrap();
-        let _copy = lock.0.try_clone().unwrap();
-        drop(Home::open_locked(dir.path(), lock).unwrap());
-        assert_eq!(Home::open(dir.path()).unwrap().dir(), dir.path());
     }
 }

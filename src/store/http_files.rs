@@ -13,6 +13,7 @@ use tempfile::{NamedTempFile, TempDir};
 
 use super::layout::HTTP;
 use crate::private_files;
+use crate::saved::whole;
 
 const URL: &str = "url";
 const TOKEN: &str = "token";
@@ -50,7 +51,7 @@ impl HttpFiles {
     /// Returns the address and the token of the server. Returns `None` if there is no server.
     #[must_use]
     pub fn published(&self) -> Option<(String, String)> {
-        let read = |name| fs::read_to_string(self.dir.join(name)).ok();
+        let read = |name| whole::text(self.dir.join(name));
         read(URL).zip(read(TOKEN))
     }
 

@@ -2,7 +2,7 @@
 //! sorted file lists the locations of the blobs, and they are read in place.
 
 use std::collections::HashMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,6 +12,7 @@ use essaim_os::file::AtOffset;
 
 use crate::blob::Blob;
 use crate::private_files;
+use crate::saved::whole::{self, TABLE_BYTES};
 
 pub(super) const PROGRAM: &str = "program";
 pub(super) const PAGES: &str = "pages";
@@ -297,7 +298,7 @@ impl Inputs {
     /// each chunk is a file.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        let names = fs::read(self.dir.join(NAMES)).unwrap_or_default();
+        let names = whole::read(self.dir.join(NAMES), TABLE_BYTES).unwrap_or_default();
         names
             .split_inclusive(|byte| *byte == 0)
             .map(|name| String::from_utf8_lossy(&name[..name.len() - 1]).into())
@@ -307,12 +308,12 @@ impl Inputs {
     /// Returns the command line that submitted the job, if it is known.
     #[must_use]
     pub fn command(&self) -> Option<String> {
-        fs::read_to_string(self.dir.join(COMMAND)).ok().filter(|command| !command.is_empty())
+        whole::text(self.dir.join(COMMAND)).filter(|command| !command.is_empty())
     }
 
     /// Returns what [`Draft::set_cutting`](super::Draft::set_cutting) has stored.
     pub(crate) fn cutting(&self) -> Option<Vec<u8>> {
-        fs::read(self.dir.join(CUTTING)).ok()
+        whole::read(self.dir.join(CUTTING), TABLE_BYTES).ok()
     }
 
     /// Finds the location of the blob with the hash `id`. Uses binary search in the file of

@@ -1,15 +1,16 @@
 //! Stored job as a process sees it that does not hold the database of the job's home.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use essaim_jobs::JobId;
+use essaim_jobs::{JobId, bounds};
 use serde::{Deserialize, Serialize};
 
 use super::inputs::{Files, NOTES, PROGRAM};
 use super::{IndexPart, Inputs, JobRow, Outputs, SavedJob, StoreError};
+use crate::saved::whole::{self, TABLE_BYTES};
 
 /// Folder of a stored job, with all that the database knows about it at one moment.
 #[derive(Debug, Serialize, Deserialize)]
@@ -55,12 +56,12 @@ impl JobFiles {
 
     /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
     pub(crate) fn notes(&self) -> Option<Vec<u8>> {
-        fs::read(Path::new(&self.dir).join(NOTES)).ok()
+        whole::read(Path::new(&self.dir).join(NOTES), TABLE_BYTES).ok()
     }
 
     /// Reads the job's program.
     pub(crate) fn program(&self) -> io::Result<Vec<u8>> {
-        fs::read(Path::new(&self.dir).join(PROGRAM))
+        whole::read(Path::new(&self.dir).join(PROGRAM), bounds::PROGRAM_BYTES)
     }
 
     /// Opens the inputs and the outputs of the job, only for reading.

@@ -10,6 +10,7 @@ pub(super) const VERSION: u64 = 1;
 /// File name of the database in a home folder.
 pub(super) const STORE: &str = "store.redb";
 pub(super) const LOCK: &str = "lock";
+pub(super) const TURN: &str = "turn";
 pub(super) const JOBS: &str = "jobs";
 pub(super) const KEPT: &str = "kept";
 pub(super) const BLOBS: &str = "blobs";
@@ -39,9 +40,10 @@ pub(super) const SLURM: &str = "slurm";
 /// Name of the file with the work that the node has done.
 pub(super) const HISTORY: &str = "history";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 20] = [
+pub(super) const NAMES: [&str; 21] = [
     STORE,
     LOCK,
+    TURN,
     JOBS,
     KEPT,
     BLOBS,

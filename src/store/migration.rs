@@ -21,13 +21,14 @@ use super::layout::{AUTHOR_KEY, FORMAT, OUTPUTS, STORE, VERSION, job_dir};
 use super::result_cache::{ROW, cache_dir};
 use super::{JobRow, Store, StoreError};
 use crate::private_files;
+use crate::saved::whole;
 
 /// Database table in which homes with manifests of version 2 have their cache keys.
 const OLD_KEYS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("kins");
 
 /// Returns an error if the file `format` says that a later release has written the home `dir`.
 pub(super) fn refuse_later(dir: &Path) -> Result<(), StoreError> {
-    let stated = fs::read_to_string(dir.join(FORMAT)).ok();
+    let stated = whole::text(dir.join(FORMAT));
     refuse(stated.and_then(|version| version.trim().parse().ok()))
 }
 

@@ -13,12 +13,16 @@ use essaim_jobs::BlobId;
 use super::layout::PROGRAMS;
 use super::{Home, HomeError, is_full};
 use crate::private_files;
+use crate::saved::whole;
 
 /// End of the file name of an installed program.
 const ENDING: &str = ".program";
 /// First bytes in the file of an installed program. The hash of the program follows, and then the
 /// program itself.
 const MAGIC: &[u8] = b"essaim program 1";
+/// Maximum length of a program's file, in bytes. That of an installed program also has its hash.
+pub(crate) const PROGRAM_FILE_BYTES: u64 =
+    essaim_jobs::bounds::PROGRAM_BYTES + MAGIC.len() as u64 + 32;
 /// Maximum length of the name of an installed program, in bytes.
 const NAME_BYTES: usize = 64;
 /// File name extensions of programs. A name with such an extension could be mistaken for a file.
@@ -156,7 +160,8 @@ impl Programs {
     /// # Errors
     /// Returns an error if there is no such program, or if its file is damaged or unreadable.
     pub fn read(&self, name: &ProgramName) -> Result<Bytes, ProgramsError> {
-        let content = fs::read(self.path(name)).map_err(|error| self.failed(name, error))?;
+        let content = whole::read(self.path(name), PROGRAM_FILE_BYTES)
+            .map_err(|error| self.failed(name, error))?;
         verified_program(&self.path(name), content.into())
     }
 

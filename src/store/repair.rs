@@ -10,6 +10,7 @@ use essaim_jobs::JobId;
 use essaim_os::file::{remove_folder, rename, sync};
 
 use super::backup::{Backup, path, unless_missing};
+use super::error::unless_full;
 use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE};
 use super::rows::{Batch, JobRow};
 use super::{Store, StoreError, database_file, migration};
@@ -20,10 +21,12 @@ use crate::private_files;
 pub(super) fn sweep_jobs(home: &Path, store: &Store) -> Result<(), StoreError> {
     let (jobs, orphans): (Vec<_>, Vec<_>) =
         store.jobs()?.into_iter().partition(|(_, row)| !row.manifest.body.is_auxiliary());
-    orphans.iter().try_for_each(|(job, _)| store.remove_job(*job))?;
+    orphans.iter().try_for_each(|(job, _)| unless_full(store.remove_job(*job)))?;
     jobs.iter().try_for_each(|(job, row)| migration::move_key(home, store, *job, row))?;
     // The folders of jobs that another version saved are kept for that version.
-    let names: Vec<String> = store.job_ids()?.iter().map(JobId::to_string).collect();
+    let kept =
+        store.job_ids()?.into_iter().filter(|job| orphans.iter().all(|(other, _)| other != job));
+    let names: Vec<String> = kept.map(|job| job.to_string()).collect();
     for entry in fs::read_dir(home.join(JOBS))? {
         let entry = entry?;
         if !names.iter().any(|name| entry.file_name() == name.as_str()) {

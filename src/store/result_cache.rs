@@ -17,11 +17,13 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::{JobId, Limits, Manifest, decode, encode};
 use essaim_os::file::{free_bytes, remove_folder, sync};
 
+use super::error::unless_full;
 use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
 use super::layout::{OUTPUTS, PAST, job_dir};
 use super::rows::{Batch, BatchDigest, CachedJob, JobRow};
 use super::{Store, StoreError, runs};
 use crate::private_files;
+use crate::saved::whole::{self, TABLE_BYTES};
 
 /// Maximum total size of all cached jobs, in bytes. They may use at most the free disk space
 /// divided by the next constant, so that the cache never fills a disk.
@@ -48,7 +50,7 @@ pub(super) fn files(past: &Path, job: JobId) -> [PathBuf; 2] {
 /// another version of essaim has cached it.
 pub(super) fn find(home: &Path, job: JobId) -> Option<(PathBuf, JobRow)> {
     let dir = folder(&cache_dir(home), job);
-    let bytes = fs::read(dir.join(ROW)).ok()?;
+    let bytes = whole::read(dir.join(ROW), TABLE_BYTES).ok()?;
     let row: JobRow = decode(&bytes, bytes.len()).ok()?;
     let is_readable = row.manifest.body.has_known_version() && dir.join(OUTPUTS).exists();
     is_readable.then_some((dir, row))
@@ -178,8 +180,8 @@ fn remove_files(past: &Path, job: JobId) {
     }
 }
 
-/// Cleans up the result cache. Deletes files that the database does not list, jobs whose files are
-/// gone, and jobs beyond the cache's limits.
+/// Cleans up the result cache. Deletes files that the database does not list, and jobs whose files
+/// are gone.
 ///
 /// # Errors
 /// Returns an error if the database or the folder cannot be used.
@@ -199,6 +201,11 @@ pub(super) fn sweep(store: &Store, home: &Path) -> Result<(), StoreError> {
             remove_folder(&path)?;
         }
     }
+    Ok(())
+}
+
+/// Removes the jobs that are beyond the limits of the result cache.
+pub(super) fn trim(store: &Store, home: &Path) -> Result<(), StoreError> {
     make_room(store, home, 0).map(drop)
 }
 
@@ -231,10 +238,10 @@ pub(super) fn shrink(store: &Store, home: &Path, most: u64, jobs: usize) -> Resu
     forget(store, home, &go)
 }
 
-/// Removes jobs from the result cache.
+/// Removes jobs from the result cache. On a full disk, their rows may stay until the next [`sweep`].
 pub(super) fn forget(store: &Store, home: &Path, jobs: &[JobId]) -> Result<(), StoreError> {
     if !jobs.is_empty() {
-        store.remove_cached(jobs)?;
+        unless_full(store.remove_cached(jobs))?;
         jobs.iter().for_each(|job| remove_files(&cache_dir(home), *job));
     }
     Ok(())

@@ -2,7 +2,7 @@
 //! it took, which chunks met a limit, and which failure ended the job. Each is a file in the job's
 //! folder, which the jobs of older versions lack.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,6 +13,7 @@ use essaim_os::file::{AtOffset, sync};
 
 use super::Output;
 use crate::private_files;
+use crate::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
 
 /// Name of the file with one record of [`TIME_BYTES`] per chunk. A record of zeros means nothing.
 const TIMES: &str = "times";
@@ -136,7 +137,7 @@ impl Runs {
     /// Reads the disk.
     #[must_use]
     pub fn fatal(&self) -> Option<FatalFailure> {
-        let bytes = fs::read(self.dir.as_ref()?.join(FATAL)).ok()?;
+        let bytes = whole::read(self.dir.as_ref()?.join(FATAL), SHORT_BYTES).ok()?;
         decode(&bytes, bytes.len()).ok()
     }
 
@@ -174,7 +175,7 @@ pub(super) fn set_origins(dir: &Path, origins: &[Origin]) -> io::Result<()> {
 /// Returns the chunks that have met a limit, of the job with the folder `dir`. If the file is
 /// damaged, all chunks may have.
 pub(super) fn limited(dir: &Path) -> IntervalSet {
-    let spans = match fs::read(dir.join(LIMITED)) {
+    let spans = match whole::read(dir.join(LIMITED), TABLE_BYTES) {
         Err(error) if error.kind() == ErrorKind::NotFound => return IntervalSet::new(),
         read => read.ok().and_then(|bytes| decode::<Vec<(u32, u32)>>(&bytes, bytes.len()).ok()),
     };

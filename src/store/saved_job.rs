@@ -1,4 +1,5 @@
-//! Jobs stored on disk by their author. Each has a row in the database and a folder.
+//! Jobs stored on disk by their author. Each has a row in the database and a folder. A row without
+//! a folder remains of a job that was deleted on a full disk.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -9,6 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Signed};
 use essaim_os::file::remove_folder;
 
+use super::error::unless_full;
 use super::home::read_key;
 use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM, shortened};
 use super::layout::{AUTHOR_KEY, JOBS};
@@ -16,6 +18,7 @@ use super::rows::JobRow;
 use super::{CacheKey, Home, HomeError, Outputs, Store, StoreError, cache_lookup, result_cache};
 use crate::blob::Blob;
 use crate::private_files;
+use crate::saved::whole::{self, TABLE_BYTES};
 
 /// Prefix of the folder name of a job that is still being prepared.
 pub(super) const DRAFT: &str = ".draft-";
@@ -49,8 +52,8 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the home's database cannot be read.
     pub fn all(home: &Home) -> Result<Vec<SavedJob>, StoreError> {
-        let rows = home.store().jobs()?;
-        Ok(rows.into_iter().map(|(job, row)| SavedJob::of_row(home, job, row)).collect())
+        let rows = home.store().jobs()?.into_iter().filter(|(job, _)| home.job_dir(*job).exists());
+        Ok(rows.map(|(job, row)| SavedJob::of_row(home, job, row)).collect())
     }
 
     /// Returns the job with the identifier `job`, if it is stored in `home`.
@@ -58,7 +61,8 @@ impl SavedJob {
     /// # Errors
     /// Returns an error if the home's database cannot be read.
     pub fn find(home: &Home, job: JobId) -> Result<Option<SavedJob>, StoreError> {
-        Ok(home.store().job(job)?.map(|row| SavedJob::of_row(home, job, row)))
+        let row = home.store().job(job)?.filter(|_| home.job_dir(job).exists());
+        Ok(row.map(|row| SavedJob::of_row(home, job, row)))
     }
 
     /// Returns an ended job whose outputs are still in the result cache. Its program is there only
@@ -108,7 +112,7 @@ impl SavedJob {
     /// Returns the command line that submitted the job, if it is known.
     #[must_use]
     pub fn command(&self) -> Option<String> {
-        fs::read_to_string(self.dir.join(COMMAND)).ok()
+        whole::text(self.dir.join(COMMAND))
     }
 
     /// Returns the unfinished jobs that `command` has submitted from the home folder `home`. The
@@ -118,7 +122,7 @@ impl SavedJob {
         let command = shortened(command);
         let job = |entry: fs::DirEntry| {
             let job = JobId::parse(entry.file_name().to_str()?)?;
-            (fs::read_to_string(entry.path().join(COMMAND)).ok()? == command).then_some(job)
+            (whole::text(entry.path().join(COMMAND))? == command).then_some(job)
         };
         fs::read_dir(home.join(JOBS)).into_iter().flatten().flatten().filter_map(job).collect()
     }
@@ -126,7 +130,7 @@ impl SavedJob {
     /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
     #[must_use]
     pub fn notes(&self) -> Option<Vec<u8>> {
-        fs::read(self.dir.join(NOTES)).ok()
+        whole::read(self.dir.join(NOTES), TABLE_BYTES).ok()
     }
 
     /// Replaces the notes of an unfinished job in a home that may be in use.
@@ -243,7 +247,7 @@ impl SavedJob {
     }
 
     /// Deletes a stored job with all its files. Outputs that later jobs may reuse move to the
-    /// result cache.
+    /// result cache. Needs no room on the disk.
     ///
     /// # Errors
     /// Returns an error if the database cannot be written. A file that cannot be deleted is deleted
@@ -256,7 +260,7 @@ impl SavedJob {
             false
         });
         if !is_kept {
-            home.store().remove_job(job)?;
+            unless_full(home.store().remove_job(job))?;
         }
         match remove_folder(&home.job_dir(job)) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -264,6 +268,10 @@ impl SavedJob {
             }
             _ => {}
         }
-        Ok(())
+        match home.store().job(job) {
+            // The disk was full, and may have room now.
+            Ok(Some(_)) => unless_full(home.store().remove_job(job)),
+            _ => Ok(()),
+        }
     }
 }

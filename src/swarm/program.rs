@@ -8,6 +8,7 @@ use essaim_jobs::Roles;
 use essaim_worker::Engine;
 
 use super::Error;
+use crate::saved::whole;
 use crate::{build, sandbox};
 
 /// Source of a program: a path, or bytes in memory.
@@ -110,8 +111,11 @@ impl Program {
                     path
                 };
                 let name = build::name(&path);
-                let bytes =
-                    tokio::fs::read(&path).await.map_err(|source| Error::Read { path, source })?;
+                let read = tokio::task::spawn_blocking(move || {
+                    whole::read(&path, essaim_worker::PROGRAM_BYTES)
+                        .map_err(|source| Error::Read { path, source })
+                });
+                let bytes = read.await.map_err(|_| Error::Gone)??;
                 (name, bytes.into())
             }
         };

@@ -36,7 +36,9 @@ fn a_healthy_machine_passes_all_checks() {
         join.arg("--no-mdns").arg("--home").arg(&home);
         join
     });
-    let ran = doctor(&world, &home, &["--peer", &worker.address]).well();
+    // The node in the home is no peer.
+    let other = Worker::start(world.alone("join"));
+    let ran = doctor(&world, &home, &["--peer", &worker.address, "--peer", &other.address]).well();
     let (checks, _) = checks(&ran);
     let named: Vec<&str> = checks.iter().map(|check| check["check"].as_str().unwrap()).collect();
     let (firewall, named): (Vec<_>, Vec<_>) = named.into_iter().partition(|it| *it == "firewall");
@@ -51,7 +53,7 @@ fn a_healthy_machine_passes_all_checks() {
     let words = |name: &str| {
         checks.iter().find(|check| check["check"] == name).unwrap()["words"].as_str().unwrap()
     };
-    assert!(words("peers").contains("1 of them lend"), "{}", words("peers"));
+    assert!(words("peers").contains("1 peer found, 1 of them lend"), "{}", words("peers"));
     assert!(words("cores").contains("lends 1"), "{}", words("cores"));
     #[cfg(linux)]
     assert!(words("home").contains(&format!("process {}", worker.process())), "{}", words("home"));

@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use tokio::net::TcpSocket;
 
-use essaim_test_support::{Worker, World, guest, run, spawn, wait_for};
+use essaim_test_support::{Worker, World, guest, run, spawn, until, wait_for};
 
 #[test]
 fn twenty_peers_in_a_chain_are_all_found_through_the_dht() {
@@ -107,4 +107,23 @@ fn each_node_without_a_home_option_gets_its_own_home() {
         run(world.bare("run").args(["--cpus", "0"]).arg(guest("echo")).args([":::", "x"]), b"")
             .well();
     assert_eq!(ran.stdout, b"x\n");
+}
+
+#[test]
+fn the_node_of_this_machine_is_no_peer() {
+    let world = World::new("itself");
+    let own = Worker::start(world.at(&world.dir.path().join("author"), "join"));
+    let peers = |within| {
+        let mut command = world.author("peers");
+        run(command.args(["--within", within, "--peer", &own.address]), b"")
+    };
+    let mut alone = None;
+    until("the search has met the node", || alone.insert(peers("1s")).status == 0);
+    let alone = alone.unwrap();
+    assert_eq!((alone.values().len(), &alone.event("this-machine")["cores"]), (0, &1.into()));
+    let mut join = world.alone("join");
+    join.args(["--peer", &own.address]);
+    let other = Worker::start(join);
+    let [listed] = &peers("200s").well().values()[..] else { panic!("one peer") };
+    assert_eq!(listed["peer"], other.peer);
 }

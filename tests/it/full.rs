@@ -84,6 +84,7 @@ fn an_author_whose_disk_fills_with_outputs_continues_once_there_is_space() {
     disk.make_room();
     let last = run(&mut attach(&world, &worker, &home, name), b"").well();
     assert!(last.event("attached")["sealed"].as_u64() >= Some(here));
+    assert_eq!(last.event("done")["earlier"], last.event("attached")["sealed"]);
     assert!(last.stdout == whole(), "the output differs");
 }
 
@@ -301,4 +302,52 @@ fn a_worker_whose_disk_is_full_continues_once_there_is_space() {
     // The worker paused instead of failing one chunk after another.
     let failed = events.iter().filter(|event| event["event"] == "retry").count();
     assert!(failed < 10, "{failed} chunks failed there");
+}
+
+#[test]
+fn a_job_that_has_filled_the_disk_is_cancelled_here_and_at_its_peers() {
+    let world = World::new("cancel");
+    let Some(disk) = Disk::new(&world) else { return };
+    let (worker, home) = (Worker::start(world.alone("join")), disk.path("home"));
+    let at_home = |verb| {
+        let mut command = world.at(&home, verb);
+        command.args(["--peer", &worker.address]);
+        command
+    };
+    // The home is free at first, and then has a node.
+    for has_node in [false, true] {
+        let _node = has_node.then(|| Worker::start(at_home("join")));
+        disk.fill(5 << 10);
+        let mut command = at_home("run");
+        command.args(["--cpus", if has_node { "1" } else { "0" }, "--block", "1"]);
+        says(&run(command.arg(guest("swell")).arg("0..200"), b""), &[" is full"]);
+        disk.fill(0);
+        let name = world.jobs(&home)[0]["job"].as_str().unwrap().to_owned();
+        let cancelled =
+            run(at_home("cancel").args(["--json", &name]), b"").well().event("cancelled");
+        assert_eq!(cancelled["job"], name);
+        assert_eq!(world.jobs(&home), [] as [Value; 0]);
+        assert_eq!(fs::read_dir(home.join("jobs")).unwrap().count(), 0);
+        let worker_home = Path::new(worker.joined["home"].as_str().unwrap());
+        until("the peer has dropped the job", || {
+            tell(&world, "status", worker_home)["jobs"] == Value::Array(Vec::new())
+        });
+    }
+}
+
+#[test]
+fn ended_jobs_are_read_and_cleaned_on_a_full_disk() {
+    let world = World::new("clean");
+    let Some(disk) = Disk::new(&world) else { return };
+    let home = disk.path("home");
+    let mut command = world.at(&home, "run");
+    let ran = run(command.arg("--json").arg(guest("swell")).args([":::", "a"]), b"").well();
+    let name = ran.event("submitted")["job"].as_str().unwrap().to_owned();
+    disk.fill(0);
+    assert!(run(world.at(&home, "results").arg(name), b"").well().stdout == ran.stdout);
+    let outputs = &run(world.at(&home, "clean").arg("--json"), b"").well().values()[0];
+    assert!(
+        outputs["freed_bytes"].as_u64() >= Some(1 << 16) && outputs["kept_bytes"] == 0,
+        "{outputs}"
+    );
 }

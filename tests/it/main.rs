@@ -9,6 +9,7 @@
 mod account;
 mod again;
 mod bench;
+mod beside;
 #[cfg(unix)]
 mod building;
 #[cfg(linux)]
@@ -28,6 +29,8 @@ mod finding;
 mod full;
 mod help;
 mod http;
+#[cfg(linux)]
+mod huge_files;
 #[cfg(linux)]
 mod inputs;
 mod installed;

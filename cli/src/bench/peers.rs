@@ -71,7 +71,7 @@ pub async fn measure(
         )
         .await?;
     let service = Service::start(node.clone(), &options.swarm, None)?;
-    node::report_unreached(console, &node);
+    node::report_unreached(console, node.net());
     let trial = Trial {
         node: &node,
         service: &service,
@@ -141,7 +141,8 @@ impl Trial<'_> {
     /// Finds the machines that lend cores, and measures their links. The nearest one comes first.
     async fn machines(&self) -> Result<Vec<Machine>, Fail> {
         (self.progress)(Progress::Case("the swarm"));
-        let mut found: Vec<Found> = find_lenders(self.node, SEARCH).await.into_values().collect();
+        let lenders = find_lenders(self.node.net(), &self.options.homes()?, SEARCH).await;
+        let mut found: Vec<Found> = lenders.found.into_values().collect();
         found.sort_by_key(|found| found.rtt);
         found.truncate(MACHINES);
         // This machine's cores would take the chunks that are meant for a peer.
@@ -163,7 +164,7 @@ impl Trial<'_> {
         }
         self.node.pause(false);
         if machines.is_empty() {
-            return Err(no_lenders(self.options, self.node.net().peers().await.len()));
+            return Err(no_lenders(self.options, lenders.connected));
         }
         Ok(machines)
     }

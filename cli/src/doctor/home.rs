@@ -1,6 +1,5 @@
 //! Checks of a node's home folder: access, key permissions, and free disk space.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::Diagnostic;
@@ -11,6 +10,7 @@ use super::Check;
 use crate::fail::Fail;
 use crate::format::{count, size};
 use crate::node::{self, NodeOptions};
+use essaim::saved::whole::{self, SHORT_BYTES};
 use essaim::store::{Home, HomeError, Repair, SavedJob, free_bytes};
 
 /// Minimum free disk space recommended for storing jobs, in bytes.
@@ -29,13 +29,13 @@ pub fn dir(options: &NodeOptions) -> Result<(PathBuf, Option<Check>), Fail> {
         return Ok((dir.clone(), None));
     }
     let first = Home::first_default();
-    // If a node runs in the first home, `Home::open_default` would create another one.
+    // If a node runs in the first home, `Home::visit_default` would create another one.
     if let Ok(first) = &first
-        && matches!(Home::open(first), Ok(_) | Err(HomeError::InUse(_)))
+        && matches!(Home::visit(first), Ok(_) | Err(HomeError::InUse(_)))
     {
         return Ok((first.clone(), None));
     }
-    if let Ok(home) = Home::open_default()
+    if let Ok(home) = Home::visit_default()
         && let Some(Diagnostic { message, hint }) = node::replaced(&home)
     {
         return Ok((home.dir().to_owned(), Some(Check::warning("home", message, hint))));
@@ -108,7 +108,7 @@ pub fn checks(dir: &Path, limit: u64) -> Vec<Check> {
 /// Checks that a node can use the home folder `dir`. A node that already runs in the folder is no
 /// problem.
 fn used(dir: &Path) -> Check {
-    match Home::open(dir) {
+    match Home::visit(dir) {
         Ok(_) if is_open(dir) => {
             let message = format!("other users have access to {}", dir.display());
             let hint = format!(
@@ -162,17 +162,17 @@ fn keys(dir: &Path) -> Vec<Check> {
                 ),
             ));
         }
-        match fs::read(&path) {
+        match whole::read(&path, SHORT_BYTES) {
             Ok(key) if key.len() == 32 => None,
-            Ok(_) => Some(Check::bad(
+            Err(error) if error.kind() != std::io::ErrorKind::InvalidData => {
+                let hint = format!("make yourself the owner with `chown`, and run `{restrict}`");
+                Some(Check::bad("keys", format!("cannot read {shown}: {error}"), hint))
+            }
+            _ => Some(Check::bad(
                 "keys",
                 format!("{shown} is not a key"),
                 "move the file away; the next node creates a new key",
             )),
-            Err(error) => {
-                let hint = format!("make yourself the owner with `chown`, and run `{restrict}`");
-                Some(Check::bad("keys", format!("cannot read {shown}: {error}"), hint))
-            }
         }
     };
     let bad: Vec<Check> = ["node.key", "author.key"].into_iter().filter_map(check).collect();
@@ -229,6 +229,7 @@ mod tests {
     #[test]
     #[cfg(unix)]
     fn a_home_in_a_folder_that_users_share_is_worth_a_warning() {
+        use std::fs;
         use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(used(dir.path()).state, State::Ok);
@@ -242,6 +243,7 @@ mod tests {
     #[test]
     #[cfg(unix)]
     fn a_key_that_other_users_can_read_is_bad_and_so_is_a_file_that_is_no_key() {
+        use std::fs;
         use std::os::unix::fs::PermissionsExt;
         let home = tempfile::tempdir().unwrap();
         let states = || keys(home.path()).iter().map(|check| check.state).collect::<Vec<_>>();

@@ -1,5 +1,6 @@
 //! Checks of the network: listening on TCP and QUIC, reachability from other networks, and peers.
 
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::Check;
 use crate::console::Console;
 use crate::format::count;
+use crate::homes;
 use crate::node::NodeOptions;
 use crate::reachability::describe;
 use essaim::machine::loopback_place;
@@ -17,6 +19,7 @@ use essaim::net::{PeerAddr, is_public, shared_address};
 use essaim::node::{Node, Reachability, Terms};
 use essaim::sandbox::Kind;
 use essaim::store::Home;
+use essaim_jobs::NodeId;
 
 /// Maximum duration of the search for peers.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,7 +60,8 @@ pub async fn checks(console: Console, options: &NodeOptions, home: &Path) -> Vec
         }
     };
     let addresses = node.net().addresses();
-    let (connected, lending) = search(&node).await;
+    let (connected, lending) =
+        search(&node, &homes::nodes(&options.homes().unwrap_or_default()).await).await;
     let reachability = reachability(&node).await;
     let outside = node.net().outside_address();
     let outside = outside.and_then(|address| lasting(address, !options.listen.is_empty()));
@@ -83,12 +87,15 @@ fn lasting(address: PeerAddr, is_port_chosen: bool) -> Option<String> {
     }
 }
 
-/// Searches for peers, and returns the number of peers found and how many of them lend cores.
-async fn search(node: &Node) -> (usize, usize) {
+/// Searches for peers, and returns the number of peers found and how many of them lend cores. The
+/// user's nodes `here` are no peers.
+async fn search(node: &Node, here: &HashSet<NodeId>) -> (usize, usize) {
     let until = Instant::now() + SEARCH_TIMEOUT;
     loop {
-        let lending = node.net().find_spare().await.len();
-        let connected = node.net().peers().await.len();
+        let lending =
+            node.net().find_spare().await.iter().filter(|it| !here.contains(&it.node)).count();
+        let connected =
+            node.net().peers().await.iter().filter(|it| !here.contains(&it.node)).count();
         if lending > 0 || Instant::now() >= until {
             return (connected.max(lending), lending);
         }

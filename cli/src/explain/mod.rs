@@ -16,8 +16,8 @@ use super::console::{Console, print};
 use super::fail::Fail;
 use super::format::counts;
 use super::format::short;
-use super::homes::no_answer;
-use super::jobs::{JobSource, KnownJob, ending, job_prefix, over, remedy, result};
+use super::homes::{Reached, reach};
+use super::jobs::{HomeJobs, KnownJob, ending, job_prefix, over, remedy, result};
 use super::node::NodeOptions;
 use essaim::control;
 use essaim::node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
@@ -82,10 +82,8 @@ pub async fn explain(
     let is_wanted = |job: &str| prefix.as_ref().is_none_or(|prefix| job.starts_with(prefix));
     let (mut reports, mut ended) = (Vec::new(), Vec::new());
     for home in options.homes()? {
-        let source = JobSource::open(&home)?;
-        let (jobs, outcomes) = (source.unfinished().await?, source.outcomes().await?);
-        // A report may have to open the home again.
-        drop(source);
+        let HomeJobs { unfinished: jobs, outcomes, silence } = HomeJobs::read(&home).await?;
+        silence.iter().for_each(|silence| console.warn(silence, "no-answer"));
         for job in jobs.iter().filter(|job| is_wanted(&job.id.to_string())) {
             reports.push(of_unfinished(&home, job, &outcomes, wanted.chunk).await?);
         }
@@ -137,6 +135,19 @@ pub fn check_chunk(job: &str, chunk: Option<u32>, first: u32, chunks: u64) -> Re
 }
 
 impl Report {
+    fn unfinished(job: &KnownJob, state: &'static str, findings: Vec<Finding>) -> Report {
+        let progress = counts(job.chunks, job.sealed, job.failed, "here");
+        Report {
+            job: job.id.to_string(),
+            name: job.name.clone(),
+            state,
+            result: None,
+            progress: format!("{progress}, {state}"),
+            at_ms: job.created_ms,
+            findings,
+        }
+    }
+
     /// Formats the report as several lines of text. A hint for several findings follows the first.
     fn as_text(&self) -> String {
         let (job, mut hints) = (short(&self.job), Vec::new());
@@ -218,11 +229,10 @@ async fn of_unfinished(
 ) -> Result<Report, Fail> {
     check_chunk(&job.id.short(), chunk, job.first_chunk, job.chunks)?;
     let (state, findings) = if job.followed {
-        let answer = control::explain(home, job.id, chunk).await;
-        let findings = answer.map_err(|error| no_answer(home, &error))?.ok_or_else(|| {
-            let message = format!("job {} has just finished", job.id.short());
-            Fail::new(message, "run `essaim explain` again")
-        })?;
+        let ask = async || control::explain(home, job.id, chunk).await.map(Some);
+        let Reached::Node(Some(findings)) = reach(home, Home::check_free, ask).await? else {
+            return of_closed(home, job, chunk).await;
+        };
         ("followed", findings)
     } else {
         let finding = match chunk.and_then(|chunk| of_stored(home, job.id, chunk)) {
@@ -231,16 +241,17 @@ async fn of_unfinished(
         };
         (job.state(outcomes), vec![finding])
     };
-    let progress = counts(job.chunks, job.sealed, job.failed, "here");
-    Ok(Report {
-        job: job.id.to_string(),
-        name: job.name.clone(),
-        state,
-        result: None,
-        progress: format!("{progress}, {state}"),
-        at_ms: job.created_ms,
-        findings,
-    })
+    Ok(Report::unfinished(job, state, findings))
+}
+
+/// Returns the report on a job that was followed a moment ago, but is not open at its node: it has
+/// just ended or been left, or is about to begin.
+async fn of_closed(home: &Path, job: &KnownJob, chunk: Option<u32>) -> Result<Report, Fail> {
+    let HomeJobs { outcomes, .. } = HomeJobs::read(home).await?;
+    match outcomes.iter().find(|outcome| job.is(outcome) && outcome.is_over()) {
+        Some(outcome) => of_ended(home, outcome, chunk),
+        None => Ok(Report::unfinished(job, "followed", Vec::new())),
+    }
 }
 
 /// Finds the reason why a detached job makes no progress.
@@ -265,7 +276,7 @@ fn of_detached(home: &Path, job: &KnownJob, outcomes: &[JobOutcome]) -> Finding 
 /// Describes a chunk of a detached or ended job if its output is stored on this machine. `chunk` is
 /// the number of the chunk in the whole run.
 fn of_stored(home: &Path, job: JobId, chunk: u32) -> Option<Finding> {
-    let home = Home::open(home).ok()?;
+    let home = Home::visit(home).ok()?;
     let me = NodeId(home.keypair("node").ok()?.public());
     let saved = SavedJob::find(&home, job).ok()?.or_else(|| SavedJob::ended(&home, job))?;
     let (row, inputs, outputs) = saved.open().ok()?;

@@ -74,7 +74,7 @@ impl Record {
     /// Describes the job while it runs.
     fn info(&self, job: JobId) -> Option<JobInfo> {
         let Tally { sealed, given_up, .. } = self.tally;
-        let (rate, left) = (self.tally.rate(), f64::from(self.manifest.chunks - sealed));
+        let (rate, left) = (&self.tally.rate, self.manifest.chunks - sealed);
         let machines = working(self.snapshot.as_ref()?).count() as u32;
         let progress = Progress { sealed, given_up, ..Progress::default() };
         Some(JobInfo {
@@ -82,8 +82,8 @@ impl Record {
             summary: JobSummary::new(job, &self.manifest, &progress, true),
             state: JobState::Running,
             ended_ms: None,
-            rate,
-            eta_seconds: (rate > 0.0).then(|| (left / rate).ceil() as u64),
+            rate: rate.per_second().unwrap_or(0.0),
+            eta_seconds: rate.seconds_for(left),
             machines,
             stored: true,
         })

@@ -1,7 +1,6 @@
 //! Running totals of one job: which machine has finished which chunks, and when. Their size does
 //! not depend on the number of chunks, and each chunk is counted once.
 
-use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use essaim::node::{JobSnapshot, MemberSnapshot};
@@ -10,16 +9,14 @@ use essaim_jobs::NodeId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use crate::rate::Rate;
+
 /// Maximum number of ranges in the map of a job's chunks.
 pub const CELLS: u32 = 2_048;
 /// Maximum number of machines that are listed for a job.
 const WORKERS: usize = 64;
 /// Maximum number of samples in the history of a job.
 const SAMPLES: usize = 240;
-/// Minimum time over which the rate of a job is averaged.
-const RATE_WINDOW: Duration = Duration::from_secs(5);
-/// Maximum number of observations in that time, which is longer while no chunk ends.
-const OBSERVATIONS: usize = 1_024;
 
 /// State of a job at one moment.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -79,8 +76,9 @@ pub struct Tally {
     step: f64,
     /// Time of the first observation, and the age of the job then.
     began: Option<(Instant, Duration)>,
-    /// Latest observations of `sealed`.
-    lately: VecDeque<(Instant, u32)>,
+    /// Time from the start of the job to the latest observation, in seconds.
+    pub seconds: f64,
+    pub rate: Rate,
 }
 
 impl Tally {
@@ -97,7 +95,8 @@ impl Tally {
             samples: Vec::new(),
             step: 0.25,
             began: None,
-            lately: VecDeque::new(),
+            seconds: 0.0,
+            rate: Rate::default(),
         }
     }
 
@@ -143,12 +142,8 @@ impl Tally {
             (machines, cores) = (machines + 1, cores + u32::from(member.cores));
             NodeId::parse(&member.peer).map(|node| self.index(&node));
         }
-        self.lately.push_back((now, self.sealed));
-        let is_enough =
-            |(at, sealed): &(Instant, u32)| now - *at >= RATE_WINDOW && *sealed < self.sealed;
-        while self.lately.get(1).is_some_and(is_enough) || self.lately.len() > OBSERVATIONS {
-            self.lately.pop_front();
-        }
+        self.seconds = seconds;
+        self.rate.observe(now, self.sealed);
         if snapshot.is_some()
             && self.samples.last().is_some_and(|last| seconds < last.seconds + self.step)
         {
@@ -160,22 +155,6 @@ impl Tally {
         }
         let by = self.workers.iter().map(|worker| worker.sealed).collect();
         self.samples.push(Sample { seconds, sealed: self.sealed, machines, cores, by });
-    }
-
-    /// Returns the time from the start of the job to the latest observation, in seconds.
-    pub fn seconds(&self) -> f64 {
-        let observed = self.began.zip(self.lately.back());
-        observed.map_or(0.0, |((began, age), (last, _))| (age + (*last - began)).as_secs_f64())
-    }
-
-    /// Returns the number of chunks that have lately ended per second.
-    pub fn rate(&self) -> f64 {
-        match (self.lately.front(), self.lately.back()) {
-            (Some((from, before)), Some((to, after))) if to > from => {
-                f64::from(after - before) / (*to - *from).as_secs_f64()
-            }
-            _ => 0.0,
-        }
     }
 }
 
@@ -217,7 +196,7 @@ mod tests {
             }
             tally
                 .observe(began + Duration::from_secs(second.into()), Some(&JobSnapshot::default()));
-            assert!(second < 60 || tally.rate() > 0.0, "after {second} s");
+            assert!(second < 60 || tally.rate.per_second().is_some(), "after {second} s");
         }
         assert!((SAMPLES / 2..=SAMPLES).contains(&tally.samples.len()));
         let gaps = tally.samples.windows(2).map(|pair| pair[1].seconds - pair[0].seconds);

@@ -13,7 +13,7 @@ use crate::args::Attach;
 use crate::at_peers::kept_results;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::homes::{Access, access};
+use crate::homes::Access;
 use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
 use crate::run::watch;
@@ -29,6 +29,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     let hosts = attach.machine.ssh.hosts()?;
     let (given, key) = (attach.out.options(), attach.key.as_deref());
     let to = |job: Option<&JobFiles>| Attaching::new(job, given.clone(), key, console.reporter());
+    let mut at_peers = 0;
     let (service, job, to) = match find::open(options, &attach.job).await {
         // The job's files were written when it ended, and may have been edited since.
         Err(Unavailable::Ended(ended)) if ended.has_output() => {
@@ -36,7 +37,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         }
         Ok((home, job)) => {
             let to = to(Some(&job))?;
-            let service = match access(home).await? {
+            let service = match home {
                 Access::Node(_) if !hosts.is_empty() => {
                     let hint = "leave out -S; `essaim join --ssh HOSTS` adds hosts to the swarm";
                     return Err(Fail::new("a running node has the job", hint).wrong_use());
@@ -51,7 +52,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                     if let Ok(Some(saved)) = SavedJob::find(&home, job.id())
                         && let Some(kept) = kept_results(options, &home, &saved).await
                     {
-                        kept.report(console);
+                        at_peers = kept.report(console);
                     }
                     options.embed(console, home, machine).await?
                 }
@@ -72,7 +73,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
     let (copies, interrupts) = (job.row().manifest.body.options.copies, Interrupts::listen());
     let run = to.start(&service, job, began).await?;
-    watch(console, service, run, interrupts, Some(copies)).await
+    watch(console, service, run, interrupts, Some((copies, at_peers))).await
 }
 
 /// Fetches a job that is stored on peers, but not on this machine.

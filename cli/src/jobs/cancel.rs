@@ -5,19 +5,19 @@ use std::path::Path;
 use essaim_jobs::JobId;
 use serde_json::json;
 
-use super::find::{self, Unavailable, author_key};
+use super::find::{self, Unavailable, author_key, finished};
 use crate::args::Cancel;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::count;
-use crate::homes::{Access, access, no_answer};
+use crate::homes::{Access, no_answer};
 use crate::node::NodeOptions;
 use essaim::control;
 use essaim::machine::half_memory;
 use essaim::node::{Node, Terms};
 use essaim::sandbox;
-use essaim::service::{Service, Storage};
-use essaim::store::{Home, SavedJob};
+use essaim::service::Service;
+use essaim::store::{Home, JobFiles, SavedJob, StoreError};
 
 /// Cancels a job on all machines.
 ///
@@ -26,11 +26,9 @@ use essaim::store::{Home, SavedJob};
 /// start.
 pub async fn cancel(console: Console, options: &NodeOptions, cancel: &Cancel) -> Result<(), Fail> {
     match find::open(options, &cancel.job).await {
-        Ok((home, job)) => cancel_stored(console, options, home, job.id()).await,
+        Ok((home, job)) => cancel_stored(console, options, home, &job).await,
         Err(Unavailable::Followed { home, id }) => {
-            let message = format!("job {} has just finished", id.short());
-            let hint = "`essaim jobs` lists the remaining jobs";
-            cancel_followed(console, &home, id).await?.ok_or_else(|| Fail::new(message, hint))
+            cancel_followed(console, &home, id).await?.ok_or_else(|| finished(id))
         }
         Err(Unavailable::HomeInUse(fail)) if cancel.key.is_none() => Err(fail),
         Err(Unavailable::Unknown(_) | Unavailable::HomeInUse(_)) => {
@@ -57,24 +55,43 @@ async fn cancel_followed(console: Console, home: &Path, id: JobId) -> Result<Opt
 async fn cancel_stored(
     console: Console,
     options: &NodeOptions,
-    home: Storage,
-    id: JobId,
+    home: Access,
+    job: &JobFiles,
 ) -> Result<(), Fail> {
-    if cancel_followed(console, home.dir(), id).await?.is_some() {
-        return Ok(());
-    }
-    let service = match access(home).await? {
-        Access::Node(service) => service,
+    let id = job.id();
+    let service = match home {
+        Access::Node(service) => {
+            if cancel_followed(console, service.home().dir(), id).await?.is_some() {
+                return Ok(());
+            }
+            service
+        }
         Access::Free(home) => {
-            let swarm =
-                SavedJob::find(&home, id).ok().flatten().map(|it| it.row().manifest.body.swarm);
-            let options = options.of_job(&home, swarm.unwrap_or_default());
+            let options = options.of_job(&home, job.row().manifest.body.swarm);
+            if home.is_full() {
+                return without_room(&options, &home, id)
+                    .await
+                    .map(|told| report(console, id, told));
+            }
             Service::start(start(&options, home).await?, &options.swarm, None)?
         }
     };
     let informed = service.discard(id).await;
     service.shutdown().await;
     informed.map(|informed| report(console, id, informed))
+}
+
+/// Cancels and deletes a job in a home whose disk is full. Returns the number of informed peers.
+async fn without_room(options: &NodeOptions, home: &Home, id: JobId) -> Result<usize, Fail> {
+    let failed = |error: StoreError| Fail::of(&error, error.hint());
+    let saved = SavedJob::find(home, id).map_err(failed)?.ok_or_else(|| finished(id))?;
+    let key = saved.author_key().map_err(|e| Fail::of(&e, e.hint()))?;
+    let node = start(options, home.in_memory().map_err(failed)?).await?;
+    let informed = node.revoke_known(id, key).await;
+    node.shutdown().await;
+    let informed = informed?;
+    SavedJob::remove(home, id).map_err(failed)?;
+    Ok(informed)
 }
 
 /// Cancels a job that was submitted on another machine.

@@ -3,16 +3,17 @@
 
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::{JobId, printable_line};
+use essaim_jobs::{ChunkSet, Diagnostic, JobId, printable_line};
 
 use super::ended::{EndedJob, is_over};
 use crate::fail::Fail;
-use crate::homes::{in_use, no_answer, storage};
+use crate::homes::{Access, Reached, access, in_use, reach};
 use crate::node::NodeOptions;
 use essaim::control::{self, JobSummary};
 use essaim::node::{JobOutcome, saved_progress};
+use essaim::saved::whole::{self, SHORT_BYTES};
 use essaim::service::Storage;
-use essaim::store::{Home, HomeError, JobFiles, SavedJob};
+use essaim::store::{Home, JobFiles, SavedJob, StoreError};
 
 /// Minimum and maximum number of digits in a job identifier on the command line.
 const PREFIX_DIGITS: std::ops::RangeInclusive<usize> = 4..=64;
@@ -29,6 +30,8 @@ pub struct KnownJob {
     pub first_chunk: u32,
     /// Number of chunks whose outputs are stored on this machine.
     pub sealed: u64,
+    /// These chunks. The set is empty if only their number is known.
+    pub here: ChunkSet,
     /// Number of failed chunks that will not run again. They are included in `sealed`.
     pub failed: u64,
     /// Time at which the job was submitted, in milliseconds since the Unix epoch.
@@ -64,59 +67,45 @@ impl KnownJob {
     }
 }
 
-/// Source of the jobs that were submitted from one home.
-pub enum JobSource<'a> {
-    /// Open home, whose jobs are read from the disk.
-    Disk(Home),
-    /// Path of a home in which a node runs. The jobs are requested from the node.
-    Node(&'a Path),
+/// Jobs that were submitted from one home, at one moment.
+#[derive(Default)]
+pub struct HomeJobs {
+    pub unfinished: Vec<KnownJob>,
+    /// Outcomes of the latest jobs, the latest first. Some may have been continued since.
+    pub outcomes: Vec<JobOutcome>,
+    /// Warning that the jobs are unknown, because the process that has the home does not answer.
+    pub silence: Option<Diagnostic>,
 }
 
-impl<'a> JobSource<'a> {
-    /// Opens a home, unless a node runs in it.
+impl HomeJobs {
+    /// Reads the jobs in a home, or requests them from its node.
     ///
     /// # Errors
-    /// Returns an error if the home cannot be read.
-    pub fn open(home: &'a Path) -> Result<JobSource<'a>, Fail> {
-        match Home::open(home) {
-            Ok(open) => Ok(JobSource::Disk(open)),
-            Err(HomeError::InUse(_)) => Ok(JobSource::Node(home)),
-            Err(error) => Err(Fail::of(&error, error.hint())),
-        }
-    }
-
-    /// Returns the unfinished jobs.
-    ///
-    /// # Errors
-    /// Returns an error if the home cannot be read, or its node does not answer.
-    pub async fn unfinished(&self) -> Result<Vec<KnownJob>, Fail> {
-        match self {
-            JobSource::Disk(home) => {
-                let saved = SavedJob::all(home).map_err(|e| Fail::of(&e, e.hint()))?;
-                saved.iter().map(|saved| detached(saved, home.dir())).collect()
+    /// Returns an error if the home cannot be read, or the answer of its node is broken.
+    pub async fn read(dir: &Path) -> Result<HomeJobs, Fail> {
+        let ask = async || Ok(control::jobs(dir).await?.zip(control::outcomes(dir).await?));
+        let (unfinished, outcomes) = match reach(dir, Home::visit, ask).await? {
+            Reached::Free(home) => {
+                let read = || {
+                    let saved = SavedJob::all(&home)?;
+                    let jobs = saved.iter().map(|saved| detached(saved, dir));
+                    Ok((jobs.collect::<Result<_, _>>()?, essaim::node::outcomes(&home)?))
+                };
+                read().map_err(|error: StoreError| Fail::of(&error, error.hint()))?
             }
-            JobSource::Node(home) => {
-                let jobs = control::jobs(home).await.map_err(|error| no_answer(home, &error))?;
-                Ok(jobs.unwrap_or_default().into_iter().map(|job| known(job, home)).collect())
+            Reached::Node((jobs, outcomes)) => {
+                (jobs.into_iter().map(|job| known(job, dir)).collect(), outcomes)
             }
-        }
-    }
-
-    /// Returns the outcomes of the latest jobs, the latest first. Some of the jobs may have been
-    /// continued since.
-    ///
-    /// # Errors
-    /// Returns an error if the home cannot be read, or its node does not answer.
-    pub async fn outcomes(&self) -> Result<Vec<JobOutcome>, Fail> {
-        match self {
-            JobSource::Disk(home) => {
-                essaim::node::outcomes(home).map_err(|e| Fail::of(&e, e.hint()))
+            Reached::Busy => {
+                let message = format!(
+                    "the jobs in {} are unknown: the process that uses this home does not answer",
+                    dir.display()
+                );
+                let silence = Diagnostic::new(message, "try again when that process has ended");
+                return Ok(HomeJobs { silence: Some(silence), ..HomeJobs::default() });
             }
-            JobSource::Node(home) => {
-                let outcomes = control::outcomes(home).await;
-                Ok(outcomes.map_err(|error| no_answer(home, &error))?.unwrap_or_default())
-            }
-        }
+        };
+        Ok(HomeJobs { unfinished, outcomes, silence: None })
     }
 }
 
@@ -131,10 +120,10 @@ pub fn over<'a>(
 }
 
 /// Describes an unfinished job that was read from the disk.
-fn detached(saved: &SavedJob, home: &Path) -> Result<KnownJob, Fail> {
-    let progress = saved_progress(saved).map_err(|e| Fail::of(&e, e.hint()))?;
+fn detached(saved: &SavedJob, home: &Path) -> Result<KnownJob, StoreError> {
+    let progress = saved_progress(saved)?;
     let summary = JobSummary::new(saved.id(), &saved.row().manifest.body, &progress, false);
-    Ok(known(summary, home))
+    Ok(KnownJob { here: saved.sealed()?, ..known(summary, home) })
 }
 
 fn known(job: JobSummary, home: &Path) -> KnownJob {
@@ -144,6 +133,7 @@ fn known(job: JobSummary, home: &Path) -> KnownJob {
         chunks: job.chunks.into(),
         first_chunk: job.first_chunk,
         sealed: job.sealed.into(),
+        here: ChunkSet::new(),
         failed: job.failed.into(),
         created_ms: job.created_ms,
         followed: job.followed,
@@ -213,58 +203,76 @@ impl From<Unavailable> for Fail {
     }
 }
 
-/// Opens the stored job whose identifier begins with `prefix`. Also opens the home folder that
-/// contains the job.
+/// Opens the stored job whose identifier begins with `prefix`, to work on it. Also opens the home
+/// folder that contains the job, or connects to its node.
 ///
 /// # Errors
-/// Returns an error if there is no such job, if the job is over, if several jobs match, if a
-/// process that accepts no clients uses its home, or if a home cannot be read.
-pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Storage, JobFiles), Unavailable> {
-    let prefix = job_prefix(prefix)?;
-    let mut matching = Vec::new();
-    let homes = options.homes()?;
-    for home in &homes {
-        let jobs = JobSource::open(home)?.unfinished().await?.into_iter();
-        matching.extend(jobs.filter(|job| job.id.to_string().starts_with(&prefix)));
-    }
-    let job = match matching.as_slice() {
-        [] => {
-            if let Some(ended) = latest_ended(homes, &prefix).await? {
-                return Err(Unavailable::Ended(Box::new(ended)));
-            }
-            let hint = "`essaim jobs` lists the jobs of this user; with --home DIR, the jobs in \
-                        that folder";
-            let fail = Fail::new(format!("there is no job {prefix}"), hint);
-            return Err(Unavailable::Unknown(fail));
-        }
-        [job] => job,
-        _ => {
-            let message = format!("several jobs begin with {prefix}");
-            return Err(Fail::new(message, "give more digits").into());
-        }
-    };
-    let Some(home) = storage(&job.home).await? else {
+/// Returns the errors of [`read`], and an error if a process that accepts no clients uses the home.
+pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFiles), Unavailable> {
+    let job = unfinished(options, prefix).await?;
+    let Some(access) = access(&job.home).await? else {
         return Err(match job.followed {
-            true => Unavailable::Followed { home: job.home.clone(), id: job.id },
+            true => Unavailable::Followed { home: job.home, id: job.id },
             false => Unavailable::HomeInUse(in_use(&job.id.short(), &job.home)),
         });
     };
-    let files = home.job(job.id)?.ok_or_else(|| {
-        let message = format!("job {prefix} has just finished");
-        Fail::new(message, "`essaim jobs` lists the remaining jobs")
-    })?;
+    let files = match &access {
+        Access::Free(home) => {
+            let saved = SavedJob::find(home, job.id).map_err(|e| Fail::of(&e, e.hint()))?;
+            saved.map(|saved| saved.files())
+        }
+        Access::Node(service) => service.home().job(job.id)?,
+    };
+    Ok((access, files.ok_or_else(|| finished(job.id))?))
+}
+
+/// Returns the stored job whose identifier begins with `prefix`, and its home. Nothing is locked.
+///
+/// # Errors
+/// Returns an error if there is no such job, if the job is over, if several jobs match, or if a home
+/// cannot be read.
+pub async fn read(options: &NodeOptions, prefix: &str) -> Result<(Storage, JobFiles), Unavailable> {
+    let KnownJob { id, home, .. } = unfinished(options, prefix).await?;
+    let home = Storage::InUse(home);
+    let files = home.job(id)?.ok_or_else(|| finished(id))?;
     Ok((home, files))
 }
 
-/// Returns the job that ended last among those whose identifiers begin with `prefix`.
-async fn latest_ended(homes: Vec<PathBuf>, prefix: &str) -> Result<Option<EndedJob>, Fail> {
-    let mut found = Vec::new();
-    for home in homes {
-        let outcomes = JobSource::open(&home)?.outcomes().await?.into_iter();
-        let ended = outcomes.filter(|end| end.is_over() && end.job.starts_with(prefix));
-        found.extend(ended.map(|outcome| EndedJob { home: home.clone(), outcome }));
+/// Returns the error for a job that has ended since it was found.
+pub fn finished(job: JobId) -> Fail {
+    let message = format!("job {} has just finished", job.short());
+    Fail::new(message, "`essaim jobs` lists the remaining jobs")
+}
+
+/// Finds the unfinished job whose identifier begins with `prefix`.
+async fn unfinished(options: &NodeOptions, prefix: &str) -> Result<KnownJob, Unavailable> {
+    let prefix = job_prefix(prefix)?;
+    let (mut matching, mut ended, mut silence) = (Vec::new(), Vec::new(), None);
+    for home in options.homes()? {
+        let jobs = HomeJobs::read(&home).await?;
+        matching.extend(
+            jobs.unfinished.into_iter().filter(|it| it.id.to_string().starts_with(&prefix)),
+        );
+        let over =
+            jobs.outcomes.into_iter().filter(|end| end.is_over() && end.job.starts_with(&prefix));
+        ended.extend(over.map(|outcome| EndedJob { home: home.clone(), outcome }));
+        silence = silence.or(jobs.silence);
     }
-    Ok(found.into_iter().max_by_key(|ended| ended.outcome.ended_ms))
+    if matching.len() > 1 {
+        return Err(
+            Fail::new(format!("several jobs begin with {prefix}"), "give more digits").into()
+        );
+    }
+    let latest = ended.into_iter().max_by_key(|ended| ended.outcome.ended_ms);
+    matching.pop().ok_or_else(|| match (latest, silence) {
+        (Some(ended), _) => Unavailable::Ended(Box::new(ended)),
+        (None, Some(silence)) => Unavailable::HomeInUse(silence.into()),
+        (None, None) => {
+            let hint = "`essaim jobs` lists the jobs of this user; with --home DIR, the jobs in \
+                        that folder";
+            Unavailable::Unknown(Fail::new(format!("there is no job {prefix}"), hint))
+        }
+    })
 }
 
 /// Reads an author's secret key from a file.
@@ -274,7 +282,7 @@ async fn latest_ended(homes: Vec<PathBuf>, prefix: &str) -> Result<Option<EndedJ
 pub fn author_key(path: &Path) -> Result<[u8; 32], Fail> {
     let hint = "give a copy of the file author.key from the machine that submitted the job, \
                 usually ~/.local/share/essaim/1/author.key";
-    let bytes = std::fs::read(path)
+    let bytes = whole::read(path, SHORT_BYTES)
         .map_err(|e| Fail::new(format!("cannot read {}: {e}", path.display()), hint))?;
     let not_a_key = |_| Fail::new(format!("{} is not an author's key", path.display()), hint);
     bytes.try_into().map_err(not_a_key)

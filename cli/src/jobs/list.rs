@@ -3,12 +3,11 @@
 use std::cmp::Reverse;
 
 use essaim::node::{SurveyPurpose, SurveyedJob};
-use essaim::store::SavedJob;
-use essaim_jobs::{ChunkSet, printable_line};
+use essaim_jobs::printable_line;
 use serde_json::json;
 
 use super::ended::{EndedJob, ending};
-use super::find::{JobSource, KnownJob, over};
+use super::find::{HomeJobs, KnownJob, over};
 use crate::at_peers::ask;
 use crate::console::{Console, print};
 use crate::fail::Fail;
@@ -22,8 +21,6 @@ const MAX_ENDED: usize = 10;
 struct Listed {
     job: KnownJob,
     state: &'static str,
-    /// Chunks whose outputs are on this machine. The set is empty if only their number is known.
-    here: ChunkSet,
     /// Number of peers that have the job. `None` if they were not asked.
     peers: Option<u64>,
     /// Number of chunks whose results are only at these peers.
@@ -31,19 +28,6 @@ struct Listed {
 }
 
 impl Listed {
-    fn new(job: KnownJob, state: &'static str, source: &JobSource<'_>) -> Listed {
-        let mut listed = Listed { job, state, here: ChunkSet::new(), peers: None, at_peers: 0 };
-        if let JobSource::Disk(home) = source
-            && listed.may_be_at_peers()
-            && listed.job.sealed > 0
-            && let Ok(Some(saved)) = SavedJob::find(home, listed.job.id)
-            && let Ok(here) = saved.sealed()
-        {
-            listed.here = here;
-        }
-        listed
-    }
-
     /// True if peers may have continued the job.
     fn may_be_at_peers(&self) -> bool {
         matches!(self.state, "detached" | "interrupted")
@@ -63,7 +47,7 @@ async fn add_progress(options: &NodeOptions, jobs: &mut [Listed]) {
     ask(options, SurveyPurpose::Listing, &mut surveyed).await;
     for (listed, found) in asked.into_iter().zip(surveyed) {
         listed.peers = Some(found.members().count() as u64);
-        listed.at_peers = found.run().difference(&listed.here).len();
+        listed.at_peers = found.run().difference(&listed.job.here).len();
     }
 }
 
@@ -73,20 +57,18 @@ async fn add_progress(options: &NodeOptions, jobs: &mut [Listed]) {
 /// # Errors
 /// Returns an error if a home cannot be read, or its node does not answer.
 pub async fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
-    let (mut jobs, mut ended) = (Vec::new(), Vec::new());
+    let (mut jobs, mut ended, mut is_complete) = (Vec::new(), Vec::new(), true);
     for home in options.homes()? {
-        let source = JobSource::open(&home)?;
-        let (known, outcomes) = (source.unfinished().await?, source.outcomes().await?);
-        let over = over(&outcomes, &known).cloned();
+        let HomeJobs { unfinished, outcomes, silence } = HomeJobs::read(&home).await?;
+        is_complete &= silence.inspect(|it| console.warn(it, "no-answer")).is_none();
+        let over = over(&outcomes, &unfinished).cloned();
         ended.extend(over.map(|outcome| EndedJob { home: home.clone(), outcome }));
-        for job in known {
-            let state = job.state(&outcomes);
-            jobs.push(Listed::new(job, state, &source));
-        }
+        let listed =
+            |job: KnownJob| Listed { state: job.state(&outcomes), job, peers: None, at_peers: 0 };
+        jobs.extend(unfinished.into_iter().map(listed));
     }
-    // No home is locked meanwhile.
     add_progress(options, &mut jobs).await;
-    if jobs.is_empty() && ended.is_empty() && !console.is_json() {
+    if jobs.is_empty() && ended.is_empty() && is_complete && !console.is_json() {
         console.report("essaim: no jobs", "jobs", json!({}));
     }
     jobs.sort_by_key(|listed| listed.job.created_ms);

@@ -10,6 +10,6 @@ mod results;
 pub use attach::attach;
 pub use cancel::cancel;
 pub use ended::{ending, remedy, result};
-pub use find::{JobSource, KnownJob, job_prefix, over};
+pub use find::{HomeJobs, KnownJob, job_prefix, over};
 pub use list::list;
 pub use results::results;

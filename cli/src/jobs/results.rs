@@ -1,6 +1,7 @@
 //! `essaim results`: prints the part of a job's output that is stored on this machine.
 
 use essaim::run::{OutputOptions, stored};
+use essaim::service::Storage;
 use essaim_jobs::JobId;
 use tokio::task::block_in_place;
 
@@ -9,8 +10,6 @@ use super::find::{self, Unavailable};
 use crate::args::Results;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::format::short;
-use crate::homes::{in_use, storage};
 use crate::node::NodeOptions;
 
 /// Prints the stored outputs of a job, in the order of its chunks.
@@ -24,7 +23,7 @@ pub async fn results(
     results: &Results,
 ) -> Result<(), Fail> {
     let output = results.out.options();
-    let (home, job) = match find::open(options, &results.job).await {
+    let (home, job) = match find::read(options, &results.job).await {
         Err(Unavailable::Ended(ended)) => return print_ended(console, &ended, &output).await,
         found => found?,
     };
@@ -42,7 +41,7 @@ pub async fn print_ended(
     EndedJob { home, outcome }: &EndedJob,
     output: &OutputOptions,
 ) -> Result<(), Fail> {
-    let home = storage(home).await?.ok_or_else(|| in_use(short(&outcome.job), home))?;
+    let home = Storage::InUse(home.clone());
     let is_unfolded =
         failed_fold(outcome).is_some() && output.can_fold() && outcome.sealed < outcome.chunks;
     let job = JobId::parse(&outcome.job).map(|job| home.job(job)).transpose()?.flatten();

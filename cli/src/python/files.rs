@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use essaim::node::Submission;
+use essaim::saved::whole;
 use essaim::service::Storage;
 use essaim::store::{Code, Draft, StoreError};
 use essaim_jobs::native::ENVIRONMENT;
@@ -94,7 +95,8 @@ impl KnownFiles {
         if let Some(blob) = self.programs.get(path) {
             return Ok(*blob);
         }
-        let bytes = std::fs::read(path).map_err(|error| unread(path, &error))?;
+        let bytes =
+            whole::read(path, bounds::PROGRAM_BYTES).map_err(|error| unread(path, &error))?;
         let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() });
         let checked = engine.map_err(|e| Fail::of(&e, e.hint()))?.inspect(&bytes);
         checked.map_err(|e| Fail::of(&e, e.hint()).in_context(path.display()))?;

@@ -90,12 +90,10 @@ pub async fn run(
     if !run.is_continued() {
         earlier::report_other(console, options, &service, &command, job, reason);
     }
-    if let Some(kept) = kept.filter(|kept| kept.job == job) {
-        kept.report(console);
-    }
+    let at_peers = kept.filter(|kept| kept.job == job).map_or(0, |kept| kept.report(console));
     if !detach {
         let tabs = service.node().map(|node| node.tabs().clone());
-        let ended = watch(console, service, run, interrupts, Some(copies)).await;
+        let ended = watch(console, service, run, interrupts, Some((copies, at_peers))).await;
         tabs.inspect(|tabs| invite::report_work(console, &tabs.status().tabs));
         return ended;
     }
@@ -104,8 +102,9 @@ pub async fn run(
     ended.and(print(job))
 }
 
-/// Shows the progress of a run until it ends, and stops the node if it is this command's. `copies`
-/// is the number of machines that run each chunk, and `None` for a job that is only handed over.
+/// Shows the progress of a run until it ends, and stops the node if it is this command's. `shown`
+/// has the number of machines that run each chunk, and of the results that peers have kept. It is
+/// `None` for a job that is only handed over.
 ///
 /// The first signal leaves the job. Later, Ctrl-C cancels it, and SIGTERM ends the command without
 /// further delay.
@@ -117,9 +116,11 @@ pub async fn watch(
     service: Service,
     mut run: Run,
     mut interrupts: Interrupts,
-    copies: Option<u8>,
+    shown: Option<(u8, u32)>,
 ) -> Result<(), Fail> {
-    let mut shown = copies.map(|copies| ProgressView::new(console, service.cores() > 0, copies));
+    let (here, lends) = (run.view().borrow().sealed, service.cores() > 0);
+    let mut shown =
+        shown.map(|(copies, kept)| ProgressView::new(console, lends, copies, here + kept));
     let (mut view, orders, mut is_leaving) = (run.view(), run.orders().clone(), shown.is_none());
     let ended = loop {
         tokio::select! {

@@ -1,14 +1,14 @@
 //! Display of a run's progress: a bar on a terminal, otherwise plain lines or JSON events.
 
-use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Diagnostic;
-use indicatif::{ProgressBar, ProgressState, ProgressStyle};
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
 use crate::console::Console;
 use crate::format::{count, duration, rate, size};
+use crate::rate::Rate;
 use crate::terminal::start_bar;
 use essaim::run::{JobView, summary};
 
@@ -18,7 +18,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 const ALONE_AFTER: Duration = Duration::from_secs(2);
 
 /// Layout of the progress bar.
-const BAR: &str = "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed}{speed} · {msg}";
+const BAR: &str = "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed}{prefix} · {msg}";
 /// Template of the line that replaces the bar while the number of chunks is unknown.
 const SPINNER: &str = "{spinner:.cyan} {pos} of {len} chunks so far · {elapsed} · {msg}";
 
@@ -34,9 +34,9 @@ pub struct ProgressView {
     /// True if a peer has worked on the job.
     has_had_peers: bool,
     template: &'static str,
-    /// True if the progress bar was updated at least once. Chunks sealed before the first update do
-    /// not count for the speed.
-    is_updated: bool,
+    rate: Rate,
+    /// Number of chunks that had run before this command, here or at peers.
+    earlier: u32,
     /// True if this node works on the job.
     lends: bool,
     /// Number of machines that must run each chunk.
@@ -45,8 +45,8 @@ pub struct ProgressView {
 
 impl ProgressView {
     /// Starts the progress display. `lends` is true if this node works on the job. `copies` is the
-    /// number of machines that must run each chunk.
-    pub fn new(console: Console, lends: bool, copies: u8) -> ProgressView {
+    /// number of machines that must run each chunk. `earlier` chunks had run before this command.
+    pub fn new(console: Console, lends: bool, copies: u8, earlier: u32) -> ProgressView {
         let has_bar = console.shows_bar();
         let bar = if has_bar { start_bar() } else { ProgressBar::hidden() };
         let now = Instant::now();
@@ -60,7 +60,8 @@ impl ProgressView {
             reported_unchecked: false,
             has_had_peers: false,
             template: "",
-            is_updated: false,
+            rate: Rate::default(),
+            earlier,
             lends,
             copies,
         }
@@ -100,13 +101,12 @@ impl ProgressView {
             self.template = template;
             let style = ProgressStyle::with_template(template)
                 .unwrap_or_else(|_| ProgressStyle::default_bar());
-            self.bar.set_style(style.with_key("speed", write_speed));
+            self.bar.set_style(style);
         }
         self.bar.set_length(u64::from(state.chunks));
         self.bar.set_position(u64::from(state.sealed));
-        if !std::mem::replace(&mut self.is_updated, true) {
-            self.bar.reset_eta();
-        }
+        self.rate.observe(Instant::now(), state.sealed.max(self.earlier));
+        self.bar.set_prefix(self.speed(state).unwrap_or_default());
         let workers = self.describe_workers(state);
         let combined = state
             .combined
@@ -125,6 +125,13 @@ impl ProgressView {
             }
             None => format!("{held_back}{combined}{workers}"),
         });
+    }
+
+    /// Formats the speed in chunks per second and the remaining time, once they are known.
+    fn speed(&self, state: &JobView) -> Option<String> {
+        let left = self.rate.seconds_for(state.chunks.saturating_sub(state.sealed));
+        let left = duration(Duration::from_secs(left.filter(|seconds| *seconds > 0)?));
+        Some(format!(" · {}/s · {left} left", rate(self.rate.per_second()?)))
     }
 
     /// Names the machines that work on the job. If there are none yet, names the reason.
@@ -267,13 +274,5 @@ impl ProgressView {
     /// Removes the progress bar from the terminal.
     pub fn finish(&self) {
         self.bar.finish_and_clear();
-    }
-}
-
-/// Writes the speed in chunks per second and the remaining time, once they are known.
-fn write_speed(state: &ProgressState, out: &mut dyn Write) {
-    if state.per_sec() > 0.0 && state.eta() > Duration::ZERO {
-        // An error of the terminal is not worth a message.
-        let _ = write!(out, " · {}/s · {} left", rate(state.per_sec()), duration(state.eta()));
     }
 }

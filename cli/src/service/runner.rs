@@ -8,6 +8,7 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use essaim::control::{self, LendingRequest};
+use essaim::saved::whole::{self, SHORT_BYTES};
 use essaim_os::file::rename;
 use essaim_os::private;
 use essaim_os::process::{apart_from_terminal, close_window};
@@ -38,7 +39,7 @@ pub struct Definition {
 
 impl Definition {
     pub fn read(file: &Path) -> io::Result<Definition> {
-        Ok(serde_json::from_slice(&fs::read(file)?)?)
+        Ok(serde_json::from_slice(&whole::read(file, SHORT_BYTES)?)?)
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use essaim::control::{self, LendingRequest};
+use essaim::saved::whole::{self, SHORT_BYTES};
 use essaim::service::Service;
 use essaim::store::{Home, HomeError};
 use essaim_jobs::TerminalFilter;
@@ -152,7 +153,9 @@ impl Started {
     /// Prints the latest lines of the log, and with `follow` all further ones.
     pub async fn logs(&self, follow: bool) -> Result<(), Fail> {
         let (log, mut filter) = (log_of(&self.file), TerminalFilter::default());
-        let mut new = fs::read(&log).or_else(|_| self.installed().map(|_| Vec::new()))?;
+        // A log is replaced soon after its first megabyte.
+        let mut new = whole::read(&log, 16 * SHORT_BYTES)
+            .or_else(|_| self.installed().map(|_| Vec::new()))?;
         let mut end = new.len() as u64;
         let latest = new.split_inclusive(|byte| *byte == b'\n').rev().take(LINES);
         new.drain(..new.len() - latest.map(<[u8]>::len).sum::<usize>());

@@ -11,6 +11,7 @@ use essaim_jobs::Keypair;
 use super::pass::Edition;
 use super::swarm_key::SwarmName;
 use crate::private_files;
+use crate::saved::whole::{self, SHORT_BYTES};
 
 /// Name of the file whose random content tells this folder from all others.
 const MARK: &str = "machine";
@@ -47,8 +48,9 @@ impl KeyFolder {
     /// True if a node of this machine has learnt of a later pass than the latest that it has.
     #[must_use]
     pub fn is_outdated(&self, swarm: &SwarmName) -> bool {
-        let mut missed =
-            self.paths(swarm, "missed").filter_map(|it| Edition::from_bytes(&fs::read(it).ok()?));
+        let mut missed = self
+            .paths(swarm, "missed")
+            .filter_map(|it| Edition::from_bytes(&whole::read(it, SHORT_BYTES).ok()?));
         missed.any(|edition| self.latest(swarm).is_replaced_by(edition))
     }
 

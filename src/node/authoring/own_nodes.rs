@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::machine::meeting_place;
 use crate::net::SwarmName;
 use crate::private_files;
+use crate::saved::whole;
 
 /// Name of the folder that lists the user's nodes on this machine.
 const FOLDER: &str = "nodes";
@@ -48,7 +49,7 @@ pub struct StartedNode {
 #[must_use]
 pub fn started_here() -> Vec<StartedNode> {
     let files = meeting_place().and_then(|place| fs::read_dir(place.join(FOLDER)).ok());
-    let read = |file: fs::DirEntry| serde_json::from_slice(&fs::read(file.path()).ok()?).ok();
+    let read = |file: fs::DirEntry| serde_json::from_str(&whole::text(file.path())?).ok();
     files.into_iter().flatten().flatten().filter_map(read).collect()
 }
 

@@ -6,7 +6,7 @@
 //! its results. A peer that sends no record before that answer does not have the job.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use coordinator_free::message::{Message, initials};
@@ -16,10 +16,10 @@ use libp2p::multiaddr::Protocol;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::net::{self, Event, NetError, Topic};
+use crate::net::{self, Event, KeyFolder, NetError, Topic};
 use crate::node::tuning::TUNING;
 use crate::node::wire::Direct;
-use crate::store::{derived_seed, read_keepers};
+use crate::store::{Home, derived_seed, read_keepers};
 
 /// Maximum number of peers that are asked in addition to the recorded members.
 const MAX_PEERS: usize = 256;
@@ -100,6 +100,30 @@ impl SurveyedJob {
     }
 }
 
+/// Starts a network that only looks at the swarm, for the user of the home folder `home`. A node
+/// may run there: neither its identity nor the ports in `config` are used.
+///
+/// # Errors
+/// Returns an error if the network cannot start.
+pub async fn onlooker(config: net::Config, home: &Path) -> Result<net::Handle, NetError> {
+    let (net, mut events) = start_apart(config, home, "essaim 2026 search for peers v1").await?;
+    tokio::spawn(async move { while events.recv().await.is_some() {} });
+    Ok(net)
+}
+
+/// Starts a network on free ports, with the identity that `home` has for the purpose `context`.
+async fn start_apart(
+    config: net::Config,
+    home: &Path,
+    context: &str,
+) -> Result<(net::Handle, net::Events), NetError> {
+    // A new identity each time would fill the routing tables of peers.
+    let seed = derived_seed(home, context).unwrap_or_else(rand::random);
+    let listen = config.listen.iter().map(at_any_port).collect();
+    let keys = KeyFolder::new(Home::key_places(Some(home)));
+    net::start_with(net::Config { seed, listen, ..config }, keys).await
+}
+
 /// Asks the peers how far some jobs of this user are. `config` describes how peers are found; its
 /// identity and ports are not used. Starts no network if there is no job.
 ///
@@ -111,14 +135,11 @@ pub async fn survey(
     jobs: &mut [SurveyedJob],
 ) -> Result<(), NetError> {
     let Some(first) = jobs.first() else { return Ok(()) };
-    // A new identity for each survey would fill the routing tables of peers.
     let (context, seconds) = match purpose {
         SurveyPurpose::Listing => ("essaim 2026 survey for a list v1", 2),
         SurveyPurpose::Return => ("essaim 2026 survey before a return v1", 10),
     };
-    let seed = derived_seed(&first.home, context).unwrap_or_else(rand::random);
-    let listen = config.listen.iter().map(at_any_port).collect();
-    let (net, mut events) = net::start(net::Config { seed, listen, ..config }).await?;
+    let (net, mut events) = start_apart(config, &first.home, context).await?;
     // Only a node that takes part in a job searches the DHT for members.
     net.subscribe(Topic::Job(first.id)).await;
     let ids: Vec<JobId> = jobs.iter().map(|job| job.id).collect();

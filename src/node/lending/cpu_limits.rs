@@ -3,7 +3,7 @@
 //! version 1 or 2) and of that group's parents. Other systems have none of the files, and so no
 //! limits.
 
-use std::fs;
+use crate::saved::whole::{self, SHORT_BYTES};
 use std::path::{Path, PathBuf};
 
 /// Processor time that this process shares with other programs, in cores.
@@ -73,7 +73,7 @@ impl CpuLimits {
 
     /// Returns the first and the last number of each range of allowed processors.
     fn allowed(&self) -> Option<Vec<(u16, u16)>> {
-        let status = fs::read_to_string(&self.status).ok()?;
+        let status = whole::text(&self.status)?;
         let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"))?;
         let range = |range: &str| {
             let (first, last) = range.split_once('-').unwrap_or((range, range));
@@ -116,7 +116,9 @@ impl Group {
 
 /// Returns the text of a file, which is empty if the file is missing.
 fn read(folder: &Path, file: &str) -> String {
-    String::from_utf8_lossy(&fs::read(folder.join(file)).unwrap_or_default()).into_owned()
+    // The list of mounts is long on a machine with thousands of containers.
+    let content = whole::read(folder.join(file), 64 * SHORT_BYTES);
+    String::from_utf8_lossy(&content.unwrap_or_default()).into_owned()
 }
 
 /// Returns the name and the folder of this process's group for a controller, and of its visible
@@ -151,6 +153,8 @@ fn folders(
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const BUSY: [(&str, f32); 4] = [("cpu0", 1.0), ("cpu1", 0.5), ("cpu2", 1.0), ("cpu4", 0.25)];

@@ -69,7 +69,7 @@ pub struct Activity {
     reduces: bool,
     /// Time for which this node has worked on the job, in seconds; 0 if unknown.
     seconds: f64,
-    /// Processor time of the sealed chunks, in seconds; 0 if unknown.
+    /// Processor time of the chunks that were sealed in that time, in seconds; 0 if unknown.
     cpu_seconds: f64,
     /// Sentence about the limit of the job's speed, and the gain from other machines. It is null
     /// for a job without peers, and for one of less than two seconds.
@@ -206,7 +206,7 @@ pub async fn show_activity(
         },
         copies: options.copies,
         reduces: options.reduces,
-        seconds: tally.seconds(),
+        seconds: tally.seconds,
         cpu_seconds: tally.cpu_micros as f64 / 1e6,
         bottleneck,
         checks: CheckCounts { checked, again, unchecked, held, wrong_peers },
