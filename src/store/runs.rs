@@ -153,7 +153,8 @@ impl Runs {
 
     /// Returns the jobs from which this one has taken outputs, the latest first. Reads the disk.
     pub(crate) fn origins(&self) -> Vec<Origin> {
-        let bytes = self.dir.as_ref().and_then(|dir| fs::read(dir.join(ORIGINS)).ok());
+        let bytes =
+            self.dir.as_ref().and_then(|dir| whole::read(dir.join(ORIGINS), SHORT_BYTES).ok());
         bytes.and_then(|bytes| decode(&bytes, bytes.len()).ok()).unwrap_or_default()
     }
 

@@ -186,6 +186,7 @@ async fn follow(
     let Followed { job, reader, reporter, stream, combine, divider, detaches, .. } = followed;
     let (id, opened, me) = (job.id, Instant::now(), service.me());
     let earlier = if job.again { view.borrow().sealed } else { 0 };
+    let is_native = job.manifest.is_native();
     let trusts_all = !job.manifest.options.are_results_checked();
     if let Some(node) = service.node().filter(|_| detaches) {
         node.will_detach(id).await;
@@ -244,7 +245,7 @@ async fn follow(
         fatal: notices.fatal,
         end,
         result,
-        summary: Summary { combined, earlier, trusts_all, bottleneck, ..summary },
+        summary: Summary { combined, earlier, trusts_all, is_native, bottleneck, ..summary },
         remains,
         view: view.borrow().clone(),
         times: (followed.began, job_took),

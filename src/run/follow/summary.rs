@@ -29,6 +29,8 @@ pub struct Summary {
     pub earlier: u32,
     /// True if no results of other machines were to be checked.
     pub trusts_all: bool,
+    /// True if the program is a native one, whose workers name the files that are lost.
+    pub is_native: bool,
     /// Limit of the speed of the run's last job, if that is known.
     pub bottleneck: Option<Bottleneck>,
 }
@@ -95,7 +97,7 @@ impl Summary {
             let retried = count(retried, "chunk");
             text.push_str(&format!("\n  {retried} failed at first, and passed when tried again"));
         }
-        if end.progress.lost_files {
+        if end.progress.lost_files && !self.is_native {
             text.push_str(
                 "\n  on some chunks, the program printed nothing, but wrote files: they are lost\
                  \n  hint: --out-file and --collect keep files; it can also write to /dev/stdout",
