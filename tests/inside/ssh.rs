@@ -218,7 +218,7 @@ fn a_worker_that_stands_still_keeps_its_tunnel_while_other_peers_are_given_up() 
     join.args(["-v", "--ssh", "one"]);
     let mut hub = Worker::start(join);
     let other = World::new("other").in_swarm(hub.event("occasion")["file"].as_str().unwrap());
-    let worker = hub.event("host-joined")["peer"].as_str().unwrap().to_owned();
+    assert_eq!(hub.event("host-joined")["host"], "one");
     let connected = || tell(&lab.0, "status", &lab.path("author"))["connected"].as_u64().unwrap();
     let signal_all =
         |name| lab.processes("one").into_iter().for_each(|id| _ = process::signal(id, name));
@@ -227,13 +227,17 @@ fn a_worker_that_stands_still_keeps_its_tunnel_while_other_peers_are_given_up() 
     // Another peer is the clock: it stands still later.
     let mut join = other.alone("join");
     join.args(["--peer", &hub.address]);
-    let peer = Worker::start(join);
+    let mut peer = Worker::start(join);
     until("the peer is connected", || connected() == 2);
     assert!(process::signal(peer.process(), "STOP"));
-    hub.logs(&["missed pings", &peer.peer[..8]]);
-    let left = connected();
+    hub.logs(&["missed pings"]);
+    peer.kill();
     signal_all("CONT");
-    assert!(left > 0 && !hub.has_logged(&["missed pings", &worker[..8]]));
+    tell(&lab.0, "pause", &lab.path("author"));
+    let mut job = other.alone("run");
+    job.args(["--cpus", "0", "--peer", &hub.address]).arg(guest("echo")).args([":::", "a"]);
+    assert_eq!(run(&mut job, b"").well().stdout, b"a\n");
+    assert_eq!(fs::read_to_string(lab.path("words")).unwrap().lines().count(), 1, "logins");
 }
 
 #[test]
