@@ -120,7 +120,7 @@ impl CheckedProgram {
 /// Reads the program in the file `path`. An installed program is verified.
 ///
 /// # Errors
-/// Returns an error if the file cannot be read or is too long, or if an installed program is damaged.
+/// Returns an error if the file is unreadable or too long, or if an installed program is damaged.
 pub fn read(path: &Path) -> Result<Bytes, Error> {
     let check = |len: u64| {
         let message = format!(

@@ -10,7 +10,7 @@ use essaim_jobs::{JobId, Keypair};
 use essaim_os::place::{self, Kind};
 
 use super::layout::{
-    self, AUTHOR_KEY, BLOBS, CONTROL, HTTP, JOBS, LOCK, NAMES, PAST, PEERS, STORE,
+    self, AUTHOR_KEY, BLOBS, CONTROL, HTTP, JOBS, LOCK, NAMES, PAST, PEERS, STORE, TURN,
 };
 use super::lock::{Holder, Lock};
 use super::{Repair, Store, StoreError, database_file, is_full, migration, repair, result_cache};
@@ -182,6 +182,11 @@ impl Home {
         }
         if is_only_home(dir) {
             private_files::restrict(dir);
+        }
+        if !dir.join(TURN).exists() {
+            // The home of a later release must not change. The lock works without the file, too.
+            migration::refuse_later_database(dir).map_err(|e| spoilt(dir, e))?;
+            let _ = private_files::write(&dir.join(TURN), b"");
         }
         let lock = Lock::take(dir, holder).map_err(|e| io(dir, e))?;
         let lock = lock.ok_or_else(|| HomeError::InUse(dir.to_owned()))?;

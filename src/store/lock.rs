@@ -41,13 +41,13 @@ impl Lock {
     pub(super) fn take(dir: &Path, holder: Holder) -> io::Result<Option<Lock>> {
         let began = Instant::now();
         let turn = loop {
-            match Locked::new(&dir.join(TURN)) {
+            match Locked::new(&dir.join(TURN), false) {
                 Ok(None) if began.elapsed() < VISIT => sleep(POLL),
-                // A full disk may have no room for the file.
+                // The home of another release lacks the file, and a full disk may have no room for it.
                 turn => break turn.ok().flatten(),
             }
         };
-        let home = Locked::new(&dir.join(LOCK))?;
+        let home = Locked::new(&dir.join(LOCK), true)?;
         Ok(home.map(|_home| Lock { _home, _turn: turn.filter(|_| holder == Holder::Visitor) }))
     }
 }
@@ -57,9 +57,9 @@ impl Lock {
 struct Locked(File);
 
 impl Locked {
-    /// Locks a file, which is created if necessary. Returns none if it is locked already.
-    fn new(path: &Path) -> io::Result<Option<Locked>> {
-        let file = private_files::options().create(true).append(true).open(path)?;
+    /// Locks a file, or returns none if it is locked already. With `creates`, the file may be missing.
+    fn new(path: &Path, creates: bool) -> io::Result<Option<Locked>> {
+        let file = private_files::options().create(creates).append(true).open(path)?;
         match try_lock(&file) {
             Ok(()) => Ok(Some(Locked(file))),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -91,6 +91,7 @@ mod tests {
     #[test]
     fn only_a_node_keeps_others_out() {
         let dir = tempfile::tempdir().unwrap();
+        private_files::write(&dir.path().join(TURN), b"").unwrap();
         let take = |holder| Lock::take(dir.path(), holder).unwrap();
         let visit = || (0..2_000).all(|_| take(Holder::Visitor).is_some());
         std::thread::scope(|scope| {

@@ -32,7 +32,7 @@ pub(super) fn refuse_later(dir: &Path) -> Result<(), StoreError> {
     refuse(stated.and_then(|version| version.trim().parse().ok()))
 }
 
-/// Returns an error if a later release has written the database of the locked home `dir`. Opening
+/// Returns an error if a later release has written the database of the home `dir`. Opening
 /// a database for writing would change its file. After a crash, only the file `format` tells.
 pub(super) fn refuse_later_database(dir: &Path) -> Result<(), StoreError> {
     let database = ReadOnlyDatabase::open(dir.join(STORE)).ok();
