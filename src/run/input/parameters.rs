@@ -14,10 +14,6 @@ use crate::report::format::count;
 use crate::report::{Error, Reporter};
 use crate::run::options::RunOptions;
 
-/// Usual separators of columns, each as `--colsep` takes it.
-pub const SEPARATORS: [(u8, &str); 5] =
-    [(b'\t', r"\t"), (b';', ";"), (b',', ","), (b'|', r"\|"), (b' ', " +")];
-
 /// Returns the values of all lists (`::: 1 2 3`) of a run. Replaces the names of values in the
 /// run's placeholders by numbers, and gives the names to its output.
 ///
@@ -98,7 +94,7 @@ pub fn check_arguments(args: &[String], values: u8, input: &[u8], chunk: u32) ->
             return Error::new(&error, error.hint()).wrong_use();
         }
         let value = printable_line(&bounds::cut(String::from_utf8_lossy(input).into(), 60));
-        let found = SEPARATORS.iter().find(|(byte, _)| input.contains(byte));
+        let found = tables::SEPARATORS.iter().find(|(byte, _)| input.contains(byte));
         let columns =
             found.map_or_else(String::new, |(_, regex)| format!("--colsep '{regex}' divides it; "));
         let hint = format!("{columns}--csv reads a table with columns\n{}", error.hint());

@@ -8,7 +8,6 @@ use essaim_jobs::split::{MAX_CHUNKS, Rows};
 use serde_json::json;
 
 use super::lists::{List, Needs};
-use super::parameters::SEPARATORS;
 use crate::report::Error;
 use crate::report::format::count;
 use crate::run::options::Header;
@@ -22,6 +21,10 @@ use crate::saved::text::trim;
 const SAMPLE_ROWS: usize = 50;
 /// First cells of a row that sums up the others, in lower case.
 const TOTALS: [&str; 7] = ["total", "totals", "grand total", "sum", "subtotal", "summe", "gesamt"];
+
+/// Usual separators of columns, each as `--colsep` takes it.
+pub const SEPARATORS: [(u8, &str); 5] =
+    [(b'\t', r"\t"), (b';', ";"), (b',', ","), (b'|', r"\|"), (b' ', " +")];
 
 /// Values of one list.
 pub struct Table {
