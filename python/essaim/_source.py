@@ -8,10 +8,12 @@ from __future__ import annotations
 import __future__
 
 import ast
+import contextlib
 import dis
 import functools
 import linecache
 import os
+import re
 import sys
 import warnings
 from collections.abc import Iterator
@@ -23,6 +25,8 @@ from ._guest import rebuild
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.Lambda)
 GLOBAL_ACCESS = {"LOAD_GLOBAL", "STORE_GLOBAL", "DELETE_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"}
+# Methods of pandas that take `@name` in a text for a variable of their caller.
+QUERYING = ("eval", "query")
 
 
 class Import(NamedTuple):
@@ -79,12 +83,13 @@ def _definition(code: CodeType, file: str, version: tuple[int, int]) -> Definiti
         raise CannotSend(f"{where} differs from its source code", hint)
     source, node = found
     _check_syntax(source, version, where)
-    codes = list(nested(code))
+    codes = [*nested(code), *(texts := list(quoted(code)))]
     used = {step.argval for inner in codes for step in dis.get_instructions(inner) if step.opname in GLOBAL_ACCESS}
     names = frozenset(name for inner in codes for name in inner.co_names)
     owners = {part.value for part in ast.walk(node) if isinstance(part, ast.Attribute)}
     ends = [part for part in ast.walk(node) if isinstance(part, (ast.Name, ast.Attribute)) and part not in owners]
     whole = frozenset(part.id if isinstance(part, ast.Name) else part.attr for part in ends)
+    whole |= {name for text in texts for name in text.co_names[-1:]}
     return Definition(tuple(source), tuple(sorted(used)), names, whole, tuple(_imports(node, False)))
 
 
@@ -210,6 +215,18 @@ def nested(code: CodeType) -> Iterator[CodeType]:
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
             yield from nested(constant)
+
+
+def quoted(code: CodeType) -> Iterator[CodeType]:
+    """Returns code for each dotted name in the texts that a function may evaluate: by `eval`, in a query or in a formula."""
+    steps = [step for inner in nested(code) for step in dis.get_instructions(inner)]
+    evaluates = any(step.opname in GLOBAL_ACCESS and step.argval in ("eval", "exec") for step in steps)
+    queries = any(name in QUERYING for inner in nested(code) for name in inner.co_names)
+    for text in (str(step.argval) for step in steps if step.opname == "LOAD_CONST" and type(step.argval) in (str, tuple)):
+        mark = "" if evaluates or " ~ " in text else "@"
+        for name in re.findall(rf"(?<![\w.]){mark}([^\W\d][\w.]*)", text) if queries or not mark else ():
+            with contextlib.suppress(SyntaxError):
+                yield compile(name.rstrip("."), "", "eval")
 
 
 def _imports(node: ast.AST, is_optional: bool) -> Iterator[Import]:

@@ -18,14 +18,14 @@ from typing import Any, NamedTuple
 from . import _contents, _imported
 from ._contents import Survey
 from ._errors import CannotSend, DifferenceWarning
-from ._source import GLOBAL_ACCESS, nested
+from ._source import GLOBAL_ACCESS, QUERYING, nested, quoted
 
 # Module, and path of a variable in it.
 Key = tuple[str, str]
 # Token of a value and what stands for it in a pickle, or the reason why it cannot be sent.
 _Entry = tuple[bytes, object] | CannotSend
 # Names by which code can reach variables that it does not name.
-_DYNAMIC = frozenset(["__dict__", "eval", "globals"])
+_DYNAMIC = frozenset(["__dict__", "eval", "exec", "globals"])
 
 
 class Use(NamedTuple):
@@ -46,33 +46,39 @@ class _Names(NamedTuple):
     assigned: frozenset[str]
     # Imported modules, with dots in front if they are relative.
     imports: frozenset[str]
+    # True if the code can reach variables that it does not name.
+    is_dynamic: bool
 
 
 @functools.lru_cache(maxsize=16_384)
 def names_in(code: types.CodeType) -> _Names:
     """Returns the names that a function's code uses."""
-    steps = [step for inner in nested(code) for step in dis.get_instructions(inner) if step.opname != "EXTENDED_ARG"]
+    codes = [*nested(code), *quoted(code)]
+    steps = [step for inner in codes for step in dis.get_instructions(inner) if step.opname != "EXTENDED_ARG"]
     loads = (one for one, then in zip(steps, steps[1:]) if then.opname not in ("LOAD_ATTR", "LOAD_METHOD", "STORE_ATTR"))
     levels = [step.argval if type(step.argval) is int else 0 for step in steps[:2] + steps]
     imports = {"." * level + step.argval for level, step in zip(levels, steps) if step.opname == "IMPORT_NAME"}
-    names = {name for inner in nested(code) for name in inner.co_names}
+    names = {name for inner in codes for name in inner.co_names}
     if names & {"__import__", "import_module", "modules"}:
         imports |= {step.argval for step in steps if step.opname == "LOAD_CONST" and type(step.argval) is str and step.argval}
     # One instruction can load two local variables.
     loaded = (one.argval if type(one.argval) is tuple else [one.argval] for one in loads if one.opname.startswith("LOAD_"))
+    variables = frozenset(step.argval for step in steps if step.opname in GLOBAL_ACCESS)
+    queries = (then.opname for one, then in zip(steps, steps[1:]) if one.opcode in dis.hasname and one.argval in QUERYING)
     return _Names(
-        frozenset(step.argval for step in steps if step.opname in GLOBAL_ACCESS),
+        variables,
         frozenset(names),
         frozenset(name for group in loaded for name in group if type(name) is str),
         frozenset(step.argval for step in steps if step.opname == "STORE_GLOBAL"),
         frozenset(imports),
+        bool(variables & _DYNAMIC) or any(first.startswith(("LOAD_DEREF", "LOAD_FAST", "LOAD_GLOBAL")) for first in queries),
     )
 
 
 def use(name: str, module: types.ModuleType, code: types.CodeType) -> object:
     """Returns what a function reaches through a module in its variable `name`: the whole module, or a `Use`."""
     found = names_in(code)
-    return module if name in found.whole or "__dict__" in found.names else Use(module, found.names)
+    return module if name in found.whole or found.is_dynamic or "__dict__" in found.names else Use(module, found.names)
 
 
 class _Reach:
@@ -123,7 +129,7 @@ class _Reach:
             return
         found, inner = names_in(code), functools.partial(use, code=code)
         self.assigned.update((record.module.__name__, name) for name in found.assigned)
-        self._module(record.module, None if found.variables & _DYNAMIC else found.variables, inner)
+        self._module(record.module, None if found.is_dynamic else found.variables, inner)
         self._left += imported_by(function)
 
     def _module(self, module: Any, names: frozenset[str] | None, inner: Callable[[str, Any], object]) -> None:

@@ -23,7 +23,7 @@ from .._classes import Call
 from .._guest import arrays
 from .._guest.native import definitions
 from .._modules import Way
-from .._source import GLOBAL_ACCESS, Definition, Import, nested
+from .._source import GLOBAL_ACCESS, Definition, Import, nested, quoted
 from .packages import is_installed
 
 
@@ -46,7 +46,7 @@ class _Modules:
 @functools.lru_cache(maxsize=1_024)
 def _definition(code: types.CodeType, file: str) -> Definition:
     """Returns a function's code, its text for tracebacks, and the names that it uses. Equal codes can be in two files."""
-    codes = list(nested(code))
+    codes = [*nested(code), *quoted(code)]
     steps = [step for inner in codes for step in dis.get_instructions(inner)]
     variables = tuple(dict.fromkeys(step.argval for step in steps if step.opname in GLOBAL_ACCESS))
     imports = tuple(Import(step.argval, True) for step in steps if step.opname == "IMPORT_NAME" and step.argval)
