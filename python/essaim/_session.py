@@ -69,7 +69,7 @@ class Session:
     def context(self, options: Options) -> Context:
         """Returns the present state of this process for calls with some options."""
         folder = os.getcwd() if options.files or options.outputs else "/"
-        return Context(_notices.filters(), folder, self._reader.now(options.env))
+        return Context(_notices.filters(), folder, self._reader.now(options))
 
     def data_files(self, options: Options) -> frozenset[DataFile]:
         """Returns the files of the option `data`."""

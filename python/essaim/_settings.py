@@ -14,6 +14,7 @@ from pathlib import Path
 from ._errors import CannotSend
 from ._guest import settings
 from ._guest.settings import Values
+from ._options import Options
 from ._pack import Packer
 
 # Environment variables that describe this machine, its terminal or its interpreter. A worker has its own.
@@ -44,6 +45,12 @@ def _set_variables(_key: object) -> Values:
     return {name: value for name, value in changed.items() if not OF_MACHINE.fullmatch(name)}
 
 
+def _is_numpy_seeded() -> bool:
+    """True if the program has called `numpy.random.seed`, which drops the seed that came from the system."""
+    generator = getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None)
+    return getattr(getattr(generator, "_bit_generator", None), "_seed_seq", True) is None
+
+
 class Reader:
     """Settings for one `Swarm`. Only the user's own machines get the environment variables that the program has set."""
 
@@ -52,10 +59,12 @@ class Reader:
         # All settings of each module at the last look, with the pickle of the changed ones.
         self._known: dict[str, tuple[Values, bytes | str]] = {}
 
-    def now(self, env: Mapping[str, str]) -> tuple[tuple[str, bytes | str], ...]:
-        """Returns the argument of `settings.use`, as pairs. `env` is the option of that name."""
+    def now(self, options: Options) -> tuple[tuple[str, bytes | str], ...]:
+        """Returns the argument of `settings.use`, as pairs."""
         found = []
-        for name, present in self._present(env):
+        for name, present in self._present(options.env):
+            if name == "numpy" and options.seed is None and not options.cache and _is_numpy_seeded():
+                present["is_seeded"] = True
             # A library may keep its defaults elsewhere, and an array as a value has no plain answer to `==`.
             with contextlib.suppress(AttributeError, ValueError):
                 if name not in self._known or self._known[name][0] != present:

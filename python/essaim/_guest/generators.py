@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 import hashlib
+import importlib
 import pickle
 import random
 import sys
@@ -28,6 +29,40 @@ entropy: set[int] = set()
 # Generators of the image that get new seeds, and the others, each with a hash of its state.
 _renewed: list[tuple[Any, bytes]] = []
 _fixed: list[tuple[Any, bytes]] = []
+
+
+class _Global:
+    """Global generator of numpy."""
+
+    # True if the host's has a chosen seed.
+    is_watched = False
+    # Hash of its state at the last `mark`.
+    state = b""
+
+
+def watch(is_watched: bool) -> None:
+    """Lets `check` warn from now on, or no longer."""
+    _Global.is_watched = is_watched
+    mark()
+
+
+def mark() -> None:
+    """Remembers the state of numpy's global generator, and gives it a `_seed_seq`, which `numpy.random.seed` removes."""
+    if _Global.is_watched:
+        state = (bits := importlib.import_module("numpy.random").mtrand._rand._bit_generator).state
+        bits.__init__(0)
+        bits.state = state
+        _Global.state = _state(bits)
+
+
+def check() -> None:
+    """Warns if a call has drawn from numpy's global generator since `mark`, and has not seeded it."""
+    bits = _Global.is_watched and sys.modules["numpy.random"].mtrand._rand._bit_generator
+    if bits and bits._seed_seq is not None and _state(bits) != _Global.state:
+        notices.differs(
+            "your `numpy.random.seed` does not reach the calls, so they draw other numbers in each run\n"
+            "  hint: the option seed=0 makes them repeatable"
+        )
 
 
 def _state(generator: Any) -> bytes:

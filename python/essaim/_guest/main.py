@@ -201,12 +201,17 @@ def make(call, arguments, seed, numbers, output):
     for state.call, number in enumerate(numbers):
         seeds.begin(seed, number)
         rebuild.rewind()
+        # To watch each call would cost more than a short one.
+        if not state.call:
+            generators.mark()
         try:
             args = arguments[state.call]
             if type(args) is list:
                 arguments[state.call] = None
                 args = copies.load(args)
             value = call(*args)
+            if not state.call:
+                generators.check()
             is_plain = type(value) in data.PLAIN or (type(value) is int and value.bit_length() <= data.DECIMAL_BITS)
             values.append(value if is_plain else output.value(value, number == numbers[-1]))
         except BaseException as error:

@@ -13,7 +13,7 @@ import warnings
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from . import clock, imports, logs, notices, process
+from . import clock, generators, imports, logs, notices, process
 
 Values = dict[str, Any]
 
@@ -57,6 +57,8 @@ def _write_locale(_: object, name: str, value: str) -> None:
 
 
 def _write_numpy(numpy: Any, name: str, value: object) -> None:
+    if name == "is_seeded":
+        return generators.watch(bool(value))
     (numpy.seterr if name in numpy.geterr() else numpy.set_printoptions)(**{name: value})
 
 
