@@ -18,6 +18,8 @@ from ._errors import SwarmError
 
 # Fields of a map's description in every release. A file without them is damaged.
 DESCRIPTION = {"allow_pickle", "calls", "function", "home", "id", "swarm", "time"}
+# Maximum number of characters of a line. That of a job with 100,000 chunks has about two million.
+_LINE_LENGTH = 64 << 20
 
 
 class Journal:
@@ -89,10 +91,10 @@ class Journal:
 
 
 def _entries(file: IO[str]) -> list[dict]:
-    entries = []
+    entries, lines = [], iter(lambda: file.readline(_LINE_LENGTH), "")
     # A crash may have cut off the last line.
     with contextlib.suppress(ValueError):
-        entries.extend(itertools.takewhile(lambda entry: isinstance(entry, dict), map(json.loads, file)))
+        entries.extend(itertools.takewhile(lambda entry: isinstance(entry, dict), map(json.loads, lines)))
     return entries
 
 

@@ -15,6 +15,7 @@ from types import ModuleType
 
 from . import _imported, _system
 from ._errors import CannotSend
+from ._files import check_length
 from ._interpreters import Interpreter
 
 _COMPILED = (*importlib.machinery.EXTENSION_SUFFIXES, ".so", ".dylib")
@@ -152,6 +153,7 @@ def package_files(packages: Iterable[str]) -> Iterator[tuple[str, bytes]]:
             for file in _files([place]):
                 if not file.name.endswith(_COMPILED):
                     name = f"{package}/{file.relative_to(place).as_posix()}" if place.is_dir() else file.name
+                    check_length(file.stat().st_size, f"the file {file}")
                     yield name, imported.get(str(file.absolute())) or file.read_bytes()
 
 

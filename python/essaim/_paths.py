@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import os
 import stat
 import tempfile
@@ -107,7 +108,8 @@ class Snapshot:
             with archive:
                 for path, length, _ in group:
                     # What another program appends meanwhile is left out.
-                    content = Path(_system.host_path(path)).read_bytes()[:length] if length else b""
+                    with open(_system.host_path(path), "rb") if length else io.BytesIO() as file:
+                        content = file.read(length)
                     with _files.writing(folder):
                         archive.write(content)
                     index.append((path, len(content)))
