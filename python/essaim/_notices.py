@@ -29,6 +29,8 @@ _LENGTH = 4_000
 _PER_FOLDER, _REMEMBERED = 10, 10_000
 _SEND = "name it in Swarm(files=[…])"
 _FETCH = "name it, or its folder, in Swarm(outputs=[…])"
+_SEND_OR_FETCH = "if the call reads your file, name it in Swarm(files=[…]); to save changes, in Swarm(outputs=[…])"
+_TOO_LATE = "the calls of one map do not see the files of other calls; write what they share, such as a heading, before it"
 # Text and hint for each kind of note about a path.
 _PATHS = {
     "lost": ("a call has written {}, which does not reach this machine", _FETCH),
@@ -106,6 +108,8 @@ class Notices:
     def __init__(self) -> None:
         # Files and folders under `outputs` that did not exist when they were last saved.
         self.created: set[str] = set()
+        # Checksum and names of the files that the native initializer has read in its first process.
+        self._initial: str | None = None
         self._told: set[str] = set()
         self._per_folder: Counter[tuple[str, str]] = Counter()
         self._registry: dict[Any, Any] = {}
@@ -159,13 +163,19 @@ class Notices:
                 text = f"a call has read the environment variable `{name}`, which was not sent"
                 hint = f'unless it is a secret, name it: Swarm(env={{"{name}": os.environ["{name}"]}})'
                 yield list(calls), functools.partial(self.differs, f"{text}\n  hint: {hint}")
+        for read, calls in list(report.get("notes", {}).get("initial", {}).items())[:1]:
+            self._initial = self._initial or read[:_LENGTH]
+            if read[:_LENGTH] != self._initial:
+                names = printable(read.partition(" ")[2], _LENGTH)
+                text = f"the initializer has run again in a new process, and the files that it reads have changed: {names}"
+                yield list(calls), functools.partial(self.differs, f"{text}\n  hint: create a new Swarm after such a change")
         own = self.created.intersection(path for path, *_ in report.get("files", ()))
         for kind in ["differs", *_PATHS]:
             for subject, calls in list(report.get("notes", {}).get(kind, {}).items())[:MOST]:
                 if kind == "differs":
                     yield list(calls), functools.partial(self.differs, printable(subject, _LENGTH))
                 elif _matters(kind, os.path.expanduser(subject), sent, own):
-                    yield list(calls), functools.partial(self._of_path, kind, subject)
+                    yield list(calls), functools.partial(self._of_path, kind, subject, sent)
 
     def _repeat(self, warning: Warning, file: str, line: int, module: str) -> None:
         if len(self._registry) > _REMEMBERED:
@@ -175,12 +185,16 @@ class Notices:
         file = source if source and os.path.basename(source) == file else f"<{file.strip('<>')}>"
         warnings.warn_explicit(warning, type(warning), file, line, module, self._registry)
 
-    def _of_path(self, kind: str, path: str) -> None:
+    def _of_path(self, kind: str, path: str, sent: Sequence[str]) -> None:
         # A sandbox without the options `files` and `outputs` works in its root folder.
         top = _system.host_path("/" + path.lstrip("/").partition("/")[0])
         is_relative = kind == "lost" and path.startswith("/") and not has_root(path)
         is_relative = is_relative and _system.is_local(top) and not os.path.isdir(top)
         (text, hint), group = _PATHS[kind], (kind, os.path.dirname(path))
         if self._per_folder[group] < _PER_FOLDER:
-            name = repr(_system.host_path(path[is_relative:_LENGTH]))
-            self._per_folder[group] += self.differs(f"{text.format(name)}\n  hint: {hint}")
+            name = _system.host_path(path[is_relative:_LENGTH])
+            if is_below(path, map(_system.guest_path, sent)):
+                hint = _TOO_LATE if kind == "missed" else hint
+            elif kind == "lost" and _system.is_local(name) and os.path.isfile(os.path.expanduser(name)):
+                hint = _SEND_OR_FETCH
+            self._per_folder[group] += self.differs(f"{text.format(repr(name))}\n  hint: {hint}")

@@ -15,15 +15,15 @@ import shutil
 from collections.abc import Sequence
 from pathlib import Path
 
-from . import _system
+from . import _files, _system
 from ._errors import BadResult, SwarmError, printable
 from ._guest.paths import UNKNOWN, is_below
 from ._unpack import split_report
 
 # Maximum number of files and folders of one chunk.
 _MOST = 100_000
-# Beginnings of the formats to which nothing can be appended: Parquet, Arrow, ORC, HDF5, NumPy, ZIP, PDF, and images.
-_WHOLE = (b"PAR1", b"ARROW", b"ORC", b"\x89HDF", b"\x93NUMPY", b"PK\3", b"%PDF", b"\x89PNG", b"\xff\xd8", b"II*", b"RIFF")
+# Beginnings of the formats to which nothing can be appended: Parquet, Arrow, ORC, NumPy, ZIP, PDF, and images.
+_WHOLE = (b"PAR1", b"ARROW", b"ORC", b"\x93NUMPY", b"PK\3", b"%PDF", b"\x89PNG", b"\xff\xd8", b"II*", b"RIFF")
 
 
 class Doubt(SwarmError):
@@ -110,7 +110,11 @@ def _save(path: Path, way: object, content: memoryview | None) -> None:
         with path.open("ab") as file:
             file.write(content)
         return
-    present = path.read_bytes() if way is not None and path.exists() else None
+    present = None
+    if way is not None and path.exists():
+        with path.open("rb") as old:
+            # No call has seen a longer file.
+            present = old.read(min(path.stat().st_size, _files.BLOB_BYTES) + 1)
     # Several batches may create the same file if it is missing.
     is_same = way == "" and bytes(content) == present
     if way not in (None, "" if present is None else hashlib.sha256(present).hexdigest()) and not is_same:

@@ -610,3 +610,38 @@ def test_a_process_outlasts_a_pause_after_a_job_with_files(run, monkeypatch):
             print(s.submit(mark, table).result() == first)
     """)
     assert line == "True"
+
+
+def test_paths_that_are_built_from_the_file_of_a_module_stand_for_those_of_this_machine(run, tmp_path):
+    code = """
+        import os, pathlib
+        ROOT = pathlib.Path(__file__).resolve().parent.parent
+        def found(_): return list((ROOT / "raw").glob("*"))
+        def text(_): return str(ROOT)
+        def relative(path): return path.relative_to(ROOT), path.is_relative_to(ROOT), os.path.relpath(path, start=ROOT)
+        def make(): (ROOT / "figs").mkdir()
+        def make_all(): os.makedirs(ROOT / "plots/a")
+        def hidden(): return bytes(ROOT)
+    """
+    write(tmp_path, {"study/__init__.py": code, "raw/a": ""})
+    printed = run("""
+        import study
+        with swarm(files=["raw"]) as s:
+            path = study.ROOT / "raw/a"
+            print([one for one in [study.found, study.text, study.relative] if s.submit(one, path).result() != one(path)])
+            with warnings.catch_warnings(record=True) as seen:
+                warnings.simplefilter("always")
+                s.submit(study.make).exception(), s.submit(study.make_all).exception()
+            print(["outputs=" in str(one.message) for one in seen])
+            print(s.options(outputs="plots/").submit(study.make_all).result(), type(s.submit(study.hidden).exception()))
+    """)
+    assert printed == ["[]", "[True, True]", f"None {DifferenceWarning}"]
+
+
+def test_a_segmentation_fault_shows_its_line(native):
+    def crash():
+        # Python lists the extension modules after the traceback.
+        sys.modules.update({f"extension_{number}": sys.modules["_ctypes"] for number in range(400)})
+        ctypes.string_at(0)
+
+    assert " in crash\n" in str(native.options(retries=0).submit(crash).exception())

@@ -16,7 +16,7 @@ from os import listdir
 from pathlib import Path
 
 import pytest
-from conftest import IS_WINDOWS, unix
+from conftest import IS_WINDOWS, linux, unix
 
 from essaim import BadResult, CannotSend, DifferenceWarning, Swarm, SwarmError, _files, _outputs, _system
 from essaim._guest import sections
@@ -315,3 +315,28 @@ def test_another_machine_reads_the_files_and_returns_the_outputs(worker, monkeyp
         job = swarm.map(lambda name: write(f"out/{name}", Path("in", name).read_text()[:2]), names)
         assert list(job) == [None] * 3 and [peer[:8] for peer in job.machines()] == [helper.peer]
     assert tree("out") == {"out/a.txt": "a", "out/x": "xx", "out/y": "yy"}
+
+
+@pytest.mark.parametrize("mode", ["swarm", pytest.param("native", marks=linux)])
+def test_a_call_that_opens_a_file_which_was_not_sent_warns_with_the_right_hint(request, mode):
+    def tables():
+        return sqlite3.connect("db").execute("select name from sqlite_master").fetchall()
+
+    def add(_):
+        with open("out/table", "a") as file:
+            file.write("heading\n" * (file.tell() == 0) + "row\n")
+
+    swarm = request.getfixturevalue(mode)
+    insert(1)
+    for outputs in [[], ["db"]]:
+        assert "files=" in str(swarm.options(outputs=outputs).submit(tables).exception())
+    assert swarm.options(files="db").submit(tables).result() == [("t",)]
+    adding = swarm.options(outputs="out/")
+    assert adding.submit(add, 0).result() is None and "files=" in str(adding.submit(add, 0).exception())
+    os.remove("out/table")
+    with pytest.raises(DifferenceWarning, match="other calls"):
+        list(adding.map(add, range(2), files="out", chunksize=1))
+
+
+def test_machine_code_may_have_changed_a_file_of_hdf5():
+    assert _outputs._is_doubtful("secret", memoryview(b"\x89HDF\r\n"))

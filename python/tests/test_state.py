@@ -354,3 +354,85 @@ def test_a_call_that_uses_the_local_time_zone_warns_unless_that_is_utc(swarm, mo
     finally:
         monkeypatch.undo()
         time.tzset()
+
+
+@pytest.mark.parametrize("python", ["plain", pytest.param("native", marks=linux)])
+def test_variables_that_only_a_text_names_travel(run, tmp_path, python):
+    code = """
+        import config, sys
+        CUT = 1
+        class Table:
+            def query(self, text): return eval(text.replace("@", ""), sys._getframe(1).f_globals)
+        def literal(): return Table().query("@config.A, @CUT"), config.OTHER, "me@SECRET"
+        def joined(name="B"): return eval("config." + name)
+    """
+    given = "import config\ndef given(table, text): return table.query(text), config.OTHER"
+    write(tmp_path, {"config.py": "A = B = C = OTHER = 1", "texts.py": code, "given.py": given})
+    rest = f"""
+        import given, texts
+        config.A = config.B = config.C = CUT = texts.CUT = 2
+        SECRET = (x for x in "a")
+        with swarm(python={python!r}) as s:
+            print([call for call in [literal, joined, texts.literal, texts.joined] if s.submit(call).result() != call()])
+            print({python == "plain"} or s.submit(given.given, Table(), "@config.C").result() == (2, 1))
+    """
+    assert run(code + rest) == ["[]", "True"]
+
+
+@linux
+def test_settings_objects_that_have_changed_before_the_import_of_essaim_travel(key, script, tmp_path):
+    config = """
+        import dataclasses
+        @dataclasses.dataclass
+        class Data:
+            alpha: float = 1.0
+            names: list = dataclasses.field(default_factory=list)
+        class Plain:
+            def __init__(self, size): self.size = size
+        class Missing: pass
+        class Loud:
+            def __init__(self): print("made")
+        data = Data()
+        plain = Plain(1)
+        MISSING = Missing()
+        loud = Loud()
+        def show(default=MISSING): return data.alpha, plain.size, default is MISSING, bool(loud)
+    """
+    write(tmp_path, {"config.py": config})
+    main = script(
+        "import config\nconfig.data.alpha = config.plain.size = 2\nimport essaim\n"
+        f"with essaim.Swarm({key!r}, python='native', cpus=1) as swarm: print(swarm.submit(config.show).result())"
+    )
+    assert main.communicate() == ("made\nmade\n(2, 2, True, True)\n", "")
+
+
+@linux
+def test_an_initializer_that_reads_a_changed_file_in_a_new_process_warns(run, tmp_path):
+    write(tmp_path, {"model": "old", "input": "old"})
+    printed = run("""
+        import pathlib
+        with swarm(initializer=pathlib.Path("model").read_text, files=["model", "input"]) as s:
+            for name in "first", "input", "model":
+                pathlib.Path(name).write_text("new")
+                # Other variables need another process.
+                print(repr(s.options(env={"STEP": name}).submit(int).exception()))
+    """)
+    assert printed[:2] == ["None", "None"] and "initializer" in printed[2] and "model" in printed[2]
+
+
+@pytest.mark.parametrize("mode", ["scientific", pytest.param("native", marks=linux)])
+def test_a_call_that_draws_without_the_seed_of_the_program_warns(request, mode):
+    numpy, swarm = pytest.importorskip("numpy"), request.getfixturevalue(mode)
+    warnings.filterwarnings("ignore", ".* has version")
+
+    def draw(*seed):
+        return (seed and numpy.random.seed(*seed)) or numpy.random.rand()
+
+    try:
+        numpy.random.seed(0)
+        assert "seed=" in str(swarm.submit(draw).exception())
+        assert swarm.submit(draw, 1).result() == draw(1) and swarm.submit(int).result() == 0
+        swarm.options(seed=0).submit(draw).result()
+    finally:
+        numpy.random.mtrand._rand._bit_generator.__init__()
+    swarm.submit(draw).result()

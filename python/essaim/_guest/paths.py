@@ -131,6 +131,14 @@ def _identity(path: str) -> tuple[int, int, int] | None:
     return (about.st_ino, about.st_mtime_ns, about.st_size) if stat.S_ISREG(about.st_mode) else (0, 0, 0)
 
 
+def _asks_for_position() -> bool:
+    """True if the user's running function uses `tell`, as one does that begins an empty file with a heading."""
+    frame = sys._getframe()
+    while frame.f_back and not notices.is_of_user(frame):
+        frame = frame.f_back
+    return "tell" in frame.f_code.co_names
+
+
 def _content(path: str, start: int = 0) -> bytes:
     with io.FileIO(path) as file:
         file.seek(start)
@@ -195,6 +203,11 @@ class Tree:
             way = (
                 "replace" if args[2] & os.O_TRUNC else "append" if access == os.O_WRONLY and args[2] & os.O_APPEND else "update"
             )
+        # These calls create a missing file, and take it for the host's.
+        is_read = event == "sqlite3.connect" or (way == "append" and _asks_for_position())
+        is_read |= event == "open" and way == "update" and access == os.O_RDWR and not args[2] & os.O_EXCL
+        if is_read and is_below(path, [self.root]) and not _identity(path):
+            notices.note("missed", path)
         self._touch(path, way)
         if event == "os.rename":
             self._touch(os.path.abspath(os.fsdecode(args[1])), way)

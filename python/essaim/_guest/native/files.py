@@ -7,6 +7,8 @@ So relative paths need no help. Python's own functions are replaced by ones that
 from __future__ import annotations
 
 import contextlib
+import errno
+import functools
 import glob
 import io
 import itertools
@@ -15,6 +17,7 @@ import pathlib
 import stat
 import sys
 import types
+import zlib
 from collections.abc import Iterator, Sequence
 from typing import Any
 
@@ -133,7 +136,8 @@ def _has_children() -> bool:
 def _note(kind: str, path: object, is_probe: bool = False) -> None:
     """Notes a path for the host, unless a library has only looked for something that it can do without."""
     frame = sys._getframe(2)
-    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(paths.PASSING):
+    passing = (*paths.PASSING, "os") if kind == "not-written" and frame.f_code.co_name == "makedirs" else paths.PASSING
+    while frame.f_back and str(frame.f_globals.get("__name__")).startswith(passing):
         frame = frame.f_back
     asker = frame.f_globals.get("__name__")
     if not isinstance(path, (str, bytes, os.PathLike)) or asker in paths.SEARCHING or frame.f_code.co_name == "makedirs":
@@ -201,7 +205,10 @@ class _Led:
         try:
             result = self.__wrapped__(*args, **kwargs)
         except OSError as error:
-            if name in _NOTING and isinstance(error, (FileNotFoundError, PermissionError)):
+            is_refused = isinstance(error, PermissionError) or error.errno == errno.EROFS
+            if name == "mkdir" and is_refused and is_below(os.fsdecode(path), [_Process.tree]):
+                _note("not-written", path)
+            elif name in _NOTING and (is_refused or isinstance(error, FileNotFoundError)):
                 _note("not-written" if is_creating else "missed", path, name == "stat")
             if path is not given:
                 error.filename = os.fspath(given)
@@ -216,6 +223,21 @@ class _Led:
         return str(self.__name__)
 
 
+def _relating(function: Any) -> Any:
+    """Lets a function that relates a path to a folder find the host's paths in the folders that stand for them here."""
+
+    @functools.wraps(function)
+    def relating(*args: Any, **kwargs: Any) -> Any:
+        args += (kwargs.pop("start"),) if args and "start" in kwargs else ()
+        if len(args) == 2 and all(isinstance(one, (str, pathlib.PurePosixPath)) for one in args):
+            path, folder = (os.path.abspath(one) if function.__name__ == "relpath" else str(one) for one in args)
+            if (there := _on_host(folder)) not in (folder, "/") and not is_below(path, [folder, _Process.tree]):
+                args = (type(args[0])(_on_host(path)), there) if is_below(_on_host(path), [there]) else args
+        return function(*args, **kwargs)
+
+    return relating
+
+
 def install(scratch: str, tree: str, temporary: str, packages: Sequence[str]) -> None:
     """Creates a home folder. Replaces the functions that take paths, also in the modules that have imported them by name."""
     _Process.scratch, _Process.tree, _Process.temporary, Scratch.root = scratch, tree, temporary, scratch
@@ -223,6 +245,8 @@ def install(scratch: str, tree: str, temporary: str, packages: Sequence[str]) ->
     os.makedirs(_Process.home, exist_ok=True)
     if os.environ.get("HOME") == temporary:
         os.environ["HOME"] = _Process.home
+    for holder, name in [(os.path, "relpath"), (pathlib.PurePath, "relative_to"), (pathlib.PurePath, "is_relative_to")]:
+        setattr(holder, name, _relating(getattr(holder, name)))
     led = {id(function): _Led(function) for function in [io.open, *(vars(os)[name] for name in _NOTING + _QUIET)]}
     for able in [os.supports_dir_fd, os.supports_effective_ids, os.supports_fd, os.supports_follow_symlinks]:
         able.update([led[id(function)] for function in able if id(function) in led])
@@ -263,6 +287,20 @@ class Scratch(paths.Tree):
         self._reopened = list(handles.reopen())
         if _has_children():
             self._expect_others()
+
+    @contextlib.contextmanager
+    def reading(self, found: list[str]) -> Iterator[None]:
+        """Adds a text to `found` that has a checksum and some names of the sent files that the block reads, if any."""
+        before = {path: _lstat(path).st_atime_ns for path, *_ in _at_home(self.root)}
+        yield
+        read, checksum = [], 0
+        for path in before:
+            with contextlib.suppress(OSError):
+                # Only the time of access shows what machine code has read. Other batches can change that of a link.
+                if path in self.seen or ((about := _lstat(path)).st_atime_ns != before[path] and about.st_nlink == 1):
+                    checksum = zlib.crc32(paths._content(path), checksum)
+                    read.append(_on_host(path))
+        found += [f"{checksum} {', '.join(map(repr, read[:3]))}{', …' * (len(read) > 3)}"] if read else []
 
     def _watch(self) -> None:
         if not _Process.watched:
@@ -320,7 +358,7 @@ class Scratch(paths.Tree):
         _Process.at_home = at_home
         written = [[_on_host(str(path)), *rest] for path, *rest in super().changes(buffers)]
         notes, has_folder = notices.State.notes, _Process.places.files or _Process.places.outputs
-        for kind in notes.keys() - {"differs", "variable"}:
+        for kind in notes.keys() - {"differs", "initial", "variable"}:
             noted, notes[kind] = notes[kind], {}
             for path, calls in noted.items():
                 # In the root folder, the host knows better what a relative path means.

@@ -31,6 +31,8 @@ from . import files, libraries, results
 _CHUNK_SECONDS = 0.001
 # Number of the last printed bytes that the worker reports after a crash, and the seconds after which it has them.
 _LAST_BYTES, _ECHO_SECONDS = 3_000, 0.01
+# Number of the first lines that it reports of the traceback of a crash.
+_CRASH_LINES = 10
 # Maximum number of the functions, the definitions and the lacking imports that a process remembers.
 _REMEMBERED = 64
 
@@ -58,7 +60,7 @@ class _Printed:
         return str(main.shortened(text.decode(errors="replace")))
 
 
-def _supervise(streams: list[_Printed]) -> None:
+def _supervise(streams: list[_Printed], crash: _Printed) -> None:
     """Returns in a new process. The old one passes on its messages, because a limit ends both at once, and its status."""
     if not (child := os.fork()):
         return
@@ -68,6 +70,9 @@ def _supervise(streams: list[_Printed]) -> None:
         has_ended, status = os.waitpid(child, os.WNOHANG)
         for stream in streams:
             stream.echo()
+    # The innermost frames come first. The worker would keep only the long list at the end.
+    frames = crash.take().partition("\nExtension modules")[0].replace(sys.modules["sitecustomize"].tree, "")
+    os.write(2, "".join(frames.splitlines(True)[:_CRASH_LINES]).encode())
     if (status := os.waitstatus_to_exitcode(status)) < 0:
         with contextlib.suppress(OSError):
             signal.signal(-status, signal.SIG_DFL)
@@ -89,6 +94,8 @@ class _Process:
         # Filters of warnings that the host has sent, and the entries for them in `warnings.filters`.
         self._filters: tuple[object, list[Any]] = None, []
         self._entropy: object = None
+        # Description of the files that the initializer has read, if it has read any.
+        self._read: list[str] = []
 
     def lacking(self) -> list[list[str]]:
         """Returns the imports of modules that were not sent. After one, the process is of no further use."""
@@ -97,13 +104,13 @@ class _Process:
         with open(self._startup.lacking) as file:
             return [line.split(" ") for line in sorted(set(file.read().splitlines()))[:_REMEMBERED]]
 
-    def _start(self) -> None:
+    def _start(self, tree: files.Scratch) -> None:
         self._is_started = True
         try:
             for module in self._startup.settings["preload"]:
                 importlib.import_module(module)
             if os.path.exists(path := f"{self._startup.tree}{self._startup.FOLDER}/initializer"):
-                with open(path, "rb") as file:
+                with open(path, "rb") as file, tree.reading(self._read):
                     initializer.run(file.read())
         except BaseException as error:
             self._failure = error, error.__traceback__
@@ -145,7 +152,9 @@ class _Process:
         tree, output = files.Scratch(places), results.Output(as_pickles, places)
         settings.use(dict(state))
         if not self._is_started:
-            self._start()
+            self._start(tree)
+        for read in self._read:
+            notices.note("initial", read)
         self._use_filters(filters)
         self._seed_numpy(is_repeatable)
         seeds.begin_batch(seed, is_used=True)
@@ -183,13 +192,13 @@ def _inputs(file: Any) -> Iterator[list[memoryview]]:
 def run() -> None:
     """Serves batches until the input ends."""
     printed = {"stdout": _Printed(), "stderr": _Printed()}
-    _supervise(list(printed.values()))
+    _supervise(list(printed.values()), crash := _Printed())
     notices.State.last_words = os.dup(2)
     inputs, outputs, pid = open(os.dup(0), "rb"), open(os.dup(1), "wb"), os.getpid()
     with open(os.devnull, "rb") as nothing:
         for number, file in enumerate([nothing, printed["stdout"].file, printed["stderr"].file]):
             os.dup2(file.fileno(), number)
-    faulthandler.enable(all_threads=False)
+    faulthandler.enable(crash.file, all_threads=False)
     startup, rebuild.root = sys.modules["sitecustomize"], os.getcwd()
     del sys.argv[1:]
     notices.State.libraries = frozenset(startup.settings["installed"])
@@ -211,6 +220,8 @@ def run() -> None:
             with contextlib.suppress(AttributeError, OSError, ValueError):
                 stream.flush()
         report |= {name: stream.take() for name, stream in printed.items()}
+        # A process that a call has forked may have crashed.
+        report["stderr"] += crash.take()
         if lacking := server.lacking():
             report, buffers, seconds = {}, [], None
         answer = main.encoded(report, [*buffers, json.dumps([seconds, lacking]).encode()])
