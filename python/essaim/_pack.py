@@ -308,7 +308,8 @@ class Pickler(pickle.Pickler):
         module = self._own_module(variables)
         if is_bound := module and module.__name__ in self.bound:
             self.roots.append(function)
-        values = {name: used(name, variables[name]) for name in found.global_names if name in variables and not is_bound}
+        known = (name for name in found.global_names if name in variables and not is_bound)
+        values = {name: used(name, variables[name]) for name in known if not self._is_mere_word(name, function)}
         values.pop("__builtins__", None)
         if any(one.module.startswith(".") for one in found.imports) and not is_bound:
             values["__package__"] = variables.get("__package__")
@@ -324,6 +325,17 @@ class Pickler(pickle.Pickler):
             values = {name: self._initialized(module, name, value) for name, value in values.items()}
         state = attributes, self.global_variables(function, values), contents, imported
         return build, empty, state, None, None, rebuild.fill_function
+
+    def _is_mere_word(self, name: str, function: types.FunctionType) -> bool:
+        """True if only a text in a function names a global variable, and its value cannot be sent."""
+        value = function.__globals__[name]
+        if callable(value) or any(name in code.co_names for code in _source.nested(function.__code__)):
+            return False
+        try:
+            self._packer.pack(value, is_lasting=True)
+        except CannotSend:
+            return True
+        return False
 
     def _own_module(self, variables: dict) -> types.ModuleType | None:
         """Returns the user's module with these global variables, if the guest imports it from its file."""

@@ -364,7 +364,7 @@ def test_variables_that_only_a_text_names_travel(run, tmp_path, python):
         class Table:
             def query(self, text): return eval(text.replace("@", ""), sys._getframe(1).f_globals)
         def literal(): return Table().query("@config.A, @CUT"), config.OTHER, "me@SECRET"
-        def joined(name="B"): return eval("config." + name)
+        def joined(name="B"): return eval("config." + name), "no SECRET"
     """
     given = "import config\ndef given(table, text): return table.query(text), config.OTHER"
     write(tmp_path, {"config.py": "A = B = C = OTHER = 1", "texts.py": code, "given.py": given})
