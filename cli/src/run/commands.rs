@@ -29,23 +29,32 @@ const STARTERS: [&str; 12] = [
     "sh", "bash", "dash", "ksh", "zsh", "env", "nice", "nohup", "stdbuf", "time", "timeout",
     "xargs",
 ];
+/// Words of a shell behind which a command begins.
+const KEYWORDS: [&str; 10] =
+    ["!", "{", "do", "elif", "else", "exec", "if", "then", "until", "while"];
 /// Number of bytes of a script in which commands are searched.
 const SCRIPT_BYTES: u64 = 64 << 10;
 
 /// Returns the words of a native job that may be names of commands.
 fn names(invocation: &Invocation, native: &Native) -> BTreeSet<String> {
-    let mut text = native.requires.join(" ").into_bytes();
-    let is_starter = |path: &String| STARTERS.iter().any(|name| Path::new(path).ends_with(name));
-    if native.requires.iter().any(is_starter) {
-        text.extend(format!(" {}\n", invocation.args.join(" ")).bytes());
+    let mut text = Vec::new();
+    let is_starter = |path: &str| STARTERS.iter().any(|name| Path::new(path).ends_with(name));
+    if native.requires.iter().any(|command| is_starter(command)) {
+        text.extend(invocation.args.iter().flat_map(|arg| arg.bytes().chain([b'\n'])));
         let script = File::open(&invocation.program).ok().filter(|_| native.origin == Origin::Job);
         script.map(|script| script.take(SCRIPT_BYTES).read_to_end(&mut text));
     }
     let text = String::from_utf8_lossy(&text);
     let code = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let words =
-        code.flat_map(|line| line.split(|it: char| it.is_whitespace() || "|&;()`'\"".contains(it)));
-    words.filter(|word| !word.is_empty() && !word.contains('/')).map(str::to_owned).collect()
+    let commands = code.flat_map(|line| line.split(['|', '&', ';', '(', '`']));
+    let is_name = |word: &&str| {
+        let is_option = word.starts_with(|it: char| it == '-' || it.is_ascii_digit());
+        !(is_option || word.contains('=') || is_starter(word) || KEYWORDS.contains(word))
+    };
+    let names = commands
+        .filter_map(|it| it.split([' ', '\t', ')']).filter(|it| !it.is_empty()).find(is_name));
+    let names = names.chain(native.requires.iter().map(String::as_str));
+    names.filter(|name| !name.contains('/')).map(str::to_owned).collect()
 }
 
 /// Returns the file that the user's shell runs for a name, unless it is one of the system.

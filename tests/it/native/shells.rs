@@ -59,5 +59,5 @@ fn a_command_that_is_another_one_in_the_shell_is_reported() {
     let message = ran.event("other-command")["message"].to_string();
     assert!(message.ends_with("chunks run each other machine's own\""), "{message}");
     assert_eq!(text(ran), "own\n");
-    assert!(!job(&["echo", "--", "tr"]).stderr.contains("other-command"));
+    assert!(!job(&["sh", "--", "-c", "echo tr"]).stderr.contains("other-command"));
 }
