@@ -261,9 +261,8 @@ fn a_killed_worker_and_an_interrupted_author_lose_nothing() {
     assert!(process::signal(first.id(), "INT"));
     assert_eq!(first.wait().unwrap().code(), Some(130));
     fs::write(folder.join("go"), "").unwrap();
-    until("the worker has run all chunks without the author", || {
-        values.iter().all(|value| logged(&folder).iter().any(|line| line == value))
-    });
+    // Chunks that the doomed worker had taken, but not announced yet, wait for the author.
+    until("the worker goes on without the author", || logged(&folder).len() >= values.len() / 2);
     let mut attach = world.author("attach");
     attach.args(["--cpus", "0", "--peer", &lasting.address, &job]);
     assert_eq!(text(run(&mut attach, b"")), values.join("\n") + "\n");
