@@ -68,7 +68,7 @@ pub fn script(options: &RunOptions) -> Option<Script> {
         for (at, word) in options.args.iter().enumerate().skip(first) {
             match word.strip_prefix('-') {
                 Some(letters) => {
-                    has_option |= !letters.starts_with('-') && letters.contains(letter)
+                    has_option |= !letters.starts_with('-') && letters.contains(letter);
                 }
                 // As in `bash -o pipefail`.
                 None if is_shell && before.ends_with(['o', 'O']) => {}

@@ -105,7 +105,10 @@ impl TextOptions {
         let top = Top::of(&start, is_table);
         let heading = match self.header {
             Some(Header::Found) => NonZeroU64::new(top.found(&shown, &mut doubts)? as u64),
-            Some(lines) => lines.lines(),
+            Some(header) => {
+                doubts.extend(header.lines().and_then(|lines| top.shortened(&shown, lines.get())));
+                header.lines()
+            }
             None => {
                 doubts.extend(top.lone(&shown));
                 None
@@ -211,6 +214,14 @@ impl Top {
             needs_cut: true,
         });
         Ok(1)
+    }
+
+    /// Returns the doubt about a text whose chunks get only some `lines` of its marked heading.
+    fn shortened(&self, shown: &str, lines: u64) -> Option<Doubt> {
+        let message =
+            format!("{shown} has a heading of {} lines, and its chunks get {lines}", self.marked);
+        let text = Diagnostic::new(message, "--header : gives each chunk all of them");
+        (lines < self.marked as u64).then_some(Doubt { name: "heading", text, needs_cut: true })
     }
 
     /// Returns the doubt about a text that is cut without `--header`, if it may have a heading.

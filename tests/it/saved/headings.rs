@@ -43,6 +43,7 @@ fn each_chunk_of_vcf_and_sam_has_the_whole_heading() {
         person.is_warned("--header : --lines 1 @through calls", &["--out-header 1 prints it once"]);
         let chunk = (heading + row).into_bytes();
         assert!(person.chunks("--header : --lines 1 calls", "") == [chunk.clone(), chunk]);
+        person.is_warned("--dry-run --header 1 --lines 1 @through calls", &["its chunks get 1"]);
         person.is_warned("--dry-run --lines 2 @through calls", &["seems to have a heading"]);
     }
 }
