@@ -62,6 +62,7 @@ impl Pair {
             engine: "bench".into(),
             trust: Trust::Own,
             copies: 1,
+            wrong_below: None,
             threads: number as u16,
             will_run: false,
             seed: [number as u8; 32],

@@ -1,8 +1,9 @@
 //! Job state that is kept only at the author's node.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use essaim_jobs::{ChunkIndex, NodeId};
+use essaim_jobs::{ChunkIndex, ChunkSet, Leaf, NodeId};
 
 use crate::config::Config;
 use crate::endgame::Endgame;
@@ -21,19 +22,33 @@ pub(crate) struct Author {
     pub(crate) invitations: Invitations,
     pub(crate) endgame: Endgame,
     pub(crate) upload: Upload,
+    /// Chunks whose accepted outputs are being stored.
+    pub(crate) collecting: BTreeSet<ChunkIndex>,
+    /// Last output of the job with its worker, while it waits for the sample.
+    pub(crate) last: Option<(ChunkIndex, NodeId, Leaf)>,
+    /// Final chunks whose outputs are being compared with this node's own.
+    pub(crate) comparing: ChunkSet,
 }
 
 impl Author {
     pub(crate) fn new(config: &Config, now: Duration) -> Author {
         let open = u64::from(config.chunks).saturating_sub(config.resume.sealed.len());
         Author {
-            verification: Verification::new(config),
+            verification: Verification::new(config, now),
             failures: Failures::new(config.resume.given_up),
             seals: Seals::default(),
             invitations: Invitations::new(now, config.resume.sealed.len()),
             endgame: Endgame::Far { at: now, open },
             upload: Upload::default(),
+            collecting: BTreeSet::new(),
+            last: None,
+            comparing: ChunkSet::new(),
         }
+    }
+
+    /// True if the output of the chunk is the job's last one, and waits for the sample.
+    pub(crate) fn is_last(&self, chunk: ChunkIndex) -> bool {
+        self.last.as_ref().is_some_and(|(last, ..)| *last == chunk)
     }
 
     /// Returns the number of results, checks and failures that the author's node remembers.

@@ -31,6 +31,9 @@ pub struct Config {
     /// Number of different nodes that must return the same result for each chunk. It is 1 if
     /// `trust` applies.
     pub copies: u8,
+    /// Share of the strangers' results that the wrong ones must be shown to stay below; `None` if the
+    /// user has not asked for one. Used by the author's member only.
+    pub wrong_below: Option<f64>,
     /// Number of chunks that this node may run at once; 0 if it only submits jobs.
     pub threads: u16,
     /// True if this node will run chunks later, once it has compiled the job's program.
@@ -72,6 +75,10 @@ pub struct Resume {
     /// Chunks whose outputs are final and stored at the author's node. Used by the author's member
     /// only.
     pub sealed: ChunkSet,
+    /// Sealed chunks whose results strangers have returned, by node. Used by the author's member only.
+    pub strangers: Vec<(NodeId, ChunkSet)>,
+    /// Stranger of which a sealed result has turned out wrong. Used by the author's member only.
+    pub suspected: Option<NodeId>,
     /// Number of permanently failed chunks, which have no output. Used by the author's member only.
     pub given_up: u32,
     /// Results kept by this node that the author may not have stored yet.

@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 const SMALL_SWARM: usize = 10;
 /// Number of peers that join a job at any cost if the author's node cannot run all chunks alone.
 pub(crate) const HANDFUL: u32 = 8;
-/// Number of peers that join at any cost if they check one another's results, because the author's
-/// node runs nothing. Liars join without an invitation, and must not outnumber honest peers.
+/// Number of peers that join at any cost if they check all of one another's results, because the
+/// author's node runs nothing. Liars join without an invitation, and must not outnumber honest peers.
 pub(crate) const WITNESSES: u32 = 32;
 /// Number of peers that are invited for each waiting chunk. Some of them come too late.
 const PER_CHUNK: u32 = 2;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim_jobs::{ChunkIndex, ChunkSet, FailureNote, Leaf, NodeId, Signed};
+use essaim_jobs::{BlobId, ChunkIndex, ChunkSet, FailureNote, Leaf, NodeId, Signed};
 
 use crate::message::{Close, Load, Message, Reason};
 
@@ -79,6 +79,31 @@ pub enum Input {
     /// A helper has run a chunk, whose result is not believed yet. The chunk stays with this member,
     /// but leaves its place at the worker to another one. [`Input::Finished`] follows later.
     Withheld(ChunkIndex),
+    /// A helper has returned an output. This precedes [`Input::Withheld`], or the node's own run.
+    Helped {
+        /// Number of the helper, which the node chooses.
+        helper: u32,
+        /// Chunk that the helper has run.
+        chunk: ChunkIndex,
+        /// Hash of the output.
+        digest: BlobId,
+    },
+    /// The next [`Input::Finished`] of a chunk carries a helper's output, and not the node's own.
+    Accepted {
+        /// Number of the helper.
+        helper: u32,
+        /// Chunk that the helper has run.
+        chunk: ChunkIndex,
+    },
+    /// The helper with the given number has returned a wrong output, in any job.
+    Caught(u32),
+    /// A stored output has been compared as requested with [`Output::Compare`].
+    Compared {
+        /// Chunk that produced the output.
+        chunk: ChunkIndex,
+        /// True if the stored output has the given hash.
+        is_equal: bool,
+    },
     /// The job's author has moved to the given node. The caller has checked the author's signature
     /// on that.
     Author(NodeId),
@@ -121,6 +146,14 @@ pub enum Output {
         leaf: Leaf,
         /// Worker's report about its run of the chunk.
         run: RunReport,
+    },
+    /// Compare the final output of a chunk with a later run, then answer with [`Input::Compared`].
+    /// Only the author's member requests this.
+    Compare {
+        /// Chunk that produced the output.
+        chunk: ChunkIndex,
+        /// Hash of this node's own output.
+        digest: BlobId,
     },
     /// Store the result of another member for the author, then answer with [`Input::Kept`].
     Keep {

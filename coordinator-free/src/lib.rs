@@ -60,4 +60,4 @@ pub use io::{Checks, ChunkView, Holder, Input, MemberView, Notice, Output, RunRe
 pub use ledger::{Ledger, Rejection};
 pub use member::{Cell, Member};
 pub use message::{Load, Message, Reason};
-pub use verification::{Auditor, Standing, Verdict};
+pub use verification::{Auditor, Bound, Standing, Verdict};

@@ -68,6 +68,7 @@ impl Swarm {
             engine: "test".into(),
             trust: Trust::Own,
             copies: 1,
+            wrong_below: None,
             threads: u16::from(number != self.author),
             will_run: false,
             seed: [number; 32],
@@ -140,6 +141,9 @@ impl Swarm {
                     assert!(self.sealed.insert(chunk), "chunk {chunk} is sealed twice");
                 }
                 Output::Ended { reason, .. } => drop(self.ended.insert(me, reason)),
+                Output::Compare { chunk, .. } => {
+                    self.give(me, Input::Compared { chunk, is_equal: true });
+                }
                 Output::Notice(_) | Output::Release(_) | Output::Invite => {}
             }
         }

@@ -29,6 +29,7 @@ fn member(number: u8, now: Duration) -> Member {
         engine: "test".into(),
         trust: Trust::Own,
         copies: 1,
+        wrong_below: None,
         threads: u16::from(number > 0),
         will_run: false,
         seed: [number; 32],

@@ -39,6 +39,7 @@ fn member(number: u8) -> Member {
         engine: "test".into(),
         trust: Trust::Own,
         copies: 1,
+        wrong_below: None,
         threads: 1,
         will_run: false,
         seed: [number; 32],

@@ -39,6 +39,7 @@ fn tuned(number: u8, tuning: Tuning) -> Member {
         engine: "test".into(),
         trust: Trust::Own,
         copies: 1,
+        wrong_below: None,
         threads: 1,
         will_run: false,
         seed: [number; 32],

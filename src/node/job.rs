@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator_free::{Load, Member, MemberView, Notice, Resume};
-use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, Keypair, Leaf, Manifest, NodeId, Signed};
+use coordinator_free::{Bound, Load, Member, MemberView, Notice, Resume};
+use essaim_jobs::{
+    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, Keypair, Leaf, Manifest, NodeId,
+    Signed,
+};
 use essaim_worker::kind;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -32,7 +35,7 @@ use super::tuning::TUNING;
 use super::wire::{AuthorLocation, VerifiedAnnouncement};
 use crate::blob::Pieces;
 use crate::machine::all_cpus;
-use crate::store::{CachedBlob, Inputs, KeptResult, KeptRun, Outputs};
+use crate::store::{CachedBlob, FatalFailure, Inputs, KeptResult, KeptRun, Outputs, SealedChunk};
 
 /// Approximate memory for the index entry of a stored blob, in bytes.
 pub const ENTRY_BYTES: usize = 256;
@@ -300,9 +303,14 @@ impl AuthorSide {
         }
     }
 
-    /// Marks a chunk's output as final (sealed), and releases it to the user.
-    pub fn seal(&mut self, chunk: ChunkIndex) {
+    /// Marks a chunk's output as final (sealed), and releases it to the user. Whoever reads the last
+    /// output finds the bound that `member` has earned.
+    pub fn seal(&mut self, chunk: ChunkIndex, member: &Member) {
         self.sealed += 1;
+        let bound = (self.sealed == self.manifest.body.chunks).then(|| member.bound());
+        if let Some(bound) = bound.filter(|bound| *bound != Bound::default()) {
+            self.outputs.runs().set_evidence(&bound);
+        }
         self.outputs.seal(chunk.0);
         self.collecting.end(chunk);
     }
@@ -327,15 +335,34 @@ impl AuthorSide {
     }
 
     /// Returns the state needed to continue a job after a restart.
-    pub fn resume(&self) -> Resume {
-        let sealed = self.outputs.sealed();
+    pub fn resume(&self, me: NodeId) -> Resume {
+        let (sealed, fatal) = (self.outputs.sealed(), self.outputs.runs().fatal());
+        let is_wrong = |fatal: &FatalFailure| fatal.note.kind == FailureKind::Disagreement;
         Resume {
             again: self.again,
             term: self.term,
             sealed: sealed.iter().map(ChunkIndex).collect(),
+            strangers: self.sealed_by_strangers(me),
+            suspected: fatal.filter(is_wrong).map(|fatal| fatal.worker),
             given_up: self.outputs.given_up().len() as u32,
             results: Vec::new(),
         }
+    }
+
+    /// Returns the sealed chunks of this job that may be from strangers, by node. The outputs do not
+    /// show which of those of this node, `me`, are from its browsers.
+    fn sealed_by_strangers(&self, me: NodeId) -> Vec<(NodeId, ChunkSet)> {
+        let is_checked = self.manifest.body.options.are_results_checked();
+        let is_helped = self.outputs.runs().is_helped();
+        let mut by = BTreeMap::<NodeId, Vec<u32>>::new();
+        self.outputs.for_each_after(0, |SealedChunk { chunk, worker, failed, .. }| {
+            let is_stranger = |node: &&NodeId| if **node == me { is_helped } else { is_checked };
+            if let Some(worker) = worker.filter(is_stranger).filter(|_| !failed) {
+                by.entry(*worker).or_default().push(chunk);
+            }
+        });
+        let set = |chunks: Vec<u32>| chunks.into_iter().map(ChunkIndex).collect();
+        by.into_iter().map(|(node, chunks)| (node, set(chunks))).collect()
     }
 
     /// Returns the progress of the job. The tabs of this node appear as one member, [`BROWSERS`].

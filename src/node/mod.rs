@@ -30,6 +30,9 @@ mod tabs;
 mod tuning;
 pub mod wire;
 
+pub(crate) use authoring::bound::bound_lines;
+#[doc(hidden)]
+pub use authoring::bound::{bound_fields, doubt};
 pub use authoring::fold::{FRAME_BYTES, Fold, Frames, Lost, Ordered};
 pub use authoring::handover::Handed;
 pub use authoring::job_handle::{End, Job, OpenJob, Progress};
@@ -83,8 +86,8 @@ use crate::net::{Internet, KeyFolder};
 use crate::store::{BlobCache, Blobs, Home, SavedJob, StoreError};
 use crate::{machine, net};
 use authoring::own_nodes::OwnNodes;
-pub use coordinator_free::Checks;
 pub use coordinator_free::message::Reason;
+pub use coordinator_free::{Bound, Checks};
 use event_loop::{Command, EventLoop, Parts};
 use failure::Alarm;
 use gossip::GossipFilter;

@@ -18,7 +18,7 @@ use super::cutting::{Cutting, Piece};
 use super::failures::{FailedChunk, Failures};
 use super::files::not_stored;
 use crate::blob::Blob;
-use crate::node::{ChunkLabels, Lost, Segment, Submission, TextPosition, spec};
+use crate::node::{Bound, ChunkLabels, Lost, Segment, Submission, TextPosition, spec};
 use crate::report::{Error, Reporter};
 use crate::service::{Continuing, Service};
 use crate::store::SealedOutput;
@@ -34,7 +34,7 @@ struct Shared {
     reporter: Reporter,
     /// True once no more parts are to run.
     stopped: watch::Sender<bool>,
-    divided: Mutex<Divided>,
+    divided: Arc<Mutex<Divided>>,
 }
 
 /// Outcome of the chunks that have exceeded a limit.
@@ -44,6 +44,8 @@ pub struct Divided {
     pub failures: Failures,
     /// For each other chunk, the worker of its last part.
     pub workers: Vec<NodeId>,
+    /// Evidence about the parts' results from strangers.
+    pub bound: Bound,
     /// Number of the run's chunks and parts so far that have failed for good.
     failed: u32,
     is_reported: bool,
@@ -64,7 +66,7 @@ impl Divider {
             runtime: Handle::current(),
             reporter: reporter.clone(),
             stopped: watch::Sender::new(false),
-            divided: Mutex::default(),
+            divided: Arc::default(),
         })))
     }
 
@@ -298,8 +300,10 @@ impl Shared {
         }
         let (service, stopped) = (self.service.clone(), self.stopped.subscribe());
         let (sender, started) = mpsc::sync_channel(1);
+        let divided = Arc::clone(&self.divided);
         self.runtime.spawn(async move {
-            let parts = run(&service, work, stopped).await.map(|outputs| {
+            let parts = run(&service, work, stopped).await.map(|(outputs, bound)| {
+                divided.lock().unwrap_or_else(PoisonError::into_inner).bound.add(&bound);
                 let part = |((number, output), piece)| Part {
                     output,
                     number,
@@ -318,6 +322,7 @@ impl Shared {
     fn submission(&self, of: &Segment, first: u32, pieces: &[Piece]) -> io::Result<Submission> {
         let Segment { manifest, inputs, .. } = of;
         let mut draft = self.service.home().draft()?;
+        draft.wrong_below = of.outputs.runs().wrong_below();
         for data in &manifest.data {
             let (path, _) = inputs.place(&data.blob.id).ok_or(io::ErrorKind::NotFound)?;
             let number = draft.file(&path, Arc::new(std::fs::File::open(&path)?))?;
@@ -345,12 +350,12 @@ impl Shared {
     }
 }
 
-/// Runs a job, deletes it, and returns its outputs, which can still be read.
+/// Runs a job, deletes it, and returns its outputs, which can still be read, and their bound.
 async fn run(
     service: &Service,
     work: Submission,
     mut stopped: watch::Receiver<bool>,
-) -> Result<Vec<SealedOutput>, Option<Error>> {
+) -> Result<(Vec<SealedOutput>, Bound), Option<Error>> {
     let mut opened = service.submit(work, Continuing::Transient).await?;
     let (id, job, mut is_stopped) = (opened.id, &mut *opened, false);
     let end = loop {
@@ -364,6 +369,7 @@ async fn run(
         }
     };
     let outputs: Option<_> = (0..job.manifest.chunks).map(|it| job.outputs.get(it)).collect();
+    let outputs = outputs.map(|outputs| (outputs, job.outputs.bound()));
     job.outputs.close();
     drop(opened);
     service.home().forget(id)?;

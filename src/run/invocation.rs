@@ -49,6 +49,8 @@ pub struct Invocation {
     pub files: Vec<OsString>,
     /// Method for splitting the input into chunks.
     pub(super) method: Method,
+    /// Share of the strangers' results that the wrong ones must be shown to stay below.
+    pub(super) wrong_below: Option<f64>,
     /// Options of the run.
     pub options: RunOptions,
     pub reporter: Reporter,
@@ -99,6 +101,7 @@ impl Invocation {
             data: options.data.clone(),
             files,
             method,
+            wrong_below: None,
             options: options.clone(),
             reporter,
             began: (began, began),
@@ -120,6 +123,13 @@ impl Invocation {
         let used =
             writes::check_run(&options, &sources, (&invocation.method, &invocation.files), 2)?;
         Ok(Invocation { sources, used, ..invocation })
+    }
+
+    /// Sets the share of [`Settings::wrong_below`](super::Settings::wrong_below).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn wrong_below(self, wrong_below: Option<f64>) -> Invocation {
+        Invocation { wrong_below, ..self }
     }
 
     /// Lists the files and folders that the run reads.

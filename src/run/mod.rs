@@ -62,6 +62,7 @@ pub use self::view::JobView;
 pub use crate::report::{Error, ErrorKind, Event};
 
 // For the doors in other crates.
+pub(crate) use self::start::start_below;
 #[doc(hidden)]
 pub use self::{
     delays::{Delays, summary},

@@ -18,7 +18,7 @@ const MILLIS: u64 = 3_600_000;
 const FIRST_LINE: u64 = 256;
 /// Options that only native programs have, and those that only WebAssembly has.
 const NATIVE: [&str; 4] = ["cores", "needs", "speculate", "cache"];
-const WEB_ASSEMBLY: [&str; 5] = ["trust", "copies", "strict", "fuel", "invoke"];
+const WEB_ASSEMBLY: [&str; 6] = ["trust", "copies", "wrong-below", "strict", "fuel", "invoke"];
 
 /// Makes the program of a run a native one. Its results are not checked.
 pub(super) fn set_defaults(run: &mut RunOptions) {

@@ -137,6 +137,7 @@ impl Plan {
                 .cutting
                 .clone()
                 .filter(|_| !has_chunk_files && options.output.can_divide()),
+            wrong_below: invocation.wrong_below,
             options: invocation.options,
             args,
             data,

@@ -12,7 +12,7 @@ use essaim_os::place::{self, Kind};
 use toml::{Table, Value};
 
 use super::options::{DataOption, InputOptions, RunOptions};
-use super::spec::{JobSpec, OPTIONS, OptionKind, Options, current};
+use super::spec::{JobSpec, OptionKind, Options, current};
 use super::{native, values};
 use crate::net::SwarmName;
 use crate::node::ALLOW_BROWSERS;
@@ -127,7 +127,8 @@ impl Settings {
     ) -> Result<RunOptions, Error> {
         let JobSpec { program, args, data, out, results, options, .. } = spec;
         if let Some(key) = options.0.keys().find(|key| !Options::has(key)) {
-            let hint = format!("the options are {}", OPTIONS.map(|(name, _)| name).join(", "));
+            let names: Vec<&str> = Options::all().map(|(name, _)| name).collect();
+            let hint = format!("the options are {}", names.join(", "));
             let message = format!("a job has no option `{}`", printable_line(key));
             return Err(Error::new(message, hint).wrong_use());
         }
@@ -135,10 +136,11 @@ impl Settings {
         let is_native = self.is_native(&options);
         defaults.retain(|name| native::fits(name, is_native));
         let mut run = RunOptions { args, input, ..RunOptions::new(program) };
-        if swarm.is_private() {
+        let is_asked = self.wrong_below(&options)?.is_some_and(|share| share < 1.0);
+        if swarm.is_private() && !is_asked {
             run.trust = Trust::Own;
         }
-        for (name, kind) in OPTIONS {
+        for (name, kind) in Options::all() {
             let given = options.0.iter().find(|(key, _)| current(key) == name);
             let (value, file) =
                 match (given, self.of_run(name).filter(|_| defaults.contains(&name))) {
@@ -155,12 +157,32 @@ impl Settings {
             }
         }
         native::check(&run)?;
+        if is_asked {
+            check_bound(&run)?;
+        }
         let python = || self.of_run("python")?.as_str().map(Into::into);
         run.python = variable("ESSAIM_PYTHON").or_else(python).map(Into::into);
         let named = |(name, file)| DataOption { name: Some(name), file };
         run.data = data.into_iter().map(named).collect();
         (run.output.file, run.output.folder) = (out, results);
         Ok(run)
+    }
+
+    /// Returns the share that `wrong-below` sets for a job with the options `given`. It is no part of
+    /// [`RunOptions`], and goes to [`Invocation::wrong_below`](super::Invocation::wrong_below).
+    ///
+    /// # Errors
+    /// Returns an error if the value is no share.
+    #[doc(hidden)]
+    pub fn wrong_below(&self, given: &Options) -> Result<Option<f64>, Error> {
+        let name = "wrong-below";
+        let set = self.of_run(name).filter(|_| !self.is_native(given));
+        let (value, file) =
+            given.0.get(name).map_or((set, self.path.as_deref()), |value| (Some(value), None));
+        let word =
+            value.map(|it| words(it.clone()).and_then(|mut all| all.pop()).unwrap_or_default());
+        word.map(|it| values::share(&it).map_err(|error| invalid(name, &it, file, &error)))
+            .transpose()
     }
 
     /// True if a job with the options `given` has a native program.
@@ -184,7 +206,7 @@ impl Settings {
             _ => one != other && FOR_TEXT.iter().any(|it| it.contains(&one) && it.contains(&other)),
         };
         let fits = |name: &&str| match *name {
-            name if OPTIONS.iter().any(|(other, _)| is_given(other) && exclude(name, other)) => {
+            name if Options::all().any(|(other, _)| is_given(other) && exclude(name, other)) => {
                 false
             }
             "block" => is_text || is_range,
@@ -195,7 +217,7 @@ impl Settings {
             name if cuts_text(name) => is_text,
             name => has_values || !FOR_VALUES.contains(&name),
         };
-        let fitting: Vec<_> = OPTIONS.iter().map(|(name, _)| *name).filter(fits).collect();
+        let fitting: Vec<_> = Options::all().map(|(name, _)| name).filter(fits).collect();
         let is_set = |name: &&&str| self.of_run(name).is_some_and(is_on) && !is_given(name);
         let set = || fitting.iter().filter(is_set);
         match set().find_map(|one| Some((one, set().find(|other| exclude(one, other))?))) {
@@ -207,6 +229,20 @@ impl Settings {
             None => Ok(fitting),
         }
     }
+}
+
+/// Checks that a run can earn a bound on its wrong results.
+fn check_bound(run: &RunOptions) -> Result<(), Error> {
+    let (message, hint) = if run.is_native {
+        ("the results of a native program cannot be compared", "leave out --wrong-below")
+    } else if !run.of_job().are_results_checked() {
+        ("--wrong-below needs checks, and --trust own turns them off", "add --trust audit")
+    } else if run.env.iter().any(|(name, _)| name == ALLOW_BROWSERS) {
+        ("--wrong-below cannot cover the browsers of other machines", "leave out --allow-browsers")
+    } else {
+        return Ok(());
+    };
+    Err(Error::new(message, hint).wrong_use())
 }
 
 /// Parses a settings file as any editor may have saved it.
@@ -270,7 +306,7 @@ fn invalid(name: &str, word: &str, file: Option<&Path>, error: &Error) -> Error 
     Error::new(message, hint).wrong_use()
 }
 
-/// Gives a value to one of [`OPTIONS`].
+/// Gives a value to one of [`Options::all`].
 fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
     let switch = || word.parse::<bool>().map_err(|_| Error::new("write true or false", ""));
     match name {
@@ -312,6 +348,8 @@ fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
         "ok" => run.ok = values::statuses(word)?,
         "halt" => run.halt = values::halt(word)?,
         "trust" => run.trust = values::trust(word)?,
+        // See `Settings::wrong_below`.
+        "wrong-below" => {}
         "copies" => run.copies = values::number(word, 1..=8)?,
         "out-file" => run.out_files.push(values::out_file(word)?),
         "collect" => run.out_files.push(values::out_folder(word)?),
@@ -371,7 +409,7 @@ mod tests {
 
     #[test]
     fn every_option_is_known_and_a_wrong_value_names_its_origin() {
-        for (name, _) in OPTIONS {
+        for (name, _) in Options::all() {
             drop(complete("", JobSpec::new("p").option(name, "1")));
         }
         let error = complete("[run]\ncopies = 9", JobSpec::new("p")).unwrap_err();

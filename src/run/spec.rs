@@ -102,6 +102,7 @@ impl JobSpec {
 /// | `lines`, `max-args`, `fuel`, `retries`, `copies`, `cores` | whole number |
 /// | `per-file`, `csv`, `no-run-if-empty`, `strict`, `no-reduce`, `no-cache` | `true` or `false` |
 /// | `native`, `speculate`, `cache`, `allow-browsers` | `true` or `false` |
+/// | `wrong-below` | share, such as `1%` |
 /// | `trust`, `halt`, `ok`, `invoke`, `arg0`, `delimiter`, `colsep` | text |
 /// | `format`, `header`, `recstart`, `recend`, `encoding`, `trim` | text |
 /// | `env`, `out-file`, `collect`, `needs` | any number of texts |
@@ -121,7 +122,12 @@ impl Options {
     /// True if a job has an option with this name.
     #[must_use]
     pub fn has(name: &str) -> bool {
-        OPTIONS.iter().any(|(known, _)| *known == current(name))
+        Options::all().any(|(known, _)| known == current(name))
+    }
+
+    /// Returns the names of all options, each with the form of its value.
+    pub fn all() -> impl Iterator<Item = (&'static str, OptionKind)> {
+        OPTIONS.into_iter().chain([("wrong-below", OptionKind::Text)])
     }
 
     /// True if the last value of a switch is `true`.
@@ -161,7 +167,7 @@ pub enum OptionKind {
     Switch,
 }
 
-/// Names of all [`Options`].
+/// Names of the first forty [`Options`]. [`Options::all`] returns the later ones, too.
 pub const OPTIONS: [(&str, OptionKind); 40] = {
     use OptionKind::{Number, Size, Switch, Text, Texts};
     [

@@ -29,8 +29,18 @@ use crate::store::Origin;
 /// # Errors
 /// Returns the errors of [`Invocation::new`], [`Plan::on`] and [`Plan::submit`].
 pub async fn start(service: &Service, options: RunOptions) -> Result<Run, Error> {
+    start_below(service, options, None).await
+}
+
+/// Works as [`start`] does, with the share of [`Invocation::wrong_below`].
+pub(crate) async fn start_below(
+    service: &Service,
+    options: RunOptions,
+    share: Option<f64>,
+) -> Result<Run, Error> {
     let (reporter, channels) = Channels::new();
-    let invocation = blocking(|| Invocation::new(options, reporter))?.build().await?;
+    let invocation = blocking(|| Invocation::new(options, reporter))?;
+    let invocation = invocation.wrong_below(share).build().await?;
     let run = Plan::on(service, invocation).await?.submit(service, None).await?;
     Ok(run.with(channels))
 }

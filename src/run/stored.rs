@@ -19,12 +19,12 @@ use super::output::{
 use super::remembered::Remembered;
 use super::writes::check_stored;
 use crate::control::JobSummary;
-use crate::node::{ChunkLabels, Fold, Segment, mounted, spec};
+use crate::node::{ChunkLabels, Fold, Segment, bound_fields, bound_lines, doubt, mounted, spec};
 use crate::report::format::{chunk, counts};
 use crate::report::{Error, Reporter};
 use crate::sandbox;
 use crate::service::{Service, Storage, blocking};
-use crate::store::{Inputs, JobFiles, StoreError};
+use crate::store::{Inputs, JobFiles, Outputs, StoreError};
 
 /// Checked destination for the output of a job that is to be continued.
 #[derive(Debug)]
@@ -137,6 +137,7 @@ pub fn write(
     let to = destination(reporter, Some(job), output, PathBuf::new(), None)?;
     let (me, manifest) = (home.me()?, Arc::new(job.row().manifest.body.clone()));
     let (inputs, outputs) = job.open().map_err(StoreError::into_error)?;
+    report_bound(&outputs, reporter);
     let (chunks, sealed) = (manifest.chunks.into(), outputs.sealed().len());
     let here = counts(chunks, sealed, outputs.given_up().len(), "are here");
     // `reason` says what the missing outputs mean, and `more` how to get all that are here.
@@ -188,6 +189,20 @@ pub fn write(
             Err(Error::new(message, "free some space, or write to another disk"))
         }
         Err(OutputError::Lost(e) | OutputError::Refused(e) | OutputError::Failed(e)) => Err(e),
+    }
+}
+
+/// Reports how far the results from strangers among `outputs` are to be trusted.
+fn report_bound(outputs: &Outputs, reporter: &Reporter) {
+    let (own, earlier) = (outputs.bound(), outputs.earlier_bound());
+    let lines: Vec<_> = bound_lines(&own, &earlier).collect();
+    if !lines.is_empty() {
+        let fields =
+            json!({ "bound": bound_fields(&own), "earlier_bound": bound_fields(&earlier) });
+        reporter.report(format!("essaim: {}", lines.join("\n  ")), "bound", fields);
+    }
+    if let Some(warning) = doubt(&own) {
+        reporter.warn(&warning, "doubted");
     }
 }
 

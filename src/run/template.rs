@@ -22,6 +22,8 @@ pub struct JobTemplate {
     pub program: Bytes,
     /// Options of the command `essaim run`.
     pub options: RunOptions,
+    /// Share of the strangers' results that the wrong ones must be shown to stay below.
+    pub wrong_below: Option<f64>,
     /// Arguments of the program.
     pub args: Vec<String>,
     /// Data files of the program.
@@ -55,7 +57,7 @@ impl JobTemplate {
             draft.set_notes(notes.clone());
         }
         let options = &self.options;
-        draft.is_fresh = options.is_fresh();
+        (draft.is_fresh, draft.wrong_below) = (options.is_fresh(), self.wrong_below);
         if !options.command.is_empty() {
             draft.set_command(&options.command);
         }

@@ -181,8 +181,8 @@ impl ThreadCount {
     /// Starts counting the cores of peers in the background.
     pub fn start(service: &Service) -> ThreadCount {
         let (service, own) = (service.clone(), service.cores());
-        let (found, known) =
-            watch::channel(Threads { are_invited: service.invites(), ..own.into() });
+        let (are_elsewhere, are_invited) = (own == 0, service.invites());
+        let (found, known) = watch::channel(Threads { are_elsewhere, are_invited, ..own.into() });
         let search = tokio::spawn(async move {
             loop {
                 let are_elsewhere = service.has_distant_peers().await;

@@ -224,6 +224,19 @@ pub(super) fn number(text: &str, bounds: RangeInclusive<u8>) -> Result<u8, Error
     number.ok_or_else(|| wrong(format!("write a whole number from {least} to {most}")))
 }
 
+/// Parses a share above 0, such as `1%` or `0.01`. A bare `1` could mean either form.
+///
+/// # Errors
+/// Returns an error that says what to write.
+pub fn share(text: &str) -> Result<f64, Error> {
+    let share = match text.strip_suffix('%') {
+        Some(percent) => percent.trim_end().parse().ok().map(|percent: f64| percent / 100.0),
+        None => text.parse().ok().filter(|share| *share < 1.0),
+    };
+    let share = share.filter(|share| *share > 0.0 && *share <= 1.0);
+    share.ok_or_else(|| wrong("write a percentage above 0 and up to 100, such as 1% or 0.5%"))
+}
+
 /// Parses the rule for checking results from other machines.
 pub(super) fn trust(text: &str) -> Result<Trust, Error> {
     match text {

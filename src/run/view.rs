@@ -1,6 +1,7 @@
 //! State of a running job, as every door shows it.
 
 use super::delays::Delays;
+use crate::node::Bound;
 
 /// State of a job at one moment.
 #[derive(Clone, Debug, Default)]
@@ -16,6 +17,8 @@ pub struct JobView {
     pub held_back: u64,
     /// True if results were believed because nobody could check them.
     pub is_unchecked: bool,
+    /// Evidence about the results from strangers, in the parts of the run that are done.
+    pub bound: Bound,
     /// Number of bytes read from standard input, if the input has not ended yet.
     pub read: Option<u64>,
     /// Number of peers that work on the job.

@@ -196,6 +196,7 @@ impl Host {
                 Error::new("this node was not started for native programs", hint).wrong_use()
             );
         }
+        check_cores(work.draft.wrong_below, cores.max(self.about.cpus))?;
         let (options, files, reuse) = (work.options, work.draft.files(), work.reuse);
         let is_same = |saved: &SavedJob| {
             saved.row().manifest.body.options == options
@@ -219,6 +220,8 @@ impl Host {
     }
 
     pub async fn attach(&self, id: JobId, cores: u16) -> Result<Opened, Error> {
+        let share = self.saved(id).ok().and_then(|saved| saved.wrong_below());
+        check_cores(share, cores.max(self.about.cpus))?;
         let _opening = self.admit().await?;
         let (claim, (to, taken)) = (Some(self.node.claim_cores(cores)), oneshot::channel());
         let parked = lock(&self.jobs).get_mut(&id).and_then(|held| held.parked.take());
@@ -435,4 +438,15 @@ async fn serve(
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Checks that a job that asks for a bound on its wrong results has `cores` cores to earn it.
+pub(crate) fn check_cores(wrong_below: Option<f64>, cores: u16) -> Result<(), Error> {
+    if wrong_below.is_none_or(|share| share >= 1.0) || cores > 0 {
+        return Ok(());
+    }
+    let message =
+        "--wrong-below needs this machine to run a sample, but it has no core for the job";
+    let hint = "add --cpus 1; if the option is from your settings, --wrong-below 100% turns it off";
+    Err(Error::new(message, hint).wrong_use())
 }

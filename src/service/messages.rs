@@ -18,7 +18,7 @@ use crate::store::{ChunkSizeKey, Code, Draft, DraftParcel, Home, IndexPart, JobF
 use crate::store::{StoreError, StoredChunkSize};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/2");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/3");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -28,6 +28,7 @@ use crate::remote::{Hosts, Ssh};
 use crate::report::{Error, Reporter, labels};
 
 pub use self::host::Guest;
+pub(crate) use self::host::check_cores;
 pub use self::messages::{About, Continuing, Lender};
 pub use self::opened::Opened;
 pub use self::storage::Storage;

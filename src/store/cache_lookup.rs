@@ -394,6 +394,9 @@ pub(super) fn look_up(
         runs::add_limited(dir, &apply_limits(&mut places, &theirs, manifest.options.limits))?;
         taking.take_all(job, &outputs, &places)?;
         let (chunks, created_ms) = (before - taking.count_missing(), theirs.manifest.created_ms);
+        if chunks > 0 {
+            runs::inherit_evidence(dir, &theirs.dir)?;
+        }
         origins.extend((chunks > 0).then_some(Origin { job, created_ms, chunks, has_moved }));
         decided.into_iter().flatten().for_each(|chunk| taking.missing[chunk as usize] = false);
     }

@@ -92,6 +92,7 @@ pub struct Draft {
     cutting: Option<Vec<u8>>,
     /// True if the job takes no results of earlier jobs, even if it keeps its own for later ones.
     pub(crate) is_fresh: bool,
+    pub(crate) wrong_below: Option<f64>,
     /// True if the input of a chunk is too long for the chunk table, and no whole file.
     has_blobs: bool,
     chunks: u64,
@@ -138,6 +139,7 @@ impl Draft {
             notes: None,
             cutting: None,
             is_fresh: false,
+            wrong_below: None,
             has_blobs: false,
             chunks: 0,
             bytes: 0,
@@ -194,6 +196,13 @@ impl Draft {
     /// Returns the system's error if the file cannot be written.
     pub fn set_author_key(&self, seed: &[u8; 32]) -> io::Result<()> {
         private_files::write(&self.dir.path().join(AUTHOR_KEY), seed)
+    }
+
+    /// Keeps the job open until runs on the author's node have shown, with 99 % confidence, that less
+    /// than `share` of its results from strangers is wrong. The job takes no results of earlier jobs.
+    #[doc(hidden)]
+    pub fn set_wrong_below(&mut self, share: Option<f64>) {
+        self.wrong_below = share;
     }
 
     /// Stores the command line that submits the job, so that the user can repeat it later. No other
@@ -402,7 +411,10 @@ impl Draft {
         if !self.names.is_empty() {
             private_files::write(&self.dir.path().join(inputs::NAMES), &self.names)?;
         }
-        for (name, content) in [(inputs::NOTES, &self.notes), (inputs::CUTTING, &self.cutting)] {
+        let share = (super::runs::WRONG_BELOW, &self.wrong_below.as_ref().map(encode));
+        for (name, content) in
+            [(inputs::NOTES, &self.notes), (inputs::CUTTING, &self.cutting), share]
+        {
             if let Some(content) = content {
                 private_files::write(&self.dir.path().join(name), content)?;
             }

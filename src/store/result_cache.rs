@@ -82,11 +82,11 @@ pub(super) fn keep(
         good += here;
         news += if sum.is_some_and(|sum| sum.from_cache) { 0 } else { here };
     })?;
+    let dir = job_dir(home, job);
     // A native job without outputs still keeps those of older ones from being reused.
-    if good == 0 && !manifest.is_native() {
+    if (good == 0 && !manifest.is_native()) || runs::is_disputed(&dir) {
         return Ok(false);
     }
-    let dir = job_dir(home, job);
     let names = needed(&dir, manifest);
     for name in &names {
         bytes += fs::metadata(dir.join(name)).map_or(0, |about| about.len());
@@ -104,7 +104,7 @@ pub(super) fn keep(
     }
     let all = store.cached_jobs()?;
     let used = all.iter().map(|(_, past)| past.used).max().unwrap_or(0) + 1;
-    let copies = manifest.options.assurance();
+    let copies = if runs::is_unchecked(&dir) { 0 } else { manifest.options.assurance() };
     let ours = reusable(store, job, manifest.chunks)?;
     let mut superseded = Vec::new();
     for (other, past) in &all {

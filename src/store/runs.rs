@@ -1,15 +1,18 @@
 //! Facts about the runs of a job's chunks, beside their outputs: when each chunk ended and how long
-//! it took, which chunks met a limit, and which failure ended the job. Each is a file in the job's
-//! folder, which the jobs of older versions lack.
+//! it took, which chunks met a limit, which failure ended the job, and how far its results are to be
+//! trusted. Each is a file in the job's folder, which the jobs of older versions lack.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use essaim_jobs::{FailureNote, IntervalSet, JobId, NodeId, decode, encode};
+use essaim_jobs::{FailureKind, FailureNote, IntervalSet, JobId, NodeId, decode, encode};
 use essaim_os::file::{AtOffset, sync};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::Output;
 use crate::private_files;
@@ -25,8 +28,18 @@ const FATAL: &str = "fatal";
 const STOPPED: &str = "stopped";
 /// Name of the file with the encoded list of the job's [`Origin`]s.
 const ORIGINS: &str = "origins";
+/// Name of the file with the encoded share that the job's wrong results must be shown to stay below.
+pub(super) const WRONG_BELOW: &str = "wrong-below";
+/// Name of the file with the encoded evidence that the job has earned about its results.
+const BOUND: &str = "bound";
+/// Name of the empty file that a job has if some outputs of its author's node are from browsers.
+const HELPED: &str = "helped";
+/// Name of the file with the contents of [`BOUND`] of the jobs from which outputs were taken.
+const EARLIER_BOUNDS: &str = "earlier-bounds";
+/// Name of the empty file that a job has if it has accepted outputs that could not be checked.
+const UNCHECKED: &str = "unchecked";
 /// Names of the files of this module that a cached job keeps.
-pub(super) const FILES: [&str; 4] = [TIMES, LIMITED, FATAL, STOPPED];
+pub(super) const FILES: [&str; 6] = [TIMES, LIMITED, FATAL, STOPPED, BOUND, EARLIER_BOUNDS];
 /// Length of the record of a chunk: the arrival in milliseconds since 1970 (64 bits), and the CPU
 /// time in microseconds (32 bits), both big-endian.
 const TIME_BYTES: usize = 12;
@@ -126,41 +139,114 @@ impl Runs {
 
     /// Stores the failure that ends the job now. An error is only logged.
     pub fn set_fatal(&self, chunk: u32, worker: NodeId, note: &FailureNote) {
-        let Some(dir) = &self.dir else { return };
-        let fatal = FatalFailure { chunk, worker, note: note.clone(), arrived: since_1970() };
-        if let Err(error) = private_files::write(&dir.join(FATAL), &encode(&fatal)) {
-            tracing::warn!(%error, "the failure of a chunk was not recorded");
-        }
+        self.write(
+            FATAL,
+            &FatalFailure { chunk, worker, note: note.clone(), arrived: since_1970() },
+        );
     }
 
     /// Returns the latest failure that has ended the job. The chunk may have got a result since.
     /// Reads the disk.
     #[must_use]
     pub fn fatal(&self) -> Option<FatalFailure> {
-        let bytes = whole::read(self.dir.as_ref()?.join(FATAL), SHORT_BYTES).ok()?;
-        decode(&bytes, bytes.len()).ok()
+        read(self.dir.as_ref()?, FATAL)
     }
 
     /// Records that the job's time limit stops it, so that the same command continues it. An error
     /// is only logged.
     pub(crate) fn set_stopped(&self) {
-        if let Some(Err(error)) =
-            self.dir.as_ref().map(|dir| private_files::write(&dir.join(STOPPED), b""))
-        {
-            tracing::warn!(%error, "the stop of a job was not recorded");
-        }
+        self.write(STOPPED, &());
     }
 
     /// Returns the jobs from which this one has taken outputs, the latest first. Reads the disk.
     pub(crate) fn origins(&self) -> Vec<Origin> {
-        let bytes =
-            self.dir.as_ref().and_then(|dir| whole::read(dir.join(ORIGINS), SHORT_BYTES).ok());
-        bytes.and_then(|bytes| decode(&bytes, bytes.len()).ok()).unwrap_or_default()
+        self.dir.as_ref().and_then(|dir| read(dir, ORIGINS)).unwrap_or_default()
+    }
+
+    /// Returns the share of wrong results that the job's user has asked it to stay below. Reads the
+    /// disk.
+    pub(crate) fn wrong_below(&self) -> Option<f64> {
+        read(self.dir.as_ref()?, WRONG_BELOW)
+    }
+
+    /// Stores the evidence that the job has earned. An error is only logged.
+    pub(crate) fn set_evidence(&self, evidence: &impl Serialize) {
+        self.write(BOUND, evidence);
+    }
+
+    /// Returns the evidence of [`Runs::set_evidence`]. Reads the disk.
+    pub(crate) fn evidence<T: DeserializeOwned>(&self) -> Option<T> {
+        read(self.dir.as_ref()?, BOUND)
+    }
+
+    /// Returns the evidence of each job from which this one has taken outputs. Reads the disk.
+    pub(crate) fn earlier_evidence<T: DeserializeOwned>(&self) -> Vec<T> {
+        let all = self.dir.as_deref().map(earlier_bounds).unwrap_or_default();
+        all.iter().filter_map(|bytes| decode(bytes, bytes.len()).ok()).collect()
+    }
+
+    /// Records that the job has accepted outputs that could not be checked. Later jobs that check
+    /// results then take none of its outputs. An error is only logged.
+    pub(crate) fn set_unchecked(&self) {
+        self.write(UNCHECKED, &());
+    }
+
+    /// Records that the author's node takes outputs of browsers for its own. An error is only logged.
+    pub(crate) fn set_helped(&self) {
+        self.write(HELPED, &());
+    }
+
+    /// True if [`Runs::set_helped`] was called for the job. Reads the disk.
+    pub(crate) fn is_helped(&self) -> bool {
+        self.dir.as_ref().is_some_and(|dir| dir.join(HELPED).exists())
+    }
+
+    fn write(&self, name: &str, fact: &impl Serialize) {
+        let Some(dir) = &self.dir else { return };
+        if let Err(error) = private_files::write(&dir.join(name), &encode(fact)) {
+            tracing::warn!(%error, name, "a fact about a job was not recorded");
+        }
     }
 
     fn unsaved(&self) -> MutexGuard<'_, IntervalSet> {
         self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn read<T: DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
+    let bytes = whole::read(dir.join(name), SHORT_BYTES).ok()?;
+    decode(&bytes, bytes.len()).ok()
+}
+
+fn earlier_bounds(dir: &Path) -> BTreeSet<Vec<u8>> {
+    read(dir, EARLIER_BOUNDS).unwrap_or_default()
+}
+
+/// Gives the job with the folder `dir` the evidence of a job from which it has taken outputs.
+pub(super) fn inherit_evidence(dir: &Path, from: &Path) -> io::Result<()> {
+    let mut all = earlier_bounds(dir);
+    all.extend(whole::read(from.join(BOUND), SHORT_BYTES).into_iter().chain(earlier_bounds(from)));
+    if all.is_empty() {
+        Ok(())
+    } else {
+        private_files::write(&dir.join(EARLIER_BOUNDS), &encode(&all))
+    }
+}
+
+/// True if [`Runs::set_unchecked`] was called for the job with the folder `dir`.
+pub(super) fn is_unchecked(dir: &Path) -> bool {
+    dir.join(UNCHECKED).exists()
+}
+
+/// Returns the same as [`Runs::wrong_below`], for the job with the folder `dir`.
+pub(super) fn wrong_below(dir: &Path) -> Option<f64> {
+    read(dir, WRONG_BELOW)
+}
+
+/// True if machines have disagreed about an output of the job with the folder `dir`. Its stored
+/// outputs may then be wrong.
+pub(super) fn is_disputed(dir: &Path) -> bool {
+    read(dir, FATAL).is_some_and(|it: FatalFailure| it.note.kind == FailureKind::Disagreement)
 }
 
 /// True if its time limit has stopped the job with the folder `dir`.

@@ -127,6 +127,11 @@ impl SavedJob {
         fs::read_dir(home.join(JOBS)).into_iter().flatten().flatten().filter_map(job).collect()
     }
 
+    /// Returns the share of wrong results that the job's user has asked it to stay below.
+    pub(crate) fn wrong_below(&self) -> Option<f64> {
+        super::runs::wrong_below(&self.dir)
+    }
+
     /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
     #[must_use]
     pub fn notes(&self) -> Option<Vec<u8>> {

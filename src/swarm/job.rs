@@ -1,14 +1,17 @@
 //! One job of a host program, with its typed results and errors. The job is cancelled if the
 //! program stops reading the results.
 
+use std::sync::Arc;
+
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureKind, FailureNote};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::read::{Read, Reading};
 use super::{Error, Program, SwarmRef};
-use crate::node::{Progress, Segment, Submission, record_fold};
+use crate::node::{Progress, Segment, Submission, doubt, record_fold};
 use crate::run::{self, OutputError, Reader};
+use crate::service::check_cores;
 
 /// Submits `work` as a job, and waits until the job has ended. `read` converts the outputs and
 /// sends them to `results`; the job's progress is sent to `progress`. The job is cancelled if the
@@ -23,7 +26,9 @@ pub async fn run<T: Send + 'static>(
     results: mpsc::Sender<T>,
     progress: watch::Sender<Progress>,
 ) -> Result<(), Error> {
+    check_cores(work.draft.wrong_below, swarm.shared.service.cores())?;
     let job = swarm.shared.node.submit(work).await?;
+    let outputs = Arc::clone(&job.outputs);
     let (id, spec, segment, mut changes) =
         (job.id, job.spec(), Segment::of(&job), job.progress.clone());
     let (to, (done, mut reading)) = (results.clone(), oneshot::channel());
@@ -50,6 +55,10 @@ pub async fn run<T: Send + 'static>(
         run.orders().abandon();
     };
     progress.send_replace(changes.borrow().clone());
+    if let Some(warning) = doubt(&outputs.bound()) {
+        tracing::warn!("{warning}");
+    }
+    drop(outputs);
     match (ended.end.reason, ended.end.trouble.clone()) {
         (None, Some(message)) => return Err(Error::Full { job: id, message }),
         (None, None) if ended.has_lost_node() => return Err(Error::Gone),

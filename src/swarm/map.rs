@@ -165,7 +165,7 @@ impl<O> Map<O> {
         runtime: Handle,
         program: Program,
         inputs: Result<Draft, Error>,
-        defaults: &RunOptions,
+        (defaults, wrong_below): &(RunOptions, Option<f64>),
     ) -> Map<O> {
         let options = Options {
             argv: Vec::new(),
@@ -177,6 +177,7 @@ impl<O> Map<O> {
                 ..defaults.of_job()
             },
             reuse: defaults.cache,
+            wrong_below: *wrong_below,
         };
         Map { shared, runtime, program, inputs, options, output: PhantomData }
     }

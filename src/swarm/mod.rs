@@ -105,7 +105,7 @@ struct Shared {
     /// The user's settings, as they were when the node started.
     settings: Settings,
     /// Options of a job whose host program sets none.
-    defaults: RunOptions,
+    defaults: (RunOptions, Option<f64>),
     /// True if the node is leaving the swarm.
     leaving: watch::Sender<bool>,
 }
@@ -155,7 +155,8 @@ impl Swarm {
         let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() })
             .map_err(StartError::from)?;
         let (settings, swarm) = (Settings::read()?, config.swarm.clone());
-        let defaults = settings.complete(JobSpec::default(), &swarm)?;
+        let share = settings.wrong_below(&run::Options::default())?;
+        let defaults = (settings.complete(JobSpec::default(), &swarm)?, share);
         let node = config.start().await?;
         let (service, leaving) =
             (Service::start(node.clone(), &swarm, None)?, watch::Sender::default());
@@ -231,9 +232,10 @@ impl Swarm {
     /// Returns an error if an option is wrong, if the program or the input cannot be used, or if the
     /// job cannot be stored.
     pub async fn run(&self, spec: JobSpec) -> Result<Run, run::Error> {
+        let share = self.shared.settings.wrong_below(&spec.options)?;
         let options = self.shared.settings.complete(spec, &self.shared.swarm)?;
         let mut swarm = SwarmRef::new(Arc::clone(&self.shared));
-        let run = run::start(&self.shared.service, options).await?;
+        let run = run::start_below(&self.shared.service, options, share).await?;
         let orders = run.orders().clone();
         self.runtime.spawn(async move {
             tokio::select! {

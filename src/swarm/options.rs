@@ -19,6 +19,7 @@ pub struct Options {
     pub data: Vec<(String, PathBuf)>,
     pub job: JobOptions,
     pub reuse: bool,
+    pub wrong_below: Option<f64>,
 }
 
 impl Options {
@@ -37,6 +38,7 @@ impl Options {
             .iter()
             .map(|(name, path)| mount(name, path, &mut draft))
             .collect::<Result<_, _>>()?;
+        draft.wrong_below = self.wrong_below;
         let work = Submission {
             name: program.name.clone(),
             program: program.bytes.clone().into(),

@@ -38,6 +38,11 @@ fn echo(world: &World, home: &Path) -> Ran {
 /// Returns a home in which `engine` has begun the job of [`echo`], and the job. The first `chunks`
 /// chunks have the wrong output `dirty`.
 fn begun_by(world: &World, engine: &str, chunks: u32) -> (PathBuf, JobId) {
+    begun(world, engine, chunks, None)
+}
+
+/// Does the same as [`begun_by`]. If the job asks for a bound, the outputs are from a stranger.
+fn begun(world: &World, engine: &str, chunks: u32, wrong_below: Option<f64>) -> (PathBuf, JobId) {
     let folder = || tempfile::tempdir_in(world.dir.path()).unwrap().keep();
     let (model, path) = (folder(), folder());
     let submitted = echo(world, &model).event("submitted");
@@ -48,6 +53,8 @@ fn begun_by(world: &World, engine: &str, chunks: u32) -> (PathBuf, JobId) {
     for input in ["a", "b"] {
         draft.push_inline(input.as_bytes()).unwrap();
     }
+    draft.set_wrong_below(wrong_below);
+    let own = home.keypair("node").unwrap().public();
     let manifest =
         Manifest { author: AuthorId(author.public()), ..model.row().manifest.body.clone() };
     assert_eq!(draft.pages().unwrap(), manifest.pages);
@@ -57,7 +64,7 @@ fn begun_by(world: &World, engine: &str, chunks: u32) -> (PathBuf, JobId) {
     let job = draft.save(&home, row, program, Some(key)).unwrap();
     let dirty = |chunk| Output {
         chunk,
-        worker: NodeId([1; 32]),
+        worker: NodeId(if wrong_below.is_some() { [1; 32] } else { own }),
         bytes: Blob::Memory("dirty\n".into()),
         failed: false,
         cpu_micros: 0,
@@ -88,6 +95,17 @@ fn a_job_that_another_engine_has_begun_ends_but_serves_no_later_job() {
     let later = echo(&world, &home);
     assert_eq!(later.stdout, b"a\nb\n");
     assert_eq!(later.event("done")["reused"], 0);
+}
+
+#[test]
+fn a_final_output_that_turns_out_wrong_fails_its_job_and_serves_no_later_one() {
+    let world = World::new("wrong-final");
+    let (home, job) = begun(&world, &essaim_worker::tag(), 1, Some(0.01));
+    let attached = run(world.at(&home, "attach").arg(job.to_string()), b"");
+    assert_eq!((attached.status, &attached.stdout[..]), (1, &b"dirty\n"[..]));
+    let said = ["the output of chunk 0", "is wrong", "peer 01010101", "hint: discard"];
+    assert!(said.iter().all(|words| attached.stderr.contains(words)), "{}", attached.stderr);
+    assert_eq!(echo(&world, &home).stdout, b"a\nb\n");
 }
 
 #[test]

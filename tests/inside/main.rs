@@ -8,6 +8,7 @@ mod bare_net;
 mod claims;
 #[cfg(linux)]
 mod cluster;
+mod collusion;
 mod doors;
 mod engines;
 mod explain;

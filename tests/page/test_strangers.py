@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
+from playwright.sync_api import expect
 from websockets.exceptions import ConnectionClosed, InvalidHandshake
 
 from nodes import CLIENT, ESSAIM, GUESTS, PATIENCE, until, wait_for_event
@@ -211,3 +212,15 @@ def test_tabs_get_the_job_of_another_member_only_if_it_allows_that_in_a_private_
     assert subprocess.check_output([*run, "--allow-browsers", *words], env=environment) == right
     tab.socket.close()
     assert (answered.result(PATIENCE) > 0) == is_private
+
+
+def test_the_page_states_the_bound_that_covers_the_tabs(world, pool, screen):
+    node, values = Inviter(world, "--cpus", "1"), [f"v{number}" for number in range(400)]
+    pool.submit(Impostor(node.link, "Ada", cores=4).answer, honest)
+    node.tab("Ada", lambda tab: tab["cores"])
+    job = node.server.submit(GUESTS / "moody.wat", values=[values], options=["--wrong-below", "30%"])
+    assert node.server.ended(job)["state"] == "done"
+    bound = node.server.api("GET", f"/jobs/{job}/activity")["bound"]
+    assert bound["wrong_below"] <= 0.3 and 0 < bound["own_runs"] <= bound["results"] <= 400
+    screen.open(node.server, f"jobs/{job}")
+    expect(screen.card("Trust")).to_contain_text(bound["sentence"][1:])

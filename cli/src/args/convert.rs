@@ -11,7 +11,7 @@ use essaim::machine::{all_cpus, half_memory};
 use essaim::net::{Internet, SwarmName};
 use essaim::node::{Admission, Hours, Terms, When, Whose};
 use essaim::run::{
-    InputOptions, JobSpec, OPTIONS, Options, OutputOptions, ReducePlace, RunOptions, Settings,
+    InputOptions, JobSpec, Options, OutputOptions, ReducePlace, RunOptions, Settings,
 };
 use essaim::sandbox::Kind as Sandbox;
 use essaim_jobs::Diagnostic;
@@ -152,6 +152,14 @@ impl Run {
         })
     }
 
+    /// Returns the share of wrong results that the run must be shown to stay below.
+    ///
+    /// # Errors
+    /// Returns an error if the settings cannot be read.
+    pub fn wrong_below(&self) -> Result<Option<f64>, Fail> {
+        Settings::read()?.wrong_below(&self.given)
+    }
+
     /// Forgets the settings that do not fit what was typed. The library does so for the options
     /// that it reads itself.
     pub fn prefer_typed(&mut self, matches: &ArgMatches) {
@@ -208,7 +216,7 @@ pub fn given(run: &clap::Command, matches: &ArgMatches) -> Options {
 /// Returns an error if an option is wrong, names a file on this machine, or concerns the command.
 pub fn job_options(words: &[String]) -> Result<Options, Fail> {
     let wrong = |message: &str| {
-        let names = OPTIONS.map(|(name, _)| name).join(", --");
+        let names = Options::all().map(|(name, _)| name).collect::<Vec<_>>().join(", --");
         Fail::new(message, format!("the options are --{names}; `essaim help run` explains them"))
     };
     let run = command().find_subcommand("run").cloned();
@@ -317,6 +325,6 @@ mod tests {
         let python = std::env::var_os("ESSAIM_PYTHON").filter(|path| !path.is_empty());
         let expected = RunOptions { python: python.map(Into::into), ..RunOptions::new("p".into()) };
         assert_eq!(format!("{options:?}"), format!("{expected:?}"));
-        assert_eq!(known, essaim::run::OPTIONS.len());
+        assert_eq!(known, Options::all().count());
     }
 }

@@ -457,6 +457,17 @@ pub struct CheckArgs {
     /// that you have named with `essaim peers --mine`. In a private swarm, the default is `own`.
     #[arg(long, value_name = "RULE", default_value = "audit")]
     pub trust: TrustArg,
+    /// Go on until this machine has shown that less than SHARE of strangers' results is wrong
+    ///
+    /// SHARE is written as 1% or 0.01. This machine runs a random sample of the results again: about
+    /// 470 chunks for 1%, and ten times as many for 0.1%. The bound then holds with 99 % confidence,
+    /// however many machines lie. If a printed result turns out wrong, the job fails and names it.
+    ///
+    /// Without this option, the wrong results stay below 100, or 5% of a job with more than 2,000
+    /// chunks. A job with it needs a core of this machine, and takes no results of earlier jobs.
+    /// 100% asks for nothing.
+    #[arg(long, value_name = "SHARE", value_parser = values::share)]
+    pub wrong_below: Option<f64>,
     /// Process each chunk of the input on N machines, and accept the output only if all N agree
     ///
     /// If N is greater than 1, --trust has no effect.

@@ -137,6 +137,9 @@ async fn prepared(console: Console, node: &NodeOptions, run: &Run) -> Result<Run
     if run.http.address.is_some() {
         let hint = "leave it out; --html FILE writes a report";
         return Err(Fail::new("`essaim bench` has no page for --http", hint).wrong_use());
+    } else if run.checks.wrong_below.is_some() {
+        let hint = "leave it out; `essaim run` shows what the bound costs";
+        return Err(Fail::new("`essaim bench` earns no bound for --wrong-below", hint).wrong_use());
     }
     let program = programs::locate(console, node, run.program.clone())?;
     let options = run.clone().options(&node.swarm)?;

@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use essaim::control::{JobSummary, NodeStatus};
 use essaim::net::SwarmName;
-use essaim::node::{Cause, JobOutcome, JobSnapshot, Node, OpenJob, Progress, Segment, Traffic};
+use essaim::node::{
+    Bound, Cause, JobOutcome, JobSnapshot, Node, OpenJob, Progress, Segment, Traffic,
+};
 use essaim::service::Service;
 use essaim::store::SavedJob;
 use essaim_jobs::{JobId, Manifest, printable_line};
@@ -44,6 +46,8 @@ pub struct Record {
     /// Latest progress of the job, if it has run while the monitor was there.
     pub progress: Option<watch::Receiver<Progress>>,
     pub traffic: Traffic,
+    /// Evidence about the results from strangers, once all outputs are final.
+    pub bound: Bound,
     pub manifest: Arc<Manifest>,
     /// Files of the job, if they are open.
     segment: Option<Segment>,
@@ -54,8 +58,9 @@ impl Record {
     fn new(segment: Segment) -> Record {
         let (manifest, mut tally) = (segment.manifest.clone(), Tally::new(segment.manifest.chunks));
         tally.count(&segment.outputs);
+        let bound = segment.outputs.bound();
         let (segment, traffic, used) = (Some(segment), Traffic::default(), Instant::now());
-        Record { tally, snapshot: None, progress: None, traffic, manifest, segment, used }
+        Record { tally, snapshot: None, progress: None, traffic, bound, manifest, segment, used }
     }
 
     /// True if the record counts the same outputs as `segment`. A job that is continued has others.
@@ -66,6 +71,10 @@ impl Record {
     fn observe(&mut self, snapshot: Option<JobSnapshot>) {
         self.used = Instant::now();
         self.segment.iter().for_each(|segment| self.tally.count(&segment.outputs));
+        let is_new = self.tally.sealed == self.manifest.chunks && self.bound.results() == 0;
+        if let Some(segment) = self.segment.as_ref().filter(|_| is_new) {
+            self.bound = segment.outputs.bound();
+        }
         self.tally.observe(self.used, snapshot.as_ref());
         self.traffic = snapshot.as_ref().map_or(self.traffic, |job| job.traffic);
         self.snapshot = snapshot;

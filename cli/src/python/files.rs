@@ -51,6 +51,7 @@ impl KnownFiles {
             Fail::of(&error, error.hint())
         };
         let mut draft = home.draft().map_err(unwritten)?;
+        draft.set_wrong_below(job.wrong_below);
         inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
         let (mut files, mut env) = (job.data, Vec::new());
         let program = match job.native {

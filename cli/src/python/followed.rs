@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim::node::{End, Reason};
+use essaim::node::{Bound, End, Reason};
 use essaim::run::{self, Orders, Reader};
 use essaim::service::{Opened, Service};
 use essaim::store::Outputs;
@@ -53,7 +53,7 @@ impl Followed {
         let task = async move {
             let ended = run.ended().await;
             if outputs.sealed().len() < chunks.into() {
-                block_in_place(|| client.refuse(tag, &early_end(&ended.end)));
+                block_in_place(|| client.refuse(tag, &early_end(&ended.end, &outputs)));
             }
             if released.await.is_ok()
                 && let Err(error) = home.forget(id)
@@ -81,7 +81,15 @@ impl Followed {
 
 /// Sends the result of each chunk to the client, until the job or the client ends.
 fn send_all(outputs: &Outputs, chunks: u32, tag: u64, client: &Client) -> Result<(), Fail> {
-    for (chunk, output) in (0..chunks as usize).map_while(|nth| outputs.wait_nth(nth)) {
+    for (sent, (chunk, output)) in
+        (1..).zip((0..chunks as usize).map_while(|it| outputs.wait_nth(it)))
+    {
+        // A client that has all results knows their bound.
+        if let Some(bound) =
+            (sent == chunks).then(|| outputs.bound()).filter(|it| *it != Bound::default())
+        {
+            client.add_bound(tag, &bound);
+        }
         let Finished { input, peer, cpu, result } = Finished::read(chunk as usize, &output)
             .map_err(|error| {
                 let message = format!("cannot read a result from the disk: {error}");
@@ -108,8 +116,13 @@ fn send_all(outputs: &Outputs, chunks: u32, tag: u64, client: &Client) -> Result
 }
 
 /// Describes the end of a job for a client that still waits for results.
-fn early_end(end: &End) -> Fail {
+fn early_end(end: &End, outputs: &Outputs) -> Fail {
     match (end.reason, &end.trouble) {
+        (Some(Reason::Failed), None) if let Some(fatal) = outputs.runs().fatal() => {
+            let (peer, Diagnostic { message, hint }) =
+                (peer_label(&fatal.worker), fatal.note.diagnostic());
+            Fail::new(format!("batch {} of these calls, on {peer}: {message}", fatal.chunk), hint)
+        }
         (_, Some(trouble)) => Fail::new(trouble, "free some disk space, and attach the job"),
         (Some(Reason::Cancelled), _) => Fail::new("the job was cancelled", "run the calls again"),
         (Some(_), _) => Fail::new("the job has failed", "`essaim explain` tells why"),

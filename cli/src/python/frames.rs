@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use essaim::node::{Bound, bound_fields, doubt};
 use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::{Trust, bounds};
 use serde::Deserialize;
@@ -62,6 +63,8 @@ pub struct JobRequest {
     pub retries: u32,
     pub copies: u8,
     pub trust: Trust,
+    /// Share of the strangers' results that the wrong ones must be shown to stay below.
+    pub wrong_below: Option<f64>,
     /// True if the job may use and keep results for other jobs.
     pub cache: bool,
     /// True if peers continue the job after the end of the client. Otherwise it is cancelled then.
@@ -134,11 +137,15 @@ fn read_frame(from: &mut impl Read) -> io::Result<Frame> {
 
 /// Stream of events to the client. Threads can share it.
 #[derive(Clone, Debug)]
-pub struct Client(Arc<Mutex<StdWriter>>);
+pub struct Client {
+    to: Arc<Mutex<StdWriter>>,
+    /// Evidence about the results from strangers, in all jobs of the client that are done.
+    bound: Arc<Mutex<Bound>>,
+}
 
 impl Client {
     pub fn new(to: StdWriter) -> Client {
-        Client(Arc::new(Mutex::new(to)))
+        Client { to: Arc::new(Mutex::new(to)), bound: Arc::default() }
     }
 
     /// Sends the event `name` for the request `tag`, followed by `bytes`. Returns false if the
@@ -147,8 +154,16 @@ impl Client {
         (fields["tag"], fields["len"]) = (json!(tag), json!(bytes.len()));
         let object = event(name, fields).to_string();
         let head = [&(object.len() as u32).to_le_bytes(), object.as_bytes()].concat();
-        let mut to = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut to = self.to.lock().unwrap_or_else(PoisonError::into_inner);
         to.write_all(&head).and_then(|()| to.write_all(bytes)).is_ok()
+    }
+
+    /// Adds the evidence of the job of the request `tag` to that of the others, and sends the sum.
+    pub fn add_bound(&self, tag: u64, bound: &Bound) {
+        let mut all = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
+        all.add(bound);
+        let warning = doubt(bound).map(|it| json!({ "message": it.message, "hint": it.hint }));
+        self.send("bound", tag, json!({ "bound": bound_fields(&all), "warning": warning }), &[]);
     }
 
     /// Reports that the request `tag` has failed. No further event follows for it.

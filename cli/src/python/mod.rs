@@ -102,16 +102,22 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
 /// decide. For the others, the package has defaults of its own.
 fn settings(swarm: &SwarmName) -> Result<Map<String, Value>, Fail> {
     let settings = Settings::read()?;
-    let run = settings.complete(JobSpec::default().option("native", false), swarm)?;
+    let spec = JobSpec::default().option("native", false);
+    let run = settings.complete(spec.clone(), swarm)?;
     let all = [
         ("trust", json!(format!("{:?}", run.trust).to_lowercase())),
         ("copies", json!(run.copies)),
+        ("wrong-below", json!(settings.wrong_below(&spec.options)?)),
         ("retries", json!(run.retries)),
         ("timeout", json!(run.limits.millis as f64 / 1e3)),
         ("memory", json!(run.limits.memory_bytes)),
     ];
     let is_set = |(name, _): &(&str, Value)| *name == "trust" || settings.of_run(name).is_some();
-    Ok(all.into_iter().filter(is_set).map(|(name, value)| (name.to_owned(), value)).collect())
+    Ok(all
+        .into_iter()
+        .filter(is_set)
+        .map(|(name, value)| (name.replace('-', "_"), value))
+        .collect())
 }
 
 /// Starts a thread that reads the requests from standard input.

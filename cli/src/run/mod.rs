@@ -34,10 +34,10 @@ pub async fn run(
     console: Console,
     options: &NodeOptions,
     (machine, hosts): (Machine, Vec<Login>),
-    (run, invite): (RunOptions, Option<Terms>),
+    (run, share, invite): (RunOptions, Option<f64>, Option<Terms>),
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
-    let invocation = Invocation::new(run, console.reporter())?;
+    let invocation = Invocation::new(run, console.reporter())?.wrong_below(share);
     let invocation = while_building(&invocation.program.clone(), invocation.build()).await?;
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();
     let earlier = earlier::home(options, &command);

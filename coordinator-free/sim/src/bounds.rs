@@ -118,7 +118,7 @@ fn judge_waste(world: &mut World, needed: f64, longest: f64) {
     // A pause makes workers look stuck, and a fast clock makes live members look dead, so other
     // members run their chunks, too.
     let rested = world.faults.contains_key("replicas compared");
-    if scenario.is_checked() {
+    if scenario.is_checked() || !scenario.tabs.is_empty() {
         // Checks run chunks again. How often is judged where no faults disturb it.
         let is_attacked = world.nodes.iter().any(|n| n.nature.is_hostile());
         allowed += if is_attacked { 3.0 } else { 2.0 } * needed;

@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use coordinator_free::{Member, Notice, Reason};
-use essaim_jobs::{ChunkIndex, ChunkSet, Leaf};
+use coordinator_free::{Bound, Member, Notice, Reason};
+use essaim_jobs::{BlobId, ChunkIndex, ChunkSet, FailureKind, Leaf};
 
 use crate::world::leaf_of;
+
+/// Factor by which the wrong results exceed a true bound in fewer than one of a million jobs.
+const BEYOND_CHANCE: f64 = 3.0;
 
 /// Checker of the invariants that must hold in a simulation. Only the first violation is kept.
 pub struct Checks {
@@ -26,6 +29,10 @@ pub struct Checks {
     former: Vec<ChunkSet>,
     /// Chunks whose correct output the author has stored, each with the worker that ran it.
     safe: BTreeSet<(ChunkIndex, usize)>,
+    /// Hash of each output that the author has stored last.
+    stored: BTreeMap<ChunkIndex, BlobId>,
+    /// True if the author has named an accepted output that is wrong, and so fails its job.
+    has_named_wrong: bool,
     /// Chunks for which the author has stored a failure instead of an output.
     written_off: BTreeSet<ChunkIndex>,
     given_up: BTreeSet<ChunkIndex>,
@@ -49,6 +56,8 @@ impl Checks {
             sealed: ChunkSet::new(),
             former: Vec::new(),
             safe: BTreeSet::new(),
+            stored: BTreeMap::new(),
+            has_named_wrong: false,
             written_off: BTreeSet::new(),
             given_up: BTreeSet::new(),
             seen: BTreeMap::new(),
@@ -70,11 +79,19 @@ impl Checks {
 
     /// Records that the author has stored an output on its disk.
     pub fn safe(&mut self, chunk: ChunkIndex, worker: usize, leaf: &Leaf) {
+        if !self.sealed.contains(chunk) {
+            self.stored.insert(chunk, leaf.digest());
+        }
         if matches!(leaf, Leaf::Failed(_)) {
             self.written_off.insert(chunk);
         } else if leaf.digest() == leaf_of(chunk, false).digest() {
             self.safe.insert((chunk, worker));
         }
+    }
+
+    /// Returns the hash of the output that the author has stored for a chunk.
+    pub fn stored(&self, chunk: ChunkIndex) -> Option<BlobId> {
+        self.stored.get(&chunk).copied()
     }
 
     /// Records that a node has deleted some of its outputs.
@@ -101,6 +118,8 @@ impl Checks {
     pub fn new_term(&mut self) {
         self.former.push(std::mem::take(&mut self.sealed));
         self.safe.clear();
+        self.stored.clear();
+        self.wrong = 0;
         self.written_off.clear();
         self.given_up.clear();
     }
@@ -180,6 +199,12 @@ impl Checks {
             Notice::Disagreement { chunk, .. } if honest() => {
                 self.fail(format!("chunk {chunk}: honest peers disagree"));
             }
+            Notice::Failed { chunk, note, retried: false, .. }
+                if note.kind == FailureKind::Disagreement =>
+            {
+                let is_right = self.stored(*chunk) == Some(leaf_of(*chunk, false).digest());
+                self.has_named_wrong = !is_right && self.counts_wrong;
+            }
             Notice::Disagreement { .. } | Notice::Failed { .. } | Notice::Lost { .. } => {}
             // `World` checks these notices, because it knows the attackers.
             Notice::Outvoted { .. } | Notice::Banned { .. } => {}
@@ -248,7 +273,20 @@ impl Checks {
                     self.chunks
                 ));
             }
+            Reason::Failed if self.has_named_wrong => {}
             other => self.fail(format!("the job ended: {other:?}")),
+        }
+    }
+
+    /// Checks the bound that the author states for a job that is done. `aim` is the share that the job
+    /// was to earn, if any.
+    pub fn bound(&mut self, bound: &Bound, aim: Option<f64>) {
+        let (share, wrong) = (bound.share(), self.wrong as f64);
+        if share.is_some_and(|share| wrong > BEYOND_CHANCE * share * bound.results() as f64) {
+            self.fail(format!("{wrong} results are wrong, but the author says: {bound}"));
+        }
+        if aim.is_some_and(|aim| share.unwrap_or(1.0) > aim) {
+            self.fail(format!("the job has not earned {aim:?}: {bound}"));
         }
     }
 }

@@ -113,7 +113,14 @@ impl World {
             Event::Thaw => self.wake_up(),
             Event::Announce => self.announce_again(),
             Event::Transfers => self.transfers_arrive(),
+            Event::Tab { life, .. } if life != self.nodes[0].starts || !self.is_author_here() => {}
+            Event::Tab { tab, chunk, .. } => self.tab_answers(tab, chunk),
         }
+        self.audit_tabs();
+    }
+
+    fn is_author_here(&self) -> bool {
+        self.nodes[0].member.is_some()
     }
 
     /// Tells the sender of a late message that the job has ended.
@@ -187,16 +194,19 @@ impl World {
                     self.checks
                         .fail(format!("node {number} is asked to run an empty set of chunks"));
                 }
-                if self.is_idler(number) {
-                    self.hog(number, chunks);
-                } else {
-                    self.fetch_inputs(number, &chunks);
-                    self.nodes[number].waiting.extend(chunks);
-                    self.start(number);
-                }
+                let (ignored, mut chunks): (Vec<_>, Vec<_>) =
+                    chunks.into_iter().partition(|chunk| self.ignores(number, *chunk));
+                chunks.retain(|chunk| number > 0 || !self.give_to_tab(*chunk));
+                self.hog(number, ignored);
+                self.fetch_inputs(number, &chunks);
+                self.nodes[number].waiting.extend(chunks);
+                self.start(number);
             }
             Output::Stop(chunks) => {
                 for chunk in chunks {
+                    if number == 0 {
+                        self.tabs.stop(chunk);
+                    }
                     self.abandon_input(number, chunk);
                     self.nodes[number].waiting.retain(|waiting| *waiting != chunk);
                     if let Some((_, began)) = self.nodes[number].running.remove(&chunk) {
@@ -224,6 +234,11 @@ impl World {
                     at,
                     Event::Collected { chunk, worker, id, leaf, life },
                 );
+            }
+            Output::Compare { chunk, digest } => {
+                self.count("final output compared");
+                let is_equal = self.checks.stored(chunk) == Some(digest);
+                self.feed(number, Input::Compared { chunk, is_equal });
             }
             Output::Keep { chunk, worker, leaf } => {
                 let Some(worker) = self.number(&worker) else { return };
@@ -315,6 +330,8 @@ impl World {
                 self.nodes[number].waiting.clear();
                 if number == 0 {
                     self.makespan = Some((self.now, reason));
+                    self.bound =
+                        self.nodes[0].member.as_ref().map(Member::bound).unwrap_or_default();
                 }
             }
         }
@@ -409,6 +426,9 @@ impl World {
         self.ran(number, chunk, began, End::Finished);
         let leaf = self.outcome(number, chunk);
         self.nodes[number].kept.insert(chunk, leaf.clone());
+        if number == 0 {
+            self.judge_tab(chunk, &leaf);
+        }
         let micros = self.nodes[number].clock.scaled(self.now - began).as_micros() as u64;
         self.feed(
             number,
@@ -534,10 +554,12 @@ impl World {
         }
     }
 
-    /// True if the node takes chunks but never runs them.
-    fn is_idler(&self, number: usize) -> bool {
-        match self.nodes[number].nature {
-            Nature::Hostile(plot) => plot.lie == Lie::Silence,
+    /// True if the node takes the chunk, but never runs it.
+    fn ignores(&self, number: usize, chunk: ChunkIndex) -> bool {
+        let node = &self.nodes[number];
+        let checks_honest = || node.checking.contains(&chunk) && !self.plotted.contains_key(&chunk);
+        match node.nature {
+            Nature::Hostile(plot) => plot.lie == Lie::Silence || (plot.starves && checks_honest()),
             nature => nature == Nature::Hog,
         }
     }

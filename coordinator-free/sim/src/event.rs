@@ -70,6 +70,12 @@ pub(crate) enum Event {
     Announce,
     /// A transfer of an input or an output may begin or end.
     Transfers,
+    /// A tab of the author's node finishes a chunk.
+    Tab {
+        tab: u32,
+        chunk: ChunkIndex,
+        life: u64,
+    },
 }
 
 /// Fault or other change in a simulated swarm, such as a crash.

@@ -330,6 +330,8 @@ impl Profile {
             blobs: false,
             errors: 0.0,
             counts_wrong: false,
+            wrong_below: None,
+            tabs: Vec::new(),
             faults,
             heal: Duration::from_secs_f64(limit),
             group: Tuning::default().group,

@@ -27,6 +27,7 @@ pub mod newcomers;
 pub mod scenario;
 mod schemer;
 mod suffer;
+mod tabs;
 mod traffic;
 pub mod transfers;
 pub mod world;

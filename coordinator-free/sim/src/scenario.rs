@@ -26,6 +26,8 @@ pub struct Plot {
     pub boasts: bool,
     /// True if the hostile node also sends unsolicited messages of every kind.
     pub floods: bool,
+    /// True if the hostile node answers no check of an honest node's result.
+    pub starves: bool,
 }
 
 impl Plot {
@@ -39,6 +41,7 @@ impl Plot {
         returns: false,
         boasts: false,
         floods: false,
+        starves: false,
     };
 }
 
@@ -176,6 +179,11 @@ pub struct Scenario {
     /// True if wrong results accepted by the author are only counted; false if they end the
     /// simulation.
     pub counts_wrong: bool,
+    /// Share of wrong results that the author asks the job to stay below.
+    pub wrong_below: Option<f64>,
+    /// Behaviour of each tab behind the author's node. Only its share of lies, and the number of right
+    /// results before them, count.
+    pub tabs: Vec<Plot>,
     /// Length of the pause after the last fault, during which the members' states are compared. All
     /// work rests meanwhile.
     pub rest: Duration,
@@ -201,6 +209,8 @@ impl Scenario {
             blobs: false,
             errors: 0.0,
             counts_wrong: false,
+            wrong_below: None,
+            tabs: Vec::new(),
             faults: vec![(Duration::ZERO, Fault::Join(0))],
             heal: deadline,
             group: Tuning::default().group,

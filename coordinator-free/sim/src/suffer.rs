@@ -1,15 +1,17 @@
 //! Simulated faults: nodes crash and restart, links fail, clocks jump, and attackers forge
 //! messages.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator_free::{Config, Input, Member, Resume, Tuning};
-use essaim_jobs::{AuthorId, ChunkIndex, Keypair};
+use essaim_jobs::{AuthorId, BlobId, ChunkIndex, ChunkSet, Keypair, NodeId};
 
 use crate::attack;
 use crate::diary::End;
 use crate::event::{Cut, Event, Fault};
 use crate::scenario::Nature;
+use crate::tabs::Tabs;
 use crate::world::World;
 
 /// Minimum clock jump that could make a member abandon the job, in milliseconds. A member that
@@ -138,6 +140,7 @@ impl World {
         let author_node = self.nodes[0].id;
         let known = self.nodes[1..].iter().take_while(|_| number == 0 && self.history > 0);
         let credible = known.map(|peer| (peer.id, self.history)).collect();
+        let strangers = if number == 0 { self.sealed_by_strangers() } else { Vec::new() };
         let node = &mut self.nodes[number];
         match node.nature {
             Nature::Grabber | Nature::Spammer(_) | Nature::Schemer(_) => {
@@ -179,6 +182,7 @@ impl World {
         }
         if number == 0 {
             resume.sealed = self.checks.sealed_chunks().clone();
+            resume.strangers = strangers;
             resume.term = self.checks.term();
             resume.given_up = self.checks.given_up();
         }
@@ -193,6 +197,7 @@ impl World {
             engine: "simulated".into(),
             trust: self.scenario.trust,
             copies: self.scenario.copies,
+            wrong_below: self.scenario.wrong_below,
             threads: node.threads,
             will_run: false,
             seed,
@@ -219,6 +224,24 @@ impl World {
             self.queue.at(at, Event::Up { at: other, peer: number });
         }
         self.drain(number);
+        if number == 0 && !self.scenario.tabs.is_empty() {
+            self.tabs = Tabs::new(self.scenario.tabs.len(), BlobId::of(&seed).0);
+            self.feed(0, Input::Helpers(self.scenario.tabs.len() as u16));
+        }
+    }
+
+    /// Returns the final results that the author's node cannot take for its own after a restart. It
+    /// does not know which of its own are from tabs.
+    fn sealed_by_strangers(&self) -> Vec<(NodeId, ChunkSet)> {
+        let mut by = BTreeMap::<NodeId, ChunkSet>::new();
+        for (_, chunk) in &self.diary.sealed_at {
+            let worker = self.diary.sealed[chunk];
+            let is_own = worker == 0 && self.scenario.tabs.is_empty();
+            if !is_own && (worker == 0 || self.scenario.is_checked()) {
+                by.entry(self.nodes[worker].id).or_default().add(*chunk);
+            }
+        }
+        by.into_iter().collect()
     }
 
     /// Moves the author to another node, which has the author's key but none of its data.
@@ -259,6 +282,9 @@ impl World {
         running
             .into_iter()
             .for_each(|(chunk, (_, began))| self.ran(number, chunk, began, End::Crashed));
+        if number == 0 {
+            self.tabs = Tabs::new(0, [0; 32]);
+        }
         let node = &mut self.nodes[number];
         self.taking_part -= usize::from(node.member.is_some() && node.ended.is_none());
         (node.member, node.wake) = (None, None);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator_free::message::{Close, MESSAGE_BYTES};
-use coordinator_free::{Member, Message, Reason, Tuning};
+use coordinator_free::{Bound, Member, Message, Reason, Tuning};
 use essaim_jobs::{
     BlobRef, ChunkIndex, JobId, Keypair, Leaf, NodeId, SignatureCache, Signed, decode, encode,
 };
@@ -22,6 +22,7 @@ use crate::net::{Links, Rng};
 use crate::newcomers::Idle;
 use crate::scenario::{Nature, Scenario};
 use crate::schemer::Schemers;
+use crate::tabs::Tabs;
 use crate::traffic::Meter;
 use crate::transfers::Transfers;
 
@@ -135,6 +136,8 @@ pub struct Outcome {
     pub runs: u64,
     /// Number of wrong results accepted by the author.
     pub wrong: u64,
+    /// Evidence that the author has about the strangers' results.
+    pub bound: Bound,
     /// Number of bans of honest nodes.
     pub honest_banned: u64,
     /// Largest number of results waiting for verification at the author's node at any time.
@@ -187,6 +190,9 @@ pub struct World {
     pub(crate) transfers: Option<Transfers>,
     /// Number of checks that each peer has passed in earlier jobs of the author.
     pub(crate) history: u32,
+    pub(crate) tabs: Tabs,
+    /// Evidence that the author had at the end of the job.
+    pub(crate) bound: Bound,
 }
 
 /// Returns the correct output of a chunk, which is the same on every honest node.
@@ -271,6 +277,8 @@ impl World {
             idle: None,
             transfers: None,
             history: 0,
+            tabs: Tabs::new(0, [0; 32]),
+            bound: Bound::default(),
         }
     }
 
@@ -338,6 +346,9 @@ impl World {
         let (makespan, reason) =
             self.makespan.ok_or_else(|| format!("no events are left: {}", self.state()))?;
         self.checks.end(reason);
+        if reason == Reason::Done {
+            self.checks.bound(&self.bound, self.scenario.wrong_below);
+        }
         if let Some(violation) = self.checks.violation.take() {
             return Err(violation.into());
         }
@@ -383,6 +394,7 @@ impl World {
             author_is_idle: self.scenario.peers[0].threads == 0,
             runs,
             wrong: self.checks.wrong,
+            bound: self.bound,
             honest_banned: self.checks.honest_banned,
             most_held: self.most_held,
             joined: self.idle.map_or(0, |idle| idle.joined),
@@ -432,7 +444,11 @@ impl World {
             + 2.0 * back
             + 3.0 * total * copies * copies / power
             + 10.0 * longest * slowest;
-        scenario.heal + scenario.rest + Duration::from_secs_f64(seconds)
+        // At worst, the author's node runs every chunk again.
+        let author = &scenario.peers[0];
+        let is_sampled = author.threads > 0 && (scenario.is_checked() || !scenario.tabs.is_empty());
+        let sample = if is_sampled { total / f64::from(author.threads) } else { 0.0 };
+        scenario.heal + scenario.rest + Duration::from_secs_f64(seconds + sample)
     }
 
     pub(crate) fn cost(&self, chunk: ChunkIndex) -> f64 {

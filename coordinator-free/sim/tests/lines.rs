@@ -144,9 +144,23 @@ fn checks_cost_little_among_eight_honest_strangers_and_less_when_they_are_known(
         for seed in 0..5 {
             let scenario = workers(HOME, 8, Trust::Audit, (2_000, 0.08));
             let world = World::new(seed, scenario, false).with_history(history);
-            let flow @ [time, first, _] = flow(&world.run().expect("the job ends"), 20.0);
-            assert!(time < most && first < 0.25, "{history} {seed}: {flow:?}");
+            let flow @ [time, first, half] = flow(&world.run().expect("the job ends"), 20.0);
+            assert!(time < most && first < 0.25 && half < 0.75, "{history} {seed}: {flow:?}");
         }
+    }
+}
+
+#[test]
+fn strangers_of_mixed_speeds_end_together() {
+    for seed in 0..5 {
+        let mut scenario = workers(HOME, 6, Trust::Audit, (1_265, 0.064));
+        for (peer, speed) in scenario.peers[1..].iter_mut().zip([1.0, 0.4, 2.0, 0.6].repeat(2)) {
+            peer.slowness = 1.0 / speed;
+        }
+        let ideal = ideal(&scenario);
+        let flow @ [time, ..] =
+            flow(&World::new(seed, scenario, false).run().expect("it ends"), ideal);
+        assert!(time < 1.4, "{seed}: {flow:?}");
     }
 }
 

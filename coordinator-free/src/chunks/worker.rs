@@ -121,6 +121,14 @@ impl Chunks {
         self.run_unheld(now, chunks, room)
     }
 
+    /// Accepts a chunk whose result is accepted already, to compare the two. Returns false if the
+    /// worker has the chunk.
+    pub(crate) fn run_again(&mut self, now: Duration, chunk: ChunkIndex) -> bool {
+        let (is_new, has_thread) = (!self.flight.contains_key(&chunk), self.has_idle_thread());
+        self.flight.entry(chunk).or_insert_with(|| InFlight::new(now, false, has_thread));
+        is_new
+    }
+
     /// True if this member holds a chunk that waits to be started.
     pub(crate) fn has_own_work(&self) -> bool {
         self.queued() > self.blocked || self.has_deferred()

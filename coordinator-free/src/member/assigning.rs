@@ -22,6 +22,11 @@ const MOST: u64 = 4_096;
 /// Minimum amount of work given to a member at once, measured as running time. It keeps the member
 /// busy until its next request is answered.
 const AHEAD: Duration = Duration::from_millis(100);
+/// Maximum amount of work given to a member at once, measured as running time. In a job that has not
+/// lasted that long, it is less: other members may still come.
+const LONGEST: Duration = Duration::from_millis(500);
+/// Number of chunks per thread that a member may get at once, however long they take.
+const SHORTEST: f64 = 4.0;
 
 /// Maximum number of chunks given to a member at once while their running time is unknown.
 const FIRST: u16 = 8;
@@ -164,10 +169,9 @@ impl Member {
         let there = rate_of(&to, load);
         let threads = verification.threads_of(ctx, &to, load.threads);
         let part = f64::from(queued) * there / (ROUNDS * (others + there + rate(&mine, assumed)));
-        // Members that the author knows skip the limits for newcomers, so the first one to come
-        // would get half of the job. Its share takes at most as long as the job has lasted.
-        let lasted = author.invitations.open(ctx.now).as_secs_f64();
-        let part = if verification.knew(ctx, &to) { part.min(there * lasted) } else { part };
+        // Outputs are printed in order, so a long share would hold up those of all other members.
+        let lasted = author.invitations.open(ctx.now).min(LONGEST).as_secs_f64();
+        let part = part.min((there * lasted).max(SHORTEST * f64::from(threads)));
         let least = f64::from(threads).max(there * AHEAD.as_secs_f64());
         // Peers arrive one after the other. The first ones must not take all chunks if these run
         // long. The running time that a member claims is no proof.

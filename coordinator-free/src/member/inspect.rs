@@ -10,6 +10,7 @@ use crate::intervals;
 use crate::io::{Checks, ChunkView, Holder, MemberView, View};
 use crate::ledger::{Ledger, Rejection};
 use crate::message::{Load, Record};
+use crate::verification::Bound;
 
 impl Member {
     /// Returns a summary of the job from this member's point of view.
@@ -47,6 +48,9 @@ impl Member {
         let votes = self.author.as_ref().map_or(0, |author| author.len());
         let checks = self.author.as_ref().map(|author| author.verification.checks());
         let checks = checks.unwrap_or_default();
+        // The job's last result waits for the whole sample.
+        let waiting = self.author.as_ref().filter(|author| author.last.is_some());
+        let drawn = waiting.map_or(0, |author| author.verification.backlog() as u64);
         let kept = [
             self.chunks.in_flight(),
             self.chunks.grants().len(),
@@ -60,7 +64,7 @@ impl Member {
             rejected: self.rejected,
             kept: kept.iter().sum::<usize>() as u64,
             members,
-            checks: Checks { held: checks.held + self.chunks.withheld(), ..checks },
+            checks: Checks { held: checks.held + self.chunks.withheld() + drawn, ..checks },
         }
     }
 
@@ -146,7 +150,9 @@ impl Member {
     #[must_use]
     pub fn is_deciding(&self, chunk: ChunkIndex) -> bool {
         let is_shared = |author: &Author| {
-            !self.chunks.held().contains(chunk) || author.verification.is_given_away(chunk)
+            !self.chunks.held().contains(chunk)
+                || author.verification.is_given_away(chunk)
+                || author.verification.is_drawn(chunk)
         };
         self.chunks.is_urgent(chunk) || self.author.as_ref().is_some_and(is_shared)
     }
@@ -186,6 +192,13 @@ impl Member {
     /// author's member counts them, from its creation on.
     pub fn votes(&self) -> impl Iterator<Item = (NodeId, u32, u32)> {
         self.author.iter().flat_map(|author| author.verification.standing())
+    }
+
+    /// Returns the evidence about the strangers' results. It holds only for a job that is done, and
+    /// is empty except at the author's member. Linear in the number of results.
+    #[must_use]
+    pub fn bound(&self) -> Bound {
+        self.author.as_ref().map(|author| author.verification.bound()).unwrap_or_default()
     }
 
     /// Returns the chunks whose outputs are known to be final, for tests.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use essaim_jobs::Trust;
+
 use super::Member;
 use crate::author::Author;
 use crate::invitation::{HANDFUL, Invitation, Progress, WITNESSES};
@@ -66,7 +68,7 @@ impl Member {
             // The first chunks may have run all the time, or no peer may have begun any.
             longest.filter(|known| *known > 0).map_or(open, |known| micros(known).min(open))
         };
-        let needed = if !runs_chunks && config.are_results_checked() {
+        let needed = if !runs_chunks && (config.trust == Trust::Quorum || config.copies > 1) {
             WITNESSES
         } else if !runs_chunks || config.copies > 1 || mine.blocked > 0 || is_leaving {
             HANDFUL

@@ -12,6 +12,7 @@ mod messages;
 mod overtaking;
 mod pulse;
 mod results;
+mod sampling;
 mod stealing;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use crate::message::{Close, Message, Reason};
 use crate::outbox::Outbox;
 use crate::replication::Replication;
 use crate::takeover::Takeover;
+use crate::verification::Stranger;
 use crate::work_stealing::WorkStealing;
 use assigning::Orders;
 
@@ -180,7 +182,13 @@ impl Member {
             Input::Collected { chunk, worker, safe } => self.on_collected(chunk, worker, safe),
             Input::Up(peer) => self.on_up(peer),
             Input::Down(peer) => self.ctx.disconnected(peer),
-            Input::Origin { peer, place, is_own } => self.ctx.note_origin(peer, place, is_own),
+            Input::Origin { peer, place, is_own } => {
+                self.ctx.note_origin(peer, place, is_own);
+                self.author
+                    .iter_mut()
+                    .filter(|_| is_own)
+                    .for_each(|it| it.verification.exempt(peer));
+            }
             Input::Threads(threads) => {
                 self.set_threads(threads, self.helpers);
                 self.gossip.lease_moved();
@@ -193,6 +201,15 @@ impl Member {
                 self.chunks.withhold(chunk);
                 self.gossip.load_changed();
             }
+            Input::Helped { helper, chunk, digest } => self.on_helped(helper, chunk, digest),
+            Input::Accepted { helper, chunk } => {
+                self.author.iter_mut().for_each(|it| it.verification.accept(chunk, helper));
+            }
+            Input::Caught(helper) => {
+                let helper = Stranger::Helper(helper);
+                self.author.iter_mut().for_each(|author| author.verification.suspect(helper));
+            }
+            Input::Compared { chunk, is_equal } => self.on_compared(chunk, is_equal),
             Input::Kept { chunk, leaf } => self.on_kept(chunk, leaf),
             Input::Author(node) => self.author_moves(node),
             Input::Cancel => self.close(Reason::Cancelled),
@@ -292,6 +309,10 @@ impl Member {
         if self.ctx.is_author() && self.ctx.is_supervised() {
             self.help_others();
         }
+        self.run_sample();
+        if self.ended {
+            return;
+        }
         if !self.chunks.is_leaving() {
             if self.takeover.queue_inherited(&self.ctx, &mut self.chunks) {
                 self.gossip.lease_moved();
@@ -305,17 +326,27 @@ impl Member {
             self.overtake();
         }
         self.serve_waiting();
+        self.follow_votes();
+        if self.ended {
+            return;
+        }
         self.send_orders();
         let urgent = self.chunks.startable() == 0;
+        let mut has_voted = false;
         for results in self.outbox.due(self.ctx.now, urgent, &self.ctx.config.keypair) {
             if self.ctx.is_author() {
                 let me = self.ctx.config.me;
                 let receipt = &results.receipt.body;
                 self.ctx.run_reports.add(me, receipt, &receipt.chunks);
                 results.iter().for_each(|(chunk, leaf)| self.on_result(me, chunk, leaf, true));
+                has_voted = true;
             } else {
                 self.ctx.send(self.ctx.config.author_node, Message::Results(results));
             }
+        }
+        if has_voted {
+            // The votes may have ended the sample, or made room for further checks.
+            return self.settle();
         }
         self.gossip.announce(&mut self.ctx, &mut self.chunks);
         if let Some(author) = &mut self.author {
@@ -341,12 +372,17 @@ impl Member {
     fn on_finished(&mut self, results: Vec<(ChunkIndex, Leaf)>, cpu_micros: u64, wall_micros: u64) {
         let count = results.len().max(1);
         self.chunks.measure(count, wall_micros);
+        if let Some(Author { verification, .. }) = &mut self.author {
+            let own = results.iter().filter(|(chunk, _)| !verification.is_accepted(*chunk)).count();
+            verification.count_own_runs(own);
+        }
         for (chunk, leaf) in results {
-            let chunks = self.ctx.config.chunks;
-            if chunk.0 >= chunks {
+            if chunk.0 >= self.ctx.config.chunks || self.ended {
                 continue;
             }
+            let Some(leaf) = self.on_run_again(chunk, leaf) else { continue };
             if self.ctx.ledger.sealed().contains(chunk) {
+                self.author.iter_mut().for_each(|it| _ = it.verification.take_accepted(chunk));
                 self.chunks.drop_flight(chunk);
                 continue;
             }

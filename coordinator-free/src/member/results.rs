@@ -4,6 +4,7 @@
 use essaim_jobs::{ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, NodeId, Results, Signed};
 
 use super::Member;
+use crate::author::Author;
 use crate::failures::Blame;
 use crate::intervals;
 use crate::io::{Notice, Output};
@@ -65,7 +66,7 @@ impl Member {
             self.end_answers(&receipt.chunks);
         }
         if let Some(author) = &mut self.author {
-            author.verification.close_answered(&mut self.ctx, from);
+            author.verification.close(from);
         }
         self.follow_votes();
         let left = receipt.chunks.difference(self.ctx.ledger.sealed());
@@ -144,8 +145,13 @@ impl Member {
     /// If results are checked, the word of one peer does not end a job: the chunk must fail at the
     /// author's own node. If that node runs nothing, several peers must agree.
     fn on_failure(&mut self, worker: NodeId, chunk: ChunkIndex, note: &FailureNote) {
-        let Some(author) = self.author.as_mut().filter(|a| !a.failures.is_at(chunk, &worker))
-        else {
+        if worker == self.ctx.config.me && note.deterministic {
+            self.author.iter_mut().for_each(|author| author.verification.on_own_failure(chunk));
+        } else if worker == self.ctx.config.me {
+            self.cannot_check(chunk, note);
+        }
+        let is_new = |author: &&mut Author| !self.ended && !author.failures.is_at(chunk, &worker);
+        let Some(author) = self.author.as_mut().filter(is_new) else {
             return;
         };
         let config = &self.ctx.config;
@@ -219,6 +225,7 @@ impl Member {
             return;
         }
         let Some(author) = &mut self.author else { return };
+        author.collecting.remove(&chunk);
         if author.failures.gives_up(chunk) {
             return self.on_written_off(chunk, worker, safe);
         }
@@ -261,7 +268,7 @@ impl Member {
     }
 
     /// True if no further run of the chunk is needed.
-    fn is_final(&self, chunk: ChunkIndex) -> bool {
+    pub(super) fn is_final(&self, chunk: ChunkIndex) -> bool {
         self.ctx.ledger.sealed().contains(chunk)
             || self.author.as_ref().is_some_and(|author| author.failures.gives_up(chunk))
     }
@@ -269,7 +276,7 @@ impl Member {
     /// Carries out the actions required by the results received so far.
     pub(super) fn follow_votes(&mut self) {
         while let Some(step) =
-            self.author.as_mut().and_then(|author| author.verification.next_step())
+            self.author.as_mut().and_then(|author| author.verification.next_step(&mut self.ctx))
         {
             if self.ended {
                 return;
@@ -294,12 +301,6 @@ impl Member {
         }
     }
 
-    /// Requests the storage of a chunk's accepted output, or of its failure.
-    fn collect(&mut self, chunk: ChunkIndex, worker: NodeId, leaf: Leaf) {
-        let run = self.ctx.run_reports.of(chunk, worker);
-        self.ctx.emit(Output::Collect { chunk, worker, leaf, run });
-    }
-
     /// Schedules a notice to a member of another group that its outputs are already final.
     fn remind(&mut self, worker: NodeId, chunks: &ChunkSet) {
         let known = chunks.intersection(self.ctx.ledger.sealed());
@@ -319,6 +320,7 @@ impl Member {
         let Some(author) = &mut self.author else { return };
         let sure = author.failures.sealed(chunk);
         author.verification.sealed(chunk);
+        author.verification.seal_sample(chunk);
         if !provers.is_empty() {
             // The chunk does not fail everywhere.
             author.verification.strike_all(&mut self.ctx, chunk, &sure, provers);
@@ -431,7 +433,7 @@ impl Member {
 
     fn give_up(&mut self, chunk: ChunkIndex, worker: NodeId, note: FailureNote) {
         let Some(author) = &mut self.author else { return };
-        author.verification.sealed(chunk);
+        author.verification.give_up(chunk);
         author.failures.give_up(chunk, worker, &note);
         self.write_off(chunk, worker, note);
     }

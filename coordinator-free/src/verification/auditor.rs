@@ -1,313 +1,358 @@
-//! The rule of `audit` for the helpers behind one node, such as browsers. They are no members of the
-//! job, and often share one address, so they never check one another: each check is a run of the
-//! node itself, which decides. The shares and the numbers of checks are those of members.
+//! Rule that selects a stranger's results for checks, and believes the others. It is the same for
+//! members and for the helpers behind a node, such as browsers. Its caller has the checks run.
+//!
+//! The results of each stranger form batches, and one result of each complete batch is checked
+//! (stratified spot-checking; credibility: Sarmenta, "Sabotage-Tolerance Mechanisms for Volunteer
+//! Computing Systems", 2001). A batch is believed once its own check and later ones are passed, so a
+//! stranger that begins to lie gains nothing.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use essaim_jobs::ChunkIndex;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
-use super::credibility::{Credibility, PROVEN};
-use super::level::Level;
-use super::strikes::GOOD_FOR_STRIKE;
+use super::credibility::{Credibility, KNOWN, PROVEN, Standing};
 
-/// Results of all checks of one helper, in all jobs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
-    /// Number of checks that the helper has passed.
-    pub right: u32,
-    /// Number of the helper's results that were wrong.
-    pub wrong: u32,
-    /// Number of checks that the helper has passed since its last wrong result.
-    streak: u32,
+/// Number of results per batch of a stranger that is not known yet.
+const NEW_BATCH: u32 = 4;
+/// Number of passed checks after which a result with a passed check of its own is believed.
+const SURE: u32 = 4;
+/// Number of later draws that a result waits for while the author's node is behind with its sample.
+/// Liars that answer at once would otherwise be believed before it has run more than a few.
+const LATER_DRAWS: u64 = 16;
+/// Maximum number of undecided chunks per thread for a new stranger. Each passed check doubles it.
+const WINDOW: u64 = 4;
+/// Number of bans after which a new stranger gets only one chunk per thread.
+const MANY_BANS: u32 = 3;
+/// Maximum number of threads credited to a new stranger. Each passed check doubles it.
+const THREADS: u64 = 8;
+/// Number of passed checks per wrong result of a proven stranger that still pass for bad hardware.
+const RIGHT_PER_ERROR: u64 = 1_000;
+
+/// Amount of checking for known strangers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Level {
+    /// Number of results per batch.
+    pub(super) batch: u32,
+    /// Number of passed checks that must cover a result.
+    lag: usize,
+    /// Number of checks for the last results of a stranger, which no later batches follow.
+    last: usize,
 }
 
-impl Standing {
-    /// Counts a check.
-    pub fn count(&mut self, is_right: bool) {
-        self.right += u32::from(is_right);
-        self.wrong += u32::from(!is_right);
-        self.streak = if is_right { self.streak + 1 } else { 0 };
-    }
-
-    /// True if the helper has returned wrong results too often.
-    #[must_use]
-    pub fn is_banned(&self) -> bool {
-        self.wrong >= 2 && self.right < GOOD_FOR_STRIKE * self.wrong
-    }
+impl Level {
+    pub(super) const CALM: Level = Level { batch: 24, lag: 2, last: 2 };
+    /// Level after proven strangers have lied.
+    const CAREFUL: Level = Level { batch: 6, lag: 32, last: 8 };
+    /// Level at which every result is checked.
+    pub(super) const ALL: Level = Level { batch: 1, ..Level::CAREFUL };
 }
 
-/// Decision about a helper's result that was withheld.
+/// Decision about a stranger's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// The node must run the chunk, and report to [`Auditor::passed`] or [`Auditor::distrust`].
+    /// The chunk must run again. [`Auditor::passed`] or [`Auditor::distrust`] follows.
     Check(ChunkIndex),
-    /// The result counts as the node's own.
+    /// The result is accepted.
     Believe(ChunkIndex),
-    /// The result is void, and the chunk must run again.
-    Discard(ChunkIndex),
 }
 
-/// Auditor of the helpers' results in one job. The node chooses the numbers of the helpers.
+/// Auditor of the strangers' results in one job. `W` identifies a stranger.
 #[derive(Debug)]
-pub struct Auditor {
-    chunks: u32,
+pub struct Auditor<W> {
     level: Level,
-    helpers: BTreeMap<u32, Credibility>,
-    /// Helper and serial number of each undecided result.
-    results: BTreeMap<ChunkIndex, (u32, u32)>,
+    strangers: BTreeMap<W, Credibility>,
+    /// Stranger and serial number of each undecided result.
+    results: BTreeMap<ChunkIndex, (W, u32)>,
+    /// Strangers for which new verdicts may be due.
+    changed: BTreeSet<W>,
+    /// Strangers with results that wait for the author's draws.
+    waiting: BTreeSet<W>,
+    /// Number of the author's draws so far, and number of the first ones that have all ended.
+    draws: (u64, u64),
+    /// Number of passed checks, and of wrong results from strangers that have been proven.
+    right: u64,
+    lies: u64,
+    bans: u32,
     verdicts: VecDeque<Verdict>,
     rng: ChaCha8Rng,
 }
 
-impl Auditor {
-    /// Creates the auditor of a job with `chunks` chunks. No helper may know `seed`.
+impl<W: Copy + Ord> Auditor<W> {
+    /// Creates the auditor of a job. No stranger may know `seed`.
     #[must_use]
-    pub fn new(chunks: u32, seed: [u8; 32]) -> Auditor {
+    pub fn new(seed: [u8; 32]) -> Auditor<W> {
+        Auditor::at(Level::CALM, seed)
+    }
+
+    pub(super) fn at(level: Level, seed: [u8; 32]) -> Auditor<W> {
         Auditor {
-            chunks,
-            level: Level::start(chunks.into()),
-            helpers: BTreeMap::new(),
+            level,
+            strangers: BTreeMap::new(),
             results: BTreeMap::new(),
+            changed: BTreeSet::new(),
+            waiting: BTreeSet::new(),
+            draws: (0, 0),
+            right: 0,
+            lies: 0,
+            bans: 0,
             verdicts: VecDeque::new(),
             rng: ChaCha8Rng::from_seed(seed),
         }
     }
 
-    /// Adds a helper, unless it is known.
-    pub fn add(&mut self, helper: u32, standing: Standing) {
-        let is_quarantined = standing.wrong > 0 && standing.streak < self.level.needed;
-        let new = || Credibility { is_quarantined, ..Credibility::with_past(standing.streak) };
-        self.helpers.entry(helper).or_insert_with(new);
-        self.adjust_level();
+    /// Adds a stranger with its standing from other jobs, unless it is known.
+    pub fn add(&mut self, stranger: W, standing: Standing) {
+        let was_proven = standing.is_proven();
+        let new = || Credibility { standing, was_proven, ..Credibility::default() };
+        self.strangers.entry(stranger).or_insert_with(new);
     }
 
-    /// Removes a helper that has no undecided results.
-    pub fn remove(&mut self, helper: u32) {
-        self.level.proven -= self.helpers.remove(&helper).map_or(0, |it| it.is_proven.into());
+    /// Removes a stranger that has no undecided results.
+    pub fn remove(&mut self, stranger: W) {
+        self.strangers.remove(&stranger);
     }
 
-    /// Returns the number of chunks that a helper with `cores` cores may have beside its undecided
-    /// results.
+    /// Returns the results of all checks of a stranger that have counted so far.
+    pub(super) fn standing(&self, stranger: &W) -> Standing {
+        self.strangers.get(stranger).map(|it| it.standing).unwrap_or_default()
+    }
+
+    /// Returns the number of results that a stranger has returned.
+    pub(super) fn answers(&self, stranger: &W) -> u32 {
+        self.strangers.get(stranger).map_or(0, |it| it.serial)
+    }
+
+    /// Returns the chunks of a stranger's undecided results, oldest first.
+    pub fn undecided(&self, stranger: &W) -> impl ExactSizeIterator<Item = ChunkIndex> {
+        let open = self.strangers.get(stranger).map(|it| it.open.values());
+        open.unwrap_or_default().copied()
+    }
+
+    /// Returns the maximum number of undecided chunks for a stranger that claims `threads` threads.
+    /// It doubles with each passed check, as a TCP sender's window does with each acknowledgement.
     #[must_use]
-    pub fn room(&self, helper: u32, cores: u16) -> u64 {
-        self.helpers.get(&helper).map_or(0, |it| it.room(it.window(cores, self.level.banned)))
+    pub fn window(&self, stranger: &W, threads: u16) -> u64 {
+        let standing = self.standing(stranger);
+        if standing.is_suspected() && standing.streak == 0 {
+            return 1;
+        }
+        let window = if self.bans >= MANY_BANS { 1 } else { WINDOW };
+        let doubled = standing.streak.min(20);
+        (window << doubled) * u64::from(threads).min(THREADS << doubled)
     }
 
-    /// Returns the number of a helper's undecided results.
-    #[must_use]
-    pub fn undecided(&self, helper: u32) -> usize {
-        self.helpers.get(&helper).map_or(0, |it| it.open.len())
+    /// Returns the number of results that a new stranger returns until its first ones are believed.
+    pub(super) fn until_believed(&self) -> u64 {
+        let Level { batch, lag, .. } = self.level;
+        u64::from(KNOWN * NEW_BATCH.min(batch)) + (lag as u64 + 1) * u64::from(batch)
     }
 
-    /// Records a helper's result. Returns true if the node must check it now, which it must if it
+    /// Records a stranger's result. Returns true if it must be checked now, which it must if it
     /// `is_doubted`. Otherwise a [`Verdict`] follows later.
-    pub fn on_result(&mut self, helper: u32, chunk: ChunkIndex, is_doubted: bool) -> bool {
-        let chance = self.chance();
-        let it = self.helpers.entry(helper).or_default();
-        (it.results, it.index) = (it.results + 1, it.index + 1);
-        it.open.insert(it.index, chunk);
-        self.results.insert(chunk, (helper, it.index));
-        let newcomer = if it.index == 1 { 1.0 } else { f64::from(PROVEN) / f64::from(it.results) };
-        let share = self.level.share_for(it.passed, it.index).max(newcomer);
-        let is_checked = is_doubted || it.is_quarantined || chance < share;
-        if is_checked {
-            it.checking.add(chunk);
-        }
-        is_checked
-    }
-
-    /// Records that the node runs a chunk for reasons of its own. That checks the helper's result.
-    pub fn on_check(&mut self, chunk: ChunkIndex) {
-        let helper = self.results.get(&chunk).and_then(|(it, _)| self.helpers.get_mut(it));
-        helper.into_iter().for_each(|it| it.checking.add(chunk));
-    }
-
-    /// Records that the node's run of a chunk has confirmed the helper's result.
-    pub fn passed(&mut self, chunk: ChunkIndex) {
-        let Some((helper, index)) = self.results.get(&chunk).copied() else { return };
-        let Some(it) = self.helpers.get_mut(&helper) else { return };
-        it.pass(index, chunk);
-        it.settle(u32::MAX);
-        it.closing_passes += u32::from(it.closed_at.is_some_and(|last| index <= last));
-        it.is_quarantined &= it.passed < self.level.needed;
-        if it.passed >= PROVEN && !std::mem::replace(&mut it.is_proven, true) {
-            self.level.proven += 1;
-            self.adjust_level();
-        }
+    pub fn on_result(&mut self, stranger: W, chunk: ChunkIndex, is_doubted: bool) -> bool {
         self.forget(chunk);
+        let it = self.strangers.entry(stranger).or_default();
+        it.serial += 1;
+        it.open.insert(it.serial, chunk);
+        self.results.insert(chunk, (stranger, it.serial));
+        let batch = match it.checks() {
+            _ if it.serial == 1 || it.standing.is_suspected() => 1,
+            ..PROVEN => 1,
+            PROVEN..KNOWN => NEW_BATCH.min(self.level.batch),
+            KNOWN.. => self.level.batch,
+        };
+        let is_alone = batch == 1 && it.cut + 1 == it.serial;
+        if is_doubted || is_alone {
+            it.checking.insert(it.serial, it.serial);
+        }
+        if it.serial - it.cut >= batch {
+            self.cut(stranger);
+        }
+        is_doubted || is_alone
+    }
+
+    /// Records that a result is being checked for another reason. If it `is_sampled`, no stranger
+    /// has influenced that, and its batch needs no other check.
+    pub fn on_check(&mut self, chunk: ChunkIndex, is_sampled: bool) {
+        let Some((it, serial)) = self.result(chunk) else { return };
+        let covers = it.passes.remove(&serial).unwrap_or(serial);
+        it.checking.entry(serial).or_insert(covers);
+        it.sampled = it.sampled.or((is_sampled && serial > it.cut).then_some(serial));
+    }
+
+    /// True if the check of a result is awaited.
+    pub(super) fn is_checking(&self, chunk: ChunkIndex) -> bool {
+        self.check_of(chunk).is_some()
+    }
+
+    /// True if the check of a result decides about other results, so that only a vouched node will
+    /// do.
+    pub(super) fn is_decisive(&self, chunk: ChunkIndex) -> bool {
+        self.check_of(chunk).is_some_and(|(it, serial, covers)| {
+            Some(covers) == it.closed || (covers > serial && it.standing.streak >= KNOWN)
+        })
+    }
+
+    /// Records that a check has confirmed a result. Unless the checker `is_vouched`, this only
+    /// improves the stranger's standing.
+    pub fn passed(&mut self, chunk: ChunkIndex, is_vouched: bool) {
+        let Some((it, serial)) = self.result(chunk) else { return };
+        let covers = it.checking.remove(&serial);
+        if covers.is_none() && it.passes.contains_key(&serial) {
+            return;
+        }
+        it.passes.extend(is_vouched.then_some((serial, covers.unwrap_or(serial))));
+        it.unsettled.insert(serial);
+        self.right += u64::from(it.settle());
     }
 
     /// Drops the undecided result of a chunk, which needs no verdict any more.
     pub fn forget(&mut self, chunk: ChunkIndex) {
-        let Some((helper, index)) = self.results.remove(&chunk) else { return };
-        if let Some(it) = self.helpers.get_mut(&helper) {
-            it.open.remove(&index);
-            it.checking.discard(chunk);
-        }
-        self.decide(helper);
+        let Some((it, serial)) = self.result(chunk) else { return };
+        it.open.remove(&serial);
+        it.checking.remove(&serial);
+        self.right += u64::from(it.settle());
+        self.results.remove(&chunk);
     }
 
-    /// Voids all undecided results of a helper that has returned a wrong one, in any job. Each of
-    /// its further results is checked, until it has passed enough checks again.
-    pub fn distrust(&mut self, helper: u32, standing: Standing) {
-        let Some(it) = self.helpers.get_mut(&helper) else { return };
-        let was_reliable = it.was_reliable || it.settled >= PROVEN;
-        let anew = Credibility { is_quarantined: true, was_reliable, ..Credibility::default() };
-        let before = std::mem::replace(it, anew);
-        for chunk in before.open.into_values() {
-            self.results.remove(&chunk);
-            self.verdicts.push_back(Verdict::Discard(chunk));
+    /// Records that a stranger has returned a wrong result, in any job, and now has `standing`. All
+    /// its undecided and further results are checked, until it has passed enough checks again.
+    pub fn distrust(&mut self, stranger: W, standing: Standing) {
+        let it = self.strangers.entry(stranger).or_default();
+        (it.standing, it.cut, it.sampled) = (standing, it.serial, None);
+        (it.closed, it.earned, it.waiting) = (None, 0, None);
+        it.unsettled.clear();
+        it.passes.values_mut().for_each(|covers| *covers = 0);
+        for serial in it.unchecked(0, it.serial) {
+            it.checking.insert(serial, serial);
+            self.verdicts.push_back(Verdict::Check(it.open[&serial]));
         }
-        self.level.is_calm = false;
-        self.level.proven -= u32::from(before.is_proven);
-        self.level.caught += u32::from(was_reliable && standing.wrong == 2);
-        self.level.banned += u32::from(standing.is_banned());
-        self.adjust_level();
+        self.bans += u32::from(standing.is_banned());
+        self.lies += u64::from(it.was_proven);
+        let is_attacked = self.lies >= 2 && self.lies * RIGHT_PER_ERROR > self.right;
+        if is_attacked && self.level == Level::CALM {
+            self.level = Level::CAREFUL;
+            self.strangers.values_mut().for_each(|it| (it.earned, it.waiting) = (0, None));
+        }
     }
 
-    /// Begins the final checks of a helper's undecided results, because no further ones are to be
-    /// expected now. A sample of them is checked, and then all are believed.
-    pub fn close(&mut self, helper: u32) {
-        let it = self.helpers.get_mut(&helper);
-        if let Some(it) = it.filter(|it| it.closed_at.is_none() && !it.open.is_empty()) {
-            (it.closed_at, it.closing_passes) = (Some(it.index), 0);
-            self.decide(helper);
+    /// Begins the final checks of a stranger's undecided results, because no further ones are to be
+    /// expected now. Some of them are checked, and then all are believed.
+    pub fn close(&mut self, stranger: W) {
+        let is_new = |it: &&mut Credibility| it.closed.unwrap_or(it.earned) < it.serial;
+        if let Some(it) = self.strangers.get_mut(&stranger).filter(is_new) {
+            it.closed = Some(it.serial);
+            self.cut(stranger);
         }
+    }
+
+    /// True if a result of the stranger is being checked.
+    pub(super) fn is_busy_with(&self, stranger: &W) -> bool {
+        self.strangers.get(stranger).is_some_and(|it| !it.checking.is_empty())
+    }
+
+    /// Records that the author's sample has drawn `made` results, of which the first `ended` have
+    /// run. Results that have earned belief wait until the sample has caught up.
+    pub(super) fn set_draws(&mut self, made: u64, ended: u64) {
+        if ended > self.draws.1 || made == ended {
+            self.changed.append(&mut self.waiting);
+        }
+        self.draws = (made, ended);
     }
 
     /// Returns the next decision.
     pub fn poll(&mut self) -> Option<Verdict> {
+        while self.verdicts.is_empty() {
+            let stranger = self.changed.pop_first()?;
+            self.check_last(stranger);
+            self.believe(stranger);
+        }
         self.verdicts.pop_front()
     }
 
-    /// Believes the results of a helper for which enough checks were passed, and draws the final
-    /// checks that are missing.
-    fn decide(&mut self, helper: u32) {
-        let Some(it) = self.helpers.get_mut(&helper) else { return };
-        let mut until = it.believed_until(&self.level);
-        if let Some(last) = it.closed_at {
-            let needed = self.level.at_end(it.passed.saturating_sub(it.closing_passes));
-            let open = it.open.range(..=last).map(|(_, chunk)| *chunk);
-            let (pending, mut single): (Vec<_>, Vec<_>) =
-                open.partition(|chunk| it.checking.contains(*chunk));
-            let missing = needed.saturating_sub(it.closing_passes + pending.len() as u32);
-            for _ in 0..single.len().min(missing as usize) {
-                let chunk = single.swap_remove(self.rng.next_u32() as usize % single.len());
-                it.checking.add(chunk);
-                self.verdicts.push_back(Verdict::Check(chunk));
-            }
-            if pending.is_empty() && (missing == 0 || it.open.range(..=last).next().is_none()) {
-                until = until.max(it.closed_at.take());
-            }
+    /// Returns the state of the stranger that has returned a result, and the result's serial number.
+    fn result(&mut self, chunk: ChunkIndex) -> Option<(&mut Credibility, u32)> {
+        let (stranger, serial) = *self.results.get(&chunk)?;
+        self.changed.insert(stranger);
+        Some((self.strangers.get_mut(&stranger)?, serial))
+    }
+
+    /// Returns the same as [`Auditor::result`] for a result that is being checked, and the last
+    /// result that the check covers.
+    fn check_of(&self, chunk: ChunkIndex) -> Option<(&Credibility, u32, u32)> {
+        let (stranger, serial) = self.results.get(&chunk)?;
+        let it = self.strangers.get(stranger)?;
+        Some((it, *serial, *it.checking.get(serial)?))
+    }
+
+    /// Completes the open batch of a stranger, and draws its check.
+    fn cut(&mut self, stranger: W) {
+        let Some(it) = self.strangers.get_mut(&stranger) else { return };
+        self.changed.insert(stranger);
+        let first = std::mem::replace(&mut it.cut, it.serial) + 1;
+        let sampled = it.sampled.take().unwrap_or_default();
+        if let Some(covers) = it.checking.get_mut(&sampled).or(it.passes.get_mut(&sampled)) {
+            *covers = it.serial;
+        } else {
+            self.draw(stranger, first, 1);
         }
+    }
+
+    /// Draws up to `count` checks among a stranger's unchecked results, from `first` to the latest
+    /// complete batch.
+    fn draw(&mut self, stranger: W, first: u32, count: usize) {
+        let Some(it) = self.strangers.get_mut(&stranger) else { return };
+        let last = it.closed.filter(|_| first == 0).unwrap_or(it.cut);
+        let mut unchecked = it.unchecked(first, last);
+        for _ in 0..count.min(unchecked.len()) {
+            let serial = unchecked.swap_remove(self.rng.next_u32() as usize % unchecked.len());
+            it.checking.insert(serial, last);
+            self.verdicts.push_back(Verdict::Check(it.open[&serial]));
+        }
+    }
+
+    /// Draws the final checks that are missing, and notes when all have been passed.
+    fn check_last(&mut self, stranger: W) {
+        let Some(it) = self.strangers.get(&stranger) else { return };
+        let Some(last) = it.closed else { return };
+        let checks = it.passes.values().chain(it.checking.values());
+        let missing = self.level.last.saturating_sub(checks.filter(|it| **it >= last).count());
+        if missing > 0 {
+            self.draw(stranger, 0, missing);
+        }
+        let Some(it) = self.strangers.get_mut(&stranger) else { return };
+        if it.checking.iter().all(|(serial, _)| *serial > last) {
+            (it.closed, it.earned) = (None, it.earned.max(last));
+        }
+    }
+
+    /// Believes the results of a stranger for which enough checks were passed.
+    fn believe(&mut self, stranger: W) {
+        let Some(it) = self.strangers.get_mut(&stranger) else { return };
+        if it.standing.streak >= KNOWN {
+            it.earned = it.earned.max(it.covered(self.level.lag));
+        }
+        let (made, ended) = self.draws;
+        let ready = it.waiting.take_if(|(_, draws)| *draws <= ended).map_or(0, |(last, _)| last);
+        let last = if made == ended { it.earned } else { ready };
+        let is_sure = self.level == Level::CALM && it.standing.streak >= SURE && made == ended;
         // Nothing is believed before the checks of earlier results have ended.
         while let Some(first) = it.open.first_entry()
-            && Some(*first.key()) <= until
-            && !it.checking.contains(*first.get())
+            && (*first.key() <= last || (is_sure && it.passes.contains_key(first.key())))
+            && !it.checking.contains_key(first.key())
         {
             self.results.remove(first.get());
             self.verdicts.push_back(Verdict::Believe(first.remove()));
         }
-    }
-
-    /// Adjusts the share of results to check. If it has grown, further undecided ones are checked.
-    fn adjust_level(&mut self) {
-        let more = self.level.update(f64::from(self.chunks) / (self.helpers.len() + 1) as f64);
-        let open = self.results.iter().filter(|_| more > 0.0);
-        for (chunk, helper) in open.map(|(chunk, it)| (*chunk, it.0)).collect::<Vec<_>>() {
-            let is_drawn = self.chance() < more;
-            let it = self.helpers.get_mut(&helper);
-            if let Some(it) = it.filter(|it| is_drawn && !it.checking.contains(chunk)) {
-                it.checking.add(chunk);
-                self.verdicts.push_back(Verdict::Check(chunk));
-            }
+        it.prune();
+        if made > ended && it.open.range(..=it.earned).next().is_some() {
+            it.waiting.get_or_insert((it.earned, made + LATER_DRAWS));
+            self.waiting.insert(stranger);
         }
-    }
-
-    /// Returns a random number between 0 and 1.
-    fn chance(&mut self) -> f64 {
-        (self.rng.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Numbers of the results that were checked, believed, and believed although they were wrong.
-    #[derive(Debug, Default, PartialEq, Eq)]
-    struct Tally {
-        checked: u32,
-        believed: u32,
-        wrong: u32,
-    }
-
-    /// Lets one helper run all chunks of a job until it is banned. Each check ends at once.
-    fn audit(chunks: u32, seed: u8, lies: impl Fn(u32) -> bool) -> (Tally, Standing) {
-        let (mut auditor, mut tally) = (Auditor::new(chunks, [seed; 32]), Tally::default());
-        let mut standing = Standing::default();
-        auditor.add(0, standing);
-        for chunk in (0..=chunks).map(ChunkIndex) {
-            let mut first = None;
-            if chunk.0 == chunks || standing.is_banned() {
-                auditor.close(0);
-            } else if auditor.on_result(0, chunk, false) {
-                first = Some(Verdict::Check(chunk));
-            }
-            while let Some(verdict) = first.take().or_else(|| auditor.poll()) {
-                match verdict {
-                    Verdict::Check(chunk) if auditor.results.contains_key(&chunk) => {
-                        tally.checked += 1;
-                        standing.count(!lies(chunk.0));
-                        match lies(chunk.0) {
-                            true => auditor.distrust(0, standing),
-                            false => auditor.passed(chunk),
-                        }
-                    }
-                    Verdict::Believe(chunk) => {
-                        tally.believed += 1;
-                        tally.wrong += u32::from(lies(chunk.0));
-                    }
-                    Verdict::Check(_) | Verdict::Discard(_) => {}
-                }
-            }
-        }
-        assert_eq!(auditor.undecided(0), 0, "each result gets a verdict");
-        (tally, standing)
-    }
-
-    #[test]
-    fn a_short_job_is_checked_whole_and_a_long_one_in_a_small_part() {
-        for seed in 0..20 {
-            let whole = Tally { checked: 30, believed: 0, wrong: 0 };
-            assert_eq!(audit(30, seed, |_| false).0, whole);
-            let (Tally { checked, believed, .. }, _) = audit(20_000, seed, |_| false);
-            assert_eq!(checked + believed, 20_000);
-            assert!((700..1_000).contains(&checked), "{checked}");
-        }
-    }
-
-    #[test]
-    fn a_liar_is_banned_and_one_that_waits_gains_nothing() {
-        for seed in 0..100 {
-            let (tally, standing) = audit(2_000, seed, |_| true);
-            assert_eq!((tally.believed, tally.checked), (0, 2));
-            assert!(standing.is_banned());
-            let (tally, _) = audit(3_000, seed, |chunk| chunk >= 1_500);
-            assert!(tally.believed > 500 && tally.wrong == 0, "{seed}: {tally:?}");
-        }
-    }
-
-    #[test]
-    fn a_newcomer_may_hold_little_and_twice_as_much_after_each_check() {
-        let mut auditor = Auditor::new(1_000, [0; 32]);
-        auditor.add(7, Standing::default());
-        assert_eq!([auditor.room(7, 2), auditor.room(7, 1_000), auditor.room(8, 2)], [8, 32, 0]);
-        assert!(auditor.on_result(7, ChunkIndex(0), false));
-        assert_eq!(auditor.room(7, 2), 7);
-        auditor.passed(ChunkIndex(0));
-        assert_eq!(auditor.room(7, 2), 16);
-    }
-}
+mod tests;

@@ -48,9 +48,6 @@ pub(super) struct Ballot {
     /// Members randomly chosen by the author to check the chunk's result. Those that have answered
     /// are included.
     pub(super) drawn: Vec<NodeId>,
-    /// Number of results returned by the chunk's first worker when a check was last requested. Only
-    /// results that came first for their chunk count.
-    pub(super) drawn_at: u32,
     /// Members that report that the chunk fails on every machine.
     pub(super) refuted_by: Vec<NodeId>,
     /// Number of checks requested for the chunk so far.
@@ -62,8 +59,6 @@ pub(super) struct Ballot {
     /// Member that returned the chunk's first result. Its credibility decides whether that result
     /// is accepted.
     pub(super) owner: Option<NodeId>,
-    /// Serial number of the chunk's first result, counted separately for each member.
-    pub(super) index: u32,
     /// True if another member has confirmed the chunk's first result.
     pub(super) is_passed: bool,
     /// True if members have returned different results for the chunk.
@@ -72,8 +67,6 @@ pub(super) struct Ballot {
     pub(super) disputed_at: Option<Duration>,
     /// True if the author's node should run the chunk itself to decide which result is correct.
     pub(super) is_for_author: bool,
-    /// True if a third result was requested, because the first two came from new members.
-    pub(super) has_third: bool,
     /// Hash of the accepted result, whose output is being stored.
     pub(super) decided: Option<BlobId>,
     /// Workers from which the accepted output is being fetched: a peer, the author's node, or both.
@@ -94,11 +87,6 @@ impl Ballot {
     /// True if the chunk has only one result, and no check of that result is pending.
     pub(super) fn is_single(&self) -> bool {
         self.decided.is_none() && self.votes.len() == 1 && !self.is_pending()
-    }
-
-    /// True if the chunk's first result has passed its check, and needs no further one.
-    pub(super) fn is_confirmed(&self) -> bool {
-        self.is_passed && !self.is_disputed && (!self.has_third || self.votes.len() > 2)
     }
 
     pub(super) fn is_unanimous(&self) -> bool {

@@ -1,127 +1,80 @@
-//! Acceptance of unchecked results from members that have passed enough checks.
+//! Connects the members' votes to the [`Auditor`](super::Auditor): tells it of passed checks and of
+//! the end of a member's work, and carries out its verdicts.
+
+use std::time::Duration;
 
 use essaim_jobs::{ChunkIndex, NodeId};
 
-use super::ballot::Ballot;
-use super::credibility::PROVEN;
-use super::{FEW, Rule, Verification, members_here};
+use super::{FEW, Rule, Verdict, Verification, members_here};
 use crate::context::Context;
 
+/// Number of a member's confirmations that count for each of its results that an own run confirms.
+pub(super) const CREDIT: u32 = 32;
+/// Idle time of all members after which the final checks begin early.
+const STANDSTILL: Duration = Duration::from_secs(2);
+
 impl Verification {
-    /// Records that a result of the member `node` has passed a check.
-    pub(super) fn pass(&mut self, ctx: &mut Context, node: NodeId, chunk: ChunkIndex) {
+    /// True if a confirmation by `node` counts for a chunk. Where the author's node can run the chunk,
+    /// only own runs vouch for a stranger: keys of one liar would vouch for one another.
+    pub(super) fn is_vouched(&self, ctx: &Context, node: &NodeId, chunk: ChunkIndex) -> bool {
+        !self.can_prove
+            || self.failed_here.contains(chunk)
+            || ctx.is_own(node)
+            || self.members.get(node).is_some_and(|member| member.credit > 0)
+    }
+
+    /// Records that the first result of a chunk has passed a check.
+    pub(super) fn pass(&mut self, ctx: &mut Context, chunk: ChunkIndex, is_vouched: bool) {
         let Some(ballot) = self.ballots.get(&chunk) else { return };
-        let (index, drawn_at) = (ballot.index, ballot.drawn_at);
-        let is_pending =
-            |chunk: &ChunkIndex| self.ballots.get(chunk).is_some_and(Ballot::is_pending);
-        let open = self.members.get(&node).map(|member| &member.open);
-        let unsettled = open.into_iter().flatten().find(|(_, chunk)| is_pending(chunk));
-        let unsettled = unsettled.map_or(u32::MAX, |(index, _)| *index);
-        self.grown.insert(node);
-        let member = self.member(node);
-        member.pass(index, chunk);
-        member.settle(unsettled);
-        let is_closing = member.closed_at.is_some_and(|closed_at| drawn_at >= closed_at);
-        member.closing_passes += u32::from(is_closing);
-        if member.passed >= PROVEN && !member.is_proven {
-            member.is_proven = true;
-            self.level.proven += 1;
-            self.adjust_level(ctx);
-            if !self.postponed.is_empty() && !self.is_early(ctx) {
-                for chunk in std::mem::take(&mut self.postponed) {
-                    self.count(ctx, chunk);
+        let Some(owner) = ballot.owner else { return };
+        self.auditor.passed(chunk, is_vouched);
+        if ballot.is_for_author {
+            self.auditor.on_check(chunk, false);
+        }
+        self.grown.insert(owner);
+        if is_vouched && !std::mem::replace(&mut self.member(owner).is_sampled, true) {
+            self.auditor.undecided(&owner).for_each(|chunk| self.sample.give_ticket(chunk));
+        }
+        let is_news = self.auditor.standing(&owner).is_proven() && self.proven.insert(owner);
+        if is_news && !self.postponed.is_empty() && !self.is_early(ctx) {
+            self.count_postponed(ctx);
+        }
+    }
+
+    /// Records that enough members agree on the first result of a chunk.
+    pub(super) fn confirm(&mut self, ctx: &mut Context, chunk: ChunkIndex) {
+        let Some(ballot) = self.ballots.get(&chunk) else { return };
+        let checkers = ballot.runners(|vote| Some(vote.worker) != ballot.owner);
+        let vouched = checkers.into_iter().find(|node| self.is_vouched(ctx, node, chunk));
+        if let Some(member) = vouched.and_then(|node| self.members.get_mut(&node)) {
+            member.credit = member.credit.saturating_sub(1);
+        }
+        self.alone.remove(&chunk);
+        self.pass(ctx, chunk, vouched.is_some());
+    }
+
+    /// Carries out the auditor's next verdict. Returns false if there is none.
+    pub(super) fn follow_verdict(&mut self, ctx: &mut Context) -> bool {
+        let (made, ended) = self.sample.draws();
+        self.auditor.set_draws(made, if self.can_prove { ended } else { made });
+        match self.auditor.poll() {
+            Some(Verdict::Check(chunk)) => {
+                let is_idle = self.ballots.get(&chunk).is_some_and(|ballot| !ballot.is_pending());
+                if is_idle && self.auditor.is_checking(chunk) {
+                    self.check(ctx, chunk);
                 }
             }
+            Some(Verdict::Believe(chunk)) => self.believe_first(ctx, chunk),
+            None => return false,
         }
+        true
     }
 
-    /// Accepts the results of a member that has passed enough checks.
-    pub(super) fn release(&mut self, ctx: &mut Context, node: NodeId) {
-        if self.is_closing {
-            self.close(ctx, node);
-        }
-        let Some(member) = self.members.get(&node).filter(|member| !member.is_banned) else {
-            return;
-        };
-        if member.is_quarantined {
-            return self.release_checked(node);
-        }
-        let until = member.believed_until(&self.level);
-        // A confirmed result is wrong only if both members are, so fewer checks suffice.
-        let is_enough =
-            self.level.is_calm && member.settled >= self.level.recent().div_ceil(2).max(PROVEN);
-        let Some(last) = is_enough.then_some(u32::MAX).or(until) else { return };
-        // A confirmation counts at once, a contradiction only after further votes: as long as one
-        // waits for these, the member is not believed.
-        let is_disputed =
-            |chunk: &ChunkIndex| self.ballots.get(chunk).is_some_and(|b| b.is_disputed);
-        if member.open.values().any(is_disputed) {
-            return;
-        }
-        // Two keys of one liar confirm each other at once, while honest checkers still run the
-        // other chunks: nothing is believed before the checks of earlier results have ended.
-        let is_pending =
-            |chunk: &ChunkIndex| self.ballots.get(chunk).is_some_and(Ballot::is_pending);
-        let open = member.open.range(..=last).take_while(|(_, chunk)| !is_pending(chunk));
-        let open: Vec<(u32, ChunkIndex)> = open.map(|(index, chunk)| (*index, *chunk)).collect();
-        for (index, chunk) in open {
-            let may_skip_check = Some(index) <= until && !self.checks_all();
-            let Some(ballot) = self.ballots.get(&chunk) else { continue };
-            if let Some(vote) = ballot.votes.first()
-                && (ballot.is_passed
-                    || (vote.is_own_run && may_skip_check && !self.doubted.contains(chunk)))
-                && !ballot.is_pending()
-                && !ballot.is_disputed
-            {
-                let digest = vote.digest;
-                self.believe(chunk, digest);
-            }
-        }
-    }
-
-    /// Accepts the results of a suspected member once all of them are confirmed.
-    pub(super) fn release_checked(&mut self, node: NodeId) {
-        let needed = self.level.needed.max(PROVEN);
-        let Some(member) = self.members.get_mut(&node) else { return };
-        let is_confirmed = |chunk: &ChunkIndex| {
-            self.ballots.get(chunk).is_some_and(|b| b.is_confirmed() && !b.is_for_author)
-        };
-        let is_trusted = member.passed >= needed;
-        if !(self.is_closing || is_trusted) || !member.open.values().all(is_confirmed) {
-            return;
-        }
-        member.is_quarantined = !is_trusted;
-        let open: Vec<ChunkIndex> = member.open.values().copied().collect();
-        self.believe_first(open);
-    }
-
-    /// Accepts the first result returned for each of the chunks.
-    pub(super) fn believe_first(&mut self, chunks: Vec<ChunkIndex>) {
-        for chunk in chunks {
-            let first = self.ballots.get(&chunk).and_then(|ballot| ballot.votes.first());
-            if let Some(digest) = first.map(|vote| vote.digest) {
-                self.believe(chunk, digest);
-            }
-        }
-    }
-
-    /// Adjusts the level of suspicion, which determines the share of results to check. If it has
-    /// grown, further open results are checked.
-    pub(super) fn adjust_level(&mut self, ctx: &mut Context) {
-        if self.rule != Rule::Audit {
-            return;
-        }
-        let more = self.level.update(f64::from(self.chunks) / members_here(ctx) as f64);
-        if more == 0.0 {
-            return;
-        }
-        let open: Vec<ChunkIndex> =
-            self.members.values().flat_map(|m| m.open.values().copied()).collect();
-        for chunk in open {
-            let is_single = self.ballots.get(&chunk).is_some_and(Ballot::is_single);
-            if is_single && ctx.chance() < more {
-                self.check(ctx, chunk);
-            }
+    /// Accepts the first result returned for a chunk.
+    pub(super) fn believe_first(&mut self, ctx: &Context, chunk: ChunkIndex) {
+        let first = self.ballots.get(&chunk).and_then(|ballot| ballot.vote_of(&ballot.owner?));
+        if let Some(digest) = first.map(|vote| vote.digest) {
+            self.believe(ctx, chunk, digest);
         }
     }
 
@@ -130,6 +83,50 @@ impl Verification {
     pub(super) fn is_early(&self, ctx: &Context) -> bool {
         // A liar that answers at once is proven first, and must not be alone among the proven.
         let members = members_here(ctx);
-        self.level.proven as usize <= (members / 4).max(FEW.min(members / 2))
+        self.proven.len() <= (members / 4).max(FEW.min(members / 2))
+    }
+
+    fn count_postponed(&mut self, ctx: &mut Context) {
+        for chunk in std::mem::take(&mut self.postponed) {
+            self.count(ctx, chunk);
+        }
+    }
+
+    /// Begins the final checks of a job's results when no chunks are left to give away.
+    pub(crate) fn begin_closing(&mut self, ctx: &mut Context) {
+        if !self.is_closing && self.rule != Rule::Own {
+            self.is_closing = true;
+            self.count_postponed(ctx);
+            self.close_all();
+        }
+    }
+
+    /// Begins the final checks early if disputed results keep all members from getting more chunks.
+    /// Nobody else would ever resolve the disputes.
+    pub(super) fn end_standstill(&mut self, ctx: &mut Context) {
+        let is_busy = self.members.values().any(|member| !member.is_banned && member.awaited() > 0);
+        if is_busy || self.is_judge || self.ballots.is_empty() {
+            self.busy_at = ctx.now;
+        } else if ctx.now >= self.busy_at + STANDSTILL {
+            self.begin_closing(ctx);
+        }
+    }
+
+    /// Stops the final checks of a job's results when there are chunks to give away again.
+    pub(crate) fn stop_closing(&mut self) {
+        self.is_closing = false;
+    }
+
+    /// Begins the final checks of a member's results if the job is near its end, and the member has
+    /// run all its chunks.
+    pub(crate) fn close(&mut self, node: NodeId) {
+        if self.is_closing && self.members.get(&node).is_none_or(|it| it.leased.is_empty()) {
+            self.auditor.close(node);
+        }
+    }
+
+    pub(super) fn close_all(&mut self) {
+        let members = self.members.keys().copied().take_while(|_| self.is_closing);
+        members.collect::<Vec<_>>().into_iter().for_each(|node| self.close(node));
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use essaim_jobs::{ChunkIndex, NodeId};
 
 use super::ballot::{Ballot, Check};
-use super::credibility::{Credibility, PROVEN};
+use super::conduct::Conduct;
 use super::{DISPUTES, FEW, Rule, Step, Verification, members_here};
 use crate::context::Context;
 use crate::peer::Peer;
@@ -32,18 +32,22 @@ impl Verification {
     /// Requests another run of a chunk to check its result. The author's own node runs it if it has
     /// time, else a member that is drawn now.
     pub(super) fn check(&mut self, ctx: &mut Context, chunk: ChunkIndex) {
-        if let Some(ballot) = self.ballots.get_mut(&chunk) {
-            if ballot.is_confirmed() {
-                // A late answer has ended the wait for a checker.
-                self.alone.remove(&chunk);
-                return;
-            }
-            let owner = ballot.owner.and_then(|owner| self.members.get(&owner));
-            ballot.drawn_at = owner.map_or(0, |owner| owner.index);
+        let Some(ballot) = self.ballots.get(&chunk).filter(|it| it.decided.is_none()) else {
+            return;
+        };
+        if ballot.is_passed && !self.auditor.is_checking(chunk) {
+            // A late answer has ended the wait for a checker.
+            self.alone.remove(&chunk);
+            return;
         }
-        // Among few members, two keys of one liar would often check each other.
-        let is_first = self.ballots.get(&chunk).is_some_and(|ballot| ballot.index == 1);
-        let most = if is_first && members_here(ctx) <= FEW { FEW + DISPUTES } else { OWN_CHECKS };
+        self.auditor.on_check(chunk, false);
+        // Nobody has vouched for a new member, and among few members the author's node can do so soon.
+        let is_first = ballot.owner.is_some_and(|owner| self.auditor.answers(&owner) == 1);
+        let most = if is_first && members_here(ctx) <= FEW {
+            FEW + self.urgent_limit()
+        } else {
+            OWN_CHECKS
+        };
         if self.ask_author(chunk, self.queue_limit(most)) {
             return;
         }
@@ -58,7 +62,7 @@ impl Verification {
         };
         self.alone.remove(&chunk);
         // The member runs what it has first.
-        let queue = self.members.get(&checker).map_or(0, Credibility::awaited);
+        let queue = self.members.get(&checker).map_or(0, Conduct::awaited);
         let threads = ctx.peers.get(&checker).map_or(1, |peer| peer.load.threads.clamp(1, 8));
         let chunks = LEAST_CHUNKS + 2.0 * queue as f64 / f64::from(threads);
         let Some(ballot) = self.ballots.get_mut(&chunk) else { return };
@@ -98,10 +102,10 @@ impl Verification {
     /// unsuspected members that agree on a result: a liar can earn it before its first lie.
     fn is_refuted(&self, chunk: ChunkIndex) -> bool {
         let Some(ballot) = self.ballots.get(&chunk) else { return false };
-        let weight = |member: &Credibility| 1 + u64::from(member.passed);
-        let failed = ballot.refuted_by.iter().filter_map(|node| self.members.get(node));
-        let failed = failed.filter(|member| !member.is_banned);
-        let is_suspected = |node: &NodeId| self.members.get(node).is_some_and(|m| m.is_quarantined);
+        let weight = |node: &NodeId| 1 + u64::from(self.auditor.standing(node).streak);
+        let is_member = |node: &&NodeId| self.members.get(node).is_some_and(|it| !it.is_banned);
+        let failed = ballot.refuted_by.iter().filter(is_member);
+        let is_suspected = |node: &NodeId| self.auditor.standing(node).is_suspected();
         let agreeing = ballot.weigh(|node| if is_suspected(node) { 0.0 } else { 1.0 });
         let majority = self.voices().max(failed.clone().count() + 1);
         if agreeing.first().is_some_and(|(_, members)| *members >= majority as f64) {
@@ -109,8 +113,7 @@ impl Verification {
         }
         let votes = ballot.votes.iter().filter(|vote| vote.is_own_run);
         // A suspect's result is never believed alone, so its credibility must not keep it standing.
-        let credible = |node| self.members.get(node).filter(|member| !member.is_quarantined);
-        let voters = votes.map(|vote| credible(&vote.worker).map_or(1, weight));
+        let voters = votes.map(|it| if is_suspected(&it.worker) { 1 } else { weight(&it.worker) });
         failed.map(weight).sum::<u64>() > voters.sum()
     }
 
@@ -194,8 +197,15 @@ impl Verification {
         let ballot = self.ballots.get(&chunk)?;
         let places: Vec<u64> =
             ballot.votes.iter().filter_map(|vote| ctx.place_of(&vote.worker)).collect();
+        let is_decisive = ballot.is_passed || self.auditor.is_decisive(chunk);
+        // The first members that are vouched for must not get all these checks.
+        let has_time = |node: &NodeId| {
+            let checks = self.members.get(node).map_or(0, Conduct::checks);
+            !self.can_prove || self.time_of(checks as f64) <= PATIENCE
+        };
         let may = |(node, peer): &(&NodeId, &Peer)| {
             self.is_checker(ctx, ballot, chunk, node, peer)
+                && (!is_decisive || self.is_vouched(ctx, node, chunk) && has_time(node))
                 && !ballot.checks.iter().any(|check| check.checker == **node)
                 && self.members.get(*node).is_none_or(|member| member.may_check(peer.load.threads))
         };
@@ -224,9 +234,7 @@ impl Verification {
             return None;
         }
         all.retain(|node| rank(node) == best);
-        let is_proven = |node: &NodeId| {
-            ctx.is_own(node) || self.members.get(node).is_some_and(|m| m.passed >= PROVEN)
-        };
+        let is_proven = |node: &NodeId| ctx.is_own(node) || self.auditor.standing(node).is_proven();
         let proven: Vec<NodeId> = all.iter().copied().filter(is_proven).collect();
         let newcomers = self.is_early(ctx) || proven.is_empty() || ctx.chance() < NEWCOMERS;
         let from = if newcomers { all } else { proven };
@@ -238,7 +246,7 @@ impl Verification {
         // long.
         let busy = |node: &NodeId| {
             let member = self.members.get(node);
-            let awaited = if self.is_long() { Credibility::awaited } else { Credibility::checks };
+            let awaited = if self.is_long() { Conduct::awaited } else { Conduct::checks };
             member.map_or(0, awaited)
         };
         let mut any = || from[(ctx.chance() * from.len() as f64) as usize];
@@ -309,8 +317,8 @@ impl Verification {
         }
         self.compare_failures(ctx, chunk);
         if is_undecided {
-            // The author's node was to decide, and another member does so instead.
-            self.check(ctx, chunk);
+            // The author's node was to decide, and other members do so instead.
+            self.count(ctx, chunk);
         }
     }
 
@@ -325,7 +333,7 @@ impl Verification {
         let given = ballot.given.iter().filter_map(|node| Some((node, self.members.get(node)?)));
         let failed = given.filter(|(_, member)| member.failed.contains(chunk));
         let failed: Vec<(NodeId, bool)> =
-            failed.map(|(node, member)| (*node, member.settled > 0)).collect();
+            failed.map(|(node, _)| (*node, self.auditor.standing(node).streak > 0)).collect();
         for (node, _) in &failed {
             if is_everywhere
                 || failed.iter().any(|(other, is_credible)| *is_credible && other != node)
@@ -363,7 +371,8 @@ impl Verification {
         }
         self.find_lone(ctx);
         self.end_standstill(ctx);
-        self.close_all(ctx);
+        self.close_all();
+        self.look_after_sample(ctx);
         self.decide_next(ctx);
         let alone: Vec<(ChunkIndex, Duration)> =
             self.alone.iter().map(|(s, at)| (*s, *at)).collect();
@@ -373,11 +382,10 @@ impl Verification {
                 continue;
             };
             // If votes differ, those of members that have passed more checks count.
-            let passed = |node: &NodeId| self.members.get(node).map_or(0, |member| member.passed);
+            let passed = |node: &NodeId| self.auditor.standing(node).streak;
             let sums = ballot.weigh(|node| 1.0 + f64::from(passed(node)));
             // A member that is known to lie or to err is not believed, even if nobody else is here.
-            let is_doubtful =
-                |node: &NodeId| self.members.get(node).is_some_and(|member| member.is_quarantined);
+            let is_doubtful = |node: &NodeId| self.auditor.standing(node).is_suspected();
             let is_doubted = ballot.votes.iter().all(|vote| is_doubtful(&vote.worker));
             // Nor is a result that members have only kept for another one.
             let first = sums.first().filter(|(_, weight)| *weight > 0.0 && !is_doubted);
@@ -412,7 +420,7 @@ impl Verification {
                 }
                 // Nobody is blamed, because there is no judge.
                 self.checks.unchecked += 1;
-                self.believe(chunk, digest);
+                self.believe(ctx, chunk, digest);
                 continue;
             }
             if let Some(ballot) = self.ballots.get_mut(&chunk).filter(|_| ctx.now >= since + ALONE)

@@ -1,195 +1,126 @@
-//! Credibility of one member, raised by the author's node with each passed check. It limits the
-//! number of chunks that the member may have.
+//! Results of one stranger that are not believed yet, and the checks that the stranger has passed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use essaim_jobs::{ChunkIndex, ChunkSet};
+use essaim_jobs::ChunkIndex;
 
-use super::level::Level;
-use super::pace::Pace;
-
-/// Number of passed checks after which a member counts as proven (reliable).
+/// Number of passed checks after which a stranger counts as proven (reliable).
 pub(super) const PROVEN: u32 = 2;
-/// Maximum number of passed checks remembered individually for each member. The rule never needs
-/// more.
-const REMEMBERED: usize = 64;
-/// Maximum number of undecided chunks per thread for a new member. Each passed check doubles it.
-const WINDOW: u64 = 4;
-/// Maximum number of undecided chunks per thread for a new member, after many bans in the job. It
-/// applies once [`MANY_BANS`] members were banned.
-const CAREFUL_WINDOW: u64 = 1;
-const MANY_BANS: u32 = 3;
-/// Maximum number of threads credited to a new member. Each passed check doubles it.
-const THREADS: u64 = 8;
-/// Maximum number of simultaneous result checks by a member, per thread.
-const CHECKS: u64 = 1_024;
+/// Number of passed checks that a stranger needs before unchecked results of it are believed.
+pub(super) const KNOWN: u32 = 20;
+/// Maximum number of checks that count from earlier jobs.
+const REMEMBERED: u32 = 32;
+/// Number of passed checks per wrong result that a stranger needs to avoid a ban. A single wrong
+/// result leads to no ban.
+const RIGHT_PER_WRONG: u32 = 40;
 
-/// Credibility of one member, based on the author's checks of its results.
+/// Results of all checks of one stranger.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// Number of checks that the stranger has passed.
+    pub right: u32,
+    /// Number of the stranger's results that were wrong.
+    pub wrong: u32,
+    /// Number of checks that the stranger has passed since its last wrong result.
+    pub(super) streak: u32,
+}
+
+impl Standing {
+    /// Returns the standing of a stranger that has passed `checks` checks in earlier jobs.
+    pub(super) fn with_past(checks: u32) -> Standing {
+        let right = checks.min(REMEMBERED);
+        Standing { right, wrong: 0, streak: right }
+    }
+
+    /// Counts a check.
+    pub fn count(&mut self, is_right: bool) {
+        self.right += u32::from(is_right);
+        self.wrong += u32::from(!is_right);
+        self.streak = if is_right { self.streak + 1 } else { 0 };
+    }
+
+    /// True if the stranger has returned wrong results too often.
+    #[must_use]
+    pub fn is_banned(&self) -> bool {
+        self.wrong >= 2 && self.right < RIGHT_PER_WRONG * self.wrong
+    }
+
+    /// True after a wrong result, until the stranger has passed enough checks again.
+    pub(super) fn is_suspected(&self) -> bool {
+        self.wrong > 0 && self.streak < KNOWN
+    }
+
+    pub(super) fn is_proven(&self) -> bool {
+        self.streak >= PROVEN
+    }
+}
+
+/// State of one stranger's results in a job. Each result has a serial number, beginning with 1.
+///
+/// A check *covers* the results up to the end of the batch from which it was drawn.
 #[derive(Debug, Default)]
 pub(super) struct Credibility {
-    /// Number of checks that the member has passed since its last wrong result.
-    pub(super) passed: u32,
-    /// Number of passed checks that raise the member's limits. A passed check counts once no
-    /// earlier result of the member is being checked any more. Two keys of one liar confirm each
-    /// other at once, while honest members still run the other chunks: their confirmations alone
-    /// widen no limit.
-    pub(super) settled: u32,
-    /// Total number of checks that have raised the member's limits. It does not begin anew after a
-    /// wrong result.
-    pub(super) good: u32,
-    /// Number of wrong results returned by the member.
-    pub(super) strikes: u32,
-    /// Number of wrong results that no difference between engines explains. Only these are held
-    /// against the member outside this job.
-    pub(super) faults: u32,
-    /// Number of chunks whose first result came from this member, since its last wrong result.
-    pub(super) results: u32,
-    /// Total number of chunks whose first result came from this member. It is also the serial
-    /// number of the latest of these chunks.
-    pub(super) index: u32,
-    /// True after the member has returned a wrong result, until all its results are checked again.
-    pub(super) is_quarantined: bool,
-    pub(super) is_banned: bool,
-    /// True if the member has passed checks in earlier jobs.
-    pub(super) has_past: bool,
-    /// True if the member has missed a deadline and has not answered since.
-    pub(super) is_silent: bool,
-    /// Number of consecutive deadlines missed by the member. For that reason it gets no chunks
-    /// until `rests_until`.
-    pub(super) lapses: u32,
-    pub(super) rests_until: Duration,
-    /// Serial number of the member's newest result at the start of the job's final checks.
-    pub(super) closed_at: Option<u32>,
-    /// Number of final checks (at the end of the job) that the member has passed.
-    pub(super) closing_passes: u32,
-    /// True while the member counts as proven (reliable).
-    pub(super) is_proven: bool,
-    /// True if the member returned a wrong result after being proven reliable. Only results that
-    /// came first for their chunk count.
-    pub(super) was_reliable: bool,
-    /// Undecided chunks whose first result came from this member, by serial number.
+    /// Checks that have counted so far. A passed check counts once no earlier result is being
+    /// checked: two keys of one liar confirm each other at once, while honest checkers still work.
+    pub(super) standing: Standing,
+    /// True if the stranger has ever been proven.
+    pub(super) was_proven: bool,
+    /// Serial number of the latest result.
+    pub(super) serial: u32,
+    /// Results that are not believed yet.
     pub(super) open: BTreeMap<u32, ChunkIndex>,
-    /// Chunks for which the member's result has passed a check. The keys are serial numbers.
-    pub(super) passes: BTreeMap<u32, ChunkIndex>,
-    /// Undecided chunks for which the member has confirmed another member's result.
-    pub(super) confirmed: BTreeSet<ChunkIndex>,
-    /// Chunks assigned to the member but not completed yet.
-    pub(super) leased: ChunkSet,
-    /// Time at which the member last returned a result, or received chunks while idle.
-    pub(super) progress: Duration,
-    /// Measured running time of the member's chunks.
-    pub(super) pace: Pace,
-    /// Chunks leased to the member in the current period, and the start of that period. The
-    /// member's record need not show them yet.
-    pub(super) recent: (Duration, ChunkSet),
-    /// Chunks that the member still has to check.
-    pub(super) checking: ChunkSet,
-    /// Time at which the member last returned a requested result.
-    pub(super) answered_at: Duration,
-    /// Undecided chunks that the member has reported as failed.
-    pub(super) failed: ChunkSet,
-    /// Failed chunks that have failed at no other credible member.
-    pub(super) only_here: ChunkSet,
-    /// Number of chunks that have failed at the member after they had failed elsewhere.
-    pub(super) retried: u64,
+    /// Results that are being checked, each with the last result that the check covers.
+    pub(super) checking: BTreeMap<u32, u32>,
+    /// Results that have passed a check of a vouched node, each with the last result that it covers.
+    pub(super) passes: BTreeMap<u32, u32>,
+    /// Results whose passed checks do not count in `standing` yet.
+    pub(super) unsettled: BTreeSet<u32>,
+    /// Last result of the latest complete batch.
+    pub(super) cut: u32,
+    /// Result of the open batch that the author's sample has drawn. The batch needs no other check.
+    pub(super) sampled: Option<u32>,
+    /// Last result for which the final checks are running, because no later results are expected.
+    pub(super) closed: Option<u32>,
+    /// Last result for which enough checks were passed.
+    pub(super) earned: u32,
+    /// Last result that is believed once the given number of the author's draws have agreed.
+    pub(super) waiting: Option<(u32, u64)>,
 }
 
 impl Credibility {
-    /// Creates the credibility of a member that passed `past` checks in earlier jobs.
-    pub(super) fn with_past(past: u32) -> Credibility {
-        let passed = past.min(32);
-        Credibility {
-            passed,
-            settled: passed,
-            good: passed,
-            results: 12 * passed,
-            has_past: true,
-            ..Credibility::default()
+    /// Returns the open results in `from..=to` that have neither a running nor a passed check.
+    pub(super) fn unchecked(&self, from: u32, to: u32) -> Vec<u32> {
+        let open = self.open.range(from..).map(|(serial, _)| *serial).take_while(|it| *it <= to);
+        open.filter(|it| !self.checking.contains_key(it) && !self.passes.contains_key(it)).collect()
+    }
+
+    /// Returns the number of checks that have been passed or are running since the last wrong result.
+    pub(super) fn checks(&self) -> u32 {
+        self.standing.streak + (self.unsettled.len() + self.checking.len()) as u32
+    }
+
+    /// Counts the passed checks that no running check precedes, and returns their number.
+    pub(super) fn settle(&mut self) -> u32 {
+        let first = self.checking.first_key_value().map_or(u32::MAX, |(serial, _)| *serial);
+        let settled = self.unsettled.extract_if(..first, |_| true).count() as u32;
+        (0..settled).for_each(|_| self.standing.count(true));
+        self.was_proven |= self.standing.is_proven();
+        settled
+    }
+
+    /// Returns the last result that `lag` passed checks cover.
+    pub(super) fn covered(&self, lag: usize) -> u32 {
+        let newest = self.passes.values().rev().take(lag).copied().min();
+        newest.filter(|_| self.passes.len() >= lag).map_or(0, |last| last.min(self.cut))
+    }
+
+    /// Forgets the passed checks that cover no open result.
+    pub(super) fn prune(&mut self) {
+        let first = self.open.first_key_value().map_or(u32::MAX, |(serial, _)| *serial);
+        while let Some(pass) = self.passes.first_entry()
+            && *pass.key().max(pass.get()) < first
+        {
+            pass.remove();
         }
-    }
-
-    /// Returns the maximum number of undecided chunks allowed for the member. It doubles with each
-    /// passed check, as a TCP sender's window does with each acknowledgement (slow start). The
-    /// number of threads is the member's own claim, so it is limited likewise.
-    pub(super) fn window(&self, threads: u16, bans: u32) -> u64 {
-        if self.is_quarantined && self.settled == 0 {
-            return 1;
-        }
-        let window = if bans >= MANY_BANS { CAREFUL_WINDOW } else { WINDOW };
-        let doubled = self.settled.min(20);
-        (window << doubled) * u64::from(threads).min(THREADS << doubled)
-    }
-
-    /// True if a member once proven reliable has returned two wrong results. A reliable machine may
-    /// err once. A second error is a sign of a liar, and others like it may be here.
-    pub(super) fn is_liar(&self) -> bool {
-        self.strikes >= 2 && self.was_reliable
-    }
-
-    /// True if the member may be asked to check one more result. The limit is high: if it chose the
-    /// member that answers soonest, two keys of one liar would check each other.
-    pub(super) fn may_check(&self, threads: u16) -> bool {
-        self.checking.len() < CHECKS * u64::from(threads).min(THREADS)
-    }
-
-    /// Returns the number of chunks that the member still has to run, checks included.
-    pub(super) fn awaited(&self) -> u64 {
-        self.leased.len() + self.checking.len()
-    }
-
-    /// Returns the number of other members' results that the member is checking.
-    pub(super) fn checks(&self) -> u64 {
-        self.checking.len()
-    }
-
-    /// Returns the number of additional chunks that the member may receive. It may have at most
-    /// `most` undecided ones.
-    pub(super) fn room(&self, most: u64) -> u64 {
-        let used = self.leased.len() + self.open.len() as u64 + self.only_here.len();
-        most.saturating_sub(used)
-    }
-
-    /// Records that the member has missed a deadline. It gets no chunks for a while, which doubles
-    /// each time.
-    pub(super) fn lapse(&mut self, now: Duration, patience: Duration) {
-        self.is_silent = true;
-        self.rests_until = now + patience * (1 << self.lapses.min(6));
-        self.lapses += 1;
-    }
-
-    /// Records that the member's result with the serial number `index` has passed a check.
-    pub(super) fn pass(&mut self, index: u32, chunk: ChunkIndex) {
-        self.passed += 1;
-        self.passes.insert(index, chunk);
-        if self.passes.len() > REMEMBERED {
-            self.passes.pop_first();
-        }
-    }
-
-    /// Records that all checks of the member's results with serial numbers below `index` have
-    /// ended.
-    pub(super) fn settle(&mut self, index: u32) {
-        let later = self.passes.range(index..).count() as u32;
-        let settled = self.settled.max(self.passed - later.min(self.passed));
-        self.good += settled - self.settled;
-        self.settled = settled;
-    }
-
-    /// Revokes a passed check, because the confirming member is not reliable.
-    pub(super) fn withdraw_pass(&mut self, index: u32) {
-        self.passed = self.passed.saturating_sub(1);
-        self.passes.remove(&index);
-        let settled = self.settled.min(self.passed);
-        self.good -= self.settled - settled;
-        self.settled = settled;
-    }
-
-    /// Returns the serial number up to which the member's results are accepted. It must have passed
-    /// the needed checks, and the recent ones among them at that number or later.
-    pub(super) fn believed_until(&self, level: &Level) -> Option<u32> {
-        let enough = self.passed >= level.needed.max(PROVEN);
-        let last = self.passes.keys().rev().nth(level.recent().saturating_sub(1) as usize);
-        last.copied().filter(|_| enough)
     }
 }

@@ -47,20 +47,23 @@ impl Verification {
         if self.rule == Rule::Own || ctx.is_own(&node) {
             return u64::MAX;
         }
-        let bans = self.level.banned;
-        let most = self.most_undecided(threads.min(THREADS));
+        let most = self.auditor.window(&node, threads).min(self.most_undecided(threads));
+        // Nobody can check a lone member, so its limit doubles with its results instead.
         let is_lone = self.unlimited_lone(ctx) == Some(node);
+        let answered = if is_lone { 2 * u64::from(self.auditor.answers(&node)) } else { 0 };
+        let open = self.auditor.undecided(&node).len() as u64;
         let member = self.member(node);
         if member.is_silent && ctx.now < member.rests_until {
             return 0;
         }
-        // Nobody can check a lone member, so its limit doubles with its results instead.
-        let answered = if is_lone { 2 * u64::from(member.index) } else { 0 };
-        let room = member.room(member.window(threads, bans).min(most) + answered);
-        if room == 0 {
-            self.check_any(ctx, node);
+        let used = open + member.leased.len() + member.only_here.len();
+        if most + answered <= used && member.leased.is_empty() && !self.auditor.is_busy_with(&node)
+        {
+            // No further results would come for whose checks the others could wait.
+            self.auditor.close(node);
+            self.is_blocked |= open > self.auditor.until_believed();
         }
-        room
+        (most + answered).saturating_sub(used)
     }
 
     /// Returns the number of additional chunks that a member may receive among those that have
@@ -77,9 +80,8 @@ impl Verification {
     /// only these are run again.
     fn most_undecided(&self, threads: u16) -> u64 {
         let (chunks, seconds) = BUSY;
-        let until_believed = self.level.until_believed();
-        let while_checked = f64::from(threads) * (chunks + seconds / self.pace.max(1e-6));
-        (until_believed + while_checked) as u64
+        let each = chunks + seconds / self.pace.max(1e-6);
+        self.auditor.until_believed() + (f64::from(threads.min(THREADS)) * each) as u64
     }
 
     /// True if the member has missed a deadline and has not answered since.
@@ -87,38 +89,13 @@ impl Verification {
         self.rule != Rule::Own && self.members.get(node).is_some_and(|member| member.is_silent)
     }
 
-    /// True if the member belongs to the author, or has passed checks in earlier jobs.
-    pub(crate) fn knew(&self, ctx: &Context, node: &NodeId) -> bool {
-        ctx.is_own(node) || self.members.get(node).is_some_and(|member| member.has_past)
-    }
-
     /// True if a result of the member has passed a check, or needs none. A repeated failure counts,
     /// too.
     pub(crate) fn has_passed(&self, ctx: &Context, node: &NodeId) -> bool {
         ctx.is_own(node)
             || self.unlimited_lone(ctx) == Some(*node) && self.measured_rate(node).is_some()
-            || self.members.get(node).is_some_and(|member| member.settled > 0 || member.retried > 0)
-    }
-
-    /// Requests a check of one of a member's results when the member has reached its chunk limit.
-    /// This happens only if none is being checked: otherwise the member could never have more.
-    fn check_any(&mut self, ctx: &mut Context, node: NodeId) {
-        let Some(member) = self.members.get(&node) else { return };
-        let ballots =
-            member.open.values().filter_map(|chunk| Some((chunk, self.ballots.get(chunk)?)));
-        let ballots: Vec<_> = ballots.collect();
-        if ballots.iter().any(|(_, ballot)| ballot.is_pending() || ballot.is_disputed) {
-            return;
-        }
-        let single: Vec<ChunkIndex> = ballots
-            .into_iter()
-            .filter(|(_, ballot)| ballot.is_single())
-            .map(|(chunk, _)| *chunk)
-            .collect();
-        if !single.is_empty() {
-            let chosen = single[(ctx.chance() * single.len() as f64) as usize];
-            self.check(ctx, chosen);
-        }
+            || self.auditor.standing(node).streak > 0
+            || self.members.get(node).is_some_and(|member| member.retried > 0)
     }
 
     /// Records that the author has given `chunks` to a member. Its results for them count from now
@@ -150,6 +127,7 @@ impl Verification {
         if let Some(member) = self.members.get_mut(&node) {
             member.leased = member.leased.difference(chunks);
         }
+        self.close(node);
     }
 
     /// Records that a member has not acknowledged its new chunks. It gets none for a while: a
@@ -227,6 +205,7 @@ impl Verification {
         let Some(member) = self.members.get_mut(&node) else { return ChunkSet::new() };
         let leased = std::mem::take(&mut member.leased);
         self.withdraw_checks(ctx, node);
+        self.auditor.close(node);
         self.unanswered(&leased)
     }
 
@@ -255,7 +234,7 @@ impl Verification {
     /// because the chunk may take longer than is known.
     pub(crate) fn end_overdue_leases(&mut self, ctx: &Context) -> ChunkSet {
         let least = ctx.config.tuning.stall + self.time_of(2.0);
-        let overdue = |(node, member): (&NodeId, &super::Credibility)| {
+        let overdue = |(node, member): (&NodeId, &super::Conduct)| {
             let first = member.leased.first()?;
             let expired = self.ballots.get(&first).map_or(0, |ballot| ballot.expired);
             let patience = least * 4_u32.pow(expired.min(8));
@@ -267,6 +246,7 @@ impl Verification {
             let member = self.member(node);
             member.lapse(ctx.now, least);
             let leased = std::mem::take(&mut member.leased);
+            self.auditor.close(node);
             let open = self.unanswered(&leased);
             for chunk in open.iter() {
                 self.ballots.entry(chunk).or_default().expired += 1;

@@ -42,7 +42,7 @@ impl Verification {
     fn lone_after(&self, ctx: &Context, short: Duration) -> Option<NodeId> {
         let wait = if self.rule == Rule::Audit && ctx.knows_only_one() { short } else { ALONE };
         let node = self.uncheckable(ctx)?;
-        let is_suspected = self.members.get(&node).is_some_and(|member| member.is_quarantined);
+        let is_suspected = self.auditor.standing(&node).is_suspected();
         (ctx.now >= self.alone_since(ctx, node) + wait && !is_suspected).then_some(node)
     }
 
@@ -53,16 +53,13 @@ impl Verification {
 
     /// Accepts the results of a lone member that nobody contradicts.
     fn believe_lone(&mut self, ctx: &Context) {
-        let Some(member) = self.lone_after(ctx, ANNOUNCED).and_then(|node| self.members.get(&node))
-        else {
-            return;
-        };
+        let Some(node) = self.lone_after(ctx, ANNOUNCED) else { return };
         let is_plain = |chunk: &ChunkIndex| {
             let ballot = self.ballots.get(chunk).filter(|_| !self.doubted.contains(*chunk));
             ballot.is_some_and(|ballot| ballot.is_single() && ballot.own_runs() == 1)
         };
-        let chunks: Vec<ChunkIndex> = member.open.values().copied().filter(is_plain).collect();
+        let chunks: Vec<ChunkIndex> = self.auditor.undecided(&node).filter(is_plain).collect();
         self.checks.unchecked += chunks.len() as u64;
-        self.believe_first(chunks);
+        chunks.into_iter().for_each(|chunk| self.believe_first(ctx, chunk));
     }
 }

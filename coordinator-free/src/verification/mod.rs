@@ -1,26 +1,26 @@
 //! Verification of members' results at the author's node. It decides which members may answer,
 //! which results are checked by others, and which are believed.
 //!
-//! A result counts only from a member that was given its chunk. Each peer's first votes are checked
-//! with a probability that falls as checks are passed (spot-checking and credibility: Sarmenta,
-//! "Sabotage-Tolerance Mechanisms for Volunteer Computing Systems", 2001; adaptive replication:
-//! BOINC). The author draws the checker after the vote has arrived, so nobody can prepare for it.
-//! A result is believed once enough checks were passed at the same vote of its worker or later. A
-//! member that is caught loses everything that only it has said. A chunk that the author's own node
-//! has run is settled by that result.
+//! A result counts only from a member that was given its chunk. Two kinds of checks follow, both drawn
+//! after the result has arrived. The [`Auditor`] has some results of each member run again by any
+//! node, which finds faults and clumsy liars cheaply. The `sample` has some of all results run again by
+//! the author's own node, which earns a [`Bound`] on the wrong ones. A chunk that the author's own node
+//! has run is settled by that result. A member that is caught loses everything that only it has said.
 //!
 //! The rule, its constants and its limits are explained in `docs/trust.md`.
 
 mod auditor;
 mod ballot;
 mod belief;
+mod bound;
 mod checks;
-mod closing;
+mod conduct;
 mod credibility;
 mod leases;
-mod level;
 mod lone;
 mod pace;
+mod sample;
+mod sampling;
 mod strikes;
 mod votes;
 
@@ -32,14 +32,18 @@ use essaim_jobs::{BlobId, ChunkIndex, ChunkSet, Leaf, NodeId, Trust};
 use crate::config::Config;
 use crate::context::Context;
 use crate::io::Checks;
-pub use auditor::{Auditor, Standing, Verdict};
+use auditor::Level;
+pub use auditor::{Auditor, Verdict};
 use ballot::{Ballot, VOTES, Vote};
-use credibility::Credibility;
-use level::Level;
+pub use bound::Bound;
+use conduct::Conduct;
+pub use credibility::Standing;
+pub(crate) use sample::Stranger;
+use sample::{Aim, Sample};
 
-/// Number of checks that a member must pass before its results are believed, if every result is
-/// checked.
-const QUORUM_NEEDED: u32 = 16;
+/// Share of a large job's results that the wrong ones are to stay below, unless the user asks for
+/// another one. The second share is for jobs in which every result is checked.
+const USUAL: (f64, f64) = (0.05, 0.01);
 /// Maximum number of disputed results queued at the author's node, per thread.
 const DISPUTES: usize = 4;
 /// Number of members among which the keys of one liar have too much weight. Up to this number, the
@@ -104,13 +108,26 @@ pub(crate) struct Verification {
     threads: u16,
     /// True if the author's node runs chunks, or will do so once it has compiled the program.
     is_judge: bool,
+    /// True if runs of the author's node can be expected soon.
+    can_prove: bool,
+    /// Time at which the author's node took up the job.
+    began: Duration,
     ballots: BTreeMap<ChunkIndex, Ballot>,
-    members: BTreeMap<NodeId, Credibility>,
+    members: BTreeMap<NodeId, Conduct>,
+    auditor: Auditor<NodeId>,
+    /// Members that have passed their first checks, and have not been caught since.
+    proven: BTreeSet<NodeId>,
+    sample: Sample,
+    /// Number of drawn chunks that each of the author's threads gets at once.
+    ahead: usize,
+    /// Chunks for which the next vote of the author's node is the result of the given helper.
+    accepted: BTreeMap<ChunkIndex, u32>,
     /// Nodes that returned wrong results in earlier jobs. They are banned from the start.
     known_liars: BTreeSet<NodeId>,
-    level: Level,
     /// True during the final checks of results, when no chunk is left to give away.
     is_closing: bool,
+    /// True if a member can get no further chunks before some of its results are believed.
+    is_blocked: bool,
     /// Chunks with differing results, postponed until enough members are proven reliable.
     postponed: Vec<ChunkIndex>,
     /// Latest time at which a member had chunks to run or to check.
@@ -136,14 +153,19 @@ pub(crate) struct Verification {
 }
 
 impl Verification {
-    pub(crate) fn new(config: &Config) -> Verification {
+    pub(crate) fn new(config: &Config, now: Duration) -> Verification {
         let rule = match (config.copies, config.trust) {
             (2.., _) => Rule::Copies(usize::from(config.copies)),
             (_, Trust::Own) => Rule::Own,
             (_, Trust::Audit) => Rule::Audit,
             (_, Trust::Quorum) => Rule::Quorum,
         };
-        let members = config.credible.iter();
+        let checks_all = matches!(rule, Rule::Quorum | Rule::Copies(_));
+        let usual = Aim::Usual(if checks_all { USUAL.1 } else { USUAL.0 });
+        let seed = |purpose: &str| BlobId::of(&[purpose.as_bytes(), &config.seed].concat()).0;
+        let level = if checks_all { Level::ALL } else { Level::CALM };
+        let aim = config.wrong_below.map_or(usual, Aim::Asked);
+        let is_judge = config.threads > 0 || config.will_run;
         // Without checks, members give chunks to one another: then all must know the same bans.
         let is_checked = rule != Rule::Own;
         let liars = config.distrusted.iter().filter(|node| is_checked && **node != config.me);
@@ -152,17 +174,19 @@ impl Verification {
             me: config.me,
             chunks: config.chunks,
             threads: config.threads,
-            is_judge: config.threads > 0 || config.will_run,
+            is_judge,
+            can_prove: is_judge,
+            began: now,
             ballots: BTreeMap::new(),
-            members: members
-                .map(|(node, passed)| (*node, Credibility::with_past(*passed)))
-                .collect(),
+            members: BTreeMap::new(),
+            auditor: Auditor::at(level, seed("auditor")),
+            proven: BTreeSet::new(),
+            sample: Sample::new(aim, config.chunks, seed("sample")),
+            ahead: 0,
+            accepted: BTreeMap::new(),
             known_liars: liars.copied().collect(),
-            level: match rule {
-                Rule::Audit => Level::start(f64::from(config.chunks)),
-                _ => Level::new(QUORUM_NEEDED, 1.0),
-            },
             is_closing: false,
+            is_blocked: false,
             postponed: Vec::new(),
             busy_at: Duration::ZERO,
             deciding: 0,
@@ -176,6 +200,13 @@ impl Verification {
             grown: BTreeSet::new(),
             checks: Checks::default(),
         };
+        for (node, passed) in &config.credible {
+            verification.auditor.add(*node, Standing::with_past(*passed));
+        }
+        verification.sample.resume(config.resume.sealed.len(), &config.resume.strangers);
+        for node in verification.known_liars.iter().chain(&config.resume.suspected) {
+            verification.sample.suspect(Stranger::Member(*node), |_| false);
+        }
         if config.resume.again {
             let all = ChunkSet::from(0..config.chunks);
             verification.lost = all.difference(&config.resume.sealed);
@@ -188,6 +219,7 @@ impl Verification {
     pub(crate) fn set_threads(&mut self, ctx: &mut Context, threads: u16) {
         self.is_judge = threads > 0 || (self.is_judge && self.threads == 0);
         self.threads = threads;
+        self.look_after_sample(ctx);
         if threads > 0 || self.deciding == 0 {
             return;
         }
@@ -201,7 +233,7 @@ impl Verification {
         for (chunk, is_empty) in left {
             match is_empty {
                 true => self.steps.push_back(Step::Reopen(chunk)),
-                false => self.check(ctx, chunk),
+                false => self.count(ctx, chunk),
             }
         }
     }
@@ -222,7 +254,8 @@ impl Verification {
     }
 
     /// Returns the next action required by the results received so far.
-    pub(crate) fn next_step(&mut self) -> Option<Step> {
+    pub(crate) fn next_step(&mut self, ctx: &mut Context) -> Option<Step> {
+        while self.steps.is_empty() && self.follow_verdict(ctx) {}
         self.steps.pop_front()
     }
 
@@ -252,8 +285,8 @@ impl Verification {
     /// member whose engine gives other results earns neither credit nor blame for them.
     pub(crate) fn standing(&self) -> impl Iterator<Item = (NodeId, u32, u32)> {
         self.members.iter().map(|(node, member)| {
-            let good = if member.strikes == member.faults { member.good } else { 0 };
-            (*node, good, member.faults)
+            let Standing { right, wrong, .. } = self.auditor.standing(node);
+            (*node, if wrong == member.faults { right } else { 0 }, member.faults)
         })
     }
 
@@ -289,6 +322,8 @@ impl Verification {
         is_own_run: bool,
     ) {
         let is_author = worker == ctx.config.me;
+        let helper = is_author.then(|| self.accepted.remove(&chunk)).flatten();
+        let is_trusted = self.rule == Rule::Own || (is_own_run && ctx.is_own(&worker));
         let ballot = self.ballots.entry(chunk).or_default();
         let is_check = ballot.take_check(&worker);
         // Only a member that the author has drawn confirms a result, or decides a dispute: two keys
@@ -331,24 +366,27 @@ impl Verification {
         self.checks.checked += u64::from(!is_first && (is_check || is_author));
         self.checks.held += u64::from(is_news);
         ballot.votes.push(Vote { worker, digest, leaf: Some(leaf.clone()), is_own_run });
+        let is_owner = ballot.owner.is_none() || (is_own_run && was_kept);
         let decides = match self.rule {
             Rule::Own => true,
             // The author's run is one of the copies, unless the others differ.
             Rule::Copies(_) => is_author && !ballot.is_unanimous(),
-            Rule::Audit | Rule::Quorum => is_author || ctx.is_own(&worker),
+            Rule::Audit | Rule::Quorum => is_trusted,
         };
+        match helper {
+            Some(helper) => self.add_to_sample(chunk, Stranger::Helper(helper), digest),
+            None if is_trusted => self.on_own_run(chunk, digest),
+            None => {}
+        }
         if decides {
             self.settle(ctx, chunk, digest);
+            self.check_waiting(ctx);
             return self.decide_next(ctx);
         }
         if let Leaf::Blob(_) = leaf {
             self.steps.push_back(Step::Keep(worker, chunk, leaf.clone()));
         }
-        if ballot.owner.is_none() || (is_own_run && was_kept) {
-            let (owner, index) = (ballot.owner, ballot.index);
-            if let Some(member) = owner.and_then(|owner| self.members.get_mut(&owner)) {
-                member.open.remove(&index);
-            }
+        if is_owner {
             self.first_vote(ctx, chunk, worker, is_own_run);
         } else if is_check {
             self.member(worker).confirmed.insert(chunk);
@@ -376,7 +414,7 @@ impl Verification {
     /// Resumes the comparison of differing results that were waiting for the author's node.
     fn decide_next(&mut self, ctx: &mut Context) {
         for _ in 0..self.postponed.len() {
-            if self.deciding >= DISPUTES * usize::from(self.threads) {
+            if self.deciding >= self.urgent_limit() * usize::from(self.threads) {
                 return;
             }
             if let Some(chunk) = self.postponed.pop() {
@@ -385,9 +423,9 @@ impl Verification {
         }
     }
 
-    /// True if every result is checked.
-    fn checks_all(&self) -> bool {
-        matches!(self.rule, Rule::Quorum | Rule::Copies(_))
+    /// Returns the number of chunks per thread that may wait at the author's node ahead of a dispute.
+    fn urgent_limit(&self) -> usize {
+        DISPUTES + self.ahead.min(self.sample.backlog())
     }
 
     /// True if `votes` reaches the job's required number of equal results. Always false if the job
@@ -401,7 +439,7 @@ impl Verification {
         if let Rule::Copies(copies) = self.rule { copies } else { 2 }
     }
 
-    fn member(&mut self, node: NodeId) -> &mut Credibility {
+    fn member(&mut self, node: NodeId) -> &mut Conduct {
         self.members.entry(node).or_default()
     }
 
@@ -416,6 +454,7 @@ impl Verification {
         let asked = ballot.filter(|b| may && !b.is_for_author && b.vote_of(&me).is_none());
         let Some(ballot) = asked else { return false };
         ballot.is_for_author = true;
+        self.auditor.on_check(chunk, false);
         self.deciding += 1;
         self.steps.push_back(Step::Decide(chunk));
         true

@@ -85,7 +85,7 @@ impl Verification {
             let waited = if member.awaited() == 0 { 0.0 } else { waited };
             // Results of the author's absence were not timed. Without their worker's word, a silent
             // member would set its own deadline.
-            let is_untimed = member.index > 0 && member.pace.chunks == 0.0;
+            let is_untimed = self.auditor.answers(node) > 0 && member.pace.chunks == 0.0;
             let claimed = f64::from(peer.load.chunk_micros) / 1e6;
             let mean = if is_untimed { claimed.min(longest) } else { member.pace.mean() };
             let pace = mean.max(waited);

@@ -3,8 +3,7 @@
 use essaim_jobs::{BlobId, ChunkIndex, Leaf, NodeId};
 
 use super::ballot::{Ballot, Vote};
-use super::credibility::{Credibility, PROVEN};
-use super::{DISPUTES, Sealed, Step, Verification, members_here};
+use super::{Rule, Sealed, Step, Stranger, Verification, members_here};
 use crate::context::Context;
 
 /// Minimum lead of a result over the next best one to be accepted, in weighted votes.
@@ -25,8 +24,7 @@ impl Verification {
         self.ballots.contains_key(&chunk)
     }
 
-    /// Records the first result for a chunk, and may request a check of it. The probability of a
-    /// check depends on the member's credibility.
+    /// Records the first result for a chunk, and may request a check of it.
     pub(super) fn first_vote(
         &mut self,
         ctx: &mut Context,
@@ -34,23 +32,36 @@ impl Verification {
         worker: NodeId,
         is_own_run: bool,
     ) {
-        let member = self.member(worker);
-        member.results += 1;
-        member.index += 1;
-        member.open.insert(member.index, chunk);
-        let Credibility { index, results, passed, is_quarantined, .. } = *member;
-        if let Some(ballot) = self.ballots.get_mut(&chunk) {
-            (ballot.owner, ballot.index, ballot.is_passed) = (Some(worker), index, false);
+        self.member(worker);
+        let Some(ballot) = self.ballots.get_mut(&chunk) else { return };
+        let Some(digest) = ballot.vote_of(&worker).map(|vote| vote.digest) else { return };
+        (ballot.owner, ballot.is_passed) = (Some(worker), false);
+        if self.auditor.standing(&worker).is_proven() {
+            self.proven.insert(worker);
         }
+        self.add_unless_proven(ctx, chunk, digest);
         let is_doubted = self.doubted.contains(chunk);
+        let is_checked = self.auditor.on_result(worker, chunk, is_doubted || !is_own_run);
         if is_doubted {
             self.dispute(chunk);
         }
-        let always = self.checks_all() || is_quarantined || !is_own_run || is_doubted;
-        // Each member's first result in a job is checked, so that the output begins soon.
-        let newcomer = if index == 1 { 1.0 } else { f64::from(PROVEN) / f64::from(results) };
-        if always || ctx.chance() < self.level.share_for(passed, index).max(newcomer) {
-            (1..self.voices()).for_each(|_| self.check(ctx, chunk));
+        self.check_if_drawn(chunk);
+        let asked = self.ballots.get(&chunk).map_or(0, |it| usize::from(it.is_for_author));
+        if is_checked {
+            (1 + asked..self.voices()).for_each(|_| self.check(ctx, chunk));
+        }
+    }
+
+    /// Adds a result to the sample, unless one of the author's machines has computed it.
+    fn add_unless_proven(&mut self, ctx: &Context, chunk: ChunkIndex, digest: BlobId) {
+        let Some(ballot) = self.ballots.get(&chunk).filter(|_| self.rule != Rule::Own) else {
+            return;
+        };
+        let mut votes = ballot.votes.iter().filter(|vote| vote.digest == digest);
+        if !votes.clone().any(|vote| vote.is_own_run && ctx.is_own(&vote.worker))
+            && let Some(vote) = votes.next()
+        {
+            self.add_to_sample(chunk, Stranger::Member(vote.worker), digest);
         }
     }
 
@@ -64,38 +75,29 @@ impl Verification {
         if ballot.is_unanimous() {
             ballot.is_disputed = false;
             let is_confirmed = ballot.own_runs() >= voices;
-            let Some(owner) = owner.filter(|_| votes > 1) else { return };
-            if is_confirmed && ctx.is_own(&owner) {
+            ballot.is_passed = is_confirmed;
+            let Some(owner) = owner else { return };
+            let is_waiting = ballot.is_pending() || self.alone.contains_key(&chunk);
+            if is_confirmed {
                 let digest = ballot.votes[0].digest;
                 self.end_checks(chunk);
-                self.settle(ctx, chunk, digest);
-            } else if !is_confirmed {
-                if !ballot.is_pending() {
-                    self.check(ctx, chunk);
+                match ctx.is_own(&owner) {
+                    true => self.settle(ctx, chunk, digest),
+                    false => self.confirm(ctx, chunk),
                 }
-            } else if !ballot.is_passed {
-                ballot.is_passed = true;
-                self.end_checks(chunk);
-                self.pass(ctx, owner, chunk);
-                self.release(ctx, owner);
-            } else if self.is_closing {
-                self.close(ctx, owner);
-            }
-            // The answer to a request for a third result may only have replaced a kept copy.
-            let lacks = |b: &Ballot| b.has_third && b.votes.len() < 3 && b.decided.is_none();
-            if self.ballots.get(&chunk).is_some_and(|b| lacks(b) && !b.is_pending()) {
+            } else if !is_waiting && (votes > 1 || self.auditor.is_checking(chunk)) {
                 self.check(ctx, chunk);
             }
             return;
         }
         ballot.is_disputed = true;
-        self.level.is_calm = false;
+        self.auditor.on_check(chunk, false);
         ballot.disputed_at.get_or_insert(ctx.now);
         if let Some(own) = ballot.vote_of(&self.me) {
             let digest = own.digest;
             return self.settle(ctx, chunk, digest);
         }
-        if ballot.is_for_author || self.ask_author(chunk, DISPUTES) {
+        if ballot.is_for_author || self.ask_author(chunk, self.urgent_limit()) {
             return;
         }
         let early = self.is_early(ctx);
@@ -107,7 +109,7 @@ impl Verification {
         }
         let Some(ballot) = self.ballots.get(&chunk) else { return };
         let sums = ballot.weigh(|node| {
-            let is_proven = self.members.get(node).is_some_and(|member| member.passed >= PROVEN);
+            let is_proven = self.auditor.standing(node).is_proven();
             if early || is_proven { 1.0 } else { NEWCOMER }
         });
         let next = sums.get(1).map_or(0.0, |(_, sum)| *sum);
@@ -140,37 +142,30 @@ impl Verification {
         }
         let mut at_fault = blamed.clone();
         at_fault.retain(|node| ctx.run_reports.is_same_engine(chunk, *node, &judges));
-        let passes = owner.filter(|owner| !ballot.is_passed && !wrong.contains(owner));
-        if let Some(owner) = passes {
-            ballot.is_passed = true;
-            self.pass(ctx, owner, chunk);
+        if owner.is_some_and(|owner| !wrong.contains(&owner)) {
+            self.pass(ctx, chunk, true);
         }
-        self.believe(chunk, digest);
+        self.believe(ctx, chunk, digest);
         self.checks.again += u64::from(owner.is_some_and(|owner| wrong.contains(&owner)));
         if !at_fault.is_empty() {
             self.steps.push_back(Step::Outvoted(chunk, at_fault.clone()));
         }
         let me = self.me;
         for node in blamed.into_iter().filter(|node| *node != me) {
-            self.strike(ctx, node, Some(node) == owner, at_fault.contains(&node));
-        }
-        if let Some(owner) = owner {
-            self.release(ctx, owner);
+            self.strike(ctx, node, at_fault.contains(&node));
         }
     }
 
     /// Accepts a result as correct, and requests its output for storage.
-    pub(super) fn believe(&mut self, chunk: ChunkIndex, digest: BlobId) {
+    pub(super) fn believe(&mut self, ctx: &Context, chunk: ChunkIndex, digest: BlobId) {
         let Some(ballot) = self.ballots.get_mut(&chunk).filter(|b| b.decided.is_none()) else {
             return;
         };
         ballot.decided = Some(digest);
         self.checks.held -= u64::from(!ballot.votes.is_empty());
-        let (owner, index) = (ballot.owner, ballot.index);
-        if let Some(member) = owner.and_then(|owner| self.members.get_mut(&owner)) {
-            member.open.remove(&index);
-        }
-        self.grown.extend(owner);
+        self.grown.extend(ballot.owner);
+        self.auditor.forget(chunk);
+        self.add_unless_proven(ctx, chunk, digest);
         self.collect(chunk);
     }
 
@@ -240,10 +235,8 @@ impl Verification {
             member.failed.discard(chunk);
             member.only_here.discard(chunk);
             member.confirmed.remove(&chunk);
-            if ballot.owner == Some(node) {
-                member.open.remove(&ballot.index);
-            }
         }
+        self.auditor.forget(chunk);
         Some(ballot)
     }
 }

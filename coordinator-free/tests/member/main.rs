@@ -4,6 +4,7 @@
 
 mod absent;
 mod blame;
+mod bound;
 mod deadlines;
 mod failures;
 mod gossip;

@@ -31,15 +31,23 @@ pub fn worker(engine: &'static str, result: fn(ChunkIndex) -> Leaf) -> Worker {
 /// Job that has ended.
 pub struct Ended {
     pub author: Member,
+    pub reason: Reason,
     pub rounds: u32,
     /// Accepted results, in the order of their acceptance.
     pub accepted: Vec<(ChunkIndex, Leaf)>,
     pub notices: Vec<Notice>,
 }
 
-/// Runs a job to its end. The first of `workers` is the author's node, and the others are the nodes
-/// 1, 2 and so on.
+/// Runs a job until it is done. The first of `workers` is the author's node, and the others are the
+/// nodes 1, 2 and so on.
 pub fn run(config: Config, workers: &[Worker]) -> Ended {
+    let ended = run_to_any_end(config, workers);
+    assert_eq!(ended.reason, Reason::Done);
+    ended
+}
+
+/// Does the same as [`run`], for a job that may fail.
+pub fn run_to_any_end(config: Config, workers: &[Worker]) -> Ended {
     let all = set(&[(0, config.chunks)]);
     let mut author = Member::new(Config { engine: workers[0].engine.into(), ..config }, MS);
     let (mut accepted, mut notices, mut inputs) = (Vec::new(), Vec::new(), Vec::new());
@@ -85,10 +93,14 @@ pub fn run(config: Config, workers: &[Worker]) -> Ended {
                     accepted.push((chunk, leaf));
                     inputs.push(Input::Collected { chunk, worker, safe: true });
                 }
+                Output::Compare { chunk, digest } => {
+                    let is_equal =
+                        accepted.iter().any(|it| (it.0, it.1.digest()) == (chunk, digest));
+                    inputs.push(Input::Compared { chunk, is_equal });
+                }
                 Output::Notice(notice) => notices.push(notice),
                 Output::Ended { reason, .. } => {
-                    assert_eq!(reason, Reason::Done);
-                    return Ended { author, rounds: round, accepted, notices };
+                    return Ended { author, reason, rounds: round, accepted, notices };
                 }
                 _ => {}
             }

@@ -41,6 +41,7 @@ pub fn config(number: u8, threads: u16, chunks: u32) -> Config {
         engine: "test".into(),
         trust: Trust::Own,
         copies: 1,
+        wrong_below: None,
         threads,
         will_run: false,
         seed: [number; 32],

@@ -206,6 +206,18 @@ fn run_with_liar(
             answers.extend(
                 checks(&more).iter().map(|(chunk, to)| (number_of(*to), ChunkSet::of(*chunk))),
             );
+            for output in &more {
+                // A request that has had to wait is answered later.
+                if let Output::Send { to, message: Message::Assign { ask: ask @ 1.., chunks } } =
+                    output
+                {
+                    author.handle(
+                        MS,
+                        Input::Message { from: *to, message: Message::Taken { ask: *ask } },
+                    );
+                    answers.push((number_of(*to), chunks.clone()));
+                }
+            }
             for (chunk, worker) in collected(&more) {
                 assert_ne!(worker, node(1), "the output is wrong");
                 author.handle(MS, Input::Collected { chunk, worker, safe: true });
@@ -252,7 +264,7 @@ fn a_reported_failure_is_not_blamed_if_only_strangers_have_run_the_chunk() {
 #[test]
 fn the_word_of_a_banned_member_alone_gives_up_no_chunk() {
     let mut author = checking(Trust::Quorum, 1, 0, 40);
-    let lied_about = ChunkIndex(6);
+    let lied_about = ChunkIndex(0);
     let note = FailureNote { deterministic: true, ..FailureNote::new(FailureKind::Trap, "no", "") };
     let lie = |chunk| if chunk == lied_about { Leaf::Failed(note.clone()) } else { wrong(chunk) };
     let outputs = run_with_liar(&mut author, lie, Some(lied_about));
@@ -429,7 +441,7 @@ fn chance_does_not_choose_between_two_results_of_equal_weight() {
 }
 
 #[test]
-fn the_first_member_gets_a_large_share_only_after_others_had_time_to_come() {
+fn a_share_takes_no_longer_than_the_job_has_lasted_nor_than_half_a_second() {
     let share = |at| {
         let mut author = checking(Trust::Audit, 1, 0, 400);
         author.handle(at, Input::Origin { peer: node(1), place: None, is_own: true });
@@ -437,7 +449,7 @@ fn the_first_member_gets_a_large_share_only_after_others_had_time_to_come() {
         let outputs = say(&mut author, at, 1, Message::Split { ask: 1, taken: None, load });
         granted(&outputs).unwrap().1.len()
     };
-    assert_eq!([MS, 500 * MS, 10_000 * MS].map(share), [10, 50, 200]);
+    assert_eq!([MS, 500 * MS, 10_000 * MS].map(share), [10, 50, 50]);
 }
 
 #[test]

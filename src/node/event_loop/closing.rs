@@ -89,6 +89,9 @@ impl EventLoop {
                 let end = LocalEnd { reason, evidence, is_handed_over };
                 outcome::record(&node.store, segment, end, node.me, node.net.names().clone()).await;
             }
+            if member.view().checks.unchecked + member.bound().doubted() > 0 {
+                author.outputs.runs().set_unchecked();
+            }
             self.ctx.node.blobs.stop_serving(&job);
             if reason == Some(Reason::Failed) && matches!(manifest.options.halt, Halt::Soon(_)) {
                 author.outputs.skip_missing();

@@ -225,6 +225,9 @@ impl EventLoop {
                 debug!(%chunk, worker = %worker.short(), reason, "output not collected");
                 self.ctx.input(job, Input::Collected { chunk, worker, safe: false });
             }
+            TaskEvent::Compared { job, chunk, is_equal } => {
+                self.ctx.input(job, Input::Compared { chunk, is_equal });
+            }
             TaskEvent::Copied { job, chunk, leaf } => {
                 outputs::on_copied(&mut self.ctx, job, chunk, leaf);
             }

@@ -249,6 +249,7 @@ fn new_member(
         tuning.is_reproducible = false;
         tuning.duplicators *= u8::from(native.speculates);
     }
+    let own_copies = Resume { results: copies, ..Resume::default() };
     let config = MemberConfig {
         job: manifest.id(),
         chunks,
@@ -267,7 +268,8 @@ fn new_member(
         incarnation: ctx.node.incarnation + uptime_ms,
         retries: manifest.options.retries,
         bears: manifest.options.halt.tolerated_failures(),
-        resume: author.map_or(Resume { results: copies, ..Resume::default() }, AuthorSide::resume),
+        wrong_below: author.and_then(|author| author.outputs.runs().wrong_below()),
+        resume: author.map_or(own_copies, |author| author.resume(ctx.node.me)),
         distrusted: author.map_or_else(Vec::new, |author| author.distrusted.clone()),
         credible: author.map_or_else(Vec::new, |author| author.credible.clone()),
         tuning,

@@ -1,6 +1,7 @@
 //! Outputs of chunks: this node runs chunks, keeps their outputs or copies of them, and collects
 //! those of its user's jobs.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use crate::blob::Blob;
 use crate::net::SLOWEST;
 use crate::node::authoring::handover;
 use crate::node::failure::NodeFailure;
+use crate::node::job::JobState;
 use crate::node::running::prefetch::ticket;
 use crate::node::running::source::{Lack, Source};
 use crate::node::tuning::TUNING;
@@ -46,6 +48,7 @@ pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
         Output::Collect { chunk, worker, leaf, run } => {
             collect(ctx, job, chunk, worker, leaf, &run);
         }
+        Output::Compare { chunk, digest } => compare(ctx, job, chunk, digest),
         Output::Notice(notice) => on_notice(ctx, job, notice),
         Output::Send { .. } | Output::Gossip(_) | Output::Invite | Output::Ended { .. } => {
             unreachable!("the event loop handles these")
@@ -68,13 +71,15 @@ fn release(ctx: &mut Context, job: JobId, chunks: &ChunkSet) {
 
 /// Records a notice about a job, such as a failed chunk, and informs the job's user.
 fn on_notice(ctx: &mut Context, job: JobId, notice: Notice) {
-    let Some(author) = ctx.jobs.author_mut(&job) else { return };
+    let Some(JobState { author: Some(author), member, .. }) = ctx.jobs.get_mut(&job) else {
+        return;
+    };
     let now = Instant::now();
     match &notice {
         Notice::Sealed { chunk, worker } => {
             *author.by.entry(*worker).or_default() += 1;
             author.evidence.on_sealed(*worker, now);
-            author.seal(*chunk);
+            author.seal(*chunk, member);
             author.count_work(*chunk, *worker, ctx.node.me);
             // The progress shows sealed chunks.
             return;
@@ -89,7 +94,7 @@ fn on_notice(ctx: &mut Context, job: JobId, notice: Notice) {
         Notice::GivenUp { chunk, worker, note } => {
             author.given_up += 1;
             author.evidence.on_failed(chunk.0, *worker, note.clone(), now);
-            author.seal(*chunk);
+            author.seal(*chunk, member);
         }
         Notice::Disagreement { chunk, workers } => {
             // If the job goes on without the chunk, the chunk gets a failure as its output.
@@ -103,6 +108,19 @@ fn on_notice(ctx: &mut Context, job: JobId, notice: Notice) {
     }
     // The queue is bounded: a slow reader misses the newest notices.
     let _ = author.notices.try_send(notice);
+}
+
+/// Compares the stored output of a chunk with this node's own, whose hash is `digest`.
+fn compare(ctx: &mut Context, job: JobId, chunk: ChunkIndex, digest: BlobId) {
+    let Some(author) = ctx.jobs.author_mut(&job) else { return };
+    let output = author.outputs.get(chunk.0);
+    ctx.tasks.spawn_event(async move {
+        let hash = move || output.ok_or(ErrorKind::NotFound)?.bytes.name();
+        Some(match spawn_blocking(hash).await.ok()? {
+            Ok(name) => TaskEvent::Compared { job, chunk, is_equal: name.id == digest },
+            Err(error) => TaskEvent::Stored { job, stored: (Vec::new(), Err(error.into())) },
+        })
+    });
 }
 
 /// Copies a chunk's output to this node from the member that ran it.

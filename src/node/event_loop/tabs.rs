@@ -106,6 +106,8 @@ impl Tabs {
         let cpu = Duration::from_micros(micros / results.len().max(1) as u64);
         for (chunk, leaf) in results {
             let Some(Some((_, dispatch))) = self.chosen.get_mut(&number) else { return };
+            // The job must hear of a tab's result before it hears of this node's.
+            carry_out(ctx, number, dispatch, &self.reporter);
             let liar = dispatch.on_finished((*chunk, leaf, cpu), &mut self.roster);
             credit(ctx, number, dispatch);
             if let Some(liar) = liar {
@@ -333,7 +335,9 @@ fn may_check(ctx: &Context, state: &JobState) -> bool {
 /// Notes the part of the tabs in a job of this node's user.
 fn credit(ctx: &mut Context, number: u32, dispatch: &Dispatch) {
     if let Some(author) = ctx.jobs.by_number(number).and_then(|job| ctx.jobs.author_mut(&job)) {
-        author.by_tabs = dispatch.accepted;
+        if std::mem::replace(&mut author.by_tabs, dispatch.accepted) == 0 && dispatch.accepted > 0 {
+            author.outputs.runs().set_helped();
+        }
     }
 }
 
@@ -347,7 +351,14 @@ fn carry_out(ctx: &mut Context, number: u32, dispatch: &mut Dispatch, reporter: 
             Action::Fetch(chunk) => fetched.push(chunk),
             Action::Started(chunk) => ctx.input(job, Input::Started { chunk }),
             Action::Withheld(chunk) => ctx.input(job, Input::Withheld(chunk)),
-            Action::Accept(chunk, answer) => accepted.push((chunk, answer)),
+            Action::Helped(helper, chunk, digest) => {
+                ctx.input(job, Input::Helped { helper, chunk, digest });
+            }
+            Action::Caught(helper) => ctx.input(job, Input::Caught(helper)),
+            Action::Accept(chunk, answer) => {
+                ctx.input(job, Input::Accepted { helper: answer.tab, chunk });
+                accepted.push((chunk, answer));
+            }
         }
     }
     let Some(state) = ctx.jobs.get(&job) else { return };

@@ -111,6 +111,8 @@ impl Node {
         if bytes > bounds::MANIFEST_BYTES {
             return Err(SubmitError::TooLarge(bytes));
         }
+        let asked = draft.wrong_below;
+        let is_wanted = |saved: &SavedJob| saved.wrong_below() == asked && is_wanted(saved);
         if work.resume
             && let Some(saved) = self.same_job(&manifest, is_wanted)?
         {
@@ -119,7 +121,10 @@ impl Node {
         let (key, is_fresh) = (work.reuse.then(|| cache_key(&manifest)), draft.is_fresh);
         let row = JobRow::new(Signed::sign(manifest, &author));
         let saved = draft.save(&self.home, row, program, key)?;
-        let lookup = tokio::task::spawn_blocking(move || (saved.take_earlier(is_fresh), saved));
+        // The bound would say nothing about the results of earlier jobs.
+        let may_take = asked.is_none_or(|share| share >= 1.0);
+        let take = move |it: &SavedJob| if may_take { it.take_earlier(is_fresh) } else { Ok(0) };
+        let lookup = tokio::task::spawn_blocking(move || (take(&saved), saved));
         let (reused, saved) =
             lookup.await.map_err(|error| StoreError::Io(std::io::Error::other(error)))?;
         let reused = reused.unwrap_or_else(|error| {

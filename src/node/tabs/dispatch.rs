@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator_free::{Auditor, Verdict};
-use essaim_jobs::{BlobRef, ChunkIndex, Leaf, Manifest, bounds, printable_line};
+use essaim_jobs::{BlobId, BlobRef, ChunkIndex, Leaf, Manifest, bounds, printable_line};
 use essaim_worker::Chunk;
 use tokio::time::Instant;
 
@@ -47,6 +47,10 @@ pub enum Action {
     Started(ChunkIndex),
     /// The result of a chunk waits for a verdict.
     Withheld(ChunkIndex),
+    /// The tab with the given number has returned an output with the given hash.
+    Helped(u32, ChunkIndex, BlobId),
+    /// The tab with the given number has returned a wrong result, in any job.
+    Caught(u32),
     /// The output of a tab counts as this node's own.
     Accept(ChunkIndex, Answer),
 }
@@ -112,7 +116,7 @@ pub struct Dispatch {
     /// Number of the job in the worker pool.
     job: u32,
     manifest: Arc<Manifest>,
-    auditor: Auditor,
+    auditor: Auditor<u32>,
     open: BTreeMap<ChunkIndex, Open>,
     /// Chunks that nobody runs yet.
     waiting: BTreeSet<ChunkIndex>,
@@ -132,7 +136,7 @@ impl Dispatch {
     pub fn new(job: u32, manifest: Arc<Manifest>, seed: [u8; 32]) -> Dispatch {
         Dispatch {
             job,
-            auditor: Auditor::new(manifest.chunks, seed),
+            auditor: Auditor::new(seed),
             manifest,
             open: BTreeMap::new(),
             waiting: BTreeSet::new(),
@@ -155,7 +159,7 @@ impl Dispatch {
         let open = self.open.entry(index).or_default();
         open.chunk = Some(Arc::new(chunk));
         if open.answer.is_some() || is_for_here {
-            self.auditor.on_check(index);
+            self.auditor.on_check(index, is_deciding);
             self.run_here(index);
         } else {
             self.waiting.insert(index);
@@ -205,6 +209,7 @@ impl Dispatch {
         };
         if is_last {
             let is_doubted = open.is_here || needs_check(index) || !can_be(&self.manifest, answer);
+            self.actions.push(Action::Helped(tab, index, BlobId::of(answer.output())));
             self.take_from_tab(index, roster, false);
             if self.auditor.on_result(tab, index, is_doubted) {
                 self.run_here(index);
@@ -242,10 +247,13 @@ impl Dispatch {
                 return None;
             }
         };
+        if is_right {
+            self.auditor.passed(index, true);
+        }
+        self.auditor.forget(index);
         let tab = roster.tabs.get_mut(&answer.tab)?;
         tab.standing.count(is_right);
         if is_right {
-            self.auditor.passed(index);
             self.count_accepted(answer.tab, 1, roster);
         } else if tab.standing.is_banned() {
             tab.dismiss(Farewell::Banned);
@@ -255,10 +263,16 @@ impl Dispatch {
 
     /// Voids the withheld results of a tab that has returned a wrong one, in any job.
     pub fn distrust(&mut self, tab: u32, roster: &Roster) {
+        for index in self.auditor.undecided(&tab).collect::<Vec<_>>() {
+            self.auditor.forget(index);
+            self.open.entry(index).and_modify(|open| open.answer = None);
+            if self.open.get(&index).is_some_and(|open| open.chunk.is_none()) {
+                self.open.remove(&index);
+                self.actions.push(Action::Fetch(index));
+            }
+        }
         self.auditor.distrust(tab, roster.tabs.get(&tab).map(|it| it.standing).unwrap_or_default());
-        let is_of_tab = |answer: &mut Answer| answer.tab == tab;
-        let whole = self.open.values_mut().filter(|open| open.tab.is_none());
-        whole.for_each(|open| drop(open.answer.take_if(is_of_tab)));
+        self.actions.push(Action::Caught(tab));
     }
 
     /// Offers the job to new tabs, and gives chunks to all cores that have room. Returns the number
@@ -317,7 +331,7 @@ impl Dispatch {
 
     /// Returns the number of a tab's results that are withheld or being checked.
     pub fn undecided(&self, tab: u32) -> usize {
-        self.auditor.undecided(tab)
+        self.auditor.undecided(&tab).len()
     }
 
     /// Takes back the chunks of connections that have ended, and offers the job on new ones.
@@ -369,7 +383,7 @@ impl Dispatch {
     /// Returns the number of chunks that a tab may have, beside its undecided results.
     fn room(&self, tab: u32, cores: u16) -> usize {
         let window = (self.window(cores) + usize::from(cores / 2)).min(WINDOW);
-        (self.auditor.room(tab, cores) as usize).min(window)
+        (self.auditor.window(&tab, cores) as usize).saturating_sub(self.undecided(tab)).min(window)
     }
 
     /// Gives waiting chunks to a tab, until it has `most` or no room.
@@ -430,17 +444,15 @@ impl Dispatch {
     fn follow_verdicts(&mut self, is_deciding: impl Fn(ChunkIndex) -> bool, roster: &mut Roster) {
         let mut accepted = BTreeMap::<u32, u32>::new();
         while let Some(verdict) = self.auditor.poll() {
-            let (Verdict::Check(index) | Verdict::Believe(index) | Verdict::Discard(index)) =
-                verdict;
+            let (Verdict::Check(index) | Verdict::Believe(index)) = verdict;
             let Some(open) = self.open.get_mut(&index) else { continue };
             match verdict {
                 // The input has come again since.
                 _ if open.chunk.is_some() => {}
                 Verdict::Check(_) => self.actions.push(Action::Fetch(index)),
-                Verdict::Believe(_) | Verdict::Discard(_) => {
+                Verdict::Believe(_) => {
                     let answer = self.open.remove(&index).and_then(|open| open.answer);
-                    let is_believed = verdict == Verdict::Believe(index) && !is_deciding(index);
-                    let Some(answer) = answer.filter(|_| is_believed) else {
+                    let Some(answer) = answer.filter(|_| !is_deciding(index)) else {
                         self.actions.push(Action::Fetch(index));
                         continue;
                     };

@@ -13,7 +13,7 @@ use essaim_jobs::{FailureNote, NodeId};
 use tokio::sync::mpsc;
 
 use super::{CombinePolicy, Combiner, Request};
-use crate::node::{End, Progress, Traffic};
+use crate::node::{Bound, End, Progress, Traffic};
 use crate::report::Error;
 use crate::report::format;
 use crate::report::labels::place;
@@ -45,6 +45,8 @@ pub struct CombineJobs {
     finished: Progress,
     /// Total network traffic of the finished jobs that combine outputs.
     traffic: Traffic,
+    /// Evidence about these jobs' results from strangers.
+    pub bound: Bound,
     is_stopped: bool,
 }
 
@@ -66,6 +68,7 @@ impl CombineJobs {
             open: Vec::new(),
             finished: Progress::default(),
             traffic: Traffic::default(),
+            bound: Bound::default(),
             is_stopped: false,
         };
         (jobs, combiner)
@@ -125,6 +128,7 @@ impl CombineJobs {
         self.finished.sealed += end.progress.sealed;
         self.finished.chunks += end.progress.chunks;
         self.traffic.add(&end.traffic);
+        self.bound.add(&job.outputs.bound());
         home.forget(job.id).map_err(|error| failed(&error))?;
         match (end.reason, &end.trouble) {
             (Some(Reason::Failed), _) => {

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::summary::Summary;
 use super::{Stop, outcome};
-use crate::node::End;
+use crate::node::{End, doubt};
 use crate::report::{Error, Reporter};
 use crate::run::segments::Segments;
 use crate::run::view::JobView;
@@ -77,6 +77,9 @@ impl Ended {
             let message = format!("the job is done, but remains on this machine: {error}");
             let remove = "`essaim jobs` lists the job, and `essaim cancel JOB` removes it";
             reporter.warn(&Diagnostic::new(message, format!("{hint}; {remove}")), "remains");
+        }
+        if let Some(warning) = doubt(&summary.bound) {
+            reporter.warn(&warning, "doubted");
         }
         let took = began.elapsed();
         let fields = summary.fields(&end, me, took, job_took);

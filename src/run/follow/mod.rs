@@ -186,7 +186,7 @@ async fn follow(
     let Followed { job, reader, reporter, stream, combine, divider, detaches, .. } = followed;
     let (id, opened, me) = (job.id, Instant::now(), service.me());
     let earlier = if job.again { view.borrow().sealed } else { 0 };
-    let is_native = job.manifest.is_native();
+    let (is_native, earlier_bound) = (job.manifest.is_native(), job.outputs.earlier_bound());
     let trusts_all = !job.manifest.options.are_results_checked();
     if let Some(node) = service.node().filter(|_| detaches) {
         node.will_detach(id).await;
@@ -230,7 +230,7 @@ async fn follow(
         segments.latest_jobs().into_iter().for_each(|job| home.record_fold(job, Some(note)));
     }
     view.send_replace(segments.view(me));
-    let (end, combined) = (segments.total(), segments.combined());
+    let (end, combined, bound) = (segments.total(), segments.combined(), segments.bound());
     let bottleneck = service.bottleneck(segments.latest()).await;
     let is_left = followed.keeps || matches!(result, Err(Stop::Left(_) | Stop::Now(_)));
     let remains = segments.forget(&home, is_left).err();
@@ -245,7 +245,16 @@ async fn follow(
         fatal: notices.fatal,
         end,
         result,
-        summary: Summary { combined, earlier, trusts_all, is_native, bottleneck, ..summary },
+        summary: Summary {
+            combined,
+            earlier,
+            trusts_all,
+            is_native,
+            bottleneck,
+            bound,
+            earlier_bound,
+            ..summary
+        },
         remains,
         view: view.borrow().clone(),
         times: (followed.began, job_took),
@@ -431,6 +440,9 @@ impl State<'_> {
 
     /// Records a notice about a job. `at` is the index of the job.
     fn record(&mut self, at: usize, notice: Notice) {
+        if let Notice::Outvoted { workers, .. } = &notice {
+            workers.iter().for_each(|it| self.notices.doubt(*it, self.segments.done_by(it)));
+        }
         if !matches!(&notice, Notice::GivenUp { note, .. } if self.segments.divides(at, note)) {
             self.notices.record(Some(self.segments.labels(at)), notice);
         }

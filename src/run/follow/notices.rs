@@ -2,7 +2,7 @@
 //! the user, and counted for the summary.
 
 use coordinator_free::io::Notice;
-use essaim_jobs::{ChunkIndex, Diagnostic, NodeId, printable};
+use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, NodeId, printable};
 use serde_json::{Value, json};
 
 use super::summary::{LostPeer, Summary};
@@ -30,6 +30,8 @@ pub struct NoticeLog {
     shown: Vec<String>,
     /// Number of errors that were not shown, because equal or too many errors had been shown.
     hidden: u64,
+    /// Peers whose results in earlier jobs of the run are reported as doubtful.
+    doubted: Vec<NodeId>,
 }
 
 /// Number of a chunk in the whole run, and a description of its input.
@@ -73,6 +75,7 @@ impl NoticeLog {
             me,
             shown,
             hidden,
+            doubted: Vec::new(),
         }
     }
 
@@ -83,6 +86,20 @@ impl NoticeLog {
         }
         match notice {
             Notice::Sealed { .. } => {}
+            Notice::Failed { chunk, worker, note, retried: false }
+                if note.kind == FailureKind::Disagreement =>
+            {
+                let name = ChunkName::new(labels, chunk);
+                let from =
+                    if worker == self.me { "a browser".into() } else { self.names(&[worker]) };
+                let message = format!(
+                    "the output of {} is wrong: it was accepted from {from}, but this machine \
+                     computes another one",
+                    name.text()
+                );
+                self.reporter.record("wrong", name.add_to(json!({ "peer": worker.to_string() })));
+                self.failure = Some(Error::new(message, note.hint));
+            }
             Notice::Failed { chunk, worker, note, retried } => {
                 let name = ChunkName::new(labels.as_deref_mut(), chunk);
                 let Diagnostic { message: error, hint } = note.diagnostic();
@@ -132,6 +149,22 @@ impl NoticeLog {
                 self.reporter.report(message, "banned", json!({ "peer": peer.to_string() }));
             }
             Notice::Lost { peer, held, rerun } => self.record_lost(LostPeer { peer, held, rerun }),
+        }
+    }
+
+    /// Warns, once per peer, that a peer with a wrong result has returned `results` results in earlier
+    /// jobs of the run. Their inputs are gone, so they cannot run again.
+    pub fn doubt(&mut self, peer: NodeId, results: u32) {
+        if results > 0 && !self.doubted.contains(&peer) {
+            self.doubted.push(peer);
+            let message = format!(
+                "the output so far may be wrong: peer {} has returned a wrong result, and {} in \
+                 earlier parts of the input",
+                peer_label(&peer),
+                count(results.into(), "other one")
+            );
+            let hint = "give the input again, with --trust quorum or --wrong-below";
+            self.reporter.warn(&Diagnostic::new(message, hint), "doubted");
         }
     }
 

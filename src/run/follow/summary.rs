@@ -6,7 +6,7 @@ use std::time::Duration;
 use essaim_jobs::{IntervalSet, NodeId};
 use serde_json::{Map, Value, json};
 
-use crate::node::{BROWSERS, Bottleneck, End};
+use crate::node::{BROWSERS, Bottleneck, Bound, End, bound_fields, bound_lines};
 use crate::report::format::count;
 use crate::report::labels::peer_label;
 use coordinator_free::Checks;
@@ -33,6 +33,10 @@ pub struct Summary {
     pub is_native: bool,
     /// Limit of the speed of the run's last job, if that is known.
     pub bottleneck: Option<Bottleneck>,
+    /// Evidence about the results from strangers.
+    pub bound: Bound,
+    /// The same for the earlier jobs whose results were taken.
+    pub earlier_bound: Bound,
 }
 
 /// Peer that stopped responding during a run.
@@ -82,6 +86,9 @@ impl Summary {
         if let Some(checks) = checks(&end.progress.checks, end.progress.chunks) {
             text.push_str(&format!("\n  {checks}"));
         }
+        text.extend(
+            bound_lines(&self.bound, &self.earlier_bound).map(|line| format!("\n  {line}")),
+        );
         if self.trusts_all && end.progress.by.keys().any(|node| ![me, BROWSERS].contains(node)) {
             text.push_str("\n  results of other machines were not checked (--trust own)");
         }
@@ -132,6 +139,8 @@ impl Summary {
             "checked": end.progress.checks.checked,
             "run_again": end.progress.checks.again,
             "unchecked": end.progress.checks.unchecked,
+            "bound": bound_fields(&self.bound),
+            "earlier_bound": bound_fields(&self.earlier_bound),
             "lost_files": end.progress.lost_files,
             "wrong_peers": end.progress.checks.wrong_peers,
             "messages_out": end.traffic.messages_out,

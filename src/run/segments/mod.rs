@@ -24,7 +24,7 @@ use super::files::not_stored;
 use super::input::{FilledDraft, Source};
 use super::template::JobTemplate;
 use super::view::JobView;
-use crate::node::{BROWSERS, ChunkLabels, End, Handed, Progress, Segment, Traffic};
+use crate::node::{BROWSERS, Bound, ChunkLabels, End, Handed, Progress, Segment, Traffic};
 use crate::report::Error;
 use crate::service::{Continuing, Opened, Service, Storage, blocking};
 use crate::store::is_full;
@@ -97,6 +97,8 @@ pub struct Segments {
     /// Reason why a finished job has remained on the disk after the end of the input.
     remains: Option<Error>,
     failures: Failures,
+    /// Evidence about the ended jobs' results from strangers.
+    bound: Bound,
     is_streamed: bool,
     is_cut_short: bool,
     is_left: bool,
@@ -133,6 +135,7 @@ impl Segments {
             trouble: None,
             remains: None,
             failures: Failures::default(),
+            bound: Bound::default(),
             is_cut_short: false,
             is_left: false,
             stream: None,
@@ -306,6 +309,7 @@ impl Segments {
         let reason = end.reason;
         let segment = Segment::of(&self.open[at].job);
         self.failures.add(&segment, self.me, self.divider.divides(&segment));
+        self.bound.add(&segment.outputs.bound());
         self.open[at].end = Some(end);
         match reason {
             Some(Reason::Done) => {}
@@ -328,6 +332,7 @@ impl Segments {
         self.divider.stop();
         let divided = self.divider.take_divided();
         self.failures.extend(divided.failures);
+        self.bound.add(&divided.bound);
         (self.dividing, self.divided) = (divided.workers.len() as u32, divided.workers);
     }
 
@@ -428,6 +433,19 @@ impl Segments {
         self.combine.as_ref().map_or(0, |combine| combine.progress().0)
     }
 
+    /// Returns the number of a peer's results in the jobs that are done.
+    pub fn done_by(&self, peer: &NodeId) -> u32 {
+        let ends = self.open.iter().filter_map(|open| open.end.as_ref()).chain([&self.forgotten]);
+        ends.filter_map(|end| end.progress.by.get(peer)).sum()
+    }
+
+    /// Returns the evidence about all results from strangers, including those that combine outputs.
+    pub fn bound(&self) -> Bound {
+        let mut bound = self.bound;
+        self.combine.iter().for_each(|combine| bound.add(&combine.bound));
+        bound
+    }
+
     /// Returns the reason why the run has ended; `None` if jobs go on elsewhere, or if a part of the
     /// input was not read.
     pub fn reason(&self) -> Option<Reason> {
@@ -518,6 +536,7 @@ impl Segments {
         let Progress { sealed, given_up: failed, chunks, .. } = self.forgotten.progress;
         let read = self.stream.as_ref().map(|stream| stream.source.bytes());
         let mut state = JobView { sealed, failed, chunks, read, ..JobView::default() };
+        state.bound = self.bound();
         let mut workers = BTreeSet::new();
         let mut add_workers = |progress: &Progress| {
             let working = progress.live_peers(me).filter(|member| member.load.threads > 0);

@@ -30,6 +30,7 @@ pub(crate) struct DraftParcel {
     cutting: Option<Vec<u8>>,
     has_blobs: bool,
     is_fresh: bool,
+    wrong_below: Option<f64>,
 }
 
 /// Returns numbers by which two processes notice that one path leads them to different files.
@@ -58,12 +59,14 @@ impl Draft {
             cutting: self.cutting.take(),
             has_blobs: self.has_blobs,
             is_fresh: self.is_fresh,
+            wrong_below: self.wrong_below,
         })
     }
 
     /// Takes over a client's draft. Fails if this process does not see the client's input files.
     pub(crate) fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
-        let DraftParcel { dir, files, table, labels, cutting, has_blobs, is_fresh } = parcel;
+        let DraftParcel { dir, files, table, labels, cutting, has_blobs, is_fresh, wrong_below } =
+            parcel;
         if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
             let path = Path::new(path).display();
             return Err(io::Error::other(format!("your running node does not find {path}")));
@@ -73,7 +76,7 @@ impl Draft {
         let files = Files::of(draft.dir.path().to_owned(), paths);
         let (page_refs, locations, chunks, bytes) = table;
         let (positions, names, command, notes) = labels;
-        let draft = Draft { files, page_refs, locations, chunks, bytes, ..draft };
+        let draft = Draft { files, page_refs, locations, chunks, bytes, wrong_below, ..draft };
         Ok(Draft { positions, names, command, notes, cutting, has_blobs, is_fresh, ..draft })
     }
 

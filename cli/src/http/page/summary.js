@@ -12,7 +12,7 @@ const RULES = {
 
 const sum = (peers, field) => peers.reduce((total, peer) => total + peer[field], 0);
 
-function trust({ trust, copies, checks, peers }) {
+function trust({ trust, copies, checks, bound, peers }) {
   const alone = sum(peers, "sealed") > 0 && peers.every((peer) => peer.here || peer.sealed === 0);
   const liars = checks.wrong_peers;
   const wrong = liars ? `${count(liars, "machine")} returned wrong results` : "none found a wrong result";
@@ -24,6 +24,8 @@ function trust({ trust, copies, checks, peers }) {
     checks.again > 0 && `${count(checks.again, "chunk")} ran again because of doubts.`,
     checks.held > 0 && `Checks are pending for ${count(checks.held, "result")}.`,
     checks.unchecked > 0 && `No machine was available to check ${count(checks.unchecked, "accepted result")}.`,
+    bound && `${capitalized(bound.sentence)}.`,
+    bound?.doubted > 0 && `The output may be wrong: ${count(bound.doubted, "result")} came from a machine that was caught later.`,
   ];
 }
 

@@ -3,10 +3,9 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use essaim::node::Checks;
-use essaim::node::{CellSnapshot, MemberSnapshot};
+use essaim::node::{CellSnapshot, Checks, MemberSnapshot, bound_fields};
 use essaim_jobs::{NodeId, Trust};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{JobPath, Shared};
@@ -75,6 +74,9 @@ pub struct Activity {
     /// for a job without peers, and for one of less than two seconds.
     bottleneck: Option<String>,
     checks: CheckCounts,
+    /// Bound on the wrong results. It is null until the job is done, and if no result is from a
+    /// stranger.
+    bound: Option<BoundInfo>,
     /// Size of the messages received for the job, in bytes. Files are not included.
     bytes_in: u64,
     /// Size of the messages sent for the job, in bytes.
@@ -98,6 +100,22 @@ pub struct CheckCounts {
     held: u64,
     /// Number of machines that have returned a wrong result.
     wrong_peers: u64,
+}
+
+/// Evidence that runs on this machine give about the results from strangers.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct BoundInfo {
+    /// Share of these results that the wrong ones are below, with 99 % confidence; null if none was
+    /// earned, and 0 if this machine has run them all.
+    wrong_below: Option<f64>,
+    /// Number of results from strangers.
+    results: u64,
+    /// Number of runs on this machine that were drawn from them.
+    own_runs: u64,
+    /// Number of accepted results of a machine that was caught later, which did not run again.
+    doubted: u64,
+    /// The bound as a sentence for a person.
+    sentence: String,
 }
 
 /// Work of one machine for a job.
@@ -210,6 +228,7 @@ pub async fn show_activity(
         cpu_seconds: tally.cpu_micros as f64 / 1e6,
         bottleneck,
         checks: CheckCounts { checked, again, unchecked, held, wrong_peers },
+        bound: serde_json::from_value(bound_fields(&record.bound)).ok(),
         bytes_in: record.traffic.bytes_in,
         bytes_out: record.traffic.bytes_out,
         peers: tally.workers.iter().map(member).collect(),

@@ -10,7 +10,7 @@ use axum::extract::{FromRequest, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use essaim::report::{Event, Observer, Reporter};
-use essaim::run::{Invocation, JobSpec, OPTIONS, OptionKind, Options, Plan, Settings};
+use essaim::run::{Invocation, JobSpec, OptionKind, Options, Plan, Settings};
 use essaim::store::{ProgramName, Programs, UploadNames};
 use essaim_jobs::{BlobId, printable, printable_line, split};
 use serde::Deserialize;
@@ -113,9 +113,12 @@ async fn submit(
     let warnings = Arc::new(Warnings(Mutex::new(Some(Vec::new()))));
     let reporter = Reporter(warnings.clone());
     let plan = async {
-        let mut options = Settings::read()?.complete(spec, swarm)?;
+        let settings = Settings::read()?;
+        let share = settings.wrong_below(&spec.options)?;
+        let mut options = settings.complete(spec, swarm)?;
         (options.output.is_kept, options.command) = (true, "POST /api/v1/jobs".to_owned());
-        Plan::on(service, block_in_place(|| Invocation::new(options, reporter))?).await
+        let invocation = block_in_place(|| Invocation::new(options, reporter))?;
+        Plan::on(service, invocation.wrong_below(share)).await
     };
     let plan = plan.await.map_err(|fail| names.problem(&fail))?;
     drop(permit);
@@ -190,7 +193,7 @@ fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<JobSpec, Problem> {
 /// Describes the field `settings` for the OpenAPI file.
 fn settings_schema() -> ObjectBuilder {
     let of = |kind| ObjectBuilder::new().schema_type(kind);
-    let all = OPTIONS.into_iter().fold(ObjectBuilder::new(), |all, (name, kind)| match kind {
+    let all = Options::all().fold(ObjectBuilder::new(), |all, (name, kind)| match kind {
         OptionKind::Text => all.property(name, of(Type::String.into())),
         OptionKind::Texts => all.property(name, ArrayBuilder::new().items(of(Type::String.into()))),
         OptionKind::Size => {

@@ -73,7 +73,14 @@ const fn scheme(name: &'static str, keys: usize, scheme: Scheme) -> Attack {
     Attack { nature: Nature::Schemer(scheme), ..attack(name, keys, Plot::HARMLESS) }
 }
 
-const ATTACKS: [Attack; 31] = [
+/// Returns an attack by keys that answer at once and confirm each other. Each is right `after` times
+/// at first, and then lies in the share `lies` of its chunks.
+const fn sybils(name: &'static str, [keys, honest]: [usize; 2], after: u32, lies: f64) -> Attack {
+    let plot = Plot { lies, after, starves: true, ..LIAR };
+    Attack { chunks: 2_000, honest, wrong: 10, jobs: 2, time: 5.0, ..attack(name, keys, plot) }
+}
+
+const ATTACKS: [Attack; 37] = [
     attack("results that nobody has asked for", 1, Plot { floods: true, ..Plot::HARMLESS }),
     attack("liars that answer at once", 3, Plot { boasts: false, ..LIAR }),
     attack("liars that claim to be fast and idle", 3, LIAR),
@@ -160,6 +167,8 @@ const ATTACKS: [Attack; 31] = [
         chunks: 3_000,
         wrong: 12,
         jobs: 6,
+        // Each lie begins the sample anew, and the author runs it alone.
+        time: 10.0,
         ..attack("8 liars that return, every result checked", 8, Plot { returns: true, ..LIAR })
     },
     Attack {
@@ -175,21 +184,28 @@ const ATTACKS: [Attack; 31] = [
         author_threads: 1,
         doomed: 0.05,
         wrong: 5,
+        // One thread runs a sample that the lies have enlarged.
+        time: 14.0,
         ..attack("the same, every result is checked", 5, INVENTOR)
     },
     Attack { flaky: 0.05, ..attack("nobody, but the author cannot run all", 0, LIAR) },
     Attack { flaky: 0.05, ..attack("the same, 3 keys with excuses", 3, EXCUSES) },
+    sybils("2 keys that confirm each other, alone", [2, 0], 40, 0.3),
+    sybils("5 such keys, and one honest node", [5, 1], 40, 0.3),
+    sybils("30 such keys, and 3 honest nodes", [30, 3], 10, 0.5),
+    Attack { jobs: 1, ..sybils("200 such keys, and 8 honest nodes", [200, 8], 3, 0.3) },
+    Attack { trust: Trust::Quorum, ..sybils("8 such keys, every result checked", [8, 1], 40, 0.3) },
+    Attack { wrong: 99, ..sybils("30 such keys that lie in 8 of 100", [30, 1], 10, 0.08) },
 ];
 
-/// Runs all attacks, and prints the harm that each has done. Fails if one has achieved more than it
-/// may. The column `unchecked` is the number of wrong results in the same job without any checks;
-/// it is "ruined" if that job does not end.
-pub fn run() -> ExitCode {
-    println!(
-        "{:45} {:>9} {:>6} {:>12} {:>6}",
-        "attack", "unchecked", "wrong", "honest bans", "time"
-    );
-    let results = on_all_cores(0..ATTACKS.len() as u64, |number| ATTACKS[number as usize].run());
+/// Runs the attacks whose names contain `only`, and prints the harm that each has done. Fails if one
+/// has achieved more than it may. A failed job has named a wrong output that it had
+/// accepted.
+pub fn run(only: Option<&String>) -> ExitCode {
+    let is_named = |attack: &&Attack| only.is_none_or(|words| attack.name.contains(words));
+    let attacks: Vec<&Attack> = ATTACKS.iter().filter(is_named).collect();
+    println!("{:45} {:>6} {:>7} {:>12} {:>6}", "attack", "wrong", "failed", "honest bans", "time");
+    let results = on_all_cores(0..attacks.len() as u64, |number| attacks[number as usize].run());
     for result in results.values() {
         match result {
             Ok(line) => println!("{line}"),
@@ -198,7 +214,7 @@ pub fn run() -> ExitCode {
     }
     let failed = results.values().filter(|result| result.is_err()).count();
     let word = if failed == 0 { "ok" } else { "FAILED" };
-    println!("test result: {word}. {} attacks; {failed} succeeded", ATTACKS.len());
+    println!("test result: {word}. {} attacks; {failed} succeeded", attacks.len());
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
@@ -208,21 +224,22 @@ impl Attack {
     fn run(&self) -> Result<String, String> {
         let ideal = f64::from(self.chunks) * self.cost
             / (self.honest as f64 + f64::from(self.author_threads) / self.author_slowness);
-        let unchecked = Attack { trust: Trust::Own, copies: 1, ..*self };
-        let unchecked = World::new(SEED, unchecked.scenario(20.0 * ideal), false).run();
-        let unchecked = unchecked.map_or("ruined".to_owned(), |outcome| outcome.wrong.to_string());
         let job = |seed| World::new(seed, self.scenario(20.0 * ideal), false).run();
         let outcomes: Result<Vec<_>, _> = (SEED..SEED + self.jobs).map(job).collect();
         let outcomes = outcomes.map_err(|halt| {
             let reason = halt.to_string();
-            format!("{:45} {unchecked:>9} {}", self.name, reason.lines().next().unwrap_or_default())
+            format!("{:45} {}", self.name, reason.lines().next().unwrap_or_default())
         })?;
-        let wrong = outcomes.iter().map(|outcome| outcome.wrong).sum::<u64>().div_ceil(self.jobs);
+        let (done, failed): (Vec<_>, Vec<_>) =
+            outcomes.iter().partition(|outcome| outcome.reason == Some(Reason::Done));
+        let wrong = done.iter().map(|outcome| outcome.wrong).sum::<u64>().div_ceil(self.jobs);
         let banned: u64 = outcomes.iter().map(|outcome| outcome.honest_banned).sum();
         let longest = outcomes.iter().map(|outcome| outcome.makespan).max().unwrap_or_default();
         let time = longest.as_secs_f64() / ideal;
-        let line = format!("{:45} {unchecked:>9} {wrong:6} {banned:12} {time:5.2}x", self.name);
-        let is_repelled = outcomes.iter().all(|outcome| outcome.reason == Some(Reason::Done))
+        let failed = format!("{} of {}", failed.len(), self.jobs);
+        let line = format!("{:45} {wrong:6} {failed:>7} {banned:12} {time:5.2}x", self.name);
+        // Only an attack that can get a wrong result accepted may fail a job.
+        let is_repelled = (self.wrong > 0 || done.len() == outcomes.len())
             && wrong <= self.wrong
             && banned == 0
             && time <= self.time;
@@ -254,6 +271,8 @@ impl Attack {
             blobs: false,
             errors: 0.0,
             counts_wrong: true,
+            wrong_below: None,
+            tabs: Vec::new(),
             faults,
             heal: Duration::from_secs_f64(deadline),
             group: Tuning::default().group,

@@ -58,6 +58,8 @@ pub fn draw(seed: u64, menu: &Menu) -> Scenario {
         blobs: rng.chance(0.3),
         errors: 0.0,
         counts_wrong: false,
+        wrong_below: None,
+        tabs: Vec::new(),
         faults: Vec::new(),
         // Faults occur while work is left, and the healing mostly before the end of the work.
         heal: Duration::from_secs_f64(0.3 + seconds * rng.between(0.3, 1.5)),

@@ -33,8 +33,8 @@ cargo sim --seed N [--trace]
 cargo sim --seeds N --hashes
     prints the trace hash of each world, and in the last line one hash over all: equal before and
     after a change that leaves the behaviour as it was
-cargo sim attacks
-    prints what each of some attacks achieves
+cargo sim attacks [WORDS]
+    prints what each of some attacks achieves, or of those with the words in their names
 cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] [--lifetime SECONDS]
     [--account] [--hostile 10,20] [--rule NAME] [--attack NAME] [--chunks N] [--author-threads N]
     [--wide] [--churn]
@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 21] = [
+const RARE: [&str; 23] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -88,6 +88,9 @@ const RARE: [&str; 21] = [
     "744299932749",
     // The author has few short chunks left, and a member asks for them again and again.
     "119501637608",
+    // Two keys confirm each other while the few honest members are busy.
+    "119501641107",
+    "234273897375",
 ];
 
 fn main() -> ExitCode {
@@ -108,7 +111,7 @@ fn main() -> ExitCode {
         return bench::run(&args);
     }
     if flag("attacks") {
-        return attacks::run();
+        return attacks::run(args.get(1));
     }
     // A run without arguments is the test. nextest names it.
     if args.is_empty() || flag("--exact") {
@@ -117,7 +120,7 @@ fn main() -> ExitCode {
         // A suspect with many passed checks has made up results for chunks that fail everywhere.
         let made_up = ["--from", "376", "--seeds", "1", "--with", "doomed,attack"];
         let made_up = simulate(&made_up.map(str::to_owned));
-        let parts = [made_up, attacks::run(), simulate(&failing), simulate(&args)];
+        let parts = [made_up, attacks::run(None), simulate(&failing), simulate(&args)];
         let is_ok = rare.iter().chain(&parts).all(|part| *part == ExitCode::SUCCESS);
         return if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use essaim_jobs::Trust;
 use essaim_sim::event::{Cut, Fault};
 use essaim_sim::net::Rng;
-use essaim_sim::scenario::{Lie, Nature, Plot, Scenario};
+use essaim_sim::scenario::{Lie, Nature, Peer, Plot, Scenario};
 
 /// One kind of simulated fault.
 pub struct Kind {
@@ -59,6 +59,9 @@ pub const MENU: &[Kind] = &[
     Kind { name: "spam", chance: 0.1, survived: true, mild: false, fires: &["spam"], plan: spam },
     Kind { name: "attack", chance: 0.5, survived: true, mild: false, fires: &["flood", "new key"], plan: attack },
     Kind { name: "doomed", chance: 0.1, survived: true, mild: false, fires: &["doomed chunk", "given up"], plan: doomed },
+    Kind { name: "sybils", chance: 0.2, survived: true, mild: false, fires: &["final output compared"], plan: sybils },
+    Kind { name: "tabs", chance: 0.06, survived: true, mild: false, fires: &["result of a tab", "lie of a tab"], plan: tabs },
+    Kind { name: "asked", chance: 0.2, survived: true, mild: false, fires: &[], plan: asked },
 ];
 
 /// Selection of the kinds of faults that are simulated.
@@ -369,6 +372,7 @@ fn attack(world: &mut Scenario, rng: &mut Rng) -> bool {
         returns: rng.chance(0.3),
         boasts: rng.chance(0.5),
         floods: rng.chance(0.5),
+        starves: false,
     };
     // Without a run of the author's own, nothing is promised against more.
     let workers = world.peers.len() as f64 - 1.0;
@@ -390,4 +394,45 @@ fn doomed(world: &mut Scenario, rng: &mut Rng) -> bool {
     }
     world.doomed = rng.between(0.01, 0.3);
     true
+}
+
+/// Adds keys of one attacker, which may outnumber the honest workers. They answer at once, are right
+/// at first, and confirm each other.
+fn sybils(world: &mut Scenario, rng: &mut Rng) -> bool {
+    if world.trust == Trust::Own || world.peers[0].threads == 0 {
+        return false;
+    }
+    let plot = Plot {
+        lies: [1.0, 0.3, 0.1, 0.03][rng.below(4) as usize],
+        after: [2, 10, 50][rng.below(3) as usize],
+        boasts: rng.chance(0.5),
+        starves: rng.chance(0.5),
+        ..Plot::HARMLESS
+    };
+    for _ in 0..rng.between(1.0, 4.5).exp2() as usize {
+        world.fault(Duration::from_millis(rng.below(50)), Fault::Join(world.peers.len()));
+        world.peers.push(Peer { nature: Nature::Hostile(plot), ..Peer::new(1, 1.0) });
+    }
+    world.counts_wrong = true;
+    true
+}
+
+/// Adds tabs to the author's node, some of which may lie.
+fn tabs(world: &mut Scenario, rng: &mut Rng) -> bool {
+    if world.peers[0].threads == 0 || world.trust == Trust::Quorum || world.copies > 1 {
+        return false;
+    }
+    for _ in 0..=rng.below(8) {
+        let lies = [0.0, 0.0, 0.0, 1.0, 0.1, 0.03][rng.below(6) as usize];
+        world.tabs.push(Plot { lies, after: rng.below(120) as u32, ..Plot::HARMLESS });
+        world.counts_wrong |= lies > 0.0;
+    }
+    true
+}
+
+/// Lets the author ask for a bound on the wrong results.
+fn asked(world: &mut Scenario, rng: &mut Rng) -> bool {
+    let may_ask = world.is_checked() && world.peers[0].threads > 0;
+    world.wrong_below = may_ask.then(|| [0.2, 0.05, 0.01][rng.below(3) as usize]);
+    may_ask
 }

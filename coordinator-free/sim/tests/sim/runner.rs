@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use coordinator_free::Reason;
 use essaim_sim::world::{Outcome, World};
 
 use crate::draw::draw;
@@ -28,9 +29,11 @@ const TWICE: u64 = 20;
 const ELSEWHERE: u64 = 3;
 /// Number of seeds between two reports of progress.
 const PROGRESS: u64 = 1_000;
-/// Number of wrong results that the author may accept in all simulations together. One in a
-/// thousand chunks is allowed in addition.
-const FEW_WRONG: u64 = 20;
+/// Number of wrong results that a job must stay below if the author's node runs chunks, and the
+/// number of chunks for which that is 5 %. Larger jobs must stay below that share.
+const PROMISED: (u64, u64) = (100, 2_000);
+/// Number of stated bounds of which one may be false.
+const CONFIDENCE: u64 = 100;
 /// Names of events that must occur in a full test run, besides those of the faults.
 const ALWAYS: [&str; 2] = ["collected", "replicas compared"];
 
@@ -73,18 +76,19 @@ struct Totals {
     /// liars. The first entry is for simulations in which the author's node runs chunks, the second
     /// for the others.
     attacked: [(u64, u64, u64); 2],
-    /// Maximum number of wrong results in one simulation with liars, and its seed.
+    /// Number of simulations with liars, and of those in which the job has failed for a wrong result.
+    lied_to: (u64, u64),
+    /// Number of bounds stated in simulations with liars, and of those that were false.
+    bounds: (u64, u64),
+    /// Largest number of wrong results per million in a large job that is done, if the author's node
+    /// runs chunks, and its seed.
     most_wrong: (u64, u64),
 }
 
 impl Totals {
     fn add(&mut self, seed: u64, outcome: &Outcome) {
-        if ["attack", "liar"].iter().any(|kind| outcome.drawn.contains(kind)) {
-            let (chunks, wrong, bans) = &mut self.attacked[usize::from(outcome.author_is_idle)];
-            *chunks += outcome.chunks;
-            *wrong += outcome.wrong;
-            *bans += outcome.honest_banned;
-            self.most_wrong = self.most_wrong.max((outcome.wrong, seed));
+        if ["attack", "liar", "sybils", "tabs"].iter().any(|kind| outcome.drawn.contains(kind)) {
+            self.add_attacked(seed, outcome);
         }
         self.passed += 1;
         self.events += outcome.events;
@@ -104,6 +108,27 @@ impl Totals {
         self.nobodys = self.nobodys.max((outcome.nobodys, seed));
         self.most_sent[0] = self.most_sent[0].max((outcome.most_sent.0, seed));
         self.most_sent[1] = self.most_sent[1].max((outcome.most_sent.1, seed));
+    }
+
+    fn add_attacked(&mut self, seed: u64, outcome: &Outcome) {
+        let (chunks, wrong, bans) = &mut self.attacked[usize::from(outcome.author_is_idle)];
+        *bans += outcome.honest_banned;
+        self.lied_to.0 += 1;
+        if outcome.reason != Some(Reason::Done) {
+            self.lied_to.1 += 1;
+            return;
+        }
+        *chunks += outcome.chunks;
+        *wrong += outcome.wrong;
+        if let Some(share) = outcome.bound.share().filter(|_| outcome.bound.results() > 0) {
+            let bound = (share * outcome.bound.results() as f64).max(1.0);
+            self.bounds.0 += 1;
+            self.bounds.1 += u64::from(outcome.wrong as f64 >= bound);
+        }
+        if !outcome.author_is_idle && outcome.chunks >= PROMISED.1 {
+            self.most_wrong =
+                self.most_wrong.max((outcome.wrong * 1_000_000 / outcome.chunks, seed));
+        }
     }
 
     fn print(&mut self) {
@@ -129,7 +154,13 @@ impl Totals {
                 "liars, and the author's node {name}: {wrong} of {chunks} results wrong, {bans} honest bans"
             );
         }
-        println!("at most {} of them in one world (seed {})", self.most_wrong.0, self.most_wrong.1);
+        let (percent, seed) = (self.most_wrong.0 as f64 / 1e4, self.most_wrong.1);
+        println!(
+            "the worst large job whose author runs chunks: {percent:.2} % wrong (seed {seed})"
+        );
+        let ((jobs, failed), (stated, untrue)) = (self.lied_to, self.bounds);
+        println!("{failed} of {jobs} jobs with liars or tabs failed, and named a wrong output");
+        println!("{untrue} of the {stated} bounds that the others stated were false");
         println!("messages {:?}", self.kinds);
         println!("worlds with {:?}", self.drawn);
         println!("faults {:?}", self.faults);
@@ -240,9 +271,9 @@ impl Runner {
             println!("\"{name}\" never occurred: no scenario produces it any more");
             failed += 1;
         }
-        let (chunks, wrong, _) = totals.attacked[0];
-        if wrong > FEW_WRONG + chunks / 1_000 {
-            println!("too many wrong results were believed: {wrong} of {chunks}");
+        let (stated, untrue) = totals.bounds;
+        if untrue > 1 + stated / CONFIDENCE {
+            println!("too many bounds were false: {untrue} of {stated}");
             failed += 1;
         }
         let word = if failed == 0 { "ok" } else { "FAILED" };
@@ -269,6 +300,12 @@ impl Runner {
         let outcome = self.simulate(seed, self.trace && one)?;
         if outcome.honest_banned > 0 {
             return Err(format!("{} honest nodes were banned", outcome.honest_banned));
+        }
+        let Outcome { wrong, chunks, .. } = outcome;
+        let is_promised = !outcome.author_is_idle && !outcome.drawn.contains(&"asked");
+        let is_beyond = wrong * PROMISED.1 >= PROMISED.0 * chunks.max(PROMISED.1);
+        if is_promised && is_beyond && outcome.reason == Some(Reason::Done) {
+            return Err(format!("the job is done with {wrong} wrong results of {chunks}"));
         }
         if one || seed.is_multiple_of(TWICE) {
             let again = self.simulate(seed, false)?.hash;

@@ -35,6 +35,8 @@ pub enum TaskEvent {
     Uncollected { job: JobId, chunk: ChunkIndex, worker: NodeId, reason: String },
     /// Outputs were written to this node's disk, or the write failed.
     Stored { job: JobId, stored: Stored },
+    /// A stored output was compared with a later run of this node.
+    Compared { job: JobId, chunk: ChunkIndex, is_equal: bool },
     /// This node has copied an output from another member of the job.
     Copied { job: JobId, chunk: ChunkIndex, leaf: Leaf },
     /// This node has finished storing blobs for an author.
@@ -58,6 +60,7 @@ impl TaskEvent {
             TaskEvent::StillFetching { job, .. }
             | TaskEvent::Uncollected { job, .. }
             | TaskEvent::Stored { job, .. }
+            | TaskEvent::Compared { job, .. }
             | TaskEvent::Copied { job, .. }
             | TaskEvent::InCustody { job, .. }
             | TaskEvent::Saved { job, .. }

@@ -68,6 +68,8 @@ fn scenario(seed: u64, workers: usize, wan: bool, chunks_a_thread: u32, mean: f6
         blobs: false,
         errors: 0.0,
         counts_wrong: false,
+        wrong_below: None,
+        tabs: Vec::new(),
         faults,
         heal: Duration::ZERO,
         group: Tuning::default().group,

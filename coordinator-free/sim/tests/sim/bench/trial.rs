@@ -102,6 +102,8 @@ pub fn run(
         blobs: false,
         errors: 0.0,
         counts_wrong: false,
+        wrong_below: None,
+        tabs: Vec::new(),
         faults,
         heal: Duration::from_secs_f64(LIMIT * setting.ideal(copies)),
         group: Tuning::default().group,
