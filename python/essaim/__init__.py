@@ -11,6 +11,7 @@ travels with the job. On machines of your own, ``Swarm(python="native")`` sends 
 """
 
 from . import _imported, _joblib_hook
+from ._bound import Bound
 from ._errors import BadResult, BrokenSwarm, CallFailed, CannotSend, DifferenceWarning, RemoteError, RemoteTraceback, SwarmError
 from ._executor import Executor, Future
 from ._files import Reference
@@ -21,6 +22,7 @@ from ._swarm import Peer, Swarm, Unfinished
 
 __all__ = [
     "BadResult",
+    "Bound",
     "BrokenSwarm",
     "CallFailed",
     "CannotSend",

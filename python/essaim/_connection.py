@@ -52,6 +52,7 @@ class JobRequest:
     retries: int = 0
     copies: int = 1
     trust: str = "own"
+    wrong_below: float | None = None
     cache: bool = False
     # True if peers continue the job after the end of this process.
     keep: bool = False

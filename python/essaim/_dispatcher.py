@@ -101,6 +101,8 @@ class Dispatcher:
         self.cores = max(self.node["cores"], 1)
         # Reason why no further call can run.
         self.broken: SwarmError | None = None
+        # Fields of the latest event `bound`.
+        self.bound: dict | None = None
         # Future that is true in the end if unfinished maps remain on the disk.
         self.ended: Future[bool] = Future()
         self._submitted: dict[object, Submitted] = {}
@@ -291,6 +293,7 @@ class Dispatcher:
             retries=retries,
             copies=options.copies,
             trust=options.trust,
+            wrong_below=options.wrong_below,
             cache=options.cache,
             keep=bool(journal),
             **runner,
@@ -320,6 +323,10 @@ class Dispatcher:
                 note(event["job"])
         if name == "closed":
             self.broken = self.broken or event["error"]
+        elif name == "bound":
+            self.bound = event["bound"]
+            if event["warning"]:
+                tell(str(SwarmError(**event["warning"])))
         elif tag in self._questions:
             self._questions.pop(tag)(event)
         elif tag not in self._jobs:

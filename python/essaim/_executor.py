@@ -76,6 +76,7 @@ class Executor(concurrent.futures.Executor):
         self._session, self._options, self._parent = session, options, parent
         is_private = session.dispatcher.node["private"]
         trust = options.trust or session.dispatcher.node["options"]["trust"]
+        trust = "audit" if trust == "own" and (options.wrong_below or 1) < 1 else trust
         allow_pickle = is_private and trust == "own" if options.allow_pickle is None else options.allow_pickle
         memory = options.memory or session.interpreter.memory
         options = dataclasses.replace(options, trust=trust, memory=memory, allow_pickle=allow_pickle)

@@ -19,8 +19,8 @@ _MOST_SECONDS = 7 * 24 * 3_600
 class Options:
     """Options of calls. `Swarm`, `Swarm.options` and `Swarm.map` take them as keyword arguments.
 
-    The table ``[run]`` of the settings file `essaim.toml` replaces the defaults of `timeout`, `memory`, `retries`, `trust`
-    and `copies`.
+    The table ``[run]`` of the settings file `essaim.toml` replaces the defaults of `timeout`, `memory`, `retries`, `trust`,
+    `copies` and `wrong_below`.
 
     Parameters
     ----------
@@ -38,6 +38,9 @@ class Options:
         and "audit" elsewhere.
     copies : int, default 1
         Number of machines that must return the same result, from 1 to 8.
+    wrong_below : float, optional
+        Share of wrong results, such as 0.01, that those from strangers must be shown to stay below; see `Swarm.bound`. This
+        machine runs a sample of the batches again before a map ends. It turns `trust` "own" into "audit".
     allow_pickle : bool, optional
         True if results travel as pickles, so that they can contain any object, such as a fitted model. **A machine that
         returns a pickle can run any code on this one.** The default is true only in a private swarm whose results are
@@ -90,6 +93,7 @@ class Options:
     cores: int = 1
     needs: Sequence[str] = ()
     speculate: bool = False
+    wrong_below: float | None = None
 
     def changed(self, changes: Mapping[str, object]) -> Options:
         """Returns these options with some others. Raises `TypeError` or `ValueError` if one is wrong."""
@@ -107,6 +111,7 @@ class Options:
             ("trust", new.trust in (None, "audit", "quorum", "own"), '"audit", "quorum" or "own"'),
             ("allow_pickle", new.allow_pickle in (None, False, True), "True or False"),
             ("copies", isinstance(new.copies, int) and 1 <= new.copies <= 8, "a number from 1 to 8"),
+            ("wrong_below", new.wrong_below is None or _is_share(new.wrong_below), "a share between 0 and 1, such as 0.01"),
             ("data", isinstance(new.data, Mapping) and is_relative, 'a mapping such as {"model.bin": path}'),
             ("env", all(isinstance(text, str) for item in dict(new.env).items() for text in item), "a mapping of str to str"),
             ("seed", new.seed is None or hasattr(new.seed, "__index__"), "an integer"),
@@ -139,6 +144,7 @@ class NativeOptions(Options):
         for name, is_set, reason in [
             ("trust", self.trust not in (None, "own"), unequal),
             ("copies", self.copies != 1, unequal),
+            ("wrong_below", self.wrong_below is not None, unequal),
             ("check", self.check, "the calls run in a copy of this interpreter"),
         ]:
             if is_set:
@@ -148,6 +154,10 @@ class NativeOptions(Options):
 def only_native(option: str) -> ValueError:
     """Returns the error for an option that WebAssembly does not have."""
     return ValueError(f'the option `{option}` is not for WebAssembly\n  hint: leave it out, or use Swarm(python="native")')
+
+
+def _is_share(value: object) -> bool:
+    return isinstance(value, float) and 0 < value <= 1
 
 
 def _paths(option: str, given: object) -> tuple[str, ...]:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from . import _html, _initializer, _journal, _modules, _system
+from ._bound import Bound
 from ._calls import Context, Mapped
 from ._errors import SwarmError, tell
 from ._executor import Executor
@@ -194,7 +195,7 @@ class Swarm(Executor):
         session = Session(arguments, home and os.fspath(home), packer)
         try:
             # The user's settings, and the kind of the swarm, decide what the caller leaves open.
-            settings = session.dispatcher.node["options"] | ({"trust": "own", "copies": 1} if is_native else {})
+            settings = session.dispatcher.node["options"] | ({"trust": "own", "copies": 1, "wrong_below": None} if is_native else {})
             super().__init__(session, defaults.changed({**settings, **options}))
             session.initializer = functools.partial(initializer, *initargs) if initializer else None
             session.dispatcher.images = (self._environment if is_native else self._images)(sent, preload)
@@ -257,6 +258,14 @@ class Swarm(Executor):
         dispatcher = self._session.dispatcher
         answer = ask(dispatcher, dispatcher.list_peers)
         return sorted(Peer(**peer) for peer in (answer["peers"] if answer else []))
+
+    def bound(self) -> Bound | None:
+        """Returns what runs on this machine show about the results from strangers, in all jobs of this swarm that are done.
+
+        Returns None if there are no such results. The option `wrong_below` asks for a certain bound.
+        """
+        fields = self._session.dispatcher.bound
+        return None if fields is None else Bound(**fields)
 
     def page(self) -> str:
         """Returns the address of a web page that shows this swarm's jobs and machines.

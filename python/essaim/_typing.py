@@ -17,6 +17,7 @@ class CallOptions(TypedDict, total=False):
     retries: int
     trust: Literal["audit", "quorum", "own"] | None
     copies: int
+    wrong_below: float | None
     allow_pickle: bool | None
     data: Mapping[str, Path | bytes]
     env: Mapping[str, str]

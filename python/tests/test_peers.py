@@ -217,3 +217,16 @@ def test_the_command_runs_scripts_with_the_interpreter_of_the_wheel(tmp_path, st
     (tmp_path / "six.py").write_text("print(6 * int(input()))")
     printed, messages = start(command(), "run", "--no-mdns", tmp_path / "six.py", ":::", "7").communicate()
     assert printed == "42\n", messages
+
+
+def test_a_map_among_strangers_earns_the_bound_that_is_asked_for(worker):
+    with Swarm(cpus=1, peers=[worker(stranger=True).address], wrong_below=0.5) as swarm:
+        assert swarm.bound() is None
+        # The stranger may need longer than one map to get the interpreter.
+        while not swarm.bound():
+            assert list(swarm.map(lambda n: spin(100_000) + n, range(200), chunksize=1)) == [50_000 + n for n in range(200)]
+        assert swarm.bound().wrong_below <= 0.5 and "from" in str(swarm.bound())
+        with pytest.raises(ValueError, match="a share between 0 and 1"):
+            swarm.options(wrong_below=5)
+    with Swarm(cpus=0, wrong_below=0.5) as swarm, pytest.raises(SwarmError, match=r"wrong_below=….*\n.*Swarm\(cpus="):
+        swarm.submit(abs, -1).result()
