@@ -37,6 +37,8 @@ const ADVANCE: f64 = 2.0;
 const GROWTH: u32 = 4;
 /// Minimum budget that is announced at once, in milliseconds. Less is not enough for any peer.
 const LEAST_MS: u32 = 50;
+/// Time in which a new member gets a short chunk, and reports its running time.
+const FIRST_ANSWER: Duration = Duration::from_millis(500);
 /// Allowed range for the interval between calculations of the invitation.
 const LOOK_GAP: Range<Duration> = Duration::from_millis(5)..Duration::from_secs(1);
 
@@ -143,13 +145,16 @@ pub(crate) struct Progress {
     pub(crate) waiting: u32,
     /// Number of chunks whose outputs are final.
     pub(crate) sealed: u64,
-    /// Running time of a chunk, as far as it is known.
-    pub(crate) chunk: Duration,
+    /// Running time of a chunk, as far as it is known. `None` if it is up to the members, and none
+    /// has named it yet.
+    pub(crate) chunk: Option<Duration>,
+    /// Number of other members that run chunks.
+    pub(crate) members: u32,
     /// Number of peers without which the job may not end.
     pub(crate) needed: u32,
-    /// True if the job needs more members, even if no chunk waits: to run a chunk a second time,
+    /// Number of members that the job needs even if no chunk waits: to run a chunk a second time,
     /// for example.
-    pub(crate) lacks_members: bool,
+    pub(crate) least: u32,
 }
 
 /// Calculation of a job's invitation at the author's node.
@@ -166,6 +171,8 @@ pub(crate) struct Invitations {
     is_leaving: bool,
     /// Time since which the job lacks members.
     lacks_since: Option<Duration>,
+    /// Time at which the first member could run chunks.
+    first_member: Option<Duration>,
 }
 
 impl Invitations {
@@ -178,6 +185,7 @@ impl Invitations {
             announced_ms: None,
             is_leaving: false,
             lacks_since: None,
+            first_member: None,
         }
     }
 
@@ -212,11 +220,15 @@ impl Invitations {
         let millis = |seconds: f64| (seconds * 1e3) as u32;
         let waiting = f64::from(progress.waiting);
         let done = progress.sealed.saturating_sub(self.sealed_before) as f64;
+        self.first_member = self.first_member.or((progress.members > 0).then_some(now));
+        // The first chunks may have run all the time.
+        let silence = now.saturating_sub(self.first_member.unwrap_or(now) + FIRST_ANSWER);
+        let chunk = progress.chunk.unwrap_or(silence);
         let needs_more = progress.needed > self.latest.needed;
         self.latest = Invitation {
             needed: progress.needed,
             waiting: progress.waiting,
-            budget_ms: millis(FOR_JOINING * waiting * progress.chunk.as_secs_f64()),
+            budget_ms: millis(FOR_JOINING * waiting * chunk.as_secs_f64()),
             left_ms: if done > 0.0 {
                 millis(open.as_secs_f64() * waiting / done)
             } else {
@@ -224,7 +236,8 @@ impl Invitations {
             },
             open_ms: millis(open.as_secs_f64()),
         };
-        self.lacks_since = progress.lacks_members.then(|| self.lacks_since.unwrap_or(now));
+        let lacks_members = progress.members < progress.least;
+        self.lacks_since = lacks_members.then(|| self.lacks_since.unwrap_or(now));
         if let Some(since) = self.lacks_since {
             // The missing member counts as a chunk that has waited since then.
             let lacking = now.saturating_sub(since).as_secs_f64();

@@ -60,13 +60,12 @@ impl Member {
         let runs_chunks = mine.threads > 0 || is_loading;
         let micros = |micros: u32| Duration::from_micros(micros.into());
         let chunk = if mine.chunk_micros > 0 {
-            micros(mine.chunk_micros)
+            Some(micros(mine.chunk_micros))
         } else if runs_chunks {
-            self.chunks.longest_run(now)
+            Some(self.chunks.longest_run(now))
         } else {
             let longest = living().map(|peer| peer.load.chunk_micros).max();
-            // The first chunks may have run all the time, or no peer may have begun any.
-            longest.filter(|known| *known > 0).map_or(open, |known| micros(known).min(open))
+            longest.filter(|known| *known > 0).map(|known| micros(known).min(open))
         };
         let needed = if !runs_chunks && (config.trust == Trust::Quorum || config.copies > 1) {
             WITNESSES
@@ -86,7 +85,8 @@ impl Member {
             sealed: self.ctx.ledger.sealed().len(),
             chunk,
             needed,
-            lacks_members: living().filter(|peer| peer.runs_chunks()).count() < least as usize,
+            members: living().filter(|peer| peer.runs_chunks()).count() as u32,
+            least,
         }
     }
 }

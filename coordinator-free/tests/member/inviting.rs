@@ -69,7 +69,7 @@ fn an_author_that_runs_nothing_needs_peers_at_once() {
         author.invitation()
     };
     assert_eq!((loading(500 * MS).needed, loading(500 * MS).budget_ms), (0, 0));
-    assert!(loading(1_500 * MS).needed > 0 && loading(1_500 * MS).budget_ms > 0);
+    assert!(loading(1_500 * MS).needed > 0);
     let mut author = author(1);
     finish(&mut author, 10 * MS, 0, 10 * MS);
     author.handle(2_000 * MS, Input::Leave);
@@ -108,6 +108,23 @@ fn liars_cannot_make_a_job_look_short() {
     author.tick(2_300 * MS);
     let Invitation { waiting, budget_ms, .. } = author.invitation();
     assert!(waiting > 0 && budget_ms == waiting * 500, "{:?}", author.invitation());
+}
+
+#[test]
+fn the_time_until_the_first_answer_does_not_count_as_work() {
+    let mut author = author(0);
+    let mut budget_at = |millis: u32, members: u8| {
+        for node in 1..=members {
+            let record = record(node, millis.into(), ChunkSet::new(), ChunkSet::new(), idle(1));
+            say(&mut author, millis * MS, node, Message::Record(record));
+        }
+        author.tick(millis * MS);
+        author.invitation().budget_ms
+    };
+    // The first members compile the program, and then their first results are on the way.
+    let early = [budget_at(0, 0), budget_at(600, 0), budget_at(1_000, 8), budget_at(1_400, 8)];
+    assert!(early.iter().all(|budget| *budget <= 500), "{early:?}");
+    assert_eq!(budget_at(2_500, 8), CHUNKS * 500, "the chunks take at least a second");
 }
 
 /// True if a peer at the end of the line is invited to the job after it has lasted for a minute.
