@@ -14,11 +14,12 @@ pub(super) const CREDIT: u32 = 32;
 const STANDSTILL: Duration = Duration::from_secs(2);
 
 impl Verification {
-    /// True if a confirmation by `node` counts for a chunk. Where the author's node can run the chunk,
-    /// only own runs vouch for a stranger: keys of one liar would vouch for one another.
+    /// True if a confirmation by `node` counts for a chunk. While the author's node can still run the
+    /// chunk, only own runs vouch for a stranger: keys of one liar would vouch for one another.
     pub(super) fn is_vouched(&self, ctx: &Context, node: &NodeId, chunk: ChunkIndex) -> bool {
         !self.can_prove
             || self.failed_here.contains(chunk)
+            || self.ballots.get(&chunk).is_some_and(|ballot| ballot.vote_of(&self.me).is_some())
             || ctx.is_own(node)
             || self.members.get(node).is_some_and(|member| member.credit > 0)
     }

@@ -200,8 +200,11 @@ impl Verification {
         ballot.collecting.extract_if(.., |asked| *asked == worker).next()?;
         if safe {
             let ballot = self.remove(chunk)?;
-            let provers = ballot
-                .runners(|vote| Some(vote.digest) == ballot.decided && ctx.is_own(&vote.worker));
+            // The vote of the author's node may be a helper's result.
+            let is_proven = !self.sample.is_unproven(chunk);
+            let provers = ballot.runners(|vote| {
+                is_proven && Some(vote.digest) == ballot.decided && ctx.is_own(&vote.worker)
+            });
             let mut holders = ballot.given;
             if !holders.contains(&worker) {
                 holders.push(worker);

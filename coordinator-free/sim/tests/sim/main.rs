@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 23] = [
+const RARE: [&str; 25] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -91,6 +91,10 @@ const RARE: [&str; 23] = [
     // Two keys confirm each other while the few honest members are busy.
     "119501641107",
     "234273897375",
+    // A tab makes up the output of a chunk whose failure an honest member has reported.
+    "552823037502",
+    // The author's node has run one copy of each chunk, so it has vouched for nobody.
+    "552823037720",
 ];
 
 fn main() -> ExitCode {
