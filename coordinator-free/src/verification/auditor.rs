@@ -187,6 +187,13 @@ impl<W: Copy + Ord> Auditor<W> {
         self.check_of(chunk).is_some()
     }
 
+    /// Returns the chunks whose checks are awaited.
+    pub(super) fn checks(&self) -> impl Iterator<Item = ChunkIndex> {
+        let strangers = self.strangers.values();
+        strangers
+            .flat_map(|it| it.checking.keys().filter_map(|serial| it.open.get(serial).copied()))
+    }
+
     /// True if the check of a result decides about other results, so that only a vouched node will
     /// do.
     pub(super) fn is_decisive(&self, chunk: ChunkIndex) -> bool {

@@ -369,6 +369,11 @@ impl Verification {
             self.ballots.entry(chunk).and_modify(|ballot| ballot.overdue += 1);
             self.replace_check(ctx, chunk, node);
         }
+        // A checker's answer may have been no vote, such as a result that it had only kept.
+        let is_idle = |ballot: &Ballot| !ballot.is_pending() && !ballot.is_disputed;
+        for chunk in self.auditor.checks().filter(|it| self.ballots.get(it).is_some_and(is_idle)) {
+            self.alone.entry(chunk).or_insert(ctx.now);
+        }
         self.find_lone(ctx);
         self.end_standstill(ctx);
         self.close_all();

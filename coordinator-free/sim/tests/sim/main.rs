@@ -45,7 +45,7 @@ cargo sim bench [scale|faults|quiet|trust|joining] [--peers 2,8,64] [--seeds N] 
 /// member. Few other worlds have such chunks.
 const FAILING: &str = "100";
 /// Seeds of rare worlds that belong to the test.
-const RARE: [&str; 25] = [
+const RARE: [&str; 26] = [
     // A partition outlasts the job.
     "46462869126",
     // A credible liar's failure stands against three equal results while all members are paused.
@@ -95,6 +95,8 @@ const RARE: [&str; 25] = [
     "552823037502",
     // The author's node has run one copy of each chunk, so it has vouched for nobody.
     "552823037720",
+    // A member answers its check with the result that it has kept for another one, and crashes.
+    "998409376347",
 ];
 
 fn main() -> ExitCode {
