@@ -27,33 +27,14 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
-#[doc(hidden)]
-pub mod blob;
 pub mod build;
-#[doc(hidden)]
-pub mod control;
-mod keyed_semaphore;
-#[doc(hidden)]
-pub mod machine;
-#[doc(hidden)]
-pub mod net;
-#[doc(hidden)]
-pub mod node;
-mod private_files;
-#[doc(hidden)]
-pub mod remote;
-#[doc(hidden)]
-pub mod report;
+mod released;
 pub mod run;
 pub mod sandbox;
-#[doc(hidden)]
-pub mod saved;
-#[doc(hidden)]
-pub mod service;
-#[doc(hidden)]
-pub mod store;
 pub mod swarm;
-mod timers;
+
+#[doc(hidden)]
+pub use released::{blob, control, machine, net, node, remote, report, saved, service, store};
 
 #[doc(hidden)]
 #[deprecated = "use `essaim::node`"]

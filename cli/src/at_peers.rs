@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use essaim_base::machine::loopback_place;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
+use essaim_net::{Config, Verdict};
+use essaim_node::{SurveyPurpose, SurveyedJob, survey};
+use essaim_store::{Home, SavedJob};
 use serde_json::{Value, json};
 
 use crate::console::Console;
 use crate::format::count;
 use crate::node::NodeOptions;
-use essaim::machine::loopback_place;
-use essaim::net::{Config, Verdict};
-use essaim::node::{SurveyPurpose, SurveyedJob, survey};
-use essaim::store::{Home, SavedJob};
 
 /// Describes a network that asks peers, and serves nothing.
 pub fn network(options: &NodeOptions) -> Config {

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use essaim::service::Service;
-use essaim::store::{CleanError, Cleaning, HomeError};
 use essaim_jobs::{Diagnostic, JobId};
+use essaim_service::Service;
+use essaim_store::{CleanError, Cleaning, HomeError};
 use essaim_worker::native::remove_layers;
 use serde_json::json;
 

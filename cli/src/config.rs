@@ -12,9 +12,9 @@ use clap::builder::OsStr as ClapStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use essaim::net::SwarmName;
-use essaim::run::{Settings, words};
 use essaim_jobs::Diagnostic;
+use essaim_net::SwarmName;
+use essaim_run::{Settings, words};
 use toml::Value;
 
 /// Commands that can have their own section (TOML table) in the settings file.

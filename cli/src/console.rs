@@ -9,8 +9,8 @@ use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use essaim::report::{Event, Observer, Reporter, Wants, Writer};
 use essaim_jobs::{Diagnostic, printable};
+use essaim_service::report::{Event, Observer, Reporter, Wants, Writer};
 use serde_json::{Value, json};
 
 use crate::fail::{self, Fail};

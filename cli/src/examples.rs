@@ -3,8 +3,8 @@
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use essaim::machine::{cache_place, meeting_place};
-use essaim::saved::whole;
+use essaim_base::machine::{cache_place, meeting_place};
+use essaim_base::saved::whole;
 use essaim_embedded::EXAMPLES;
 use essaim_jobs::BlobId;
 

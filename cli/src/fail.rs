@@ -1,7 +1,8 @@
 //! Error of a command, and its exit status.
 
-pub use essaim::run::Error as Fail;
-use essaim::run::ErrorKind;
+use essaim_run::ErrorKind;
+
+pub use essaim_run::Error as Fail;
 
 /// Returns the exit status for a kind of error.
 pub fn status(kind: ErrorKind) -> u8 {

@@ -5,10 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use essaim::control;
-use essaim::service::Service;
-use essaim::store::{Home, HomeError};
 use essaim_jobs::NodeId;
+use essaim_service::{Service, control};
+use essaim_store::{Home, HomeError, HomeExt};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 

@@ -4,12 +4,13 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use essaim::run::ErrorKind;
-use essaim::service::Service;
-pub use essaim_os::signal::Interrupt;
 use essaim_os::signal::Signals;
+use essaim_run::ErrorKind;
+use essaim_service::Service;
 
 use crate::fail::{self, Fail};
+
+pub use essaim_os::signal::Interrupt;
 
 /// False after [`Interrupts::release`], until the command listens again.
 static IS_LISTENING: AtomicBool = AtomicBool::new(false);

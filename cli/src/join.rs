@@ -1,9 +1,9 @@
 //! `essaim join`: lends the cores of this machine to the swarm, and perhaps those of hosts.
 
-use essaim::machine::half_memory;
-use essaim::node::{Terms, Whose};
-use essaim::sandbox::Kind;
-use essaim::store::Home;
+use essaim_base::machine::half_memory;
+use essaim_node::sandbox::Kind;
+use essaim_node::{Terms, Whose};
+use essaim_store::Home;
 use serde_json::json;
 use tokio::time::Instant;
 

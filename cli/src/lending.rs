@@ -4,6 +4,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use essaim_node::{LendingLimit, WorkReport, WorkShare, WorkerUse};
+use essaim_service::Service;
+use essaim_service::control::{self, JobLending, LendingRequest, NodeStatus};
 use serde_json::json;
 
 use super::console::{Console, print};
@@ -13,9 +16,6 @@ use super::homes::{no_answer, settle};
 use super::node::NodeOptions;
 use super::peer_label::label_of;
 use super::reachability;
-use essaim::control::{self, JobLending, LendingRequest, NodeStatus};
-use essaim::node::{LendingLimit, WorkReport, WorkShare, WorkerUse};
-use essaim::service::Service;
 
 /// Number of days, of people and of programs that the status shows as text.
 const SHOWN: usize = 5;

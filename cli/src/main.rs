@@ -51,13 +51,13 @@ mod web;
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
-use essaim::control::LendingRequest;
-use essaim::machine::{all_cpus, check_threads};
-use essaim::report::{format, labels as peer_label};
-use essaim::service::Service;
+use essaim_base::machine::{all_cpus, check_threads};
 use essaim_jobs::{TerminalFilter, printable};
 use essaim_os::process::{raise_file_limit, with_main_stack};
 use essaim_os::signal::survive_long_files;
+use essaim_service::Service;
+use essaim_service::control::LendingRequest;
+use essaim_service::report::{format, labels as peer_label};
 
 use crate::args::Command;
 use crate::console::Console;
@@ -76,7 +76,7 @@ fn main() -> ExitCode {
 }
 
 fn command() -> ExitCode {
-    essaim::sandbox::run_if_started_as_sandbox();
+    essaim_node::sandbox::run_if_started_as_sandbox();
     raise_file_limit();
     let (order, words) = match remote_worker::order(std::env::args_os().collect()) {
         Ok(started) => started,
@@ -96,7 +96,7 @@ fn command() -> ExitCode {
     let (console, options) = (global.console(), global.node_options());
     console.start_log();
     if global.unconfined {
-        essaim::sandbox::allow_unconfined();
+        essaim_node::sandbox::allow_unconfined();
     }
     // The runtime panics if it cannot start its threads.
     let started = check_threads(usize::from(all_cpus()) + 2)

@@ -168,7 +168,13 @@ fn modules_have_no_circle_of_imports() {
     let mut found = Vec::new();
     for dir in [
         "cli/src",
-        "src",
+        "src/base",
+        "src/net",
+        "src/node",
+        "src/run",
+        "src/service",
+        "src/store",
+        "src/swarm",
         "worker/src",
         "worker/wasi/src",
         "coordinator-free/src",
@@ -176,7 +182,7 @@ fn modules_have_no_circle_of_imports() {
     ] {
         let mut modules = BTreeMap::new();
         read(&root.join(dir), &Vec::new(), &mut modules);
-        assert!(modules.len() > 10, "{dir} has {} modules", modules.len());
+        assert!(modules.len() > 9, "{dir} has {} modules", modules.len());
         found.extend(circles(&modules).iter().map(|circle| format!("{dir}/{circle}")));
     }
     assert!(found.is_empty(), "{found:#?}");

@@ -1,8 +1,8 @@
 //! Consent of a command's node to native programs, and the messages about it.
 
-use essaim::node::Node;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::Native;
+use essaim_node::Node;
 use essaim_worker::native::{Allowance, Protection};
 use serde_json::json;
 

@@ -3,19 +3,18 @@
 use std::io;
 use std::path::{Path, PathBuf, absolute};
 
-use essaim::machine::{Memory, all_cpus, half_memory, loopback_place};
-use essaim::net::{
+use essaim_base::machine::{Memory, all_cpus, half_memory, loopback_place};
+use essaim_jobs::Diagnostic;
+use essaim_net::{
     Handle, Internet, KeyFolder, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached,
     shared_address,
 };
-use essaim::node::{Config, Node, Terms, Whose, outdated_key};
-use essaim::remote::{Login, Ssh};
-use essaim::run::Settings;
-use essaim::sandbox;
-use essaim::service::{About, Service, Storage};
-use essaim::store::{Home, SavedJob, is_full};
-use essaim_jobs::Diagnostic;
+use essaim_node::{Config, Node, Terms, Whose, outdated_key, sandbox};
 use essaim_os::process::this_executable;
+use essaim_run::Settings;
+use essaim_service::remote::{Login, Ssh};
+use essaim_service::{About, Service, Storage};
+use essaim_store::{Home, HomeExt, SavedJob, is_full};
 use essaim_worker::native::Terms as NativeTerms;
 use serde_json::json;
 

@@ -5,10 +5,10 @@
 
 use std::sync::OnceLock;
 
+use essaim_node::{Node, NodeFailure};
 use tokio::sync::Notify;
 
 use crate::fail::Fail;
-use essaim::node::{Node, NodeFailure};
 
 static FAILURE: OnceLock<NodeFailure> = OnceLock::new();
 static REPORT: Notify = Notify::const_new();

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use essaim::net::pairing::{self, Code, Offer, PairError};
-use essaim::net::{AddrError, SwarmName};
-use essaim::node::outdated_key;
-use essaim::store::Home;
+use essaim_net::pairing::{self, Code, Offer, PairError};
+use essaim_net::{AddrError, SwarmName};
+use essaim_node::outdated_key;
+use essaim_store::Home;
 use serde_json::json;
 
 use super::console::Console;

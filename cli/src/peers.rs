@@ -5,6 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_jobs::{NodeId, printable_line};
+use essaim_net::{Config, Found, Handle, Internet};
+use essaim_node::{self as node, PeerReputation, TabReport};
+use essaim_service::Storage;
+use essaim_store::{Home, HomeExt};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -18,10 +22,6 @@ use super::invite::{self, Wish};
 use super::node::{NodeOptions, report_unreached};
 use super::peer_label::{label_of, learn_from_net, peer_label, peer_name};
 use super::{at_peers, homes};
-use essaim::net::{Config, Found, Handle, Internet};
-use essaim::node::{self, PeerReputation, TabReport};
-use essaim::service::Storage;
-use essaim::store::Home;
 
 /// Number of consecutive searches without a new peer before the list is considered complete.
 const QUIET_QUERIES: u32 = 2;
@@ -388,8 +388,9 @@ fn as_text(peer: &Found, is_own: bool, seen: Option<&PeerReputation>) -> String 
 
 #[cfg(test)]
 mod tests {
+    use essaim_net::Advert;
+
     use super::*;
-    use essaim::net::Advert;
 
     #[test]
     fn a_peer_is_named_by_its_identifier_and_not_by_its_name() {

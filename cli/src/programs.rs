@@ -1,24 +1,22 @@
 //! `essaim install`, `essaim programs` and `essaim uninstall`: programs that the user runs by name.
 
-use std::fs;
-use std::iter;
 use std::path::PathBuf;
+use std::{fs, iter};
 
 use essaim_jobs::{BlobId, Diagnostic, Role, Roles};
+use essaim_node::sandbox;
+use essaim_run::{compile, find_program, read_program};
+use essaim_store::{ProgramName, Programs, ProgramsError};
 use essaim_worker::{Engine, EngineConfig, ProgramInfo};
 use serde_json::json;
 
 use crate::args::programs::Install;
 use crate::console::{Console, print};
-use crate::examples;
 use crate::fail::Fail;
 use crate::format::size;
 use crate::interrupts::while_building;
 use crate::node::NodeOptions;
-use crate::python;
-use essaim::run::{find_program, read_program};
-use essaim::store::{ProgramName, Programs, ProgramsError};
-use essaim::{build, sandbox};
+use crate::{examples, python};
 
 /// Least similarity of a name that is suggested instead of an unknown one. clap corrects options in
 /// the same way.
@@ -49,7 +47,7 @@ pub async fn install(
     let path = while_building(given, find_program(&reporter, given, true)).await?;
     let name = match &install.name {
         Some(name) => name.clone(),
-        None => build::name(&path)
+        None => compile::name(&path)
             .parse::<ProgramName>()
             .map_err(|error| Fail::of(&error, "choose another name with --as NAME"))?,
     };

@@ -1,6 +1,6 @@
 //! Describes how peers in other networks can connect to a node.
 
-use essaim::node::Reachability;
+use essaim_node::Reachability;
 
 use crate::format::short;
 

@@ -6,11 +6,11 @@ use std::fs::File;
 use std::io::{self, BufReader};
 use std::time::Duration;
 
-use essaim::net::SwarmName;
-use essaim::node::runs_here;
-use essaim::remote::{ARGUMENT, Order, PROBE, tether};
-use essaim::sandbox::Kind;
-use essaim::store::Home;
+use essaim_net::SwarmName;
+use essaim_node::runs_here;
+use essaim_node::sandbox::Kind;
+use essaim_service::remote::{ARGUMENT, Order, PROBE, tether};
+use essaim_store::Home;
 use tokio::time::{sleep, timeout};
 
 use crate::args::Join;

@@ -1,10 +1,10 @@
 //! `essaim swarm remove`: removes machines from a private swarm, while the others go on.
 
-use essaim::machine::half_memory;
-use essaim::net::{KeyFolder, Machine, Roll};
-use essaim::node::{Node, Terms, outdated_key};
-use essaim::sandbox::Kind;
+use essaim_base::machine::half_memory;
 use essaim_jobs::{Diagnostic, Keypair, NodeId};
+use essaim_net::{KeyFolder, Machine, Roll};
+use essaim_node::sandbox::Kind;
+use essaim_node::{Node, Terms, outdated_key};
 use serde_json::json;
 
 use crate::args::swarm::Remove;

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use essaim::control::Lending;
-use essaim::machine::all_cpus;
-use essaim::net::{self, SwarmName};
-use essaim::node::{JobStatus, LendingLimit, Node, Status, Terms, Whose};
-use essaim::sandbox::{self, Kind};
-use essaim::service::Service;
-use essaim::store::Home;
+use essaim_base::machine::all_cpus;
+use essaim_net::{self as net, SwarmName};
+use essaim_node::sandbox::{self, Kind};
+use essaim_node::{JobStatus, LendingLimit, Node, Status, Terms, Whose};
+use essaim_service::Service;
+use essaim_service::control::Lending;
+use essaim_store::Home;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -134,7 +134,7 @@ impl Resident<'_> {
                 (request, client) = service.guest() => match request.get("run").cloned() {
                     Some(spec) => {
                         let (service, swarm) = (service.clone().with_cores(all_cpus()), &options.swarm);
-                        runs.spawn(essaim::run::answer(service, swarm.clone(), spec, client));
+                        runs.spawn(essaim_run::answer(service, swarm.clone(), spec, client));
                     }
                     None => visits.admit(&service, options, request["page"].clone(), client).await,
                 },

@@ -6,11 +6,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use essaim::control::{self, LendingRequest};
-use essaim::net::SwarmName;
-use essaim::node::{StartedNode, started_here};
-use essaim::store::Home;
 use essaim_jobs::Diagnostic;
+use essaim_net::SwarmName;
+use essaim_node::{StartedNode, started_here};
+use essaim_service::control::{self, LendingRequest};
+use essaim_store::Home;
 use futures::future::join_all;
 use serde_json::json;
 use tokio::time::timeout;

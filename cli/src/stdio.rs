@@ -7,9 +7,9 @@
 
 use std::io::{self, ErrorKind, Write};
 
-pub use essaim_os::stdio::Writer as StdWriter;
-
 use crate::fail::Fail;
+
+pub use essaim_os::stdio::Writer as StdWriter;
 
 /// Returns a writer to standard output.
 ///
@@ -36,7 +36,7 @@ pub fn print(text: &[u8]) -> Result<(), Fail> {
 /// has closed the pipe: the command then ends as if the signal SIGPIPE had ended it.
 pub fn unwritten(error: io::Error) -> Fail {
     if error.kind() == ErrorKind::BrokenPipe {
-        return Fail::new("", "").of_kind(essaim::run::ErrorKind::OutputClosed);
+        return Fail::new("", "").of_kind(essaim_run::ErrorKind::OutputClosed);
     }
     let hint = "check the file or program that receives standard output";
     Fail::new(format!("cannot write to standard output: {error}"), hint)

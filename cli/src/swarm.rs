@@ -3,11 +3,11 @@
 use std::io;
 use std::path::Path;
 
-use essaim::net::SwarmName;
-use essaim::store::Home;
+use essaim_net::SwarmName;
 use essaim_os::file::is_regular;
 use essaim_os::private::restrict_open;
 use essaim_os::stdio::stdout_file;
+use essaim_store::Home;
 use serde_json::json;
 
 use super::args::swarm::SwarmAction;
@@ -60,7 +60,7 @@ fn print_key(new: SwarmName) -> Result<SwarmName, Fail> {
 fn show(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     let swarm = &options.keys().latest(&options.swarm);
     if options.keys().is_outdated(swarm) {
-        console.warn(&essaim::node::outdated_key(), "outdated-key");
+        console.warn(&essaim_node::outdated_key(), "outdated-key");
     }
     let manager = options.keys().manager_file(swarm).map(|file| file.display().to_string());
     let fingerprint = swarm.fingerprint();

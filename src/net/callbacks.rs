@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use essaim_base::blob::{Blob, Pieces};
 use essaim_jobs::{BlobId, BlobRef};
 
 use super::naming::topic::Topic;
-use crate::blob::{Blob, Pieces};
 
 /// Function that finds a blob requested by a peer. Called where blocking is allowed, from several
 /// threads at once.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use essaim_base::blob::{Blob, Pieces};
 use essaim_jobs::BlobRef;
 
 use super::connecting::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_head};
@@ -10,7 +11,6 @@ use super::limits;
 use super::transferring::direct_messages::next_message;
 use super::transferring::packing::Packer;
 use super::transferring::{blob_fetch, event_queue, pieces};
-use crate::blob::{Blob, Pieces};
 
 pub use super::removal::{MESSAGE_BYTES as REMOVAL_BYTES, Present, Request as RemovalRequest};
 

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use easy_ext::ext;
+use essaim_base::blob::Pieces;
 use essaim_jobs::{BlobId, BlobRef, Keypair, NodeId};
 use futures::future::join_all;
 use libp2p::Multiaddr;
@@ -36,7 +38,6 @@ use super::transferring::blob_fetch::{self, FetchError};
 use super::transferring::direct_messages::{self, SendError};
 use super::transferring::{pieces, upload_limit};
 use super::tuning::{CONNECTIONS, DHT, TRANSFERS};
-use crate::blob::Pieces;
 
 /// Error for greetings (messages to newly connected peers) that are too many or too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -106,21 +107,6 @@ impl Handle {
         staying: &[NodeId],
     ) -> io::Result<Vec<NodeId>> {
         removal::renew(&self.client, self.node, &self.membership, manager, staying).await
-    }
-
-    /// Connects to the node behind a tunnel that begins at `address`.
-    pub(crate) async fn dial_tunnel(&self, address: Multiaddr) -> Result<NodeId, String> {
-        match self.client.ask(|reply| Command::Dial(None, vec![address], reply)).await {
-            Some(Dialled::Connected(peer)) => addr::node_id(&peer).ok_or_else(String::new),
-            Some(Dialled::Failed(reason)) => Err(reason),
-            _ => Err("this node is leaving".to_owned()),
-        }
-    }
-
-    /// Keeps the tunnel open whose other end has the address `end`. Returns some time after it is
-    /// closed or dead.
-    pub(crate) async fn hold(&self, end: &Multiaddr) {
-        tether::hold(&self.client, end).await;
     }
 
     /// Returns the names of this node and of the peers that it has met.
@@ -406,43 +392,9 @@ impl Handle {
         self.add_address_from(node, node, addresses).await;
     }
 
-    /// Remembers addresses that the peer `witness` names for a peer. Those that the witness could
-    /// not know are ignored.
-    pub(crate) async fn add_address_from(
-        &self,
-        witness: NodeId,
-        node: NodeId,
-        addresses: Vec<Multiaddr>,
-    ) {
-        let [witness, peer] = [witness, node].map(addr::peer_id);
-        self.client.tell(Command::Hint { witness, peer, addresses }).await;
-    }
-
-    /// Dials addresses at which members have been. The search for members does not wait for them.
-    pub(crate) async fn try_addresses(&self, addresses: Vec<Multiaddr>) {
-        self.client.tell(Command::Try(addresses)).await;
-    }
-
-    /// Returns the number of bytes of blobs that this node has sent.
-    pub(crate) fn uploaded(&self) -> u64 {
-        self.upload.passed()
-    }
-
     /// Returns the connected peers that belong to this swarm.
     pub async fn peers(&self) -> Vec<PeerInfo> {
         self.client.ask(Command::Peers).await.unwrap_or_default()
-    }
-
-    /// Waits until a peer answers in less than `round_trip`, or until the network has ended.
-    pub(crate) async fn near_peer(&self, round_trip: Duration) {
-        while let Some(peers) = self.client.ask(Command::Peers).await {
-            let hello = |peer: &PeerInfo| self.client.open(addr::peer_id(peer.node), Kind::Hello);
-            let answers = peers.iter().map(|peer| timeout(round_trip, hello(peer)));
-            if join_all(answers).await.iter().any(|answer| matches!(answer, Ok(Ok(_)))) {
-                return;
-            }
-            sleep(CONNECTIONS.probe).await;
-        }
     }
 
     /// Shuts the network layer down, and closes all connections. Sent messages have half a second
@@ -453,5 +405,52 @@ impl Handle {
         self.outboxes.close(TRANSFERS.flush).await;
         self.client.ask(Command::Shutdown).await;
         let _ = self.forwarding.changed().await;
+    }
+}
+
+#[ext(HandleExt)]
+pub impl Handle {
+    /// Remembers addresses that the peer `witness` names for a peer. Those that the witness could
+    /// not know are ignored.
+    async fn add_address_from(&self, witness: NodeId, node: NodeId, addresses: Vec<Multiaddr>) {
+        let [witness, peer] = [witness, node].map(addr::peer_id);
+        self.client.tell(Command::Hint { witness, peer, addresses }).await;
+    }
+
+    /// Waits until a peer answers in less than `round_trip`, or until the network has ended.
+    async fn near_peer(&self, round_trip: Duration) {
+        while let Some(peers) = self.client.ask(Command::Peers).await {
+            let hello = |peer: &PeerInfo| self.client.open(addr::peer_id(peer.node), Kind::Hello);
+            let answers = peers.iter().map(|peer| timeout(round_trip, hello(peer)));
+            if join_all(answers).await.iter().any(|answer| matches!(answer, Ok(Ok(_)))) {
+                return;
+            }
+            sleep(CONNECTIONS.probe).await;
+        }
+    }
+
+    /// Dials addresses at which members have been. The search for members does not wait for them.
+    async fn try_addresses(&self, addresses: Vec<Multiaddr>) {
+        self.client.tell(Command::Try(addresses)).await;
+    }
+
+    /// Returns the number of bytes of blobs that this node has sent.
+    fn uploaded(&self) -> u64 {
+        self.upload.passed()
+    }
+
+    /// Connects to the node behind a tunnel that begins at `address`.
+    async fn dial_tunnel(&self, address: Multiaddr) -> Result<NodeId, String> {
+        match self.client.ask(|reply| Command::Dial(None, vec![address], reply)).await {
+            Some(Dialled::Connected(peer)) => addr::node_id(&peer).ok_or_else(String::new),
+            Some(Dialled::Failed(reason)) => Err(reason),
+            _ => Err("this node is leaving".to_owned()),
+        }
+    }
+
+    /// Keeps the tunnel open whose other end has the address `end`. Returns some time after it is
+    /// closed or dead.
+    async fn hold(&self, end: &Multiaddr) {
+        tether::hold(&self.client, end).await;
     }
 }

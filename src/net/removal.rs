@@ -215,8 +215,8 @@ async fn receive<T: DeserializeOwned>(stream: &mut Stream) -> io::Result<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::connecting::commands::channel;
-    use crate::net::{KeyFolder, SwarmName};
+    use crate::connecting::commands::channel;
+    use crate::{KeyFolder, SwarmName};
 
     #[tokio::test]
     async fn only_the_manager_of_this_swarm_gives_a_pass_and_none_twice() {

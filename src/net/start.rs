@@ -92,10 +92,7 @@ pub async fn start(config: Config) -> Result<(Handle, Events), NetError> {
 }
 
 /// Starts a node's networking like [`start`]. The pass of a private swarm is kept in `keys`.
-pub(crate) async fn start_with(
-    config: Config,
-    keys: KeyFolder,
-) -> Result<(Handle, Events), NetError> {
+pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Events), NetError> {
     let (key, node) = identity(config.seed)?;
     let membership = Membership::new(&config.swarm, keys);
     let me = addr::peer_id(node);
@@ -225,8 +222,8 @@ mod tests {
     use libp2p::swarm::SwarmEvent;
 
     use super::*;
-    use crate::net::naming::addr::tests::addrs;
-    use crate::net::tests;
+    use crate::naming::addr::tests::addrs;
+    use crate::tests;
 
     #[test]
     fn a_node_on_loopback_alone_is_silent_on_the_local_network() {

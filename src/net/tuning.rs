@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use crate::timers::timers;
+use essaim_base::timers;
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)

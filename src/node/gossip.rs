@@ -8,10 +8,10 @@ use std::time::Duration;
 use coordinator_free::Message;
 use coordinator_free::message::MESSAGE_BYTES;
 use essaim_jobs::{JobId, decode};
+use essaim_net::{Topic, Verdict};
 
 use super::tuning::TUNING;
 use super::wire::{self, ANNOUNCEMENT_BYTES, Announcement, AnnouncementError, AuthorLocation};
-use crate::net::{Topic, Verdict};
 
 /// Maximum number of jobs whose latest forwarded announcement is remembered.
 const MAX_JOBS: usize = 4_096;
@@ -127,7 +127,7 @@ mod tests {
     use essaim_jobs::{Keypair, Signed, Trust, ability, encode};
 
     use super::*;
-    use crate::node::wire::tests::{DAY, END, SWARM, announced};
+    use crate::wire::tests::{DAY, END, SWARM, announced};
 
     fn bytes(seq: u64) -> Vec<u8> {
         encode(&announced(&Keypair::from_seed(&[7; 32]), seq))

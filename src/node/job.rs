@@ -6,13 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::{Bound, Load, Member, MemberView, Notice, Resume};
+use essaim_base::blob::Pieces;
+use essaim_base::machine::all_cpus;
 use essaim_jobs::{
     AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, Keypair, Leaf, Manifest, NodeId,
     Signed,
 };
+use essaim_store::{
+    CachedBlob, FatalFailure, Inputs, KeptResult, KeptRun, Outputs, RunsExt, SealedChunk,
+};
 use essaim_worker::kind;
 use tokio::sync::{mpsc, oneshot, watch};
-
 use tokio::time::Instant;
 
 use super::authoring::collecting::CollectingPlaces;
@@ -33,9 +37,6 @@ use super::segment::Segment;
 use super::tabs::offer::BROWSERS;
 use super::tuning::TUNING;
 use super::wire::{AuthorLocation, VerifiedAnnouncement};
-use crate::blob::Pieces;
-use crate::machine::all_cpus;
-use crate::store::{CachedBlob, FatalFailure, Inputs, KeptResult, KeptRun, Outputs, SealedChunk};
 
 /// Approximate memory for the index entry of a stored blob, in bytes.
 pub const ENTRY_BYTES: usize = 256;

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use essaim_jobs::Manifest;
-
-use crate::store::{Inputs, Outputs};
+use essaim_store::{Inputs, Outputs};
 
 /// Job for one part of the input of an `essaim run` command. An endless input is divided among
 /// several jobs. Any other input has one job.

@@ -11,8 +11,8 @@ use tokio::time::timeout;
 
 use super::running::prefetch::{InputBudgets, Prefetch, PrefetchConfig};
 use super::*;
+use crate::sample::manifest;
 use crate::sandbox;
-use crate::store::tests::result_cache::manifest;
 
 /// Maximum time for a node to report a failure. A node that works reports it at once.
 const PATIENCE: Duration = Duration::from_secs(60);

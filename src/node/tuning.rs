@@ -4,7 +4,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use crate::timers::timers;
+use essaim_base::timers;
 
 /// Intervals and time limits of a node.
 pub struct Tuning {
@@ -37,7 +37,7 @@ pub struct Tuning {
     /// not worth it.
     pub record_members_after: Duration,
     /// Time limit for fetching a small output from a worker, with all attempts. Large outputs get
-    /// more time: 1 s per [`SLOWEST`](crate::net::SLOWEST) bytes.
+    /// more time: 1 s per [`SLOWEST`](essaim_net::SLOWEST) bytes.
     pub collected_within: Duration,
     /// Time limit for a peer's answer to a request to keep blobs.
     pub custody_within: Duration,

@@ -9,12 +9,12 @@ use std::path::Path;
 use essaim_jobs::archive::{Entry, INDEX_BYTES, Index};
 use essaim_jobs::bounds;
 use essaim_os::file::{FileId, identify};
+use essaim_service::Storage;
+use essaim_service::report::Error;
+use essaim_service::report::format::count;
+use essaim_store::{Draft, FileNumber};
 
 use super::files::{StoredInput, check_length, not_stored, unreadable};
-use crate::report::Error;
-use crate::report::format::count;
-use crate::service::Storage;
-use crate::store::{Draft, FileNumber};
 
 /// Maximum length of an encoded entry of the index without its path, in bytes.
 const ENTRY_BYTES: u64 = 16;

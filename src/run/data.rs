@@ -8,15 +8,15 @@ use std::sync::Arc;
 
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::{BlobRef, Mount, bounds};
+use essaim_service::Storage;
+use essaim_service::report::format::size;
+use essaim_service::report::{Error, Reporter};
+use essaim_store::{Draft, FileNumber};
 use essaim_worker::DataFile;
 
 use super::archive::{self, Item, not_utf8};
 use super::files::{OpenInput, StoredInput, check_length, not_stored, unreadable};
-use crate::report::format::size;
-use crate::report::{Error, Reporter};
-use crate::run::options::DataOption;
-use crate::service::Storage;
-use crate::store::{Draft, FileNumber};
+use crate::options::DataOption;
 
 /// Maximum number of data files that are sent one by one. More are packed into archives, like all
 /// folders.

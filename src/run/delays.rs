@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::node::{BROWSERS, Cause, Progress, StandbyNotice};
 use essaim_jobs::NodeId;
+use essaim_node::{BROWSERS, Cause, Progress, StandbyNotice};
+use essaim_service::report::format::count;
+use essaim_service::report::labels::peer_label;
 use serde_json::{Value, json};
-
-use crate::report::format::count;
-use crate::report::labels::peer_label;
 
 /// Maximum number of peers whose delays are described.
 const MAX_NAMED: usize = 4;

@@ -8,8 +8,15 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
+use essaim_base::blob::Blob;
 use essaim_jobs::manifest::FIRST_PART;
 use essaim_jobs::{BlobId, FailureKind, FailureNote, Halt, JobOptions, NodeId, Role};
+use essaim_node::{
+    Bound, ChunkLabels, ChunkLabelsExt, Lost, OutputsBound, Segment, Submission, TextPosition, spec,
+};
+use essaim_service::report::{Error, Reporter};
+use essaim_service::{Continuing, Service};
+use essaim_store::{Demands, DraftExt, InputsExt, RunsExt, SealedOutput};
 use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -17,11 +24,6 @@ use tokio::sync::watch;
 use super::cutting::{Cutting, Piece};
 use super::failures::{FailedChunk, Failures};
 use super::files::not_stored;
-use crate::blob::Blob;
-use crate::node::{Bound, ChunkLabels, Lost, Segment, Submission, TextPosition, spec};
-use crate::report::{Error, Reporter};
-use crate::service::{Continuing, Service};
-use crate::store::SealedOutput;
 
 /// Divider of the chunks of one run. The default divides none. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
@@ -274,7 +276,7 @@ impl Shared {
     /// Reports that a chunk is divided. A person reads this only once.
     fn report(&self, labels: &mut ChunkLabels, chunk: u32, note: &FailureNote) {
         let (number, input) = (labels.number(chunk), labels.text(chunk));
-        let name = crate::report::format::chunk(number, input.as_deref());
+        let name = essaim_service::report::format::chunk(number, input.as_deref());
         let reason = note.diagnostic().message.lines().next().unwrap_or_default().to_owned();
         let fields = json!({ "chunk": number, "input": input, "message": reason });
         if std::mem::replace(&mut self.divided().is_reported, true) {
@@ -322,7 +324,8 @@ impl Shared {
     fn submission(&self, of: &Segment, first: u32, pieces: &[Piece]) -> io::Result<Submission> {
         let Segment { manifest, inputs, .. } = of;
         let mut draft = self.service.home().draft()?;
-        draft.wrong_below = of.outputs.runs().wrong_below();
+        draft
+            .set_demands(Demands { wrong_below: of.outputs.runs().wrong_below(), is_fresh: false });
         for data in &manifest.data {
             let (path, _) = inputs.place(&data.blob.id).ok_or(io::ErrorKind::NotFound)?;
             let number = draft.file(&path, Arc::new(std::fs::File::open(&path)?))?;

@@ -2,11 +2,10 @@
 //! all chunks that have it.
 
 use essaim_jobs::{Diagnostic, FailureKind, FailureNote, IntervalSet, NodeId};
-
-use crate::node::{ChunkLabels, Segment};
-use crate::report::Error;
-use crate::report::format::{self, chunk, count};
-use crate::report::labels::place;
+use essaim_node::{ChunkLabels, Segment};
+use essaim_service::report::Error;
+use essaim_service::report::format::{self, chunk, count};
+use essaim_service::report::labels::place;
 
 /// Maximum number of different errors in an error message.
 const MAX_ERRORS: usize = 10;

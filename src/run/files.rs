@@ -11,16 +11,15 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use essaim_base::saved::packing::{FREE_BYTES, MAX_RATIO, Packing};
 use essaim_os::error::is_out_of_files;
 use essaim_os::file::{AtOffset, is_device, is_regular, read_within, with_slashes};
 use essaim_os::stdio::stdin_file;
+use essaim_service::Storage;
+use essaim_service::report::format::size;
+use essaim_service::report::{Error, Reporter};
+use essaim_store::{Draft, FileNumber};
 use serde_json::json;
-
-use crate::report::format::size;
-use crate::report::{Error, Reporter};
-use crate::saved::packing::{FREE_BYTES, MAX_RATIO, Packing};
-use crate::service::Storage;
-use crate::store::{Draft, FileNumber};
 
 /// Number of bytes to read from a file at a time.
 pub const PIECE_BYTES: usize = 1 << 20;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_jobs::JobId;
+use essaim_node::{Progress, Segment};
+use essaim_service::Service;
+use essaim_service::report::{Error, Event, Observer, Reporter, Writer};
 use tokio::sync::{mpsc, watch};
 
 use super::follow::{Ended, Followed, Follower, Orders};
 use super::view::JobView;
-use crate::node::{Progress, Segment};
-use crate::report::{Error, Event, Observer, Reporter, Writer};
-use crate::service::Service;
 
 /// Maximum number of unread events. Further ones are dropped.
 const EVENTS: usize = 1_024;

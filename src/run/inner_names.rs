@@ -8,11 +8,11 @@ use essaim_jobs::Diagnostic;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
 use essaim_os::file::identify;
+use essaim_service::report::{Error, Reporter};
 
 use super::data::own_name;
 use super::files::{name_for_program, namesakes, shown};
 use super::options::RunOptions;
-use crate::report::{Error, Reporter};
 
 /// Checks the names of a run's input files, and warns if the program gets other ones.
 ///

@@ -6,21 +6,22 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use easy_ext::ext;
 use essaim_jobs::bounds;
 use essaim_jobs::native::{Native, Origin, VARIABLE};
 use essaim_jobs::placeholder::without_values;
 use essaim_jobs::split::{List, Source, parameter_lists};
 use essaim_os::file::name_of_bytes;
+use essaim_service::report::format::is_command_line;
+use essaim_service::report::{Error, Reporter};
+use essaim_store::Home;
 
 use super::files::{check, metadata};
 use super::input::{Method, file_names};
 use super::{inner_names, native, program, writes};
-use crate::build;
-use crate::report::format::is_command_line;
-use crate::report::{Error, Reporter};
-use crate::run::options::{DataOption, RunOptions, is_dash};
-use crate::run::used_files::{Purpose, UsedFiles};
-use crate::store::Home;
+use crate::compile;
+use crate::options::{DataOption, RunOptions, is_dash};
+use crate::used_files::{Purpose, UsedFiles};
 
 /// File name of the Python interpreter in essaim's data folder.
 const INTERPRETER: &str = "python.wasm";
@@ -125,13 +126,6 @@ impl Invocation {
         Ok(Invocation { sources, used, ..invocation })
     }
 
-    /// Sets the share of [`Settings::wrong_below`](super::Settings::wrong_below).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn wrong_below(self, wrong_below: Option<f64>) -> Invocation {
-        Invocation { wrong_below, ..self }
-    }
-
     /// Lists the files and folders that the run reads.
     fn list_sources(&self, options: &RunOptions) -> Vec<(Purpose, PathBuf)> {
         let mut sources = Vec::new();
@@ -180,9 +174,17 @@ impl Invocation {
         self.program = interpreter(&script, python)?;
         // Bytecode that Python writes to a file (without `-B`) is lost at the end of each chunk.
         self.args.splice(0..0, ["-B".to_owned(), format!("/{name}")]);
-        self.script = Some(build::name(&script));
+        self.script = Some(compile::name(&script));
         self.data.push(DataOption { name: Some(name), file: script });
         Ok(())
+    }
+}
+
+#[ext(InvocationExt)]
+pub impl Invocation {
+    /// Sets the share of [`Settings::wrong_below`](super::Settings::wrong_below).
+    fn wrong_below(self, wrong_below: Option<f64>) -> Invocation {
+        Invocation { wrong_below, ..self }
     }
 }
 

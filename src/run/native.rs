@@ -6,11 +6,11 @@ use std::path::Path;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::{Trust, bounds, printable_line};
+use essaim_service::report::Error;
+use essaim_service::report::format::size;
 use essaim_worker::native::is_executable;
 
 use super::options::{NativeOptions, RunOptions};
-use crate::report::Error;
-use crate::report::format::size;
 
 /// Default time limit of a chunk, in milliseconds. A whole video may be one chunk.
 const MILLIS: u64 = 3_600_000;

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use encoding_rs::Encoding;
+use essaim_base::saved::format::Format;
 use essaim_jobs::{ExitStatuses, Halt, JobOptions, Limits, OutFile, Trust, split};
 use essaim_os::file::{bytes_of_name, name_of_bytes, with_slashes};
 use regex::bytes::Regex;
-
-use crate::saved::format::Format;
 
 /// Default maximum time that other machines keep a job while its author is offline.
 const DEFAULT_KEEP: Duration = Duration::from_secs(7 * 86_400);

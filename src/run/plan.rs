@@ -8,6 +8,10 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::{BlobId, Halt, Limits, Trust, encode};
 use essaim_os::stdio::stdin_path;
+use essaim_service::Storage;
+use essaim_service::report::format::{count, size};
+use essaim_service::report::{Error, Reporter};
+use essaim_store::Draft;
 use essaim_worker::{Engine, EngineConfig, JobSpec, Mode};
 use serde_json::json;
 
@@ -22,12 +26,8 @@ use super::remembered::Remembered;
 use super::template::JobTemplate;
 use super::trial::{Threads, Trial};
 use super::writes;
-use crate::report::format::{count, size};
-use crate::report::{Error, Reporter};
-use crate::run::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
-use crate::run::used_files::{Purpose, UsedFiles};
-use crate::service::Storage;
-use crate::store::Draft;
+use crate::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
+use crate::used_files::{Purpose, UsedFiles};
 
 /// Plan of a run: the program, its options, and the chunks.
 pub struct Plan {

@@ -6,15 +6,15 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use essaim_jobs::native::{Native, Origin};
+use essaim_node::sandbox;
+use essaim_service::report::format::size;
+use essaim_service::report::{Error, Reporter};
+use essaim_store::{PROGRAM_FILE_BYTES, verified_program};
 use essaim_worker::{Engine, PROGRAM_BYTES, Program, ProgramInfo};
 use serde_json::json;
 
 use super::files::OpenInput;
-use crate::build::{self, OnLine, SIMD, Step, TARGET};
-use crate::report::format::size;
-use crate::report::{Error, Reporter};
-use crate::sandbox;
-use crate::store::{PROGRAM_FILE_BYTES, verified_program};
+use crate::compile::{self, OnLine, SIMD, Step, TARGET};
 
 /// Minimum length of a program whose compilation is reported, in bytes. It takes about a second.
 const LARGE_BYTES: usize = 1 << 20;
@@ -54,7 +54,7 @@ impl CheckedProgram {
             .map_err(|error| Error::new(format!("{}: {error}", path.display()), error.hint()))?;
         Ok(CheckedProgram {
             reporter: reporter.clone(),
-            name: build::name(&path),
+            name: compile::name(&path),
             path,
             bytes,
             outline,
@@ -197,6 +197,6 @@ async fn build(reporter: &Reporter, folder: &Path, flags: &str) -> Result<PathBu
     let as_event = |line: &str| reporter.record("build-output", json!({ "text": line }));
     let wants = reporter.0.wants();
     let on_line: OnLine<'_> = if wants.build_as_text { None } else { Some(&as_event) };
-    let built = build::build(folder, flags, !wants.build_progress, on_line, report).await;
+    let built = compile::build(folder, flags, !wants.build_progress, on_line, report).await;
     built.map_err(|e| Error::of(&e, e.hint()))
 }

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf, absolute};
 
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_os::file::is_of_this_process;
+use essaim_service::report::Reporter;
+use essaim_store::{ChunkSizeKey, JobFiles, JobFilesExt, SavedJob, SavedJobExt, StoredChunkSize};
 use serde::{Deserialize, Serialize};
 
-use crate::report::Reporter;
-use crate::run::options::{OutputOptions, is_dash};
-use crate::run::used_files::{Purpose, UsedFiles};
-use crate::store::{ChunkSizeKey, JobFiles, SavedJob, StoredChunkSize};
+use crate::options::{OutputOptions, is_dash};
+use crate::used_files::{Purpose, UsedFiles};
 
 /// Notes of a job. They are stored as JSON, and all paths in them are absolute.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

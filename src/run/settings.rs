@@ -1,24 +1,24 @@
 //! The user's settings file, `essaim.toml`, and the one place at which a job gets its options: from
 //! its spec, else from the settings, else by default.
 
-use std::env;
 use std::ffi::OsString;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{env, io};
 
+use easy_ext::ext;
+use essaim_base::saved::text::decode_string;
+use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::{Trust, printable_line, split};
+use essaim_net::SwarmName;
+use essaim_node::ALLOW_BROWSERS;
 use essaim_os::file::with_slashes;
 use essaim_os::place::{self, Kind};
+use essaim_service::report::Error;
 use toml::{Table, Value};
 
 use super::options::{DataOption, InputOptions, RunOptions};
-use super::spec::{JobSpec, OptionKind, Options, current};
+use super::spec::{JobSpec, OptionKind, Options, OptionsExt, current};
 use super::{native, values};
-use crate::net::SwarmName;
-use crate::node::ALLOW_BROWSERS;
-use crate::report::Error;
-use crate::saved::text::decode_string;
-use crate::saved::whole::{self, SHORT_BYTES};
 
 /// Settings whose values are paths, or end with one behind `=`.
 const PATHS: [&str; 15] = [
@@ -168,23 +168,6 @@ impl Settings {
         Ok(run)
     }
 
-    /// Returns the share that `wrong-below` sets for a job with the options `given`. It is no part of
-    /// [`RunOptions`], and goes to [`Invocation::wrong_below`](super::Invocation::wrong_below).
-    ///
-    /// # Errors
-    /// Returns an error if the value is no share.
-    #[doc(hidden)]
-    pub fn wrong_below(&self, given: &Options) -> Result<Option<f64>, Error> {
-        let name = "wrong-below";
-        let set = self.of_run(name).filter(|_| !self.is_native(given));
-        let (value, file) =
-            given.0.get(name).map_or((set, self.path.as_deref()), |value| (Some(value), None));
-        let word =
-            value.map(|it| words(it.clone()).and_then(|mut all| all.pop()).unwrap_or_default());
-        word.map(|it| values::share(&it).map_err(|error| invalid(name, &it, file, &error)))
-            .transpose()
-    }
-
     /// True if a job with the options `given` has a native program.
     #[must_use]
     pub fn is_native(&self, given: &Options) -> bool {
@@ -228,6 +211,25 @@ impl Settings {
             }
             None => Ok(fitting),
         }
+    }
+}
+
+#[ext(SettingsExt)]
+pub impl Settings {
+    /// Returns the share that `wrong-below` sets for a job with the options `given`. It is no part of
+    /// [`RunOptions`], and goes to [`Invocation::wrong_below`](super::Invocation::wrong_below).
+    ///
+    /// # Errors
+    /// Returns an error if the value is no share.
+    fn wrong_below(&self, given: &Options) -> Result<Option<f64>, Error> {
+        let name = "wrong-below";
+        let set = self.of_run(name).filter(|_| !self.is_native(given));
+        let (value, file) =
+            given.0.get(name).map_or((set, self.path.as_deref()), |value| (Some(value), None));
+        let word =
+            value.map(|it| words(it.clone()).and_then(|mut all| all.pop()).unwrap_or_default());
+        word.map(|it| values::share(&it).map_err(|error| invalid(name, &it, file, &error)))
+            .transpose()
     }
 }
 
@@ -392,6 +394,7 @@ fn value_words(lists: &[Vec<String>]) -> Result<Vec<OsString>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::OptionsExt;
 
     fn complete(settings: &str, spec: JobSpec) -> Result<RunOptions, Error> {
         let settings = Settings { path: Some("s.toml".into()), table: settings.parse().unwrap() };

@@ -4,6 +4,10 @@
 use std::io;
 use std::path::Path;
 
+use essaim_net::SwarmName;
+use essaim_service::Service;
+use essaim_service::control::Connection;
+use essaim_service::report::{Error, Event};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -12,10 +16,7 @@ use super::settings::Settings;
 use super::spec::JobSpec;
 use super::start::start_below;
 use super::view::JobView;
-use crate::control::Connection;
-use crate::net::SwarmName;
-use crate::report::{Error, Event};
-use crate::service::Service;
+use crate::SettingsExt;
 
 /// Runs the job that a program has described on the control socket.
 ///

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::path::PathBuf;
 
+use easy_ext::ext;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
@@ -125,11 +126,6 @@ impl Options {
         Options::all().any(|(known, _)| known == current(name))
     }
 
-    /// Returns the names of all options, each with the form of its value.
-    pub fn all() -> impl Iterator<Item = (&'static str, OptionKind)> {
-        OPTIONS.into_iter().chain([("wrong-below", OptionKind::Text)])
-    }
-
     /// True if the last value of a switch is `true`.
     #[must_use]
     pub fn is_on(&self, name: &str) -> bool {
@@ -148,6 +144,14 @@ impl Options {
     /// Adds the options of `other`, which replace those with the same names.
     pub fn extend(&mut self, other: Options) {
         self.0.extend(other.0);
+    }
+}
+
+#[ext(OptionsExt)]
+pub impl Options {
+    /// Returns the names of all options, each with the form of its value.
+    fn all() -> impl Iterator<Item = (&'static str, OptionKind)> {
+        OPTIONS.into_iter().chain([("wrong-below", OptionKind::Text)])
     }
 }
 

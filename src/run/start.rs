@@ -4,6 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use essaim_jobs::{Diagnostic, Manifest};
+use essaim_node::obstacle_for_tabs;
+use essaim_service::report::format::{age, count, is_command_line};
+use essaim_service::report::{Error, Reporter};
+use essaim_service::{Continuing, Opened, Service, blocking};
+use essaim_store::{Origin, RunsExt};
 use serde_json::json;
 
 use super::combine::CombineJobs;
@@ -18,11 +23,7 @@ use super::plan::Plan;
 use super::segments::StreamInput;
 use super::template::JobTemplate;
 use super::trial::ThreadCount;
-use crate::node::obstacle_for_tabs;
-use crate::report::format::{age, count, is_command_line};
-use crate::report::{Error, Reporter};
-use crate::service::{Continuing, Opened, Service, blocking};
-use crate::store::Origin;
+use crate::InvocationExt;
 
 /// Checks, plans and submits a job whose events and output go to the returned handle.
 ///
@@ -33,7 +34,7 @@ pub async fn start(service: &Service, options: RunOptions) -> Result<Run, Error>
 }
 
 /// Works as [`start`] does, with the share of [`Invocation::wrong_below`].
-pub(crate) async fn start_below(
+pub async fn start_below(
     service: &Service,
     options: RunOptions,
     share: Option<f64>,

@@ -5,6 +5,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use essaim_jobs::Diagnostic;
+use essaim_node::{
+    ChunkLabels, Fold, OutputsBound, Segment, bound_fields, bound_lines, doubt, mounted, sandbox,
+    spec,
+};
+use essaim_service::control::JobSummary;
+use essaim_service::report::format::{chunk, counts};
+use essaim_service::report::{Error, Reporter};
+use essaim_service::{Service, Storage, StorageExt, blocking};
+use essaim_store::{Inputs, JobFiles, JobFilesExt, Outputs};
 use essaim_worker::{Engine, EngineConfig, Mode, Program, StopFlag};
 use serde_json::json;
 
@@ -18,13 +27,6 @@ use super::output::{
 };
 use super::remembered::Remembered;
 use super::writes::check_stored;
-use crate::control::JobSummary;
-use crate::node::{ChunkLabels, Fold, Segment, bound_fields, bound_lines, doubt, mounted, spec};
-use crate::report::format::{chunk, counts};
-use crate::report::{Error, Reporter};
-use crate::sandbox;
-use crate::service::{Service, Storage, blocking};
-use crate::store::{Inputs, JobFiles, Outputs, StoreError};
 
 /// Checked destination for the output of a job that is to be continued.
 #[derive(Debug)]
@@ -136,7 +138,7 @@ pub fn write(
     let output = &Remembered::of(job).form(output.clone());
     let to = destination(reporter, Some(job), output, PathBuf::new(), None)?;
     let (me, manifest) = (home.me()?, Arc::new(job.row().manifest.body.clone()));
-    let (inputs, outputs) = job.open().map_err(StoreError::into_error)?;
+    let (inputs, outputs) = job.open()?;
     report_bound(&outputs, reporter);
     let (chunks, sealed) = (manifest.chunks.into(), outputs.sealed().len());
     let here = counts(chunks, sealed, outputs.given_up().len(), "are here");

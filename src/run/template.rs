@@ -5,13 +5,13 @@ use std::io;
 
 use bytes::Bytes;
 use essaim_jobs::{Halt, JobOptions, Role};
+use essaim_node::Submission;
+use essaim_service::Storage;
+use essaim_store::{Demands, Draft, DraftExt};
 
 use super::cutting::Cutting;
 use super::data::Data;
-use crate::node::Submission;
-use crate::run::options::RunOptions;
-use crate::service::Storage;
-use crate::store::Draft;
+use crate::options::RunOptions;
 
 /// Properties shared by all jobs of one `essaim run` command.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl JobTemplate {
             draft.set_notes(notes.clone());
         }
         let options = &self.options;
-        (draft.is_fresh, draft.wrong_below) = (options.is_fresh(), self.wrong_below);
+        draft.set_demands(Demands { is_fresh: options.is_fresh(), wrong_below: self.wrong_below });
         if !options.command.is_empty() {
             draft.set_command(&options.command);
         }

@@ -9,6 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use essaim_jobs::split::{Block, ChunkSize, ChunkSizer, InputSize};
 use essaim_jobs::{ChunkInput, Diagnostic, FailureKind, printable_line};
+use essaim_node::{ChunkLabel, TextPosition};
+use essaim_service::report::Error;
+use essaim_service::report::format::{self, chunk, count, exact_duration, running_time, size};
+use essaim_service::{Service, Storage, StorageExt};
+use essaim_store::{ChunkSizeKey, StoredChunkSize};
 use essaim_worker::{ChunkSpec, Failure, JobSpec, Outcome, StopFlag, on_large_stack};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -17,11 +22,6 @@ use tokio::task::AbortHandle;
 use super::failures::OTHERS_RUN;
 use super::program::CheckedProgram;
 use super::remembered::Remembered;
-use crate::node::{ChunkLabel, TextPosition};
-use crate::report::Error;
-use crate::report::format::{self, chunk, count, exact_duration, running_time, size};
-use crate::service::{Service, Storage};
-use crate::store::{ChunkSizeKey, StoredChunkSize};
 
 /// Time limit for trying the first chunk after a sample has failed, in milliseconds.
 const FIRST_CHUNK_MILLIS: u64 = 300;

@@ -11,9 +11,8 @@ use std::path::{Component, Path, PathBuf, absolute};
 
 use essaim_jobs::bounds;
 use essaim_os::file::{FileId, caseless, identify, identify_open, is_pipe, refusal};
+use essaim_service::report::Error;
 use serde::{Deserialize, Serialize};
-
-use crate::report::Error;
 
 /// Maximum number of symbolic links that are followed in one path, as in Linux.
 const MAX_LINKS: u8 = 40;

@@ -6,15 +6,15 @@ use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use encoding_rs::Encoding;
+use essaim_base::saved::format::Format;
 use essaim_jobs::manifest::{Arg, Name};
 use essaim_jobs::{ExitStatuses, Halt, HaltError, OutFile, Trust, bounds, split};
 use essaim_os::file::with_slashes;
+use essaim_service::report::Error;
+use essaim_service::report::format::{exact_duration, size};
 use regex::bytes::Regex;
 
 use super::options::Header;
-use crate::report::Error;
-use crate::report::format::{exact_duration, size};
-use crate::saved::format::Format;
 
 /// Shortest limit on a time, such as the CPU time of a chunk.
 pub const MILLISECOND: Duration = Duration::from_millis(1);

@@ -1,7 +1,8 @@
 //! State of a running job, as every door shows it.
 
+use essaim_node::Bound;
+
 use super::delays::Delays;
-use crate::node::Bound;
 
 /// State of a job at one moment.
 #[derive(Clone, Debug, Default)]

@@ -10,18 +10,18 @@ use std::sync::Arc;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkInput, OutFile, bounds};
+use essaim_node::{ChunkLabel, ChunkLabels, ChunkLabelsExt, Segment};
 use essaim_os::file::{caseless, is_pipe};
 use essaim_os::stdio::{stdin_file, stdout_file};
+use essaim_service::report::Error;
+use essaim_store::{JobFiles, JobFilesExt};
 
 use super::files::name_for_program;
 use super::input::Method;
 use super::output::{check_destination, check_folder, check_place, no_destination, result_names};
 use super::remembered::Remembered;
-use crate::node::{ChunkLabel, ChunkLabels, Segment};
-use crate::report::Error;
-use crate::run::options::{OutputOptions, RunOptions, is_dash};
-use crate::run::used_files::{Purpose, UsedFiles, check_names, full_path};
-use crate::store::JobFiles;
+use crate::options::{OutputOptions, RunOptions, is_dash};
+use crate::used_files::{Purpose, UsedFiles, check_names, full_path};
 
 /// Files that a command writes for a job.
 struct Writes<'a> {
@@ -285,8 +285,9 @@ fn parents(path: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use essaim_os::testing::symlink;
     use std::fs;
+
+    use essaim_os::testing::symlink;
 
     use super::*;
 

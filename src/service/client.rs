@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use coordinator_free::io::Notice;
 use essaim_jobs::{decode, encode};
+use essaim_node::{End, Job, JobExt, NOTICES, Progress, Segment, Traffic, mounted};
+use essaim_store::{JobFilesExt, Outputs, OutputsExt};
 use futures::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -15,13 +17,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::blocking;
-use super::messages::{About, Call, GREETING, OpenedJob, Opening, PROTOCOL, Update};
-use super::messages::{receive, reply_of, send};
+use super::messages::{
+    About, Call, GREETING, OpenedJob, Opening, PROTOCOL, Update, receive, reply_of, send,
+};
 use super::opened::Opened;
 use crate::control::{self, Connection};
-use crate::node::{End, Job, NOTICES, Progress, Traffic, mounted};
 use crate::report::{Error, labels};
-use crate::store::{Outputs, StoreError};
 
 /// Returns the description of the node in a home, if it accepts this process as a client.
 pub async fn greet(home: &Path) -> Option<About> {
@@ -52,7 +53,7 @@ pub async fn exchange(home: &Path, call: &Call) -> io::Result<(Vec<u8>, Connecti
 pub async fn open(home: &Path, opening: Opening, cores: u16) -> Result<Opened, Error> {
     let (described, node) = begin(home, &Call::Open(opening, cores)).await?;
     let OpenedJob { files, progress, again, reused, distrusted } = described;
-    let (inputs, outputs) = blocking(|| files.open()).map_err(StoreError::into_error)?;
+    let (inputs, outputs) = blocking(|| files.open())?;
     let (inputs, outputs) = (Arc::new(inputs), Arc::new(outputs));
     let manifest = Arc::new(files.row().manifest.body.clone());
     let data = mounted(&inputs, &manifest, false)?;
@@ -69,19 +70,8 @@ pub async fn open(home: &Path, opening: Opening, cores: u16) -> Result<Opened, E
         cancel,
     };
     tokio::spawn(mirror.run(node, released));
-    let job = Job {
-        id: files.id(),
-        manifest,
-        data,
-        distrusted,
-        inputs,
-        outputs,
-        again,
-        reused,
-        notices,
-        progress,
-        ended,
-    };
+    let mut job = Job::new(Segment { manifest, inputs, outputs }, data, (notices, progress, ended));
+    (job.id, job.distrusted, job.again, job.reused) = (files.id(), distrusted, again, reused);
     Ok(Opened { job, cancelled, release: Some(release), is_released: false, _cores: None })
 }
 

@@ -7,6 +7,12 @@ use std::time::{Duration, Instant};
 
 use coordinator_free::message::Reason;
 use essaim_jobs::JobId;
+use essaim_net::{Found, SwarmName};
+use essaim_node::{
+    CoreClaim, Job, Node, NodeExt, NodeSubmitExt, ProgressExt, Submission, SubmissionExt,
+    SubmitError, Whose, runs_here,
+};
+use essaim_store::{DraftExt, HomeExt, SavedJob, SavedJobExt};
 use futures::future::{BoxFuture, Either};
 use serde_json::Value;
 use tokio::sync::{RwLock, mpsc, oneshot, watch};
@@ -16,12 +22,9 @@ use super::messages::{About, Call, Continuing, Lender, reply};
 use super::opened::Opened;
 use super::{blocking, storage};
 use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Requests, Response};
-use crate::net::{Found, SwarmName};
-use crate::node::{CoreClaim, Job, Node, Submission, SubmitError, Whose, runs_here};
 use crate::remote::Hosts;
 use crate::report::format::is_command_line;
 use crate::report::{Error, labels};
-use crate::store::{SavedJob, StoreError};
 
 /// Timeout for connecting to the peers that work on a discarded job, and for its end afterwards.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -196,7 +199,7 @@ impl Host {
                 Error::new("this node was not started for native programs", hint).wrong_use()
             );
         }
-        check_cores(work.draft.wrong_below, cores.max(self.about.cpus))?;
+        check_cores(work.draft.demands().wrong_below, cores.max(self.about.cpus))?;
         let (options, files, reuse) = (work.options, work.draft.files(), work.reuse);
         let is_same = |saved: &SavedJob| {
             saved.row().manifest.body.options == options
@@ -265,7 +268,7 @@ impl Host {
     }
 
     pub fn saved(&self, id: JobId) -> Result<SavedJob, Error> {
-        let saved = SavedJob::find(self.node.home(), id).map_err(StoreError::into_error)?;
+        let saved = SavedJob::find(self.node.home(), id)?;
         let message = format!("this machine has no unfinished job {}", id.short());
         saved.ok_or_else(|| Error::new(message, "`essaim jobs` lists its jobs"))
     }
@@ -314,7 +317,7 @@ impl Host {
             None | Some(Err(SubmitError::Changed(_))) => self.node.revoke_known(id, key).await?,
             Some(job) => self.cancel_everywhere(job?).await,
         };
-        self.node.forget(id).map_err(StoreError::into_error)?;
+        self.node.forget(id)?;
         Ok(informed)
     }
 
@@ -441,7 +444,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Checks that a job that asks for a bound on its wrong results has `cores` cores to earn it.
-pub(crate) fn check_cores(wrong_below: Option<f64>, cores: u16) -> Result<(), Error> {
+pub fn check_cores(wrong_below: Option<f64>, cores: u16) -> Result<(), Error> {
     if wrong_below.is_none_or(|share| share >= 1.0) || cores > 0 {
         return Ok(());
     }

@@ -6,16 +6,19 @@ use std::io;
 use std::time::Duration;
 
 use coordinator_free::io::Notice;
-use essaim_jobs::{BlobRef, FailureNote, JobId, JobOptions, Mount, NodeId, OutFile, Role};
-use essaim_jobs::{decode, encode};
+use essaim_jobs::{
+    BlobRef, FailureNote, JobId, JobOptions, Mount, NodeId, OutFile, Role, decode, encode,
+};
+use essaim_node::{End, Progress, Submission, SubmitError};
+use essaim_store::{
+    ChunkSizeKey, Code, Draft, DraftParcel, DraftParcelExt, Home, IndexPart, JobFiles, StoreError,
+    StoredChunkSize,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::node::{End, Progress, Submission, SubmitError};
 use crate::report::{Error, ErrorKind};
-use crate::store::{ChunkSizeKey, Code, Draft, DraftParcel, Home, IndexPart, JobFiles};
-use crate::store::{StoreError, StoredChunkSize};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
 pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/3");
@@ -116,7 +119,7 @@ pub enum Opening {
     Attach(JobId),
 }
 
-/// Job that a node has opened for a client. The fields are those of [`Job`](crate::node::Job).
+/// Job that a node has opened for a client. The fields are those of [`Job`](essaim_node::Job).
 #[derive(Debug, Serialize, Deserialize)]
 pub struct OpenedJob {
     pub files: JobFiles,
@@ -158,7 +161,7 @@ pub fn pack(work: Submission) -> Result<(Parcel, Draft), Error> {
         Code::File(path, blob) => Err((std::path::absolute(&path).unwrap_or(path).into(), blob)),
     };
     let parcel = Parcel {
-        draft: draft.parcel().map_err(|error| StoreError::from(error).into_error())?,
+        draft: draft.parcel().map_err(StoreError::from)?,
         program,
         call: (name, argv, values, invoke),
         env,
@@ -192,10 +195,9 @@ pub fn unpack(parcel: Parcel, home: &Home) -> Result<Submission, Error> {
     })
 }
 
-impl StoreError {
-    /// Converts the error for the user of a job.
-    pub(crate) fn into_error(self) -> Error {
-        Error::of(&self, self.hint())
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Error {
+        Error::of(&error, error.hint())
     }
 }
 

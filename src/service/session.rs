@@ -5,18 +5,19 @@ use std::io;
 use std::sync::Arc;
 
 use essaim_jobs::{NodeId, decode, encode};
+use essaim_node::Progress;
+use essaim_store::{Draft, DraftParcelExt, IndexPart, JobFiles, Outputs, OutputsExt};
 use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 
 use super::blocking;
 use super::host::{Guest, Host};
-use super::messages::{Call, Continuing, OpenedJob, Opening, PROTOCOL, Update};
-use super::messages::{receive, reply, send, unpack};
+use super::messages::{
+    Call, Continuing, OpenedJob, Opening, PROTOCOL, Update, receive, reply, send, unpack,
+};
 use super::opened::Opened;
 use crate::control::{self, Connection, Response};
-use crate::node::Progress;
 use crate::report::Error;
-use crate::store::{Draft, IndexPart, JobFiles, Outputs};
 
 /// Answers a connection whose first line is `request`.
 pub async fn serve(host: Arc<Host>, (request, mut client): Guest) -> io::Result<()> {

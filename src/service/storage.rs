@@ -8,17 +8,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use easy_ext::ext;
 use essaim_jobs::{FailureNote, JobId, NodeId};
+use essaim_node::{self as node, Node, NodeExt, PeerReputation, record_fold};
+use essaim_store::{
+    ChunkSizeKey, Cleaning, Draft, DraftExt, Home, HomeError, HomeExt, JobFiles, JobFilesExt,
+    SavedJob, StoreError, StoredChunkSize,
+};
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 
 use super::messages::{Call, HomeCall, reply, reply_of};
 use super::{blocking, client};
-use crate::node::{self, Node, PeerReputation, record_fold};
 use crate::report::Error;
-use crate::store::{
-    ChunkSizeKey, Cleaning, Draft, Home, HomeError, JobFiles, SavedJob, StoreError, StoredChunkSize,
-};
 
 /// Maximum time to wait for a node that starts or ends.
 const SILENCE: Duration = Duration::from_secs(15);
@@ -70,30 +72,6 @@ impl Storage {
         self.ask(HomeCall::Clean(only))
     }
 
-    /// Returns the identifier of the home's node.
-    pub(crate) fn me(&self) -> Result<NodeId, Error> {
-        self.ask(HomeCall::Me)
-    }
-
-    /// Returns the notes of all unfinished jobs.
-    pub(crate) fn notes(&self) -> Result<Vec<Vec<u8>>, Error> {
-        self.ask(HomeCall::Notes)
-    }
-
-    /// Returns the chunk size that was measured for some work.
-    pub(crate) fn chunk_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, Error> {
-        self.ask(HomeCall::ChunkSize(key))
-    }
-
-    /// Remembers the chunk size that was measured for some work.
-    pub(crate) fn put_chunk_size(
-        &self,
-        key: ChunkSizeKey,
-        size: StoredChunkSize,
-    ) -> Result<(), Error> {
-        self.ask(HomeCall::PutChunkSize(key, size))
-    }
-
     /// Returns what the home knows of its peers, as [`node::reputations`] does.
     pub fn reputations(&self) -> Result<Vec<PeerReputation>, Error> {
         self.ask(HomeCall::Reputations)
@@ -115,17 +93,40 @@ impl Storage {
         self.ask(HomeCall::SetOwn(peer, is_own))
     }
 
-    /// Records whether the outputs of a job could be folded, as [`record_fold`] does.
-    pub(crate) fn record_fold(&self, job: JobId, failure: Option<&FailureNote>) {
-        // Only `essaim explain` misses the record.
-        let _ = self.ask::<()>(HomeCall::RecordFold(job, failure.cloned()));
-    }
-
     fn ask<T: DeserializeOwned>(&self, call: HomeCall) -> Result<T, Error> {
         blocking(|| match self {
             Storage::Open(home) => reply_of(&answer(home, call)),
             Storage::InUse(dir) => reply_of(&answer_at(dir, call)?),
         })
+    }
+}
+
+#[ext(StorageExt)]
+pub impl Storage {
+    /// Returns the chunk size that was measured for some work.
+    fn chunk_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, Error> {
+        self.ask(HomeCall::ChunkSize(key))
+    }
+
+    /// Returns the identifier of the home's node.
+    fn me(&self) -> Result<NodeId, Error> {
+        self.ask(HomeCall::Me)
+    }
+
+    /// Returns the notes of all unfinished jobs.
+    fn notes(&self) -> Result<Vec<Vec<u8>>, Error> {
+        self.ask(HomeCall::Notes)
+    }
+
+    /// Remembers the chunk size that was measured for some work.
+    fn put_chunk_size(&self, key: ChunkSizeKey, size: StoredChunkSize) -> Result<(), Error> {
+        self.ask(HomeCall::PutChunkSize(key, size))
+    }
+
+    /// Records whether the outputs of a job could be folded, as [`record_fold`] does.
+    fn record_fold(&self, job: JobId, failure: Option<&FailureNote>) {
+        // Only `essaim explain` misses the record.
+        let _ = self.ask::<()>(HomeCall::RecordFold(job, failure.cloned()));
     }
 }
 
@@ -153,7 +154,7 @@ fn answer_at(dir: &Path, call: HomeCall) -> Result<Vec<u8>, Error> {
 /// Returns the encoded reply to a call.
 pub(super) fn answer(home: &Home, call: HomeCall) -> Vec<u8> {
     fn stored<T: serde::Serialize>(done: Result<T, StoreError>) -> Vec<u8> {
-        reply(done.map_err(StoreError::into_error))
+        reply(done.map_err(Error::from))
     }
     match call {
         HomeCall::Me => {

@@ -10,12 +10,12 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::{AuthorId, decode, encode};
 
 use super::Home;
 use super::layout::ACCOUNT;
-use crate::private_files;
-use crate::saved::whole;
 
 /// Maximum number of people in an account. Those who have given least are forgotten first.
 const PEOPLE: usize = 4_096;

@@ -5,13 +5,13 @@ use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use data_encoding::BASE64;
+use essaim_base::private_files;
+use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{JobId, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::layout::job_dir;
 use super::rows::{Batch, BatchDigest, CacheKey, JobRow};
-use crate::private_files;
-use crate::saved::whole::{self, TABLE_BYTES};
 
 /// Name of the file with the copy of a job's database rows.
 const BACKUP: &str = "backup";

@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::SystemTime;
 
+use essaim_base::blob::Pieces;
+use essaim_base::private_files;
 use essaim_jobs::{AuthorId, BlobRef};
 use essaim_os::file::bytes_on_disk;
 
 use super::disk_budget::DiskBudget;
 use super::partial_blob::{self, PartialBlob};
-use crate::blob::Pieces;
-use crate::private_files;
 
 /// Disk cache for large blobs from other nodes.
 #[derive(Debug)]

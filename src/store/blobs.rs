@@ -13,12 +13,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
+use easy_ext::ext;
+use essaim_base::blob::{Blob, PIECE, Pieces};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId};
 use essaim_os::file::AtOffset;
 
 use super::disk_budget::{SEGMENT_BYTES, segment_bytes};
 use super::{BlobCache, CompleteBlob, Inputs, KeptJob};
-use crate::blob::{Blob, PIECE, Pieces};
 
 /// Maximum size of a blob kept in memory, in bytes. For a small blob, two system calls would cost
 /// more than memory does.
@@ -248,14 +249,6 @@ impl Blobs {
         self.state().jobs.insert(job, inputs);
     }
 
-    /// Serves the blobs in the files of another person's job to other nodes, as long as `files`
-    /// exists.
-    pub(crate) fn serve_kept(&self, files: &Arc<KeptJob>) {
-        let kept = &mut self.state().kept;
-        kept.retain(|other| other.strong_count() > 0);
-        kept.push(Arc::downgrade(files));
-    }
-
     /// Stops serving the inputs of `job`.
     pub fn stop_serving(&self, job: &JobId) {
         self.state().jobs.remove(job);
@@ -330,5 +323,16 @@ impl Blobs {
     fn state(&self) -> MutexGuard<'_, State> {
         // The state is consistent between any two changes, so a poisoned lock can be used.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[ext(BlobsExt)]
+pub impl Blobs {
+    /// Serves the blobs in the files of another person's job to other nodes, as long as `files`
+    /// exists.
+    fn serve_kept(&self, files: &Arc<KeptJob>) {
+        let kept = &mut self.state().kept;
+        kept.retain(|other| other.strong_count() > 0);
+        kept.push(Arc::downgrade(files));
     }
 }

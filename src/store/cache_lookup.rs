@@ -16,6 +16,7 @@ use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use essaim_base::private_files;
 use essaim_jobs::{
     BlobId, BlobRef, IntervalSet, JobId, Limits, Manifest, NodeId, Page, bounds, decode, encode,
 };
@@ -28,7 +29,6 @@ use super::result_cache::{CachedOutput, cache_dir, cached_outputs, files, find};
 use super::rows::{Batch, BatchDigest, CachedJob};
 use super::runs::{self, Origin};
 use super::{Store, StoreError};
-use crate::private_files;
 
 /// Maximum number of cached jobs compared with a new job. The latest are compared first.
 const COMPARED: usize = 16;

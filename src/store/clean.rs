@@ -7,13 +7,14 @@ use std::fs::{self, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use essaim_base::{machine, private_files};
 use essaim_jobs::JobId;
 use essaim_os::file::{bytes_on_disk, try_lock};
 
 use super::http_files::UPLOADS;
 use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, PAST, STORE};
 use super::{Home, HomeError, result_cache};
-use crate::{machine, private_files};
+use crate::HomeExt;
 
 /// Disk space of one kind of files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use bao_tree::io::outboard::PostOrderMemOutboard;
 use bao_tree::io::sync::{ReadAt, outboard_post_order};
 use blob_exchange::Layout;
 use bytes::Bytes;
+use essaim_base::blob::{Blob, PieceError, Pieces};
 use essaim_jobs::{BlobRef, IntervalSet};
 
 use super::hash_tree;
-use crate::blob::{Blob, PieceError, Pieces};
 
 /// Size of each read operation while a blob's hash tree is computed, in bytes.
 const READ_BYTES: usize = 256 << 10;

@@ -10,6 +10,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
+use essaim_base::private_files;
 use essaim_jobs::{JobId, NodeId, decode, encode};
 use redb::{
     Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
@@ -23,7 +24,6 @@ use super::backup::Backup;
 use super::database_file::{self, DatabaseFile};
 use super::layout::VERSION;
 use super::rows::{self, Batch, BatchDigest, CacheKey, CachedJob, JobRow};
-use crate::private_files;
 
 /// Maximum length of one database row, in bytes. The longest rows contain a manifest and the paths
 /// of its files.

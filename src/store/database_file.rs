@@ -6,12 +6,12 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use essaim_base::private_files;
 use essaim_os::file::{free_bytes, sync_open};
 use redb::backends::{FileBackend, InMemoryBackend};
 use redb::{Builder, Database, DatabaseError, StorageError};
 
 use super::{StoreError, is_full};
-use crate::private_files;
 
 /// Maximum memory for the database's cache, in bytes.
 const CACHE_BYTES: usize = 4 << 20;

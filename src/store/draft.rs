@@ -9,21 +9,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use easy_ext::ext;
+use essaim_base::private_files;
 use essaim_jobs::{BlobRef, ChunkInput, FileName, Page, bounds, encode};
 use essaim_os::file::{AtOffset, rename, sync, try_lock};
 use tempfile::TempDir;
 
-use super::Home;
 use super::http_files::HttpFiles;
 use super::inputs::{BlobLocation, FileNumber, Files};
-use super::layout::AUTHOR_KEY;
-use super::layout::JOBS;
+use super::layout::{AUTHOR_KEY, JOBS};
 use super::rows::JobRow;
 use super::saved_job::{self, SavedJob};
-use super::{CacheKey, StoreError, inputs};
-use crate::private_files;
+use super::{CacheKey, Home, StoreError, inputs};
 
-pub(crate) use self::parcel::DraftParcel;
+pub use self::parcel::{DraftParcel, DraftParcelExt};
 
 /// WebAssembly code of a job's program.
 #[derive(Clone, Debug)]
@@ -69,6 +68,16 @@ struct Copies {
     end: u64,
 }
 
+/// What a user demands of a job's results. It concerns only the author's node.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct Demands {
+    /// True if the job takes no results of earlier jobs, even if it keeps its own for later ones.
+    pub is_fresh: bool,
+    /// Share of the strangers' results that the wrong ones must be shown to stay below. Such a job
+    /// takes no results of earlier jobs either.
+    pub wrong_below: Option<f64>,
+}
+
 /// A job that is still being prepared, and that no other node knows yet. Dropping the draft deletes
 /// its folder.
 #[derive(Debug)]
@@ -90,9 +99,7 @@ pub struct Draft {
     command: Option<String>,
     notes: Option<Vec<u8>>,
     cutting: Option<Vec<u8>>,
-    /// True if the job takes no results of earlier jobs, even if it keeps its own for later ones.
-    pub(crate) is_fresh: bool,
-    pub(crate) wrong_below: Option<f64>,
+    demands: Demands,
     /// True if the input of a chunk is too long for the chunk table, and no whole file.
     has_blobs: bool,
     chunks: u64,
@@ -108,11 +115,6 @@ impl Draft {
     /// Returns the system's error if the folder cannot be created.
     pub fn new(home: &Home) -> io::Result<Draft> {
         Draft::in_home(home.dir())
-    }
-
-    /// Creates an empty draft in a home folder that another process may be using.
-    pub(crate) fn in_home(home: &Path) -> io::Result<Draft> {
-        Draft::with_files(home, None)
     }
 
     /// Creates a draft that takes over the files in the folder `other`, if one is given.
@@ -138,8 +140,7 @@ impl Draft {
             command: None,
             notes: None,
             cutting: None,
-            is_fresh: false,
-            wrong_below: None,
+            demands: Demands::default(),
             has_blobs: false,
             chunks: 0,
             bytes: 0,
@@ -198,13 +199,6 @@ impl Draft {
         private_files::write(&self.dir.path().join(AUTHOR_KEY), seed)
     }
 
-    /// Keeps the job open until runs on the author's node have shown, with 99 % confidence, that less
-    /// than `share` of its results from strangers is wrong. The job takes no results of earlier jobs.
-    #[doc(hidden)]
-    pub fn set_wrong_below(&mut self, share: Option<f64>) {
-        self.wrong_below = share;
-    }
-
     /// Stores the command line that submits the job, so that the user can repeat it later. No other
     /// machine receives it. The end of a long command line is replaced by `…`.
     pub fn set_command(&mut self, command: &str) {
@@ -215,17 +209,6 @@ impl Draft {
     /// store, and no other machine receives them.
     pub fn set_notes(&mut self, notes: Vec<u8>) {
         self.notes = Some(notes);
-    }
-
-    /// Stores how the input was cut. A chunk that exceeds a limit then does not end the job, since
-    /// the reader of the outputs divides it.
-    pub(crate) fn set_cutting(&mut self, cutting: Vec<u8>) {
-        self.cutting = Some(cutting);
-    }
-
-    /// True if the input of a chunk is too long for the chunk table, and no whole file.
-    pub(crate) fn has_blobs(&self) -> bool {
-        self.has_blobs
     }
 
     /// Returns the files of the draft, in the form of [`JobRow::files`].
@@ -310,17 +293,6 @@ impl Draft {
     pub fn push_text(&mut self, content: &[u8], text: FileNumber, offset: u64) -> io::Result<()> {
         self.positions.extend(inputs::encode_position(text, offset));
         self.push(content, text, offset)
-    }
-
-    /// Adds a chunk that consists of a heading and a part of a text, which begins at `offset`.
-    pub(crate) fn push_headed(
-        &mut self,
-        content: &[u8],
-        text: FileNumber,
-        offset: u64,
-    ) -> io::Result<()> {
-        self.positions.extend(inputs::encode_position(text, offset));
-        self.push_copy(content)
     }
 
     /// Adds a chunk with a long input whose hash is already known. Otherwise works as
@@ -411,7 +383,7 @@ impl Draft {
         if !self.names.is_empty() {
             private_files::write(&self.dir.path().join(inputs::NAMES), &self.names)?;
         }
-        let share = (super::runs::WRONG_BELOW, &self.wrong_below.as_ref().map(encode));
+        let share = (super::runs::WRONG_BELOW, &self.demands.wrong_below.as_ref().map(encode));
         for (name, content) in
             [(inputs::NOTES, &self.notes), (inputs::CUTTING, &self.cutting), share]
         {
@@ -441,6 +413,40 @@ impl Draft {
         sync(&home.jobs_dir())?;
         home.store().put_job(job, &row, key)?;
         Ok(SavedJob::of(home, job, row, dir, self.files))
+    }
+}
+
+#[ext(DraftExt)]
+pub impl Draft {
+    /// True if the input of a chunk is too long for the chunk table, and no whole file.
+    fn has_blobs(&self) -> bool {
+        self.has_blobs
+    }
+
+    /// Stores how the input was cut. A chunk that exceeds a limit then does not end the job, since
+    /// the reader of the outputs divides it.
+    fn set_cutting(&mut self, cutting: Vec<u8>) {
+        self.cutting = Some(cutting);
+    }
+
+    /// Adds a chunk that consists of a heading and a part of a text, which begins at `offset`.
+    fn push_headed(&mut self, content: &[u8], text: FileNumber, offset: u64) -> io::Result<()> {
+        self.positions.extend(inputs::encode_position(text, offset));
+        self.push_copy(content)
+    }
+
+    /// Returns what the job's user demands of its results.
+    fn demands(&self) -> Demands {
+        self.demands
+    }
+
+    fn set_demands(&mut self, demands: Demands) {
+        self.demands = demands;
+    }
+
+    /// Creates an empty draft in a home folder that another process may be using.
+    fn in_home(home: &Path) -> io::Result<Draft> {
+        Draft::with_files(home, None)
     }
 }
 

@@ -8,9 +8,8 @@ use bao_tree::io::BaoContentItem;
 use bao_tree::io::sync::{DecodeResponseIter, Outboard, ReadAt, encode_ranges_validated};
 use bao_tree::{BaoTree, BlockSize, ChunkNum, ChunkRanges, TreeNode};
 use blob_exchange::Layout;
+use essaim_base::blob::{GROUP_BYTES, encoded_most};
 use essaim_jobs::BlobRef;
-
-use crate::blob::{GROUP_BYTES, encoded_most};
 
 /// Two sibling hashes in a hash tree, with their parent node.
 pub(super) type Pair = (TreeNode, (Hash, Hash));

@@ -3,11 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use essaim_base::private_files;
 use essaim_jobs::{decode, encode};
 
 use super::checked_file;
 use super::layout::PEERS;
-use crate::private_files;
 
 /// Version of the file's format.
 const VERSION: u16 = 1;
@@ -18,7 +18,7 @@ fn path(home: &Path, swarm: &[u8; 32]) -> PathBuf {
 
 /// Records the addresses, which are in the binary multiaddress format. They only save time, so
 /// nobody waits until they are safe on the disk. `search` describes how the node has found peers.
-pub(crate) fn write_helpers(
+pub fn write_helpers(
     home: &Path,
     swarm: &[u8; 32],
     search: &str,
@@ -31,7 +31,7 @@ pub(crate) fn write_helpers(
 
 /// Returns the addresses that the same search has found. A user who names other peers may not want
 /// the former ones to see a job. The list is also empty if the file is missing or damaged.
-pub(crate) fn read_helpers(home: &Path, swarm: &[u8; 32], search: &str) -> Vec<Vec<u8>> {
+pub fn read_helpers(home: &Path, swarm: &[u8; 32], search: &str) -> Vec<Vec<u8>> {
     let content = checked_file::read(&path(home, swarm), VERSION).unwrap_or_default();
     let (recorded, addresses): (String, _) =
         decode(&content, checked_file::MAX_BYTES).unwrap_or_default();

@@ -4,12 +4,12 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::{AuthorId, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::layout::HISTORY;
-use crate::private_files;
-use crate::saved::whole;
 
 /// Maximum number of days with work that a history lists. Earlier ones count only in its total.
 const DAYS: usize = 366;

@@ -6,6 +6,9 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use easy_ext::ext;
+use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::{JobId, Keypair};
 use essaim_os::place::{self, Kind};
 
@@ -14,8 +17,6 @@ use super::layout::{
 };
 use super::lock::{Holder, Lock};
 use super::{Repair, Store, StoreError, database_file, is_full, migration, repair, result_cache};
-use crate::private_files;
-use crate::saved::whole;
 
 /// Maximum number of default home folders per user. A node that starts without a named folder uses
 /// one of them.
@@ -122,40 +123,6 @@ impl Home {
         Ok(home)
     }
 
-    /// Opens a home as [`Home::open`] does, but only for a moment: other processes wait until it is
-    /// dropped, and so does this one. No cached output is deleted for lack of space.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Home::open`].
-    pub fn visit(dir: &Path) -> Result<Home, HomeError> {
-        Home::open_locked(dir, Home::lock(dir, Holder::Visitor)?)
-    }
-
-    /// Checks that no node has the home folder `dir`, which is not opened.
-    ///
-    /// # Errors
-    /// Returns [`HomeError::InUse`] if a node has the home.
-    pub fn check_free(dir: &Path) -> Result<(), HomeError> {
-        let is_used =
-            dir.join(LOCK).exists() && matches!(Lock::take(dir, Holder::Visitor), Ok(None));
-        if is_used { Err(HomeError::InUse(dir.to_owned())) } else { Ok(()) }
-    }
-
-    /// True if the disk, or the user's quota, has no room for the database to grow.
-    #[must_use]
-    pub fn is_full(&self) -> bool {
-        database_file::is_full_at(&self.dir)
-    }
-
-    /// Returns this home with an empty database in memory. A node can start there on a full disk.
-    ///
-    /// # Errors
-    /// Returns an error if the database cannot be created.
-    pub fn in_memory(&self) -> Result<Home, StoreError> {
-        let store = Arc::new(Store::of(database_file::in_memory()?)?);
-        Ok(Home { dir: self.dir.clone(), store, refused: None, lock: Arc::clone(&self.lock) })
-    }
-
     /// Repairs the home folder `dir`, and opens it. Keys, installed programs and accounts are never
     /// affected. If the database is damaged, the unfinished jobs and their outputs are restored;
     /// ended jobs and what the home knew about peers are lost.
@@ -220,14 +187,6 @@ impl Home {
     /// Returns the errors of [`Home::open`], and [`HomeError::NoDefault`].
     pub fn open_default() -> Result<Home, HomeError> {
         Home::default_by(Home::open)
-    }
-
-    /// Visits the home that [`Home::open_default`] would open; see [`Home::visit`].
-    ///
-    /// # Errors
-    /// Returns the errors of [`Home::open_default`].
-    pub fn visit_default() -> Result<Home, HomeError> {
-        Home::default_by(Home::visit)
     }
 
     fn default_by(open: Opener) -> Result<Home, HomeError> {
@@ -345,12 +304,6 @@ impl Home {
         Home::peers_dir_of(&self.dir)
     }
 
-    /// Works as [`Home::peers_dir`] does, for a home that may be in use.
-    #[must_use]
-    pub fn peers_dir_of(home: &Path) -> PathBuf {
-        home.join(PEERS)
-    }
-
     /// Returns the folder for the author's jobs.
     pub(super) fn jobs_dir(&self) -> PathBuf {
         self.dir.join(JOBS)
@@ -402,8 +355,57 @@ impl Home {
     }
 }
 
+#[ext(HomeExt)]
+pub impl Home {
+    /// Checks that no node has the home folder `dir`, which is not opened.
+    ///
+    /// # Errors
+    /// Returns [`HomeError::InUse`] if a node has the home.
+    fn check_free(dir: &Path) -> Result<(), HomeError> {
+        let is_used =
+            dir.join(LOCK).exists() && matches!(Lock::take(dir, Holder::Visitor), Ok(None));
+        if is_used { Err(HomeError::InUse(dir.to_owned())) } else { Ok(()) }
+    }
+
+    /// Returns this home with an empty database in memory. A node can start there on a full disk.
+    ///
+    /// # Errors
+    /// Returns an error if the database cannot be created.
+    fn in_memory(&self) -> Result<Home, StoreError> {
+        let store = Arc::new(Store::of(database_file::in_memory()?)?);
+        Ok(Home { dir: self.dir.clone(), store, refused: None, lock: Arc::clone(&self.lock) })
+    }
+
+    /// True if the disk, or the user's quota, has no room for the database to grow.
+    fn is_full(&self) -> bool {
+        database_file::is_full_at(&self.dir)
+    }
+
+    /// Works as [`Home::peers_dir`] does, for a home that may be in use.
+    fn peers_dir_of(home: &Path) -> PathBuf {
+        home.join(PEERS)
+    }
+
+    /// Opens a home as [`Home::open`] does, but only for a moment: other processes wait until it is
+    /// dropped, and so does this one. No cached output is deleted for lack of space.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Home::open`].
+    fn visit(dir: &Path) -> Result<Home, HomeError> {
+        Home::open_locked(dir, Home::lock(dir, Holder::Visitor)?)
+    }
+
+    /// Visits the home that [`Home::open_default`] would open; see [`Home::visit`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`Home::open_default`].
+    fn visit_default() -> Result<Home, HomeError> {
+        Home::default_by(Home::visit)
+    }
+}
+
 /// Works as [`Home::author_key_file`] does, for a home that may be in use.
-pub(crate) fn author_key_file(home: &Path, job: JobId) -> PathBuf {
+pub fn author_key_file(home: &Path, job: JobId) -> PathBuf {
     // A job that was submitted with another key has a file of its own.
     let own = home.join(JOBS).join(job.to_string()).join(AUTHOR_KEY);
     if own.exists() { own } else { home.join(AUTHOR_KEY) }
@@ -446,7 +448,7 @@ fn create_key(home: &Path, file: &str, seed: &[u8; 32]) -> Result<[u8; 32], Home
 
 /// Derives a secret for the purpose `context` from the node's key in a home folder, which may be in
 /// use. Returns none if the key cannot be read.
-pub(crate) fn derived_seed(home: &Path, context: &str) -> Option<[u8; 32]> {
+pub fn derived_seed(home: &Path, context: &str) -> Option<[u8; 32]> {
     Some(blake3::derive_key(context, &read_key(&home.join("node.key")).ok()??))
 }
 

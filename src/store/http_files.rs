@@ -6,14 +6,14 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::bounds::NAME_BYTES;
 use essaim_jobs::{BlobId, BlobRef};
 use essaim_os::file::{persist, refusal, touched};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::layout::HTTP;
-use crate::private_files;
-use crate::saved::whole;
 
 const URL: &str = "url";
 const TOKEN: &str = "token";

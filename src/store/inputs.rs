@@ -7,12 +7,12 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use easy_ext::ext;
+use essaim_base::blob::Blob;
+use essaim_base::private_files;
+use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{BlobId, BlobRef, ChunkInput, Manifest, Page, decode};
 use essaim_os::file::AtOffset;
-
-use crate::blob::Blob;
-use crate::private_files;
-use crate::saved::whole::{self, TABLE_BYTES};
 
 pub(super) const PROGRAM: &str = "program";
 pub(super) const PAGES: &str = "pages";
@@ -311,11 +311,6 @@ impl Inputs {
         whole::text(self.dir.join(COMMAND)).filter(|command| !command.is_empty())
     }
 
-    /// Returns what [`Draft::set_cutting`](super::Draft::set_cutting) has stored.
-    pub(crate) fn cutting(&self) -> Option<Vec<u8>> {
-        whole::read(self.dir.join(CUTTING), TABLE_BYTES).ok()
-    }
-
     /// Finds the location of the blob with the hash `id`. Uses binary search in the file of
     /// locations.
     fn location(&self, id: &BlobId) -> io::Result<Option<BlobLocation>> {
@@ -332,5 +327,13 @@ impl Inputs {
             }
         }
         Ok(None)
+    }
+}
+
+#[ext(InputsExt)]
+pub impl Inputs {
+    /// Returns what [`DraftExt::set_cutting`](super::DraftExt::set_cutting) has stored.
+    fn cutting(&self) -> Option<Vec<u8>> {
+        whole::read(self.dir.join(CUTTING), TABLE_BYTES).ok()
     }
 }

@@ -5,12 +5,14 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use easy_ext::ext;
+use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{JobId, bounds};
 use serde::{Deserialize, Serialize};
 
 use super::inputs::{Files, NOTES, PROGRAM};
 use super::{IndexPart, Inputs, JobRow, Outputs, SavedJob, StoreError};
-use crate::saved::whole::{self, TABLE_BYTES};
+use crate::OutputsExt;
 
 /// Folder of a stored job, with all that the database knows about it at one moment.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,17 +33,6 @@ impl SavedJob {
 }
 
 impl JobFiles {
-    /// Adds the outputs that the job has at this moment, as its last ones.
-    pub(crate) fn with_outputs_of(self, saved: &SavedJob) -> Result<JobFiles, StoreError> {
-        let outputs = match saved.read_outputs() {
-            // The job was never opened.
-            Err(StoreError::Io(error)) if error.kind() == ErrorKind::NotFound => saved.outputs(),
-            outputs => outputs,
-        }?;
-        outputs.close();
-        Ok(JobFiles { outputs: outputs.part_after(0), ..self })
-    }
-
     /// Returns the identifier of the job.
     #[must_use]
     pub fn id(&self) -> JobId {
@@ -53,19 +44,33 @@ impl JobFiles {
     pub fn row(&self) -> &JobRow {
         &self.row
     }
+}
+
+#[ext(JobFilesExt)]
+pub impl JobFiles {
+    /// Adds the outputs that the job has at this moment, as its last ones.
+    fn with_outputs_of(self, saved: &SavedJob) -> Result<JobFiles, StoreError> {
+        let outputs = match saved.read_outputs() {
+            // The job was never opened.
+            Err(StoreError::Io(error)) if error.kind() == ErrorKind::NotFound => saved.outputs(),
+            outputs => outputs,
+        }?;
+        outputs.close();
+        Ok(JobFiles { outputs: outputs.part_after(0), ..self })
+    }
 
     /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
-    pub(crate) fn notes(&self) -> Option<Vec<u8>> {
+    fn notes(&self) -> Option<Vec<u8>> {
         whole::read(Path::new(&self.dir).join(NOTES), TABLE_BYTES).ok()
     }
 
     /// Reads the job's program.
-    pub(crate) fn program(&self) -> io::Result<Vec<u8>> {
+    fn program(&self) -> io::Result<Vec<u8>> {
         whole::read(Path::new(&self.dir).join(PROGRAM), bounds::PROGRAM_BYTES)
     }
 
     /// Opens the inputs and the outputs of the job, only for reading.
-    pub(crate) fn open(&self) -> Result<(Inputs, Outputs), StoreError> {
+    fn open(&self) -> Result<(Inputs, Outputs), StoreError> {
         let (dir, manifest) = (Path::new(&self.dir), &self.row.manifest.body);
         let file = File::open(dir.join(super::layout::OUTPUTS))?;
         let outputs = Outputs::mirror(dir, file, self.id, manifest.chunks);

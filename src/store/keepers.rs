@@ -4,24 +4,24 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use essaim_base::private_files;
 use essaim_jobs::{JobId, NodeId, decode, encode};
 
 use super::checked_file;
 use super::layout::JOBS;
-use crate::private_files;
 
 /// Version of the file's format.
 const VERSION: u16 = 1;
 
 /// Peers that work on a job, each with its network addresses in the binary multiaddress format.
-pub(crate) type Keepers = Vec<(NodeId, Vec<Vec<u8>>)>;
+pub type Keepers = Vec<(NodeId, Vec<Vec<u8>>)>;
 
 fn path(home: &Path, job: JobId) -> PathBuf {
     home.join(JOBS).join(job.to_string()).join("keepers")
 }
 
 /// Records the peers that work on a job. If `is_synced`, waits until the list is safe on the disk.
-pub(crate) fn write_keepers(
+pub fn write_keepers(
     home: &Path,
     job: JobId,
     keepers: &Keepers,
@@ -32,7 +32,7 @@ pub(crate) fn write_keepers(
 }
 
 /// Returns the peers that have last worked on a job. The list is empty if they are not known.
-pub(crate) fn read_keepers(home: &Path, job: JobId) -> Keepers {
+pub fn read_keepers(home: &Path, job: JobId) -> Keepers {
     let content = checked_file::read(&path(home, job), VERSION).unwrap_or_default();
     decode(&content, checked_file::MAX_BYTES).unwrap_or_default()
 }

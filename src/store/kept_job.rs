@@ -5,12 +5,13 @@
 //! over several logs, each of which is deleted once the author has collected its results.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
 
+use essaim_base::blob::Blob;
+use essaim_base::private_files;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, JobId, Leaf};
 use essaim_os::file::{remove_folder, sync};
 use tracing::warn;
@@ -20,8 +21,6 @@ use super::checked_file::{self, Unusable};
 use super::disk_budget::segment_bytes;
 use super::kept_log::{Entry, KeptResult, Log};
 use super::layout::KEPT;
-use crate::blob::Blob;
-use crate::private_files;
 
 /// Version of the format of a job's folder, including the logs and the node's description of the
 /// job. A folder of another version is left alone.
@@ -34,7 +33,7 @@ const LOG: &str = "log";
 /// Files that a node keeps for one job of another person. Nothing is on the disk before the first
 /// write. All methods that write or read files block the thread.
 #[derive(Debug)]
-pub(crate) struct KeptJob {
+pub struct KeptJob {
     dir: PathBuf,
     job: JobId,
     payer: AuthorId,

@@ -11,20 +11,20 @@ use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use essaim_base::blob::Blob;
+use essaim_base::private_files;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, JobId, Leaf, decode, encode};
 use essaim_os::file::AtOffset;
 use serde::{Deserialize, Serialize};
 
 use super::BlobCache;
-use crate::blob::Blob;
-use crate::private_files;
 
 /// Length of an entry's checksum, in bytes.
 const SUM_BYTES: usize = 16;
 
 /// Result of a chunk that a node keeps for the author.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KeptResult {
+pub struct KeptResult {
     pub chunk: ChunkIndex,
     /// Output of the chunk, or the name of the blob that holds the output.
     pub leaf: Leaf,
@@ -34,7 +34,7 @@ pub(crate) struct KeptResult {
 
 /// CPU time and wall-clock time of one run of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct KeptRun {
+pub struct KeptRun {
     pub cpu_micros: u64,
     pub wall_micros: u64,
 }

@@ -20,7 +20,7 @@ pub(super) const PEERS: &str = "peers";
 pub(super) const HTTP: &str = "http";
 /// Name of the folder with the compiled programs. It is in a home only if the home cannot use the
 /// folder that the user's nodes share.
-pub(crate) const COMPILED: &str = "compiled";
+pub const COMPILED: &str = "compiled";
 /// Name of the file with the account in a home folder.
 pub(super) const ACCOUNT: &str = "account";
 /// Name of the folder with the installed programs.

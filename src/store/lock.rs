@@ -11,10 +11,10 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use essaim_base::private_files;
 use essaim_os::file::{try_lock, unlock};
 
 use super::layout::{LOCK, TURN};
-use crate::private_files;
 
 /// Maximum time to wait for visitors. One that takes longer may be stopped, and counts as a node.
 const VISIT: Duration = Duration::from_secs(30);

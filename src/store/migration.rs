@@ -8,9 +8,12 @@ use std::fs::{self};
 use std::io;
 use std::path::Path;
 
+use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::legacy::manifest_2;
-use essaim_jobs::{AuthorId, BlobRef, JobId, JobOptions, Keypair, Manifest, Role, Signed};
-use essaim_jobs::{bounds, encode};
+use essaim_jobs::{
+    AuthorId, BlobRef, JobId, JobOptions, Keypair, Manifest, Role, Signed, bounds, encode,
+};
 use essaim_os::file::sync;
 use redb::{ReadOnlyDatabase, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::Deserialize;
@@ -20,8 +23,6 @@ use super::inputs::{LOCATIONS, PAGES, PROGRAM};
 use super::layout::{AUTHOR_KEY, FORMAT, OUTPUTS, STORE, VERSION, job_dir};
 use super::result_cache::{ROW, cache_dir};
 use super::{JobRow, Store, StoreError};
-use crate::private_files;
-use crate::saved::whole;
 
 /// Database table in which homes with manifests of version 2 have their cache keys.
 const OLD_KEYS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("kins");

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use essaim_base::blob::Blob;
 use essaim_jobs::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
-
-use crate::blob::Blob;
 
 /// Output of a chunk, to be stored on disk.
 #[derive(Debug)]
@@ -76,7 +75,7 @@ pub(super) enum OutputState {
 
 /// Final outputs of a job from some point on, for the index of another process.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct IndexPart {
+pub struct IndexPart {
     entries: Vec<(u32, OutputEntry)>,
     workers: Vec<NodeId>,
     closed: bool,

@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use easy_ext::ext;
+use essaim_base::blob::Blob;
+use essaim_base::private_files;
 use essaim_jobs::{IntervalSet, JobId, NodeId};
 use essaim_os::file::AtOffset;
 
 use super::layout::OUTPUTS;
 use super::output_index::{IndexPart, Output, OutputEntry, OutputIndex, OutputState, Workers};
-use super::result_cache;
 use super::rows::{Batch, BatchDigest};
-use super::{Runs, SealedOutput, Store, StoreError};
-use crate::blob::Blob;
-use crate::private_files;
+use super::{Runs, SealedOutput, Store, StoreError, result_cache};
 
 /// Description of a chunk whose output is final.
 #[derive(Clone, Copy, Debug)]
@@ -182,25 +182,6 @@ impl Outputs {
             index: Mutex::new(index),
             changed: Condvar::new(),
         }
-    }
-
-    /// Returns the outputs in the folder `dir`, of which none is known before
-    /// [`Outputs::add_part`].
-    pub(super) fn mirror(dir: &Path, file: File, job: JobId, chunks: u32) -> Outputs {
-        let entries = vec![OutputEntry::default(); chunks as usize];
-        let index = OutputIndex { entries, ..OutputIndex::default() };
-        Outputs { runs: Runs::open(dir), ..Outputs::of(Arc::new(file), job, index) }
-    }
-
-    /// Returns the outputs that became final after the first `skipped` ones.
-    pub(crate) fn part_after(&self, skipped: usize) -> IndexPart {
-        self.index().part_after(skipped)
-    }
-
-    /// Adds outputs that another process has stored and sealed.
-    pub(crate) fn add_part(&self, part: IndexPart) {
-        self.index().add_part(part);
-        self.changed.notify_all();
     }
 
     /// Returns the facts about the runs that gave the outputs.
@@ -490,6 +471,28 @@ impl Outputs {
 
     fn index(&self) -> MutexGuard<'_, OutputIndex> {
         self.index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[ext(OutputsExt)]
+pub impl Outputs {
+    /// Returns the outputs in the folder `dir`, of which none is known before
+    /// [`Outputs::add_part`].
+    fn mirror(dir: &Path, file: File, job: JobId, chunks: u32) -> Outputs {
+        let entries = vec![OutputEntry::default(); chunks as usize];
+        let index = OutputIndex { entries, ..OutputIndex::default() };
+        Outputs { runs: Runs::open(dir), ..Outputs::of(Arc::new(file), job, index) }
+    }
+
+    /// Returns the outputs that became final after the first `skipped` ones.
+    fn part_after(&self, skipped: usize) -> IndexPart {
+        self.index().part_after(skipped)
+    }
+
+    /// Adds outputs that another process has stored and sealed.
+    fn add_part(&self, part: IndexPart) {
+        self.index().add_part(part);
+        self.changed.notify_all();
     }
 }
 

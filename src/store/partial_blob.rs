@@ -19,12 +19,13 @@ use bao_tree::io::sync::Outboard;
 use bao_tree::{BaoTree, TreeNode};
 use blob_exchange::Layout;
 use bytes::Bytes;
+use easy_ext::ext;
+use essaim_base::blob::{Blob, PieceError, Pieces};
+use essaim_base::private_files;
 use essaim_jobs::{BlobRef, IntervalSet};
 use essaim_os::file::{AtOffset, allow_holes, sync};
 
 use super::hash_tree;
-use crate::blob::{Blob, PieceError, Pieces};
-use crate::private_files;
 
 /// A blob that arrives in pieces, which are served to other nodes once they are stored.
 #[derive(Debug)]
@@ -45,19 +46,6 @@ pub(super) trait Space: Send + Sync {
 }
 
 impl PartialBlob {
-    /// Opens the files of the partly stored blob `name` in `dir`, or creates them. Reads and
-    /// verifies all stored bytes.
-    ///
-    /// # Errors
-    /// Returns the system's error, and [`io::ErrorKind::FileTooLarge`] if the blob is too large for
-    /// the exchange of pieces.
-    #[cfg(test)]
-    pub(crate) fn open(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
-        let blob = PartialBlob::create(dir, name)?;
-        blob.verify();
-        Ok(blob)
-    }
-
     /// Opens the files of the partly stored blob `name` in `dir`, or creates them. Reads no bytes:
     /// [`PartialBlob::verify`] must be called before the blob is used where blocking is not
     /// allowed.
@@ -116,13 +104,6 @@ impl PartialBlob {
         &self.paths
     }
 
-    /// Waits until the stored pieces are safe on the disk.
-    pub(crate) fn sync(&self) -> io::Result<()> {
-        let folder = self.paths[0].parent();
-        self.paths.iter().try_for_each(|path| sync(path))?;
-        folder.map_or(Ok(()), sync)
-    }
-
     /// True if every piece of the blob is stored.
     #[must_use]
     pub fn is_complete(&self) -> bool {
@@ -145,6 +126,28 @@ impl PartialBlob {
     fn lock(&self) -> MutexGuard<'_, IntervalSet> {
         let have = self.have.get_or_init(|| Mutex::new(self.valid_pieces()));
         have.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[ext(PartialBlobExt)]
+pub impl PartialBlob {
+    /// Waits until the stored pieces are safe on the disk.
+    fn sync(&self) -> io::Result<()> {
+        let folder = self.paths[0].parent();
+        self.paths.iter().try_for_each(|path| sync(path))?;
+        folder.map_or(Ok(()), sync)
+    }
+
+    /// Opens the files of the partly stored blob `name` in `dir`, or creates them. Reads and
+    /// verifies all stored bytes.
+    ///
+    /// # Errors
+    /// Returns the system's error, and [`io::ErrorKind::FileTooLarge`] if the blob is too large for
+    /// the exchange of pieces.
+    fn open(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
+        let blob = PartialBlob::create(dir, name)?;
+        blob.verify();
+        Ok(blob)
     }
 }
 

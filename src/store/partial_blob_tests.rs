@@ -6,10 +6,10 @@
 use std::io::Write;
 
 use blob_exchange::PIECE_BYTES;
+use essaim_base::blob::encoded_most;
 
 use super::*;
-use crate::blob::encoded_most;
-use crate::store::CompleteBlob;
+use crate::CompleteBlob;
 
 fn bytes(len: u64) -> Bytes {
     (1..=len)

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use bytes::Bytes;
+use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::BlobId;
 
 use super::layout::PROGRAMS;
 use super::{Home, HomeError, is_full};
-use crate::private_files;
-use crate::saved::whole;
 
 /// End of the file name of an installed program.
 const ENDING: &str = ".program";
@@ -21,8 +21,7 @@ const ENDING: &str = ".program";
 /// program itself.
 const MAGIC: &[u8] = b"essaim program 1";
 /// Maximum length of a program's file, in bytes. That of an installed program also has its hash.
-pub(crate) const PROGRAM_FILE_BYTES: u64 =
-    essaim_jobs::bounds::PROGRAM_BYTES + MAGIC.len() as u64 + 32;
+pub const PROGRAM_FILE_BYTES: u64 = essaim_jobs::bounds::PROGRAM_BYTES + MAGIC.len() as u64 + 32;
 /// Maximum length of the name of an installed program, in bytes.
 const NAME_BYTES: usize = 64;
 /// File name extensions of programs. A name with such an extension could be mistaken for a file.

@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use essaim_base::private_files;
 use essaim_jobs::JobId;
 use essaim_os::file::{remove_folder, rename, sync};
 
@@ -14,7 +15,6 @@ use super::error::unless_full;
 use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE};
 use super::rows::{Batch, JobRow};
 use super::{Store, StoreError, database_file, migration};
-use crate::private_files;
 
 /// Deletes the folders of unfinished drafts and of jobs missing from the database. Combine jobs,
 /// which only serve the run that submitted them, are deleted too.

@@ -14,6 +14,8 @@ use std::fs::{self};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use essaim_base::private_files;
+use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{JobId, Limits, Manifest, decode, encode};
 use essaim_os::file::{free_bytes, remove_folder, sync};
 
@@ -22,8 +24,6 @@ use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
 use super::layout::{OUTPUTS, PAST, job_dir};
 use super::rows::{Batch, BatchDigest, CachedJob, JobRow};
 use super::{Store, StoreError, runs};
-use crate::private_files;
-use crate::saved::whole::{self, TABLE_BYTES};
 
 /// Maximum total size of all cached jobs, in bytes. They may use at most the free disk space
 /// divided by the next constant, so that the cache never fills a disk.

@@ -9,14 +9,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use easy_ext::ext;
+use essaim_base::private_files;
+use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
 use essaim_jobs::{FailureKind, FailureNote, IntervalSet, JobId, NodeId, decode, encode};
 use essaim_os::file::{AtOffset, sync};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Output;
-use crate::private_files;
-use crate::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
 
 /// Name of the file with one record of [`TIME_BYTES`] per chunk. A record of zeros means nothing.
 const TIMES: &str = "times";
@@ -68,7 +69,7 @@ pub struct FatalFailure {
 
 /// Earlier job from which a job has taken outputs.
 #[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub(crate) struct Origin {
+pub struct Origin {
     pub job: JobId,
     /// Time of its submission, in milliseconds since 1970.
     pub created_ms: u64,
@@ -152,55 +153,6 @@ impl Runs {
         read(self.dir.as_ref()?, FATAL)
     }
 
-    /// Records that the job's time limit stops it, so that the same command continues it. An error
-    /// is only logged.
-    pub(crate) fn set_stopped(&self) {
-        self.write(STOPPED, &());
-    }
-
-    /// Returns the jobs from which this one has taken outputs, the latest first. Reads the disk.
-    pub(crate) fn origins(&self) -> Vec<Origin> {
-        self.dir.as_ref().and_then(|dir| read(dir, ORIGINS)).unwrap_or_default()
-    }
-
-    /// Returns the share of wrong results that the job's user has asked it to stay below. Reads the
-    /// disk.
-    pub(crate) fn wrong_below(&self) -> Option<f64> {
-        read(self.dir.as_ref()?, WRONG_BELOW)
-    }
-
-    /// Stores the evidence that the job has earned. An error is only logged.
-    pub(crate) fn set_evidence(&self, evidence: &impl Serialize) {
-        self.write(BOUND, evidence);
-    }
-
-    /// Returns the evidence of [`Runs::set_evidence`]. Reads the disk.
-    pub(crate) fn evidence<T: DeserializeOwned>(&self) -> Option<T> {
-        read(self.dir.as_ref()?, BOUND)
-    }
-
-    /// Returns the evidence of each job from which this one has taken outputs. Reads the disk.
-    pub(crate) fn earlier_evidence<T: DeserializeOwned>(&self) -> Vec<T> {
-        let all = self.dir.as_deref().map(earlier_bounds).unwrap_or_default();
-        all.iter().filter_map(|bytes| decode(bytes, bytes.len()).ok()).collect()
-    }
-
-    /// Records that the job has accepted outputs that could not be checked. Later jobs that check
-    /// results then take none of its outputs. An error is only logged.
-    pub(crate) fn set_unchecked(&self) {
-        self.write(UNCHECKED, &());
-    }
-
-    /// Records that the author's node takes outputs of browsers for its own. An error is only logged.
-    pub(crate) fn set_helped(&self) {
-        self.write(HELPED, &());
-    }
-
-    /// True if [`Runs::set_helped`] was called for the job. Reads the disk.
-    pub(crate) fn is_helped(&self) -> bool {
-        self.dir.as_ref().is_some_and(|dir| dir.join(HELPED).exists())
-    }
-
     fn write(&self, name: &str, fact: &impl Serialize) {
         let Some(dir) = &self.dir else { return };
         if let Err(error) = private_files::write(&dir.join(name), &encode(fact)) {
@@ -210,6 +162,58 @@ impl Runs {
 
     fn unsaved(&self) -> MutexGuard<'_, IntervalSet> {
         self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[ext(RunsExt)]
+pub impl Runs {
+    /// Returns the evidence of each job from which this one has taken outputs. Reads the disk.
+    fn earlier_evidence<T: DeserializeOwned>(&self) -> Vec<T> {
+        let all = self.dir.as_deref().map(earlier_bounds).unwrap_or_default();
+        all.iter().filter_map(|bytes| decode(bytes, bytes.len()).ok()).collect()
+    }
+
+    /// Returns the evidence of [`Runs::set_evidence`]. Reads the disk.
+    fn evidence<T: DeserializeOwned>(&self) -> Option<T> {
+        read(self.dir.as_ref()?, BOUND)
+    }
+
+    /// True if [`Runs::set_helped`] was called for the job. Reads the disk.
+    fn is_helped(&self) -> bool {
+        self.dir.as_ref().is_some_and(|dir| dir.join(HELPED).exists())
+    }
+
+    /// Stores the evidence that the job has earned. An error is only logged.
+    fn set_evidence(&self, evidence: &impl Serialize) {
+        self.write(BOUND, evidence);
+    }
+
+    /// Records that the author's node takes outputs of browsers for its own. An error is only logged.
+    fn set_helped(&self) {
+        self.write(HELPED, &());
+    }
+
+    /// Records that the job has accepted outputs that could not be checked. Later jobs that check
+    /// results then take none of its outputs. An error is only logged.
+    fn set_unchecked(&self) {
+        self.write(UNCHECKED, &());
+    }
+
+    /// Returns the share of wrong results that the job's user has asked it to stay below. Reads the
+    /// disk.
+    fn wrong_below(&self) -> Option<f64> {
+        read(self.dir.as_ref()?, WRONG_BELOW)
+    }
+
+    /// Records that the job's time limit stops it, so that the same command continues it. An error
+    /// is only logged.
+    fn set_stopped(&self) {
+        self.write(STOPPED, &());
+    }
+
+    /// Returns the jobs from which this one has taken outputs, the latest first. Reads the disk.
+    fn origins(&self) -> Vec<Origin> {
+        self.dir.as_ref().and_then(|dir| read(dir, ORIGINS)).unwrap_or_default()
     }
 }
 

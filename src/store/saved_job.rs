@@ -7,6 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use easy_ext::ext;
+use essaim_base::blob::Blob;
+use essaim_base::private_files;
+use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Signed};
 use essaim_os::file::remove_folder;
 
@@ -16,9 +20,6 @@ use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM, shortened};
 use super::layout::{AUTHOR_KEY, JOBS};
 use super::rows::JobRow;
 use super::{CacheKey, Home, HomeError, Outputs, Store, StoreError, cache_lookup, result_cache};
-use crate::blob::Blob;
-use crate::private_files;
-use crate::saved::whole::{self, TABLE_BYTES};
 
 /// Prefix of the folder name of a job that is still being prepared.
 pub(super) const DRAFT: &str = ".draft-";
@@ -86,12 +87,6 @@ impl SavedJob {
         &self.row
     }
 
-    /// Replaces the job's manifest, in memory only, by one with the same identifier.
-    pub(crate) fn set_manifest(&mut self, manifest: Signed<Manifest>) {
-        assert_eq!(manifest.body.id(), self.id, "the manifest belongs to another job");
-        self.row.manifest = manifest;
-    }
-
     /// Returns the seed of the author's key, if the job was submitted with another key than the
     /// home's own.
     ///
@@ -127,20 +122,10 @@ impl SavedJob {
         fs::read_dir(home.join(JOBS)).into_iter().flatten().flatten().filter_map(job).collect()
     }
 
-    /// Returns the share of wrong results that the job's user has asked it to stay below.
-    pub(crate) fn wrong_below(&self) -> Option<f64> {
-        super::runs::wrong_below(&self.dir)
-    }
-
     /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
     #[must_use]
     pub fn notes(&self) -> Option<Vec<u8>> {
         whole::read(self.dir.join(NOTES), TABLE_BYTES).ok()
-    }
-
-    /// Replaces the notes of an unfinished job in a home that may be in use.
-    pub(crate) fn replace_notes(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
-        private_files::replace(&home.join(JOBS).join(job.to_string()).join(NOTES), notes)
     }
 
     /// Returns the folder of the job.
@@ -163,13 +148,6 @@ impl SavedJob {
     /// Returns an error if the database cannot be used, or if the disk is full.
     pub fn reuse(&self) -> Result<u32, StoreError> {
         self.take_earlier(false)
-    }
-
-    /// Works as [`SavedJob::reuse`] does. A job that `is_fresh` only continues a stopped one.
-    pub(crate) fn take_earlier(&self, is_fresh: bool) -> Result<u32, StoreError> {
-        let manifest = &self.row.manifest.body;
-        cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest, is_fresh)
-            .map_err(|error| error.at(&self.home))
     }
 
     /// True if the job's data files have not changed since the job was submitted. The files are
@@ -278,5 +256,31 @@ impl SavedJob {
             Ok(Some(_)) => unless_full(home.store().remove_job(job)),
             _ => Ok(()),
         }
+    }
+}
+
+#[ext(SavedJobExt)]
+pub impl SavedJob {
+    /// Replaces the job's manifest, in memory only, by one with the same identifier.
+    fn set_manifest(&mut self, manifest: Signed<Manifest>) {
+        assert_eq!(manifest.body.id(), self.id, "the manifest belongs to another job");
+        self.row.manifest = manifest;
+    }
+
+    /// Works as [`SavedJob::reuse`] does. A job that `is_fresh` only continues a stopped one.
+    fn take_earlier(&self, is_fresh: bool) -> Result<u32, StoreError> {
+        let manifest = &self.row.manifest.body;
+        cache_lookup::look_up(&self.home, &self.store, self.id, &self.dir, manifest, is_fresh)
+            .map_err(|error| error.at(&self.home))
+    }
+
+    /// Returns the share of wrong results that the job's user has asked it to stay below.
+    fn wrong_below(&self) -> Option<f64> {
+        super::runs::wrong_below(&self.dir)
+    }
+
+    /// Replaces the notes of an unfinished job in a home that may be in use.
+    fn replace_notes(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
+        private_files::replace(&home.join(JOBS).join(job.to_string()).join(NOTES), notes)
     }
 }

@@ -5,12 +5,11 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
+use essaim_base::blob::Blob;
 use essaim_jobs::archive::{Entry, Index, malformed};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{STDERR, STDERR_BYTES, archive_range};
 use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode, legacy};
-
-use crate::blob::Blob;
 
 /// Final (sealed) output of a chunk, stored safely by the author.
 #[derive(Clone, Debug)]

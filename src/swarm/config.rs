@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
+use essaim_base::machine::{all_cpus, half_memory, loopback_place};
+use essaim_net::{AddrError, Internet, MachineName, PeerAddr, SwarmName};
+use essaim_node::sandbox::{self, Kind};
+use essaim_node::{self as node, Node, StartError, Terms, Whose};
+use essaim_store::Home;
 use libp2p::Multiaddr;
 
 use super::Error;
-use crate::machine::{all_cpus, half_memory, loopback_place};
-use crate::net::{AddrError, Internet, MachineName, PeerAddr, SwarmName};
-use crate::node::{self, Node, StartError, Terms, Whose};
-use crate::sandbox::{self, Kind};
-use crate::store::Home;
 
 /// Default maximum disk space for large blobs from other nodes, in bytes.
 const DISK_BYTES: u64 = 10 << 30;
@@ -36,7 +36,7 @@ pub struct Config {
     pub swarm: SwarmName,
     /// Addresses of the peers that the node dials at startup.
     pub peers: Vec<PeerAddr>,
-    /// Network addresses on which the node listens. [`parse_listen`](crate::net::parse_listen)
+    /// Network addresses on which the node listens. [`parse_listen`](essaim_net::parse_listen)
     /// creates them from text. An empty list selects every interface, with free ports.
     pub listen: Vec<Multiaddr>,
     /// True if the node looks for peers on this machine and its local network (multicast DNS).

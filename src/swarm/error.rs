@@ -6,13 +6,12 @@ use std::path::PathBuf;
 use coordinator_free::io::Notice;
 use essaim_jobs::split::SplitError;
 use essaim_jobs::{Diagnostic, FailureKind, FailureNote, JobId, Limit, NodeId, bounds};
+use essaim_net::AddrError;
+use essaim_node::{StartError, SubmitError};
+use essaim_run as run;
+use essaim_run::compile::BuildError;
+use essaim_store::StoreError;
 use essaim_worker::{Failure, ProgramError};
-
-use crate::build::BuildError;
-use crate::net::AddrError;
-use crate::node::{StartError, SubmitError};
-use crate::run;
-use crate::store::StoreError;
 
 /// Error from an operation on a swarm, such as joining the swarm or running a job. [`Error::hint`]
 /// returns advice for the user.
@@ -25,7 +24,7 @@ pub enum Error {
     /// The node cannot start.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// The configuration requires sandbox processes, but [`sandbox::init`](crate::sandbox::init)
+    /// The configuration requires sandbox processes, but [`sandbox::init`](essaim_node::sandbox::init)
     /// was not called.
     #[error("this program cannot start sandbox processes")]
     NoSandbox,

@@ -3,14 +3,14 @@
 
 use std::sync::{Arc, Weak};
 
+use essaim_node::{Progress, Submission};
+use essaim_store::Draft;
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::options::Options;
 use super::{Error, Event, Program, Shared, SwarmRef, inputs, job, read};
-use crate::node::{Progress, Submission};
-use crate::store::Draft;
 
 /// Maximum number of inputs that wait in memory for their job.
 pub(super) const WAITING: usize = 4_096;

@@ -2,11 +2,11 @@
 
 use essaim_guest::codec::{encode, encode_part};
 use essaim_jobs::{bounds, split};
+use essaim_node::Node;
+use essaim_store::{Draft, StoreError};
 use serde::Serialize;
 
 use super::Error;
-use crate::node::Node;
-use crate::store::{Draft, StoreError};
 
 /// Encodes the input number `chunk`. With `is_part`, it is encoded as a part for a program that has
 /// a split function.

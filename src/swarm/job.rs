@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureKind, FailureNote};
+use essaim_node::{OutputsBound, Progress, Segment, Submission, doubt, record_fold};
+use essaim_run::{self as run, EndedExt, OutputError, Reader};
+use essaim_service::{ServiceExt, check_cores};
+use essaim_store::DraftExt;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::read::{Read, Reading};
 use super::{Error, Program, SwarmRef};
-use crate::node::{Progress, Segment, Submission, doubt, record_fold};
-use crate::run::{self, OutputError, Reader};
-use crate::service::check_cores;
 
 /// Submits `work` as a job, and waits until the job has ended. `read` converts the outputs and
 /// sends them to `results`; the job's progress is sent to `progress`. The job is cancelled if the
@@ -26,7 +27,7 @@ pub async fn run<T: Send + 'static>(
     results: mpsc::Sender<T>,
     progress: watch::Sender<Progress>,
 ) -> Result<(), Error> {
-    check_cores(work.draft.wrong_below, swarm.shared.service.cores())?;
+    check_cores(work.draft.demands().wrong_below, swarm.shared.service.cores())?;
     let job = swarm.shared.node.submit(work).await?;
     let outputs = Arc::clone(&job.outputs);
     let (id, spec, segment, mut changes) =
@@ -41,7 +42,7 @@ pub async fn run<T: Send + 'static>(
     });
     let job = swarm.shared.service.adopt(job).ok_or(Error::Gone)?;
     let (mut run, mut given_up) = (run::follow(&swarm.shared.service, job, Some(reader)), false);
-    let ended = loop {
+    let mut ended = loop {
         tokio::select! {
             ended = run.ended() => break ended,
             Ok(()) = changes.changed() => {
@@ -74,6 +75,6 @@ pub async fn run<T: Send + 'static>(
         Some(Reason::Done) => Ok(()),
         Some(Reason::Cancelled) if given_up => Err(Error::Gone),
         Some(Reason::Cancelled) => Err(Error::Cancelled),
-        _ => Err(ended.fatal.and_then(Error::of_notice).unwrap_or(Error::Failed)),
+        _ => Err(ended.take_fatal().and_then(Error::of_notice).unwrap_or(Error::Failed)),
     })
 }

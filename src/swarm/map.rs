@@ -8,6 +8,8 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use essaim_jobs::{Halt, JobOptions, Trust};
+use essaim_run::RunOptions;
+use essaim_store::Draft;
 use futures::TryStreamExt;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
@@ -18,8 +20,6 @@ use super::options::Options;
 use super::read::{self, Event, Read};
 use super::results::Sender;
 use super::{Error, Program, Reduced, Results, Shared, SwarmRef, job};
-use crate::run::RunOptions;
-use crate::store::Draft;
 
 /// Number of seconds that peers keep a job after its host program has disappeared. Only
 /// `essaim attach` can continue such a job.

@@ -28,7 +28,7 @@
 //! By default, the cores of this process work only for its own jobs, together with the cores that
 //! other machines of the swarm lend. The chunks that run here do so on threads of this process,
 //! contained by WebAssembly. That is sufficient for a program that the host program's author
-//! trusts. If [`sandbox::init`](crate::sandbox::init) is called in the first line of `main`, chunks
+//! trusts. If [`sandbox::init`](essaim_node::sandbox::init) is called in the first line of `main`, chunks
 //! run in sandbox processes instead, which can open no file, reach no network and start no process.
 //! Sandbox processes are also faster, and they are required for lending cores to other people's
 //! jobs ([`Config::whose`]).
@@ -54,6 +54,20 @@ mod program;
 mod read;
 mod results;
 
+use std::sync::Arc;
+
+use essaim_net::SwarmName;
+use essaim_node::{Node, StartError};
+use essaim_run::{self as run, JobSpec, Run, RunOptions, Settings, SettingsExt};
+use essaim_service::Service;
+use essaim_service::remote::Ssh;
+use essaim_service::report::{self, Observer, Reporter};
+use essaim_worker::{Engine, EngineConfig};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
 pub use config::Config;
 pub use error::Error;
 #[doc(no_inline)]
@@ -61,30 +75,15 @@ pub use essaim_guest::Bytes;
 pub use essaim_jobs::{
     Diagnostic, FailureKind, FailureNote, JobId, Limit, NodeId, Resource, Trust,
 };
+pub use essaim_node::sandbox::Kind;
+pub use essaim_node::{Progress, Whose};
+pub use essaim_run::Finished;
+pub use essaim_run::compile::BuildError;
 pub use feed::Feed;
 pub use map::Map;
 pub use program::{Program, Source};
-pub use read::{Event, Finished};
+pub use read::Event;
 pub use results::{Reduced, Results};
-
-pub use crate::build::BuildError;
-pub use crate::node::{Progress, Whose};
-pub use crate::sandbox::Kind;
-
-use std::sync::Arc;
-
-use essaim_worker::{Engine, EngineConfig};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use tokio::runtime::Handle;
-use tokio::sync::watch;
-
-use crate::net::SwarmName;
-use crate::node::{Node, StartError};
-use crate::remote::Ssh;
-use crate::report::{self, Observer, Reporter};
-use crate::run::{self, JobSpec, Run, RunOptions, Settings};
-use crate::service::Service;
 
 /// A node that gives a host program access to a swarm. The node remains in the swarm while this
 /// value, or a stream of results from it, exists.
@@ -188,8 +187,8 @@ impl Swarm {
         if !config.swarm.is_private() {
             config.swarm = config.swarm.with_new_key();
         }
-        let (swarm, ssh) =
-            (Swarm::join(config).await?, Ssh { logins, command, options: Vec::new() });
+        let (swarm, mut ssh) = (Swarm::join(config).await?, Ssh::default());
+        (ssh.logins, ssh.command) = (logins, command);
         swarm.shared.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;
         Ok(swarm)
     }

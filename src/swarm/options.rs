@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::{BlobRef, JobOptions, Mount, Role, bounds};
+use essaim_node::Submission;
+use essaim_store::{Demands, Draft, DraftExt};
 
 use super::{Error, Program};
-use crate::node::Submission;
-use crate::store::Draft;
 
 /// Options of a job.
 #[derive(Clone, Debug)]
@@ -38,7 +38,7 @@ impl Options {
             .iter()
             .map(|(name, path)| mount(name, path, &mut draft))
             .collect::<Result<_, _>>()?;
-        draft.wrong_below = self.wrong_below;
+        draft.set_demands(Demands { wrong_below: self.wrong_below, is_fresh: false });
         let work = Submission {
             name: program.name.clone(),
             program: program.bytes.clone().into(),

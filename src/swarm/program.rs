@@ -4,12 +4,13 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use essaim_base::saved::whole;
 use essaim_jobs::Roles;
+use essaim_node::sandbox;
+use essaim_run::compile;
 use essaim_worker::Engine;
 
 use super::Error;
-use crate::saved::whole;
-use crate::{build, sandbox};
 
 /// Source of a program: a path, or bytes in memory.
 #[derive(Clone, Debug)]
@@ -106,11 +107,11 @@ impl Program {
             Source::Bytes(bytes) => ("program".to_owned(), bytes),
             Source::Path(path) => {
                 let path = if path.is_dir() {
-                    build::build(&path, build::SIMD, true, None, |_| {}).await?
+                    compile::build(&path, compile::SIMD, true, None, |_| {}).await?
                 } else {
                     path
                 };
-                let name = build::name(&path);
+                let name = compile::name(&path);
                 let read = tokio::task::spawn_blocking(move || {
                     whole::read(&path, essaim_worker::PROGRAM_BYTES)
                         .map_err(|source| Error::Read { path, source })

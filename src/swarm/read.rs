@@ -4,18 +4,16 @@
 use std::any::type_name;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-use bytes::Bytes;
 use essaim_guest::codec;
-use essaim_jobs::{FailureNote, NodeId};
+use essaim_node::{Fold, Ordered, Progress, Segment};
+use essaim_run::Finished;
+use essaim_store::{SealedOutput, StoreError};
 use essaim_worker::{JobSpec, StopFlag};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
 use super::{Error, Program};
-use crate::node::{Fold, Ordered, Progress, Segment};
-use crate::store::{SealedOutput, StoreError};
 
 /// News about the work of a [`Feed`](super::Feed).
 #[derive(Clone, Debug)]
@@ -24,33 +22,6 @@ pub enum Event {
     Finished(Finished),
     /// One of the feed's jobs has made progress.
     Progress(Box<Progress>),
-}
-
-/// Final result of one chunk.
-#[derive(Clone, Debug)]
-pub struct Finished {
-    /// Number of the chunk's input, counted from 0.
-    pub input: usize,
-    /// Peer that ran the chunk.
-    pub peer: NodeId,
-    /// Approximate processor time of the chunk. `None` for a result from the disk.
-    pub cpu: Option<Duration>,
-    /// Standard output of the program, or its failure after all retries.
-    pub result: Result<Bytes, FailureNote>,
-}
-
-impl Finished {
-    /// Reads the result of the input number `input`. Blocks.
-    ///
-    /// # Errors
-    /// Returns the system's error if the disk cannot be read.
-    pub fn read(input: usize, output: &SealedOutput) -> io::Result<Finished> {
-        let result = match output.failure() {
-            Some(failure) => Err(failure),
-            None => Ok(output.printed().and_then(|all| all.read(0, all.len() as usize))?),
-        };
-        Ok(Finished { input, peer: output.worker, cpu: output.cpu, result })
-    }
 }
 
 /// A job whose outputs are being read by the host program.

@@ -3,11 +3,11 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use essaim_node::Progress;
 use futures::Stream;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::Error;
-use crate::node::Progress;
 
 /// Maximum number of unread results kept in memory. Further results wait on the disk.
 const WAITING: usize = 64;

@@ -4,34 +4,23 @@
     python3 surface.py record RELEASE ESSAIM CHECKOUT PART...   writes RELEASE/PART.txt beside this script
 
 A record has one fact per line. New facts are welcome, so a fact that an addition would break names the whole list, as in
-"has only". The part `rust` needs cargo-public-api, and the part `python` needs tqdm.
+"has only". Only what the Rust library adds must be listed, in `added.txt`. The part `rust` needs cargo-public-api,
+and the part `python` needs tqdm.
 """
 
-import collections
 import inspect
 import json
-import os
 import re
 import signal
-import subprocess
 import sys
 import tempfile
 import urllib.request
 from pathlib import Path
 
+from library import Library
 from user import GUESTS, ROOT, User, values
 
 HERE = Path(__file__).parent
-# Crates whose items programs use: the library, the types that it shares, and the guest kit.
-CRATES = ["essaim", "essaim-jobs", "essaim-guest"]
-# rustdoc names these types by a private module, which no program can name. The records have their first places.
-MOVED = {
-    "essaim_wasi::data::DataFile": "essaim_worker::sandbox::data::DataFile",
-    "essaim_wasi::limits::StopFlag": "essaim_worker::limits::StopFlag",
-    "essaim_wasi::spec::JobSpec": "essaim_worker::sandbox::JobSpec",
-    "essaim::node::lending::hours::Moment": "essaim::node::hours::Moment",
-    "coordinator_free::io::Checks": "coordinator_free::verification::Checks",
-}
 
 
 def options(user, _, verb=()):
@@ -184,52 +173,43 @@ def python(_, checkout):
 
 
 def rust(user, checkout):
-    """Yields the public items of the Rust crates."""
-    # Only rustdoc gets the variable that allows JSON. It would make cargo compile the dependencies again.
-    rustdoc = user.folder / "rustdoc"
-    rustdoc.write_text('#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc "$@"\n')
-    rustdoc.chmod(0o755)
-    document = ["cargo", "doc", "--quiet", "--locked", "--workspace", "--no-deps", "--lib"]
-    flags = "-Zunstable-options --output-format=json --document-hidden-items"
-    env = os.environ | {"RUSTDOC": str(rustdoc), "RUSTDOCFLAGS": flags}
-    subprocess.run(document, cwd=checkout, env=env, check=True)
-    for crate in CRATES:
-        file = checkout / env.get("CARGO_TARGET_DIR", "target") / "doc" / f"{crate.replace('-', '_')}.json"
-        command = ["cargo", "public-api", "--rustdoc-json", file, "--omit", "blanket-impls,auto-derived-impls"]
-        text = subprocess.check_output(command, cwd=checkout, text=True)
-        for now, recorded in MOVED.items():
-            text = text.replace(now, recorded)
-        items = text.splitlines()
-        # Of the automatic traits, programs rely on `Send` and `Sync`.
-        yield from (item for item in items if not re.search(r"^impl.* (!|core::(panic|marker::(Freeze|Un)))", item))
-        # A program can build a struct from its fields, and match all variants of an enum.
-        parts = collections.defaultdict(list)
-        for item in items:
-            if part := re.match(r"pub ([\w:]+)::(\w+)(: |\(|$)", item):
-                parts[part[1]].append(part[2])
-        open_types = re.findall(r"non_exhaustive.* pub \w+ ([\w:]+)", "\n".join(items))
-        yield from (f"{name} has only {', '.join(all)}" for name, all in parts.items() if name not in open_types)
+    """Yields the items of the Rust crates that programs can reach."""
+    yield from Library(checkout, user.folder).facts()
 
 
 PARTS = {part.__name__: part for part in [options, defaults, results, http, python, rust]}
+
+
+def check_additions(additions):
+    """Compares what the library exports beyond the releases with `added.txt`. Returns the number of differences."""
+    listed = set((HERE / "added.txt").read_text().splitlines())
+    lines = [f"not listed: {fact}" for fact in sorted(additions - listed)]
+    lines += [f"not exported: {fact}" for fact in sorted(listed - additions)]
+    print(f"added.txt: {len(additions)} new facts of the library", *lines, sep="\n  ")
+    return len(lines)
 
 
 def check(essaim, *parts):
     broken = 0
     for name in parts or PARTS:
         with tempfile.TemporaryDirectory() as folder, User(essaim, folder) as user:
-            present = set(PARTS[name](user, ROOT))
+            library = Library(ROOT, user.folder) if name == "rust" else None
+            present = set(library.facts() if library else PARTS[name](user, ROOT))
             records = sorted(HERE.glob(f"*/{name}.txt"))
             assert records, f"no release has a record of {name}"
             for record in records:
                 facts = record.read_text().splitlines()
-                gone = [fact for fact in facts if fact not in present]
+                gone = [fact for fact in facts if (library.unalias(fact) if library else fact) not in present]
                 gone = [fact for fact in gone if not (name == "options" and is_hidden_option(user, fact, present))]
                 print(
                     f"{record.relative_to(HERE)}: {len(facts) - len(gone)} of {len(facts)} facts hold", *gone, sep="\n  gone: "
                 )
                 broken += len(gone)
-    sys.exit("programs that use a release would break; see docs/compatibility.md" if broken else 0)
+            if library:
+                released = [fact for record in records for fact in record.read_text().splitlines()]
+                library.compile_uses(released)
+                broken += check_additions(library.additions(released))
+    sys.exit("the surface has changed; see docs/compatibility.md" if broken else 0)
 
 
 def record(release, essaim, checkout, *parts):

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use essaim::blob::Blob;
 use essaim::store::{CacheKey, Draft, Home, JobRow, Output, SavedJob};
 use essaim_jobs::{AuthorId, JobId, Manifest, NodeId, Signed};
+use essaim_store::{Demands, DraftExt};
 use essaim_test_support::{Ran, World, guest, run};
 
 /// Returns the name of the last engine that could give a chunk the memory of the one before.
@@ -53,7 +54,7 @@ fn begun(world: &World, engine: &str, chunks: u32, wrong_below: Option<f64>) -> 
     for input in ["a", "b"] {
         draft.push_inline(input.as_bytes()).unwrap();
     }
-    draft.set_wrong_below(wrong_below);
+    draft.set_demands(Demands { wrong_below: wrong_below, is_fresh: false });
     let own = home.keypair("node").unwrap().public();
     let manifest =
         Manifest { author: AuthorId(author.public()), ..model.row().manifest.body.clone() };

@@ -1,23 +1,26 @@
 //! Conversion of parsed command-line arguments into options that do not depend on clap.
 
+use std::ffi::{OsStr, OsString};
+
+use clap::parser::ValueSource;
+use clap::{ArgAction, ArgMatches};
+use essaim_base::machine::{all_cpus, half_memory};
+use essaim_jobs::Diagnostic;
+use essaim_net::{Internet, SwarmName};
+use essaim_node::sandbox::Kind as Sandbox;
+use essaim_node::{Admission, Hours, Terms, When, Whose};
+use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
+use essaim_run::{
+    InputOptions, JobSpec, Options, OptionsExt, OutputOptions, ReducePlace, RunOptions, Settings,
+    SettingsExt,
+};
+use essaim_worker::native::Terms as NativeTerms;
+
 use super::{Global, Join, Out, Reduce, Run, SandboxArg, ThisMachine, WhenArg, command};
 use crate::command_line::command_line;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::{self, Machine, NodeOptions};
-use clap::parser::ValueSource;
-use clap::{ArgAction, ArgMatches};
-use essaim::machine::{all_cpus, half_memory};
-use essaim::net::{Internet, SwarmName};
-use essaim::node::{Admission, Hours, Terms, When, Whose};
-use essaim::run::{
-    InputOptions, JobSpec, Options, OutputOptions, ReducePlace, RunOptions, Settings,
-};
-use essaim::sandbox::Kind as Sandbox;
-use essaim_jobs::Diagnostic;
-use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
-use essaim_worker::native::Terms as NativeTerms;
-use std::ffi::{OsStr, OsString};
 
 impl Global {
     /// Returns the settings for a command's messages.

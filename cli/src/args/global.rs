@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
-use essaim::net::{MachineName, PeerAddr, SwarmName};
+use essaim_net::{MachineName, PeerAddr, SwarmName};
 
 use super::values::{self, Listen, bytes, dht_node, listen, peer, upload};
 

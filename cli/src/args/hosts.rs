@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use essaim::remote::{Login, read_logins};
+use essaim_service::remote::{Login, read_logins};
 
 use super::values::{Logins, lifetime, logins};
 use crate::fail::Fail;

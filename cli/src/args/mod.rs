@@ -22,23 +22,24 @@ use std::time::Duration;
 use clap::builder::{NonEmptyStringValueParser, OsStr as ClapOsStr, Resettable};
 use clap::{Arg, ArgAction, Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use essaim_jobs::AuthorId;
+use essaim_node::{HourRange, JOBS_PER_AUTHOR};
 
 use self::bench::Bench;
-pub use self::convert::{Typed, job_options};
 use self::global::GENERAL;
-pub use self::global::Global;
-pub use self::hosts::{ClusterArgs, SshArgs};
 use self::http::{HttpArgs, Open};
 use self::invite::{Invite, InviteArgs};
 use self::native::{NATIVE, NativeArgs, Tags, tags};
-pub use self::parsing::{Parsed, parse};
 use self::programs::{Install, ListPrograms, Uninstall};
-pub use self::run::{Reduce, Run};
 use self::service::ServiceArgs;
 use self::swarm::{Pair, SwarmKeys};
 use self::values::{author, chunk_time, hours, keep, memory, search_time};
 use crate::shell;
-use essaim::node::{HourRange, JOBS_PER_AUTHOR};
+
+pub use self::convert::{Typed, job_options};
+pub use self::global::Global;
+pub use self::hosts::{ClusterArgs, SshArgs};
+pub use self::parsing::{Parsed, parse};
+pub use self::run::{Reduce, Run};
 
 /// Short and long help of the option `--native` of `essaim join`.
 const JOIN_NATIVE: (&str, &str) = (

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use essaim::run::values;
+use essaim_run::values;
 use essaim_worker::native::{Allowance, Terms};
 
 use super::Command;
@@ -72,7 +72,7 @@ pub struct NativeJobArgs {
 pub struct Tags(pub Vec<String>);
 
 /// Parses tags that are separated by commas.
-pub fn tags(text: &str) -> Result<Tags, essaim::run::Error> {
+pub fn tags(text: &str) -> Result<Tags, essaim_run::Error> {
     values::tags(text).map(Tags)
 }
 

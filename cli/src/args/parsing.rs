@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use clap::FromArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
-use essaim::net::SwarmName;
-use essaim::store::Home;
 use essaim_jobs::split;
+use essaim_net::SwarmName;
+use essaim_store::Home;
 
 use super::bench::Own;
 use super::service::{ServiceAction, ServiceArgs};

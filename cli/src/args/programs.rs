@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use essaim::store::ProgramName;
+use essaim_store::ProgramName;
 
 use super::values::installed_name;
 

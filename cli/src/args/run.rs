@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use essaim_jobs::{ExitStatuses, Halt, OutFile};
+use essaim_run::{DataOption, values};
 use regex::bytes::Regex;
 
 use super::http::HttpArgs;
@@ -20,7 +21,6 @@ use super::values::{
     wall_time,
 };
 use super::{Out, ThisMachine};
-use essaim::run::{DataOption, values};
 
 /// Examples of the command, for the short help and the long one.
 const EXAMPLES: &str = "\
@@ -211,7 +211,7 @@ pub struct Run {
     pub args: Vec<String>,
     /// Options of the job that were typed. The library reads them, and not the fields above.
     #[arg(skip)]
-    pub given: essaim::run::Options,
+    pub given: essaim_run::Options,
 }
 
 /// Options for inputs other than text files.
@@ -334,8 +334,8 @@ pub struct ChunkArgs {
 
 /// Returns a parser that only checks a value, which the library reads itself.
 fn checked<T>(
-    parse: fn(&str) -> Result<T, essaim::run::Error>,
-) -> impl Fn(&str) -> Result<(), essaim::run::Error> + Clone {
+    parse: fn(&str) -> Result<T, essaim_run::Error>,
+) -> impl Fn(&str) -> Result<(), essaim_run::Error> + Clone {
     move |text| parse(text).map(drop)
 }
 

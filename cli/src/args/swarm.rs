@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use essaim::net::SwarmName;
-use essaim::net::pairing::Code;
+use essaim_net::SwarmName;
+use essaim_net::pairing::Code;
 
 use super::values::{new_swarm, pairing_code};
 

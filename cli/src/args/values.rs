@@ -4,17 +4,18 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use essaim::machine::LEAST_MEMORY;
-use essaim::net::pairing::{Code, CodeError};
-use essaim::net::{AddrError, MachineName, Multiaddr, PeerAddr, SwarmName, parse_listen};
-use essaim::node::{HourRange, HoursError};
-use essaim::remote::Login;
-use essaim::run::DataOption;
-pub use essaim::run::values::*;
-use essaim::store::{ProgramName, ProgramsError};
+use essaim_base::machine::LEAST_MEMORY;
 use essaim_jobs::{AuthorId, Diagnostic};
+use essaim_net::pairing::{Code, CodeError};
+use essaim_net::{AddrError, MachineName, Multiaddr, PeerAddr, SwarmName, parse_listen};
+use essaim_node::{HourRange, HoursError};
+use essaim_run::DataOption;
+use essaim_service::remote::Login;
+use essaim_store::{ProgramName, ProgramsError};
 
 use crate::fail::Fail;
+
+pub use essaim_run::values::*;
 
 /// Parses the maximum time of a search for peers.
 pub fn search_time(text: &str) -> Result<Duration, Fail> {

@@ -9,9 +9,11 @@ mod swarm;
 
 use std::path::Path;
 
+use essaim_base::machine::all_cpus;
 use essaim_bench::report::{Machine, Report, Workload};
 use essaim_bench::{Options, Progress, html, workloads};
 use essaim_jobs::{Diagnostic, printable_line};
+use essaim_run::{Invocation, Purpose, RunOptions, check_writable, find_program, read_files};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
@@ -24,10 +26,6 @@ use crate::interrupts::{Interrupts, while_building};
 use crate::node::NodeOptions;
 use crate::programs;
 use crate::terminal::start_bar;
-use essaim::machine::all_cpus;
-use essaim::run::RunOptions;
-use essaim::run::{Invocation, find_program, read_files};
-use essaim::run::{Purpose, check_writable};
 
 /// Measures the built-in workloads or a given program, and reports the results.
 ///
@@ -107,7 +105,7 @@ async fn measure(
     progress: &dyn Fn(Progress<'_>),
 ) -> Result<Vec<Workload>, Fail> {
     if let Some(run) = own {
-        let name = essaim::build::name(&run.program);
+        let name = essaim_run::compile::name(&run.program);
         return Ok(essaim_bench::measure_program(swarm, options, name, run, progress).await?);
     }
     let scratch = swarm.dir().to_owned();

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use essaim::node::{Bottleneck, Segment};
-use essaim::report::Reporter;
-use essaim::run::{Invocation, Plan, Reader, RunOptions};
-use essaim::service::Service;
 use essaim_bench::{Answer, Arrival, Observation};
+use essaim_node::{Bottleneck, Segment};
+use essaim_run::{Invocation, Plan, Reader, RunOptions};
+use essaim_service::Service;
+use essaim_service::report::Reporter;
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 

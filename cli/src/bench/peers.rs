@@ -6,9 +6,15 @@ use std::num::NonZeroU64;
 use std::path::Path;
 use std::time::Duration;
 
+use essaim_base::machine::all_cpus;
 use essaim_bench::workloads::ALL;
 use essaim_bench::{Answer, Observation, Options, Prepared, Progress};
 use essaim_jobs::{NodeId, Trust};
+use essaim_net::Found;
+use essaim_node::Node;
+use essaim_node::sandbox::Kind;
+use essaim_run::RunOptions;
+use essaim_service::Service;
 use tokio::task::block_in_place;
 
 use super::observe::{Observed, Observer};
@@ -22,12 +28,6 @@ use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
 use crate::peer_label::peer_label;
 use crate::peers::{find_lenders, no_lenders};
-use essaim::machine::all_cpus;
-use essaim::net::Found;
-use essaim::node::Node;
-use essaim::run::RunOptions;
-use essaim::sandbox::Kind;
-use essaim::service::Service;
 
 /// Maximum time for the search for peers.
 const SEARCH: Duration = Duration::from_secs(15);
@@ -124,7 +124,7 @@ impl Trial<'_> {
         (self.progress)(Progress::Total(rounds as u64));
         let mut workloads = Vec::new();
         if let Some(run) = own {
-            let name = essaim::build::name(&run.program);
+            let name = essaim_run::compile::name(&run.program);
             workloads.push(self.workload(name, (run, Answer::Joined), &machines, &counts).await?);
         }
         for workload in ALL.iter().filter(|it| own.is_none() && names.contains(&it.name)) {

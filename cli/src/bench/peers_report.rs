@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytesize::ByteSize;
 use essaim_jobs::NodeId;
+use essaim_net::Found;
+use essaim_node::Bottleneck;
 use serde::Serialize;
 
 use crate::format::{count, running_time};
 use crate::peer_label::peer_label;
-use essaim::net::Found;
-use essaim::node::Bottleneck;
 
 /// Part of its time on this machine alone within which a job must end for the peers to pay.
 const PAYS: f64 = 0.8;

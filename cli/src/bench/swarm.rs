@@ -9,6 +9,11 @@ use std::time::Duration;
 
 use essaim_bench::{Answer, Observation, Swarm};
 use essaim_jobs::Diagnostic;
+use essaim_net::{self as net, parse_listen};
+use essaim_node::{Node, Terms, sandbox};
+use essaim_run::{InputOptions, RunOptions};
+use essaim_service::Service;
+use essaim_store::Home;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -17,12 +22,6 @@ use tokio::process::{Child, Command};
 use super::observe::Observer;
 use crate::fail::Fail;
 use crate::node::NodeOptions;
-use essaim::net::{self, parse_listen};
-use essaim::node::{Node, Terms};
-use essaim::run::{InputOptions, RunOptions};
-use essaim::sandbox;
-use essaim::service::Service;
-use essaim::store::Home;
 
 /// Timeout for starting a worker process. The same timeout applies to connecting the workers to the
 /// node that submits jobs.
@@ -54,7 +53,7 @@ impl LocalSwarm {
         (options.peers, options.mdns, options.upload) = (Vec::new(), false, None);
         options.shared_files = None;
         options.internet = None;
-        let terms = Terms::always(0, essaim::machine::half_memory());
+        let terms = Terms::always(0, essaim_base::machine::half_memory());
         let author = options.start(home, sandbox::Kind::Process, terms).await?;
         let service = Service::start(author.clone(), &options.swarm, None)?;
         Ok(LocalSwarm { options, author, service, workers: Vec::new(), dir })

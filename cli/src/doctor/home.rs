@@ -2,16 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
+use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::Diagnostic;
 use essaim_os::file::lock_holder;
 use essaim_os::private::{access_of_others, restricting_command};
+use essaim_store::{Home, HomeError, HomeExt, Repair, SavedJob, free_bytes};
 
 use super::Check;
 use crate::fail::Fail;
 use crate::format::{count, size};
 use crate::node::{self, NodeOptions};
-use essaim::saved::whole::{self, SHORT_BYTES};
-use essaim::store::{Home, HomeError, Repair, SavedJob, free_bytes};
 
 /// Minimum free disk space recommended for storing jobs, in bytes.
 const LITTLE_SPACE: u64 = 1 << 30;

@@ -4,15 +4,15 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
+use essaim_base::machine::{Memory, all_cpus, check_node_threads, half_memory};
+use essaim_node::{LendingLimit, on_battery};
 use essaim_os::process::{self, Resource};
+use essaim_service::control::{self, LendingRequest};
 
 use super::Check;
 use crate::format::{count, size};
 use crate::resident::reason;
 use crate::ulimits::{self, LowLimit};
-use essaim::control::{self, LendingRequest};
-use essaim::machine::{Memory, all_cpus, check_node_threads, half_memory};
-use essaim::node::{LendingLimit, on_battery};
 
 /// Default memory limit of a chunk, in bytes. With less memory, chunks with the default limit may
 /// fail.

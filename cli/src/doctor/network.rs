@@ -5,7 +5,12 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use essaim::net::{AddrPart as Protocol, Multiaddr};
+use essaim_base::machine::loopback_place;
+use essaim_jobs::NodeId;
+use essaim_net::{AddrPart as Protocol, Multiaddr, PeerAddr, is_public, shared_address};
+use essaim_node::sandbox::Kind;
+use essaim_node::{Node, Reachability, Terms};
+use essaim_store::Home;
 use tokio::time::{Instant, sleep};
 
 use super::Check;
@@ -14,12 +19,6 @@ use crate::format::count;
 use crate::homes;
 use crate::node::NodeOptions;
 use crate::reachability::describe;
-use essaim::machine::loopback_place;
-use essaim::net::{PeerAddr, is_public, shared_address};
-use essaim::node::{Node, Reachability, Terms};
-use essaim::sandbox::Kind;
-use essaim::store::Home;
-use essaim_jobs::NodeId;
 
 /// Maximum duration of the search for peers.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use essaim::sandbox::{self, Protection, launch};
 use essaim_jobs::Diagnostic;
+use essaim_node::sandbox::{self, Protection, launch};
 use essaim_worker::Sandbox;
 use essaim_worker::process::ProcessConfig;
 

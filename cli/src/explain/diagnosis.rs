@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use essaim_node::{BROWSERS, Cause, Finding};
+
 use crate::format::{self, coarse_duration, count, size};
 use crate::jobs::remedy;
 use crate::peer_label::label_of;
-use essaim::node::{BROWSERS, Cause, Finding};
 
 /// Maximum number of peers named in an explanation.
 const NAMED_PEERS: usize = 4;

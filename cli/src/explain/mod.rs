@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use essaim_jobs::{Diagnostic, JobId, NodeId, printable_line};
+use essaim_node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
+use essaim_service::control;
+use essaim_store::{Home, HomeExt, SavedJob, free_bytes};
 use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
@@ -14,14 +17,10 @@ use utoipa::ToSchema;
 use super::args::Explain;
 use super::console::{Console, print};
 use super::fail::Fail;
-use super::format::counts;
-use super::format::short;
+use super::format::{counts, short};
 use super::homes::{Reached, reach};
 use super::jobs::{HomeJobs, KnownJob, ending, job_prefix, over, remedy, result};
 use super::node::NodeOptions;
-use essaim::control;
-use essaim::node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
-use essaim::store::{Home, SavedJob, free_bytes};
 
 pub use diagnosis::{hint, sentence};
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::http::StatusCode;
-use essaim::run::{ErrorKind, Run};
-use essaim::store::HttpFiles;
 use essaim_jobs::JobId;
+use essaim_run::{ErrorKind, Run};
+use essaim_store::HttpFiles;
 use tokio::sync::{Mutex, Semaphore, watch};
 
 use super::guard::Guard;

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use essaim::control::{self, JobSummary};
-use essaim::store::Home;
 use essaim_jobs::JobId;
+use essaim_service::control::{self, JobSummary};
+use essaim_store::Home;
 use futures::future::join_all;
 use tokio::time::timeout;
 

@@ -24,9 +24,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
-use essaim::service::Service;
-use essaim::store::HttpFiles;
 use essaim_jobs::Diagnostic;
+use essaim_service::Service;
+use essaim_store::HttpFiles;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::net::TcpListener;

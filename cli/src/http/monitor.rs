@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-use essaim::control::{JobSummary, NodeStatus};
-use essaim::net::SwarmName;
-use essaim::node::{
-    Bound, Cause, JobOutcome, JobSnapshot, Node, OpenJob, Progress, Segment, Traffic,
-};
-use essaim::service::Service;
-use essaim::store::SavedJob;
 use essaim_jobs::{JobId, Manifest, printable_line};
+use essaim_net::SwarmName;
+use essaim_node::{
+    Bound, Cause, JobOutcome, JobSnapshot, Node, OpenJob, OutputsBound, Progress, Segment, Traffic,
+};
+use essaim_service::Service;
+use essaim_service::control::{JobSummary, NodeStatus};
+use essaim_store::SavedJob;
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard, watch};
 
 use super::elsewhere::Elsewhere;

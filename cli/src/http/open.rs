@@ -1,7 +1,7 @@
 //! `essaim open`: opens the page of a running node in the user's browser.
 
-use essaim::control;
-use essaim::store::HttpFiles;
+use essaim_service::control;
+use essaim_store::HttpFiles;
 use serde_json::json;
 
 use crate::args::http::Open;

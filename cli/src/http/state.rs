@@ -3,8 +3,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use essaim::control::{JobSummary, NodeStatus};
-use essaim::node::{Terms, When, Whose};
+use essaim_node::{Terms, When, Whose};
+use essaim_service::control::{JobSummary, NodeStatus};
 use serde::Serialize;
 use utoipa::ToSchema;
 

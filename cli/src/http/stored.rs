@@ -2,10 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use essaim::control::JobSummary;
-use essaim::node::{Cause, JobOutcome, outcomes, saved_progress};
-use essaim::store::{Home, SavedJob, StoreError};
 use essaim_jobs::JobId;
+use essaim_node::{Cause, JobOutcome, outcomes, saved_progress};
+use essaim_service::control::JobSummary;
+use essaim_store::{Home, SavedJob, StoreError};
 
 use super::state::{JobInfo, JobState};
 

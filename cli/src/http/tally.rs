@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use essaim::node::{JobSnapshot, MemberSnapshot};
-use essaim::store::{Outputs, SealedChunk};
 use essaim_jobs::NodeId;
+use essaim_node::{JobSnapshot, MemberSnapshot};
+use essaim_store::{Outputs, SealedChunk};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -3,8 +3,8 @@
 
 use std::net::SocketAddr;
 
-use essaim::control::{self, Connection};
-use essaim::service::Service;
+use essaim_service::Service;
+use essaim_service::control::{self, Connection};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};

@@ -3,9 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, SystemTime};
 
-use essaim::net::{self, MachineName, PeerAddr, shared_address};
-use essaim::node::TabPort;
-use essaim::service::Service;
+use essaim_net::{self as net, MachineName, PeerAddr, shared_address};
+use essaim_node::TabPort;
+use essaim_service::Service;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;

@@ -13,18 +13,18 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use essaim::control;
-use essaim::node::TabReport;
-use essaim::service::Service;
 use essaim_jobs::Diagnostic;
+use essaim_node::TabReport;
+use essaim_service::{Service, control};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 
-pub use self::inviter::start;
-pub use self::link::{Invitation, Link, Place, Terms, Wish};
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::format::{coarse_duration, count};
+
+pub use self::inviter::start;
+pub use self::link::{Invitation, Link, Place, Terms, Wish};
 
 /// Maximum length of a node's answer, in bytes, and maximum time until it arrives.
 const ANSWER_BYTES: u64 = 1 << 20;

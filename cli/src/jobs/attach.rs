@@ -2,9 +2,9 @@
 
 use std::time::Instant;
 
-use essaim::run::stored::Attaching;
-use essaim::service::{Service, Storage};
-use essaim::store::{JobFiles, SavedJob};
+use essaim_run::stored::Attaching;
+use essaim_service::{Service, Storage};
+use essaim_store::{JobFiles, SavedJob};
 use serde_json::json;
 
 use super::find::{self, Unavailable, author_key};

@@ -2,7 +2,11 @@
 
 use std::path::Path;
 
+use essaim_base::machine::half_memory;
 use essaim_jobs::JobId;
+use essaim_node::{Node, Terms, sandbox};
+use essaim_service::{Service, control};
+use essaim_store::{Home, HomeExt, JobFiles, SavedJob, StoreError};
 use serde_json::json;
 
 use super::find::{self, Unavailable, author_key, finished};
@@ -12,12 +16,6 @@ use crate::fail::Fail;
 use crate::format::count;
 use crate::homes::{Access, no_answer};
 use crate::node::NodeOptions;
-use essaim::control;
-use essaim::machine::half_memory;
-use essaim::node::{Node, Terms};
-use essaim::sandbox;
-use essaim::service::Service;
-use essaim::store::{Home, JobFiles, SavedJob, StoreError};
 
 /// Cancels a job on all machines.
 ///

@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 
 use essaim_jobs::printable_line;
+use essaim_node::{Cause, Finding, JobOutcome};
 
 use crate::command_line::in_this_folder;
 use crate::fail::Fail;
 use crate::format::{age, counts, short};
-use essaim::node::{Cause, Finding, JobOutcome};
 
 /// Job that has ended.
 #[derive(Debug)]

@@ -3,17 +3,17 @@
 
 use std::path::{Path, PathBuf};
 
+use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::{ChunkSet, Diagnostic, JobId, printable_line};
+use essaim_node::{JobOutcome, saved_progress};
+use essaim_service::Storage;
+use essaim_service::control::{self, JobSummary};
+use essaim_store::{Home, HomeExt, JobFiles, SavedJob, StoreError};
 
 use super::ended::{EndedJob, is_over};
 use crate::fail::Fail;
 use crate::homes::{Access, Reached, access, in_use, reach};
 use crate::node::NodeOptions;
-use essaim::control::{self, JobSummary};
-use essaim::node::{JobOutcome, saved_progress};
-use essaim::saved::whole::{self, SHORT_BYTES};
-use essaim::service::Storage;
-use essaim::store::{Home, JobFiles, SavedJob, StoreError};
 
 /// Minimum and maximum number of digits in a job identifier on the command line.
 const PREFIX_DIGITS: std::ops::RangeInclusive<usize> = 4..=64;
@@ -89,7 +89,7 @@ impl HomeJobs {
                 let read = || {
                     let saved = SavedJob::all(&home)?;
                     let jobs = saved.iter().map(|saved| detached(saved, dir));
-                    Ok((jobs.collect::<Result<_, _>>()?, essaim::node::outcomes(&home)?))
+                    Ok((jobs.collect::<Result<_, _>>()?, essaim_node::outcomes(&home)?))
                 };
                 read().map_err(|error: StoreError| Fail::of(&error, error.hint()))?
             }

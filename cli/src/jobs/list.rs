@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use essaim::node::{SurveyPurpose, SurveyedJob};
 use essaim_jobs::printable_line;
+use essaim_node::{SurveyPurpose, SurveyedJob};
 use serde_json::json;
 
 use super::ended::{EndedJob, ending};

@@ -1,8 +1,8 @@
 //! `essaim results`: prints the part of a job's output that is stored on this machine.
 
-use essaim::run::{OutputOptions, stored};
-use essaim::service::Storage;
 use essaim_jobs::JobId;
+use essaim_run::{OutputOptions, stored};
+use essaim_service::Storage;
 use tokio::task::block_in_place;
 
 use super::ended::{EndedJob, failed_fold, is_over, remedy};

@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use essaim::node::Submission;
-use essaim::saved::whole;
-use essaim::service::Storage;
-use essaim::store::{Code, Draft, StoreError};
+use essaim_base::saved::whole;
 use essaim_jobs::native::ENVIRONMENT;
 use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, Role, bounds};
+use essaim_node::Submission;
+use essaim_service::Storage;
+use essaim_store::{Code, Demands, Draft, DraftExt, StoreError};
 use essaim_worker::{Engine, EngineConfig};
 
 use super::frames::JobRequest;
@@ -51,7 +51,7 @@ impl KnownFiles {
             Fail::of(&error, error.hint())
         };
         let mut draft = home.draft().map_err(unwritten)?;
-        draft.set_wrong_below(job.wrong_below);
+        draft.set_demands(Demands { wrong_below: job.wrong_below, is_fresh: false });
         inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
         let (mut files, mut env) = (job.data, Vec::new());
         let program = match job.native {

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim::node::{Bound, End, Reason};
-use essaim::run::{self, Orders, Reader};
-use essaim::service::{Opened, Service};
-use essaim::store::Outputs;
-use essaim::swarm::Finished;
 use essaim_jobs::{Diagnostic, JobId};
+use essaim_node::{Bound, End, OutputsBound, Reason};
+use essaim_run::{self as run, Finished, Orders, Reader};
+use essaim_service::{Opened, Service};
+use essaim_store::Outputs;
 use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;

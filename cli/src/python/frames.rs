@@ -8,9 +8,9 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use essaim::node::{Bound, bound_fields, doubt};
 use essaim_jobs::native::{Native, Origin};
 use essaim_jobs::{Trust, bounds};
+use essaim_node::{Bound, bound_fields, doubt};
 use serde::Deserialize;
 use serde_json::{Value, json};
 

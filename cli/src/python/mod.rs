@@ -11,11 +11,11 @@ mod install;
 
 use std::collections::BTreeMap;
 
-use essaim::control::{self, Connection};
-use essaim::net::SwarmName;
-use essaim::run::{JobSpec, Settings};
-use essaim::service::{Continuing, Opened, Service};
 use essaim_jobs::JobId;
+use essaim_net::SwarmName;
+use essaim_run::{JobSpec, Settings, SettingsExt};
+use essaim_service::control::{self, Connection};
+use essaim_service::{Continuing, Opened, Service};
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, block_in_place};
@@ -24,7 +24,6 @@ use self::cores::PeerCores;
 use self::files::KnownFiles;
 use self::followed::Followed;
 use self::frames::{Client, Frame, JobRequest, Request};
-pub use self::install::install;
 use crate::args::Serve;
 use crate::args::http::HttpArgs;
 use crate::console::Console;
@@ -35,6 +34,8 @@ use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
 use crate::peer_label::peer_label;
 use crate::stdio;
+
+pub use self::install::install;
 
 /// Answers the requests on standard input until it is closed, or until a signal ends the command.
 ///

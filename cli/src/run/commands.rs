@@ -6,10 +6,10 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use essaim::run::Invocation;
-use essaim::service::Service;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::{Native, Origin};
+use essaim_run::Invocation;
+use essaim_service::Service;
 use essaim_worker::native::folder_to_allow;
 
 use crate::console::Console;

@@ -4,13 +4,13 @@
 use std::path::PathBuf;
 
 use essaim_jobs::{Diagnostic, JobId};
+use essaim_service::Service;
+use essaim_store::{Home, SavedJob};
 use serde_json::json;
 
 use crate::at_peers::{self, KeptResults};
 use crate::console::Console;
 use crate::node::NodeOptions;
-use essaim::service::Service;
-use essaim::store::{Home, SavedJob};
 
 /// Opens a default home that has an unfinished job of a command, and that no other process uses.
 pub fn home(options: &NodeOptions, command: &str) -> Option<Home> {

@@ -8,9 +8,9 @@ use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim::remote::Login;
-use essaim::run::{Invocation, Plan, Run, RunOptions};
-use essaim::service::{Service, Storage};
+use essaim_run::{Invocation, InvocationExt, Plan, Run, RunOptions};
+use essaim_service::remote::Login;
+use essaim_service::{Service, Storage};
 use serde_json::json;
 
 use self::progress::ProgressView;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Diagnostic;
+use essaim_run::{JobView, summary};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::json;
 
@@ -10,7 +11,6 @@ use crate::console::Console;
 use crate::format::{count, duration, rate, size};
 use crate::rate::Rate;
 use crate::terminal::start_bar;
-use essaim::run::{JobView, summary};
 
 /// Interval between two progress reports if there is no progress bar.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);

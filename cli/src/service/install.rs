@@ -5,11 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf, absolute};
 use std::time::{Duration, Instant};
 
-use essaim::sandbox::check_public;
-use essaim::service::Service;
-use essaim::store::Home;
 use essaim_jobs::Diagnostic;
+use essaim_node::sandbox::check_public;
 use essaim_os::private::user_name;
+use essaim_service::Service;
+use essaim_store::Home;
 use serde_json::json;
 
 use super::systemd::{Scope, run};

@@ -10,8 +10,8 @@ mod unit;
 
 use std::process::Command;
 
-use essaim::control::LendingRequest;
 use essaim_os::machine::{SERVICES, Services};
+use essaim_service::control::LendingRequest;
 use serde_json::json;
 
 use self::started::Started;

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
-use essaim::control::{self, LendingRequest};
-use essaim::saved::whole::{self, SHORT_BYTES};
+use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_os::file::rename;
 use essaim_os::private;
 use essaim_os::process::{apart_from_terminal, close_window};
+use essaim_service::control::{self, LendingRequest};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;

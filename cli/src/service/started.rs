@@ -5,11 +5,11 @@ use std::io::{Read, Seek};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use essaim::control::{self, LendingRequest};
-use essaim::saved::whole::{self, SHORT_BYTES};
-use essaim::service::Service;
-use essaim::store::{Home, HomeError};
+use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::TerminalFilter;
+use essaim_service::Service;
+use essaim_service::control::{self, LendingRequest};
+use essaim_store::{Home, HomeError};
 use serde_json::json;
 
 use super::install::{START, check_swarm, command_line, delete, text, write, write_key};

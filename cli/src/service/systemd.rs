@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use essaim::store::Home;
+use essaim_store::Home;
 use etcetera::BaseStrategy;
 
 use super::unit::NAME;

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use essaim::net::{AddrPart, is_on_loopback};
-use essaim::node::Node;
-use essaim::remote::{ARGUMENT, Order};
 use essaim_jobs::Diagnostic;
+use essaim_net::{AddrPart, is_on_loopback};
+use essaim_node::Node;
 use essaim_os::private;
+use essaim_service::remote::{ARGUMENT, Order};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{Child, Command};

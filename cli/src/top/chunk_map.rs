@@ -1,10 +1,9 @@
 //! Map of a job's chunks, with one character per range of chunks. The character shows the state of
 //! the range, and its colour the peer that holds it.
 
+use essaim_node::CellSnapshot;
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
-
-use essaim::node::CellSnapshot;
 
 /// Colours for distinguishing peers on the chunk map. Green and red are reserved for finished and
 /// failed chunks.

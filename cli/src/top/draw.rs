@@ -1,6 +1,7 @@
 //! Draws `essaim top` on the terminal. The result depends only on the view and the size of the
 //! terminal.
 
+use essaim_node::MemberSnapshot;
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style, Stylize};
@@ -13,7 +14,6 @@ use super::text::{eta, known_rate, state};
 use super::view::View;
 use crate::format::{count, rate, short, size};
 use crate::peer_label::label_of;
-use essaim::node::MemberSnapshot;
 
 /// Maximum number of jobs listed on the screen.
 const JOBS: usize = 5;
@@ -79,7 +79,7 @@ fn part(title: impl Into<Line<'static>>) -> Block<'static> {
 
 /// Describes the nodes on this machine in one line.
 fn title_line(model: &Model) -> Line<'static> {
-    let sum = |of: fn(&essaim::node::Snapshot) -> u64| {
+    let sum = |of: fn(&essaim_node::Snapshot) -> u64| {
         model.nodes.iter().map(|node| of(&node.snapshot)).sum::<u64>()
     };
     let (lent, cpus, run) =
@@ -257,13 +257,13 @@ fn draw_help(frame: &mut Frame<'_>) {
 
 #[cfg(test)]
 mod tests {
+    use essaim_node::{CellSnapshot, JobSnapshot, Snapshot, Traffic};
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
     use ratatui::crossterm::event::KeyCode;
 
     use super::*;
     use crate::top::model::Node;
-    use essaim::node::{CellSnapshot, JobSnapshot, Snapshot, Traffic};
 
     fn member(name: &str, cores: u16, held: u64, sealed: u32) -> MemberSnapshot {
         let peer = format!("{name}{}", "0".repeat(60));

@@ -11,18 +11,18 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use essaim_service::control;
 use futures::future::join_all;
+use model::{History, Model, Node, Observation};
 use ratatui::crossterm::event::{self, Event};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use view::View;
 
 use super::console::{Console, print};
 use super::fail::Fail;
 use super::interrupts::Interrupts;
 use super::node::NodeOptions;
-use essaim::control;
-use model::{History, Model, Node, Observation};
-use view::View;
 
 /// Interval between requests for the state of all nodes.
 const OBSERVE_EVERY: Duration = Duration::from_millis(500);

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use essaim_node::{JobSnapshot, Snapshot};
 use serde::{Serialize, Serializer};
-
-use essaim::node::{JobSnapshot, Snapshot};
 
 /// Maximum number of observations stored per job. They cover the last minute.
 const OBSERVATIONS: usize = 120;
@@ -183,8 +182,9 @@ fn per_second(n: u64, from: Duration, to: Duration) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use essaim_node::MemberSnapshot;
+
     use super::*;
-    use essaim::node::MemberSnapshot;
 
     fn observation(node: &str, own: bool, sealed: u32) -> Observation {
         let job =

@@ -3,11 +3,12 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use essaim_node::MemberSnapshot;
+
 use super::chunk_map;
 use super::model::{Job, Model, Node};
 use crate::format::{count, duration, rate, short};
 use crate::peer_label::label_of;
-use essaim::node::MemberSnapshot;
 
 /// Width and height of a chunk map, in characters.
 const MAP: (usize, usize) = (64, 4);

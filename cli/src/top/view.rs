@@ -58,8 +58,9 @@ impl View {
 
 #[cfg(test)]
 mod tests {
+    use essaim_node::JobSnapshot;
+
     use super::*;
-    use essaim::node::JobSnapshot;
 
     fn jobs(names: &[&str]) -> Model {
         let job = |name: &&str| Job {

@@ -13,9 +13,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::streams::{Kind, OpenError, Opening};
-use crate::net::limits;
-use crate::net::naming::topic::Topic;
-use crate::net::tuning::CONNECTIONS;
+use crate::limits;
+use crate::naming::topic::Topic;
+use crate::tuning::CONNECTIONS;
 
 /// A peer connected to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub struct PeerInfo {
     /// Public IP address of the peer, or its first 48 bits in IPv6. All peers behind relays have
     /// the same one, which no machine has. `None` for a peer in this local network.
     pub network: Option<IpAddr>,
-    /// Software version reported by the peer. The text has the form of [`crate::net::agent`], and is
+    /// Software version reported by the peer. The text has the form of [`crate::agent`], and is
     /// empty until it is received.
     pub agent: String,
 }

@@ -19,8 +19,8 @@ use libp2p::swarm::{
 };
 use libp2p::{Multiaddr, PeerId};
 
-use crate::net::limits;
-use crate::net::naming::reach;
+use crate::limits;
+use crate::naming::reach;
 
 /// Reason why a connection was denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

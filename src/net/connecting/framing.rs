@@ -11,7 +11,7 @@ use essaim_jobs::{BlobId, BlobRef};
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::net::tuning::TRANSFERS;
+use crate::tuning::TRANSFERS;
 
 /// Number of bytes read from or written to a stream in one step. The memory of an arriving body
 /// grows by this number.

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use libp2p::{Multiaddr, PeerId};
 
-use crate::net::limits;
+use crate::limits;
 
 /// The newest addresses of the latest peers.
 #[derive(Default)]
@@ -53,7 +53,7 @@ impl Hints {
 pub mod tests {
     use super::*;
 
-    pub(in crate::net) fn port(n: usize) -> Multiaddr {
+    pub(crate) fn port(n: usize) -> Multiaddr {
         format!("/ip4/127.0.0.1/tcp/{n}").parse().expect("a multiaddr")
     }
 

@@ -10,9 +10,9 @@ use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
 use libp2p::{Multiaddr, Swarm};
 use tokio::time::timeout;
 
-use crate::net::limits;
-use crate::net::naming::{addr, reach};
-use crate::net::tuning::CONNECTIONS;
+use crate::limits;
+use crate::naming::{addr, reach};
+use crate::tuning::CONNECTIONS;
 
 /// Reason why a node's networking could not be started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

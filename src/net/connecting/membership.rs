@@ -5,9 +5,9 @@ use std::io;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use crate::net::naming::key_folder::KeyFolder;
-use crate::net::naming::pass::{Edition, Pass};
-use crate::net::naming::swarm_key::SwarmName;
+use crate::naming::key_folder::KeyFolder;
+use crate::naming::pass::{Edition, Pass};
+use crate::naming::swarm_key::SwarmName;
 
 /// Swarm of a running node, with its latest pass. Clones share their state.
 #[derive(Clone, Debug)]

@@ -18,8 +18,8 @@ use libp2p::PeerId;
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, SubstreamBox};
 use tokio::time::{Sleep, sleep};
 
-use crate::net::limits;
-use crate::net::tuning::CONNECTIONS;
+use crate::limits;
+use crate::tuning::CONNECTIONS;
 
 /// Peers from which bytes have arrived on an ordered connection since the latest [`Heard::take`].
 /// All clones share the same set.
@@ -145,8 +145,8 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::net::SwarmName;
-    use crate::net::connecting::swarm_proof::{Connected, next_stream, transport};
+    use crate::SwarmName;
+    use crate::connecting::swarm_proof::{Connected, next_stream, transport};
 
     /// Returns the two ends of a connection over TCP. The second one reports to `heard`.
     async fn connection(heard: &Heard) -> (Connected, Connected) {

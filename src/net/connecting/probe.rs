@@ -6,7 +6,7 @@ use libp2p::swarm::ConnectionId;
 use tokio::time::Instant;
 
 use super::streams::OpenError;
-use crate::net::tuning::CONNECTIONS;
+use crate::tuning::CONNECTIONS;
 
 /// Question to a peer if it is still there. Only peers that take part in a job ask it.
 #[derive(Debug, Default)]

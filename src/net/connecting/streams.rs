@@ -30,10 +30,10 @@ use libp2p::swarm::{
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
 
 use super::hints::Hints;
-use crate::net::limits;
-use crate::net::naming::swarm_key::SwarmName;
-use crate::net::naming::{addr, reach};
-use crate::net::tuning::CONNECTIONS;
+use crate::limits;
+use crate::naming::swarm_key::SwarmName;
+use crate::naming::{addr, reach};
+use crate::tuning::CONNECTIONS;
 
 /// Purpose of a stream between two nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -499,7 +499,7 @@ mod tests {
     use libp2p::swarm::DialFailure;
 
     use super::*;
-    use crate::net::connecting::hints::tests::port;
+    use crate::connecting::hints::tests::port;
 
     #[test]
     fn streams_use_the_latest_direct_connection() {

@@ -34,11 +34,11 @@ use tokio::time::timeout;
 use super::membership::Membership;
 use super::nat::OwnPort;
 use super::ordered::{Heard, Ordered};
-use crate::net::limits;
-use crate::net::naming::pass::Edition;
-use crate::net::naming::swarm_key::Purpose;
-use crate::net::naming::{addr, reach};
-use crate::net::tuning::CONNECTIONS;
+use crate::limits;
+use crate::naming::pass::Edition;
+use crate::naming::swarm_key::Purpose;
+use crate::naming::{addr, reach};
+use crate::tuning::CONNECTIONS;
 
 /// First byte from the dialling side, the version of the proof. No libp2p protocol begins with this
 /// byte, so most strangers are refused after it.
@@ -348,7 +348,7 @@ mod tests {
     use libp2p::core::transport::PortUse;
 
     use super::*;
-    use crate::net::SwarmName;
+    use crate::SwarmName;
 
     fn proof(secret: u8, dialer: PeerId, listener: PeerId) -> Proof {
         let (membership, secret) = ((&SwarmName::default()).into(), [secret; 32]);

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 
 use super::commands::{Client, Command};
 use super::streams::OpenError;
-use crate::net::tuning::CONNECTIONS;
+use crate::tuning::CONNECTIONS;
 
 /// Keeps the connection open whose other end has the address `end`, and which may not be
 /// established yet. Returns when it has been silent or closed for a long time.

@@ -17,8 +17,8 @@ use std::collections::HashSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use crate::net::limits;
-use crate::net::tuning::CONNECTIONS;
+use crate::limits;
+use crate::tuning::CONNECTIONS;
 
 /// Connection to a member of the swarm, named by `P`.
 #[derive(Clone, Debug)]

@@ -11,9 +11,9 @@ use std::collections::HashSet;
 use essaim_jobs::{BlobId, NodeId};
 use libp2p::kad;
 
-use crate::net::connecting::commands::{Client, Command};
-use crate::net::limits;
-use crate::net::naming::addr;
+use crate::connecting::commands::{Client, Command};
+use crate::limits;
+use crate::naming::addr;
 
 /// Returns the DHT key for looking up the providers of a blob.
 pub fn key(blob: &BlobId) -> kad::RecordKey {

@@ -7,8 +7,8 @@ use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId};
 use tokio::time::Instant;
 
-use crate::net::limits;
-use crate::net::tuning::DHT;
+use crate::limits;
+use crate::tuning::DHT;
 
 /// Peers to which this node can connect if it has few members.
 #[derive(Debug)]

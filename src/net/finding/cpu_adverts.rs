@@ -14,19 +14,18 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use essaim_jobs::{BlobId, NodeId, decode, encode};
-use futures::StreamExt;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
-use futures::stream;
+use futures::{StreamExt, stream};
 use libp2p::{Multiaddr, PeerId, Stream, kad};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::net::connecting::commands::{Advert, Client, Command, PeerInfo};
-use crate::net::connecting::framing::{read_body, read_head, with_stall_timeout, write_all};
-use crate::net::connecting::streams::Kind;
-use crate::net::limits;
-use crate::net::naming::addr;
-use crate::net::tuning::DHT;
+use crate::connecting::commands::{Advert, Client, Command, PeerInfo};
+use crate::connecting::framing::{read_body, read_head, with_stall_timeout, write_all};
+use crate::connecting::streams::Kind;
+use crate::limits;
+use crate::naming::addr;
+use crate::tuning::DHT;
 
 /// A node that lends its CPU, found by a search.
 #[derive(Clone, Debug, PartialEq, Eq)]

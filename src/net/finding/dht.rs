@@ -22,8 +22,8 @@ use libp2p::swarm::{
 use libp2p::{Multiaddr, PeerId};
 
 use super::provider_store::ProviderStore;
-use crate::net::limits;
-use crate::net::naming::reach;
+use crate::limits;
+use crate::naming::reach;
 
 type Kademlia = kad::Behaviour<ProviderStore>;
 /// Message from a peer, decoded by `libp2p-kad`, which does not export the enum's name.
@@ -210,7 +210,7 @@ mod tests {
     use libp2p::swarm::behaviour::ConnectionEstablished;
 
     use super::*;
-    use crate::net::naming::addr::tests::addrs;
+    use crate::naming::addr::tests::addrs;
 
     /// Message to a peer, which `libp2p-kad` will encode.
     type Sent = THandlerInEvent<Kademlia>;

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use libp2p::kad;
 use tokio::time::Instant;
 
-use crate::net::tuning::DHT;
+use crate::tuning::DHT;
 
 /// Number of consecutive failures of one announcement after which the user is told.
 const SERIOUS: u32 = 3;

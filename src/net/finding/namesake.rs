@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::neighbours;
-use crate::net::naming::reach;
-use crate::net::tuning::DISCOVERY;
+use crate::naming::reach;
+use crate::tuning::DISCOVERY;
 
 /// Maximum length of a packet of multicast DNS, in bytes.
 const PACKET_BYTES: usize = 9_000;

@@ -17,9 +17,9 @@ use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::{PeerId, mdns};
 use tokio::time::Instant;
 
-use crate::net::limits;
-use crate::net::naming::reach;
-use crate::net::tuning::DISCOVERY;
+use crate::limits;
+use crate::naming::reach;
+use crate::tuning::DISCOVERY;
 
 /// Port of multicast DNS. The next two constants are its addresses.
 const PORT: u16 = 5353;
@@ -192,7 +192,7 @@ pub fn open(group: IpAddr) -> io::Result<UdpSocket> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::tuning::CONNECTIONS;
+    use crate::tuning::CONNECTIONS;
 
     #[test]
     fn a_network_of_any_size_sends_at_most_four_answers_per_second() {

@@ -15,7 +15,7 @@ use libp2p::kad::store::{Error, RecordStore, Result};
 use libp2p::kad::{ProviderRecord, Record, RecordKey};
 use libp2p::{Multiaddr, PeerId};
 
-use crate::net::limits;
+use crate::limits;
 
 /// Store of this node's own provider records, and of those that peers have sent to this node.
 pub struct ProviderStore {

@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::str::FromStr;
 
+use essaim_base::private_files;
 use libp2p::{Multiaddr, PeerId};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, interval, sleep};
 
 use super::candidates::sample;
-use crate::net::connecting::commands::{Client, Command, Dialled};
-use crate::net::limits;
-use crate::net::naming::addr::{self, PeerAddr};
-use crate::net::naming::reach;
-use crate::net::naming::swarm_key::SwarmName;
-use crate::net::tuning::DISCOVERY;
-use crate::private_files;
+use crate::connecting::commands::{Client, Command, Dialled};
+use crate::limits;
+use crate::naming::addr::{self, PeerAddr};
+use crate::naming::reach;
+use crate::naming::swarm_key::SwarmName;
+use crate::tuning::DISCOVERY;
 
 /// File in which this node publishes its addresses to other nodes on the same machine. The file is
 /// deleted on drop.

@@ -8,7 +8,7 @@ use essaim_jobs::NodeId;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 
-use crate::net::tuning::CONNECTIONS;
+use crate::tuning::CONNECTIONS;
 
 /// Error for text that is not a valid swarm name or address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -138,9 +138,7 @@ impl PeerAddr {
     ///
     /// # Errors
     /// Returns the resolver's error, and an error for a name without an address.
-    pub(in crate::net) async fn resolve(
-        &self,
-    ) -> std::io::Result<(Vec<Multiaddr>, Option<PeerId>)> {
+    pub(crate) async fn resolve(&self) -> std::io::Result<(Vec<Multiaddr>, Option<PeerId>)> {
         match self {
             PeerAddr::Host(host, port) => {
                 let found = tokio::net::lookup_host((host.as_str(), *port)).await?;

@@ -6,12 +6,12 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
+use essaim_base::private_files;
+use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::Keypair;
 
 use super::pass::Edition;
 use super::swarm_key::SwarmName;
-use crate::private_files;
-use crate::saved::whole::{self, SHORT_BYTES};
 
 /// Name of the file whose random content tells this folder from all others.
 const MARK: &str = "machine";
@@ -55,11 +55,7 @@ impl KeyFolder {
     }
 
     /// Records that a swarm has a pass which this machine has missed.
-    pub(in crate::net) fn save_missed(
-        &self,
-        swarm: &SwarmName,
-        edition: Edition,
-    ) -> io::Result<()> {
+    pub(crate) fn save_missed(&self, swarm: &SwarmName, edition: Edition) -> io::Result<()> {
         let write = |path: &Path| private_files::replace(path, &edition.to_bytes());
         write_first(self.paths(swarm, "missed"), write).map(drop)
     }
@@ -86,7 +82,7 @@ impl KeyFolder {
     /// # Errors
     /// Returns an error if the file cannot be read, or has another content.
     pub fn read_manager(path: &Path, swarm: &SwarmName) -> io::Result<Keypair> {
-        let text = crate::saved::text::read_short(path, 4_096)?;
+        let text = essaim_base::saved::text::read_short(path, 4_096)?;
         let seed = HEX.decode(text.trim().as_bytes()).ok().and_then(|seed| seed.try_into().ok());
         let manager = seed.map(|seed| Keypair::from_seed(&seed));
         let wrong =
@@ -95,7 +91,7 @@ impl KeyFolder {
     }
 
     /// Returns bytes that two nodes have in common exactly if they share this folder.
-    pub(in crate::net) fn mark(&self) -> [u8; 16] {
+    pub(crate) fn mark(&self) -> [u8; 16] {
         let new: [u8; 16] = rand::random();
         let paths = self.places.iter().map(|place| place.join(MARK));
         let saved = write_first(paths, |path| private_files::create(path, &new)).and_then(fs::read);

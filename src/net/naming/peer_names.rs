@@ -1,18 +1,19 @@
 //! Names of machines, by which people tell peers apart. Anybody can choose any name. A name
 //! therefore appears beside the identifier of its peer, and never decides anything.
 //!
-//! A node tells its name in the version text of libp2p's identify protocol ([`crate::net::agent`]).
+//! A node tells its name in the version text of libp2p's identify protocol ([`crate::agent`]).
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use easy_ext::ext;
 use essaim_jobs::NodeId;
 
 use super::addr::AddrError;
 use super::versions::agent;
-use crate::net::limits;
+use crate::limits;
 
 /// Beginning of the word in a version text that contains the name of the machine.
 const WORD: &str = "name/";
@@ -38,7 +39,7 @@ impl MachineName {
     }
 
     /// Returns the version text of a node with the name `name`.
-    pub(in crate::net) fn agent_with(name: Option<&MachineName>) -> String {
+    pub(crate) fn agent_with(name: Option<&MachineName>) -> String {
         name.map_or_else(agent, |name| format!("{} {WORD}{name}", agent()))
     }
 }
@@ -80,7 +81,7 @@ struct Known {
 impl PeerNames {
     /// Creates the names that the node `me` knows at first: its own name, if it has one. The node
     /// never forgets this name.
-    pub(in crate::net) fn new(me: NodeId, name: Option<MachineName>) -> PeerNames {
+    pub(crate) fn new(me: NodeId, name: Option<MachineName>) -> PeerNames {
         let names = name.map(|name| (me, name)).into_iter().collect();
         PeerNames(Arc::new(Mutex::new(Known { names, order: VecDeque::new() })))
     }
@@ -100,15 +101,22 @@ impl PeerNames {
     }
 
     /// Remembers the name in the version text `agent` of a peer. An invalid name is ignored.
-    pub(in crate::net) fn learn(&self, node: NodeId, agent: &str) {
+    pub(crate) fn learn(&self, node: NodeId, agent: &str) {
         let mut words = agent.split(' ').filter_map(|word| word.strip_prefix(WORD));
         if let Some(name) = words.find_map(|name| name.parse().ok()) {
             self.insert(node, name);
         }
     }
 
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[ext(PeerNamesExt)]
+pub impl PeerNames {
     /// Remembers the name of a peer. Forgets the peer that was met first if there are too many.
-    pub(crate) fn insert(&self, node: NodeId, name: MachineName) {
+    fn insert(&self, node: NodeId, name: MachineName) {
         let known = &mut *self.lock();
         if known.names.insert(node, name).is_none() {
             known.order.push_back(node);
@@ -118,10 +126,6 @@ impl PeerNames {
         {
             known.names.remove(&first);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

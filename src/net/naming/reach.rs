@@ -10,7 +10,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 
 use super::addr::{PeerAddr, ip, split_peer};
-use crate::net::limits;
+use crate::limits;
 
 /// IP address that stands for all peers behind relays. No machine has it. A relay hides the
 /// addresses of its peers, so they count as one. Otherwise, an attacker would have a further
@@ -339,7 +339,7 @@ pub fn source_ip(to: IpAddr) -> Option<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::naming::addr::tests::addrs;
+    use crate::naming::addr::tests::addrs;
 
     #[test]
     fn only_reachable_addresses_are_dialled() {

@@ -10,19 +10,18 @@
 
 use std::borrow::Cow;
 use std::ffi::OsStr;
-use std::fmt;
-use std::io;
 use std::path::{Path, is_separator};
 use std::str::FromStr;
+use std::{fmt, io};
 
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
+use essaim_base::private_files;
+use essaim_base::saved::text::read_short;
 use essaim_jobs::Keypair;
 use libp2p::kad;
 
 use super::addr::AddrError;
 use super::pass::{Edition, Pass};
-use crate::private_files;
-use crate::saved::text::read_short;
 
 /// Beginning of the text that contains a key. The digit is the version of the form.
 const PREFIX: &str = "essaim1-";
@@ -51,7 +50,7 @@ pub struct SwarmName {
 impl SwarmName {
     /// Returns the name under which the two sides of a pairing meet. No user's swarm has it,
     /// since it contains a space.
-    pub(in crate::net) fn of_pairing(number: impl fmt::Display) -> SwarmName {
+    pub(crate) fn of_pairing(number: impl fmt::Display) -> SwarmName {
         SwarmName { name: format!("pair {number}"), key: None, pass: None }
     }
 
@@ -170,21 +169,21 @@ impl SwarmName {
     }
 
     /// True if the swarm's manager has signed `edition`, and this value has an earlier pass.
-    pub(in crate::net) fn is_replaced_by(&self, edition: Edition) -> bool {
+    pub(crate) fn is_replaced_by(&self, edition: Edition) -> bool {
         let is_signed = |SwarmKey(manager): &SwarmKey| edition.is_signed(self.id(), manager);
         edition.number > self.removals() && self.key.as_ref().is_some_and(is_signed)
     }
 
-    pub(in crate::net) fn edition(&self) -> Option<Edition> {
+    pub(crate) fn edition(&self) -> Option<Edition> {
         self.pass.map(|pass| pass.edition)
     }
 
-    pub(in crate::net) fn with_pass(&self, pass: Pass) -> SwarmName {
+    pub(crate) fn with_pass(&self, pass: Pass) -> SwarmName {
         SwarmName { pass: Some(pass), ..self.clone() }
     }
 
     /// Derives a secret like [`SwarmName::derive`], but from the pass, too, if there is one.
-    pub(in crate::net) fn derive_with_pass(&self, purpose: Purpose) -> Option<[u8; 32]> {
+    pub(crate) fn derive_with_pass(&self, purpose: Purpose) -> Option<[u8; 32]> {
         let of_key = self.derive(purpose)?;
         Some(self.pass.map_or(of_key, |_| blake3::keyed_hash(&of_key, &self.pass_bytes()).into()))
     }
@@ -235,7 +234,7 @@ impl SwarmName {
     }
 
     /// Returns the key under which the swarm's DHT stores a record. In a public swarm, it is `key`.
-    pub(in crate::net) fn record_key(&self, key: kad::RecordKey) -> kad::RecordKey {
+    pub(crate) fn record_key(&self, key: kad::RecordKey) -> kad::RecordKey {
         match self.derive(Purpose::DhtKeys) {
             Some(secret) => {
                 kad::RecordKey::new(blake3::keyed_hash(&secret, key.as_ref()).as_bytes())
@@ -246,7 +245,7 @@ impl SwarmName {
 
     /// Derives a secret from the name and the key of a private swarm. Returns `None` for a public
     /// swarm.
-    pub(in crate::net) fn derive(&self, purpose: Purpose) -> Option<[u8; 32]> {
+    pub(crate) fn derive(&self, purpose: Purpose) -> Option<[u8; 32]> {
         let SwarmKey(key) = self.key.as_ref()?;
         // The key has a fixed length, so no other pair of key and name gives the same bytes.
         let material = [&key[..], self.name.as_bytes()].concat();

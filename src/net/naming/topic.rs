@@ -16,7 +16,7 @@ pub enum Topic {
 
 impl Topic {
     /// Returns the name of the topic in gossipsub. The name contains the swarm's scope.
-    pub(in crate::net) fn name(&self, swarm: &SwarmName) -> IdentTopic {
+    pub(crate) fn name(&self, swarm: &SwarmName) -> IdentTopic {
         let swarm = swarm.scope();
         IdentTopic::new(match self {
             Topic::Jobs => format!("/essaim/{swarm}/jobs/1"),
@@ -28,7 +28,7 @@ impl Topic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::limits;
+    use crate::limits;
 
     #[test]
     fn the_longest_topic_fits_its_limit() {

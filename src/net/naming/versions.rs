@@ -25,7 +25,7 @@ fn word<'a>(agent: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Returns the manifest version in the version text of a peer.
-pub(crate) fn manifest_version(agent: &str) -> Option<u16> {
+pub fn manifest_version(agent: &str) -> Option<u16> {
     word(agent, "manifest")?.parse().ok()
 }
 
@@ -36,7 +36,7 @@ pub fn has_ability(agent: &str, ability: &str) -> bool {
 
 /// Explains why a peer with the version text `agent` cannot work on a job of this node that needs
 /// the abilities `needs`. Returns `None` if it can, or if the text names no version.
-pub(crate) fn obstacle(agent: &str, needs: &[&str]) -> Option<Diagnostic> {
+pub fn obstacle(agent: &str, needs: &[&str]) -> Option<Diagnostic> {
     let manifest = manifest_version(agent)?;
     let reason = if manifest == VERSION {
         let lacking = needs.iter().find(|need| !has_ability(agent, need))?;
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn the_version_text_leaves_room_for_the_name_of_the_machine() {
-        use crate::net::limits::{AGENT_CHARS, NAME_BYTES};
+        use crate::limits::{AGENT_CHARS, NAME_BYTES};
         assert!(agent().len() + " name/".len() + NAME_BYTES <= AGENT_CHARS);
     }
 

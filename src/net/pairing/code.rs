@@ -50,7 +50,7 @@ impl Code {
     }
 
     /// Returns the public number at the beginning of the code.
-    pub(in crate::net) fn number(&self) -> u8 {
+    pub(crate) fn number(&self) -> u8 {
         self.number
     }
 }

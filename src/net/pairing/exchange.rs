@@ -20,7 +20,7 @@ use libp2p::PeerId;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
 
 use super::code::Code;
-use crate::net::naming::swarm_key::SwarmName;
+use crate::naming::swarm_key::SwarmName;
 
 /// Length of a SPAKE2 message in bytes: the role, and a point on the curve.
 pub(super) const POINT_BYTES: usize = 33;

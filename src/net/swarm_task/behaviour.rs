@@ -2,24 +2,23 @@
 
 use libp2p::gossipsub::{self, TopicHash};
 use libp2p::identity::Keypair;
-use libp2p::kad;
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::{
-    PeerId, StreamProtocol, Swarm, SwarmBuilder, identify, memory_connection_limits, ping,
+    PeerId, StreamProtocol, Swarm, SwarmBuilder, identify, kad, memory_connection_limits, ping,
 };
 
-use crate::net::connecting::listening::NetError;
-use crate::net::connecting::membership::Membership;
-use crate::net::connecting::nat::Protocols;
-use crate::net::connecting::ordered::Heard;
-use crate::net::connecting::{connection_limits, streams, swarm_proof};
-use crate::net::finding::dht::Dht;
-use crate::net::finding::neighbours::LocalDiscovery;
-use crate::net::finding::provider_store::ProviderStore;
-use crate::net::limits;
-use crate::net::naming::peer_names::MachineName;
-use crate::net::naming::swarm_key::SwarmName;
-use crate::net::tuning::{CONNECTIONS, DHT, GOSSIP};
+use crate::connecting::listening::NetError;
+use crate::connecting::membership::Membership;
+use crate::connecting::nat::Protocols;
+use crate::connecting::ordered::Heard;
+use crate::connecting::{connection_limits, streams, swarm_proof};
+use crate::finding::dht::Dht;
+use crate::finding::neighbours::LocalDiscovery;
+use crate::finding::provider_store::ProviderStore;
+use crate::limits;
+use crate::naming::peer_names::MachineName;
+use crate::naming::swarm_key::SwarmName;
+use crate::tuning::{CONNECTIONS, DHT, GOSSIP};
 
 type TopicFilter = gossipsub::MaxCountSubscriptionFilter<
     gossipsub::CallbackSubscriptionFilter<fn(&TopicHash) -> bool>,

@@ -24,20 +24,20 @@ use tracing::Instrument;
 use super::behaviour::BehaviourEvent;
 use super::peer::{Connection, PeerState, Reader};
 use super::state::{Deferred, Query, SwarmTask};
-use crate::net::callbacks::Verdict;
-use crate::net::connecting::commands::Dialled;
-use crate::net::connecting::nat::dial_back;
-use crate::net::connecting::probe::Probe;
-use crate::net::connecting::streams::{self, Kind, dial_error_text};
-use crate::net::connecting::tether;
-use crate::net::finding::cpu_adverts;
-use crate::net::naming::peer_names::span;
-use crate::net::naming::reach::{self, Reach};
-use crate::net::naming::{addr, versions};
-use crate::net::transferring::event_queue::Event;
-use crate::net::transferring::{blob_fetch, direct_messages};
-use crate::net::tuning::TRANSFERS;
-use crate::net::{limits, removal};
+use crate::callbacks::Verdict;
+use crate::connecting::commands::Dialled;
+use crate::connecting::nat::dial_back;
+use crate::connecting::probe::Probe;
+use crate::connecting::streams::{self, Kind, dial_error_text};
+use crate::connecting::tether;
+use crate::finding::cpu_adverts;
+use crate::naming::peer_names::span;
+use crate::naming::reach::{self, Reach};
+use crate::naming::{addr, versions};
+use crate::transferring::event_queue::Event;
+use crate::transferring::{blob_fetch, direct_messages};
+use crate::tuning::TRANSFERS;
+use crate::{limits, removal};
 
 impl SwarmTask {
     pub fn on_swarm_event(&mut self, event: SwarmEvent<BehaviourEvent>) {

@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use super::nat_state::NatStatus;
 use super::peer::Connection;
 use super::state::SwarmTask;
-use crate::net::connecting::nat::relay_places::{Relay, circuit};
-use crate::net::connecting::nat::traversal::Reachability;
-use crate::net::connecting::nat::{ProtocolsEvent, dial_back};
-use crate::net::connecting::streams::{Kind, Opening};
-use crate::net::naming::reach::{Reach, is_relayed, is_tcp};
-use crate::net::transferring::event_queue::Event;
-use crate::net::tuning::NAT;
+use crate::connecting::nat::relay_places::{Relay, circuit};
+use crate::connecting::nat::traversal::Reachability;
+use crate::connecting::nat::{ProtocolsEvent, dial_back};
+use crate::connecting::streams::{Kind, Opening};
+use crate::naming::reach::{Reach, is_relayed, is_tcp};
+use crate::transferring::event_queue::Event;
+use crate::tuning::NAT;
 
 impl SwarmTask {
     /// Does what is due for the connections to other networks. Called several times per second.

@@ -12,11 +12,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::peer::{PeerState, Upgrade};
-use crate::net::connecting::nat::traversal::{Reachability, Traversal};
-use crate::net::limits;
-use crate::net::naming::addr;
-use crate::net::naming::reach::{self, is_relayed, is_tcp};
-use crate::net::tuning::NAT;
+use crate::connecting::nat::traversal::{Reachability, Traversal};
+use crate::limits;
+use crate::naming::addr;
+use crate::naming::reach::{self, is_relayed, is_tcp};
+use crate::tuning::NAT;
 
 /// NAT traversal in the swarm task.
 pub struct Nat {
@@ -127,7 +127,7 @@ impl Nat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::swarm_task::peer::tests::member;
+    use crate::swarm_task::peer::tests::member;
 
     #[test]
     fn a_relay_that_is_lost_again_and_again_leaves_room_for_other_members() {

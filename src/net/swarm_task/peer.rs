@@ -13,12 +13,12 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::net::connecting::commands::PeerInfo;
-use crate::net::connecting::nat::relay_places::Relay;
-use crate::net::connecting::probe::Probe;
-use crate::net::limits;
-use crate::net::naming::addr;
-use crate::net::naming::reach::{self, Reach, is_relayed};
+use crate::connecting::commands::PeerInfo;
+use crate::connecting::nat::relay_places::Relay;
+use crate::connecting::probe::Probe;
+use crate::limits;
+use crate::naming::addr;
+use crate::naming::reach::{self, Reach, is_relayed};
 
 /// State of a connected peer.
 pub struct PeerState {
@@ -196,9 +196,9 @@ pub mod tests {
     use futures::channel::oneshot;
 
     use super::*;
-    use crate::net::connecting::probe::Step;
-    use crate::net::naming::addr::tests::addrs;
-    use crate::net::tuning::CONNECTIONS;
+    use crate::connecting::probe::Step;
+    use crate::naming::addr::tests::addrs;
+    use crate::tuning::CONNECTIONS;
 
     /// Creates a member that was dialled at the given addresses. The connections have the numbers
     /// 0, 1, and so on.

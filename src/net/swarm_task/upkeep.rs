@@ -12,15 +12,15 @@ use tokio::time::Instant;
 
 use super::peer::PeerState;
 use super::state::{Query, SwarmTask};
-use crate::net::connecting::probe::{Probe, Step};
-use crate::net::connecting::streams::{Kind, OpenError, Opening};
-use crate::net::connecting::trimming::{Link, missing, surplus};
-use crate::net::finding::candidates::sample;
-use crate::net::limits;
-use crate::net::naming::peer_names::span;
-use crate::net::naming::topic::Topic;
-use crate::net::naming::{addr, reach};
-use crate::net::tuning::{CONNECTIONS, DHT};
+use crate::connecting::probe::{Probe, Step};
+use crate::connecting::streams::{Kind, OpenError, Opening};
+use crate::connecting::trimming::{Link, missing, surplus};
+use crate::finding::candidates::sample;
+use crate::limits;
+use crate::naming::peer_names::span;
+use crate::naming::topic::Topic;
+use crate::naming::{addr, reach};
+use crate::tuning::{CONNECTIONS, DHT};
 
 impl SwarmTask {
     /// Does what is due for the connections to members. Called several times per second, or every

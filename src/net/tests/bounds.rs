@@ -5,10 +5,10 @@ use essaim_jobs::{BlobRef, Keypair};
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::net::connecting::framing::encode_blob_ref;
-use crate::net::connecting::streams::Kind;
-use crate::net::naming::addr;
-use crate::net::{DIRECT_BYTES, GREETING_BYTES, GREETINGS, SendError, TooManyGreetings, limits};
+use crate::connecting::framing::encode_blob_ref;
+use crate::connecting::streams::Kind;
+use crate::naming::addr;
+use crate::{DIRECT_BYTES, GREETING_BYTES, GREETINGS, SendError, TooManyGreetings, limits};
 
 #[tokio::test]
 async fn a_message_that_is_too_long_ends_its_stream_and_nothing_else() {

@@ -6,9 +6,9 @@ use std::net::{TcpListener, UdpSocket};
 use libp2p::kad;
 
 use super::*;
-use crate::net::connecting::commands::Command;
-use crate::net::finding::blob_providers;
-use crate::net::{Advert, NetError, Unreached, limits};
+use crate::connecting::commands::Command;
+use crate::finding::blob_providers;
+use crate::{Advert, NetError, Unreached, limits};
 
 fn advert(cores: u16) -> Advert {
     Advert {
@@ -137,7 +137,7 @@ async fn a_port_that_is_taken_is_reported() {
     let (tcp, udp) =
         (TcpListener::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
     let node = Node::new(config()).await;
-    let (own, _) = crate::net::naming::addr::split_peer(node.multiaddr());
+    let (own, _) = crate::naming::addr::split_peer(node.multiaddr());
     let taken = [
         format!("/ip4/127.0.0.1/tcp/{}", tcp.local_addr().unwrap().port()),
         format!("/ip4/127.0.0.1/udp/{}/quic-v1", udp.local_addr().unwrap().port()),
@@ -175,7 +175,7 @@ async fn nodes_of_one_machine_meet_through_a_folder() {
     assert_eq!(files().len(), 2);
     // A killed node leaves its file; a node that cannot dial it deletes the file. Unrelated files
     // are left alone.
-    let dead = crate::net::naming::addr::peer_id(NodeId([1; 32]));
+    let dead = crate::naming::addr::peer_id(NodeId([1; 32]));
     let stale = swarm.join(format!("{dead}.addrs"));
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     std::fs::write(&stale, format!("/ip4/127.0.0.1/tcp/{port}\n")).unwrap();
@@ -222,7 +222,7 @@ async fn nodes_of_one_machine_with_the_same_key_learn_of_each_other() {
     let (one, other) = (Node::new(copied()).await, Node::new(copied()).await);
     for (node, namesake) in [(&one, &other), (&other, &one)] {
         let found = timeout(DEADLINE, node.net.namesake()).await.unwrap();
-        assert_eq!(found, crate::net::naming::addr::split_peer(namesake.multiaddr()).0);
+        assert_eq!(found, crate::naming::addr::split_peer(namesake.multiaddr()).0);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Performance figures: `cargo test -p essaim --lib figures -- --ignored --nocapture`.
+//! Performance figures: `cargo test -p essaim-net figures -- --ignored --nocapture`.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -36,7 +36,7 @@ async fn figures() {
     let mut chain = vec![Node::new(config()).await];
     for _ in 1..20 {
         let node = Node::knowing(chain.last().unwrap()).await;
-        node.net.advertise(crate::net::Advert { lends: true, ..Default::default() }).await;
+        node.net.advertise(crate::Advert { lends: true, ..Default::default() }).await;
         chain.push(node);
     }
     eventually("the swarm has settled", || async {

@@ -7,21 +7,20 @@ use essaim_jobs::{BlobRef, JobId};
 use futures::StreamExt;
 use futures::future::{join_all, select_all};
 use futures::io::{AsyncReadExt, AsyncWriteExt};
-use libp2p::gossipsub;
 use libp2p::identity::Keypair;
 use libp2p::swarm::{Config as SwarmConfig, SwarmEvent};
-use libp2p::{PeerId, Swarm};
+use libp2p::{PeerId, Swarm, gossipsub};
 
 use super::*;
-use crate::net::connecting::commands::Command;
-use crate::net::connecting::framing::encode_blob_ref;
-use crate::net::connecting::ordered::Heard;
-use crate::net::connecting::streams::Kind;
-use crate::net::connecting::swarm_proof;
-use crate::net::naming::addr;
-use crate::net::naming::reach::is_relayed;
-use crate::net::swarm_task::behaviour::{self, Gossip};
-use crate::net::{SwarmName, Topic, limits};
+use crate::connecting::commands::Command;
+use crate::connecting::framing::encode_blob_ref;
+use crate::connecting::ordered::Heard;
+use crate::connecting::streams::Kind;
+use crate::connecting::swarm_proof;
+use crate::naming::addr;
+use crate::naming::reach::is_relayed;
+use crate::swarm_task::behaviour::{self, Gossip};
+use crate::{SwarmName, Topic, limits};
 
 /// Returns a swarm whose topics and protocols have the longest names.
 fn longest_swarm() -> SwarmName {

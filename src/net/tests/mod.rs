@@ -21,11 +21,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
 use essaim_jobs::{BlobId, NodeId};
 use tokio::time::{sleep, timeout};
 
 use super::{Config, Event, Events, Handle, Multiaddr, PeerAddr, Verdict, start};
-use crate::blob::Blob;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

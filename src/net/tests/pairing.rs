@@ -1,8 +1,8 @@
 //! Tests of pairing two machines by a short code, over real connections.
 
 use super::*;
-use crate::net::SwarmName;
-use crate::net::pairing::{Code, Offer, PairError, take};
+use crate::SwarmName;
+use crate::pairing::{Code, Offer, PairError, take};
 
 /// Offers a code on loopback, and returns the offer with its address.
 async fn offer(listen: &str) -> (Offer, PeerAddr) {

@@ -3,17 +3,17 @@
 use std::sync::atomic::AtomicUsize;
 
 use blob_exchange::{Layout, PIECE_BYTES};
+use essaim_base::blob::{PieceError, Pieces};
 use essaim_jobs::{BlobRef, IntervalSet};
+use essaim_store::{CompleteBlob, PartialBlob, PartialBlobExt};
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::blob::{PieceError, Pieces};
-use crate::net::connecting::framing::encode_blob_ref;
-use crate::net::connecting::streams::Kind;
-use crate::net::naming::addr;
-use crate::net::{FetchError, limits};
-use crate::store::{CompleteBlob, PartialBlob};
+use crate::connecting::framing::encode_blob_ref;
+use crate::connecting::streams::Kind;
+use crate::naming::addr;
+use crate::{FetchError, limits};
 
 fn bytes(pieces: u64) -> Bytes {
     let words = (0..(pieces * PIECE_BYTES / 8))

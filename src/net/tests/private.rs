@@ -21,9 +21,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 
 use super::*;
-use crate::net::SwarmName;
-use crate::net::connecting::swarm_proof::{self, next_stream};
-use crate::net::naming::addr;
+use crate::SwarmName;
+use crate::connecting::swarm_proof::{self, next_stream};
+use crate::naming::addr;
 
 pub(super) const TRANSPORTS: [&str; 2] = ["/ip4/127.0.0.1/tcp/0", "/ip4/127.0.0.1/udp/0/quic-v1"];
 

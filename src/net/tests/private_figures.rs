@@ -1,7 +1,7 @@
 //! Costs of a private swarm: the time and the bytes that the proof of the key adds to each
 //! connection, and the throughput of a large blob. A public swarm is measured in turns with it.
 //!
-//! `cargo test --release -p essaim --lib private_figures -- --ignored --nocapture`
+//! `cargo test --release -p essaim-net private_figures -- --ignored --nocapture`
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,9 +19,9 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 
 use super::private::{TRANSPORTS, at, connect, driven, socket};
 use super::*;
-use crate::net::SwarmName;
-use crate::net::connecting::swarm_proof::{self, next_stream};
-use crate::net::naming::reach::is_tcp;
+use crate::SwarmName;
+use crate::connecting::swarm_proof::{self, next_stream};
+use crate::naming::reach::is_tcp;
 
 const CONNECTIONS: usize = 200;
 const TRANSFERS: usize = 5;

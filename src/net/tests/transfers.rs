@@ -7,7 +7,7 @@ use bytes::Bytes;
 use essaim_jobs::BlobRef;
 
 use super::*;
-use crate::net::{FetchError, PublishError, SendError, Topic};
+use crate::{FetchError, PublishError, SendError, Topic};
 
 fn numbered(n: u32) -> Bytes {
     // Messages of many lengths, the longest of several stream windows.
@@ -53,7 +53,7 @@ async fn messages_wait_for_a_slow_receiver_and_none_is_lost() {
                 }
             }
         }
-        async move { sent as usize > crate::net::limits::EVENTS }
+        async move { sent as usize > crate::limits::EVENTS }
     })
     .await;
     for n in 0..sent {
@@ -184,10 +184,10 @@ async fn only_valid_gossip_is_forwarded() {
     assert_eq!(three.until("gossip", heard).await, (one.id(), Bytes::from_static(b"good")));
     publish(three.net.clone(), b"back").await.unwrap();
     assert_eq!(one.until("gossip", heard).await, (three.id(), Bytes::from_static(b"back")));
-    let large = Bytes::from(vec![b'x'; crate::net::GOSSIP_BYTES + 1]);
+    let large = Bytes::from(vec![b'x'; crate::GOSSIP_BYTES + 1]);
     assert_eq!(one.net.publish(Topic::Jobs, large.clone()).await, Err(PublishError::TooLarge));
     one.net.publish(Topic::Jobs, large.slice(1..)).await.unwrap();
-    assert_eq!(three.until("gossip", heard).await.1.len(), crate::net::GOSSIP_BYTES);
+    assert_eq!(three.until("gossip", heard).await.1.len(), crate::GOSSIP_BYTES);
 }
 
 #[tokio::test]

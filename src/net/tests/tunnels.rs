@@ -8,9 +8,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::{Multiaddr, Node, config};
-use crate::net::connecting::commands::{Command, channel};
-use crate::net::connecting::streams::OpenError;
-use crate::net::connecting::tether;
+use crate::HandleExt;
+use crate::connecting::commands::{Command, channel};
+use crate::connecting::streams::OpenError;
+use crate::connecting::tether;
 
 /// Connects two nodes through a task. Returns the address that `from` has dialled, and the task.
 async fn connect(from: &Node, to: &Node) -> (Multiaddr, JoinHandle<()>) {

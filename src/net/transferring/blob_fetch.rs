@@ -14,6 +14,8 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
+use essaim_base::keyed_semaphore::KeyedSemaphore;
 use essaim_jobs::{BlobId, BlobRef, NodeId};
 use essaim_os::file::AtOffset;
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, WriteHalf};
@@ -27,17 +29,15 @@ use super::packing::{Packer, unpack};
 use super::quotas::PeerPlaces;
 use super::rate_floor::RateFloor;
 use super::upload_limit::UploadLimit;
-use crate::blob::Blob;
-use crate::keyed_semaphore::KeyedSemaphore;
-use crate::net::callbacks::Serve;
-use crate::net::connecting::commands::Client;
-use crate::net::connecting::framing::{
+use crate::callbacks::Serve;
+use crate::connecting::commands::Client;
+use crate::connecting::framing::{
     decode_blob_ref, encode_blob_ref, read_exact, read_head, with_stall_timeout, write_all,
 };
-use crate::net::connecting::streams::{Kind, OpenError};
-use crate::net::limits;
-use crate::net::naming::addr;
-use crate::net::tuning::TRANSFERS;
+use crate::connecting::streams::{Kind, OpenError};
+use crate::limits;
+use crate::naming::addr;
+use crate::tuning::TRANSFERS;
 
 /// Reason why a blob was not fetched.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -432,8 +432,8 @@ mod tests {
     use futures::future::join_all;
 
     use super::*;
-    use crate::net::Config;
-    use crate::net::tests::{Node, config, eventually, serving};
+    use crate::Config;
+    use crate::tests::{Node, config, eventually, serving};
 
     /// Returns two connected nodes, and references to the blobs served by the first node.
     async fn pair() -> (Node, Node, Vec<BlobRef>) {

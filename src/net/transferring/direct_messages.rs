@@ -19,13 +19,13 @@ use tokio::time::timeout;
 use tracing::Instrument;
 
 use super::event_queue::{Event, EventQueue};
-use crate::net::connecting::commands::Client;
-use crate::net::connecting::framing::{read_body, read_head, with_stall_timeout, write_all};
-use crate::net::connecting::streams::Kind;
-use crate::net::limits;
-use crate::net::naming::addr;
-use crate::net::naming::peer_names::span;
-use crate::net::tuning::TRANSFERS;
+use crate::connecting::commands::Client;
+use crate::connecting::framing::{read_body, read_head, with_stall_timeout, write_all};
+use crate::connecting::streams::Kind;
+use crate::limits;
+use crate::naming::addr;
+use crate::naming::peer_names::span;
+use crate::tuning::TRANSFERS;
 
 /// Reason why a message was not sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -402,7 +402,7 @@ pub async fn read(stream: Stream, from: NodeId, events: EventQueue) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::tests::Node;
+    use crate::tests::Node;
 
     #[tokio::test]
     async fn the_stream_for_an_answer_is_opened_before_the_question_is_read() {

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use essaim_jobs::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::net::limits;
-use crate::net::naming::topic::Topic;
+use crate::limits;
+use crate::naming::topic::Topic;
 
 /// Network event, such as a new connection or a received message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub enum Event {
 pub struct Events(mpsc::Receiver<Queued>);
 
 #[derive(Debug)]
-pub(in crate::net) struct Queued {
+pub(crate) struct Queued {
     event: Event,
     /// Memory reservation for a queued direct message. The reservation ends when the message leaves
     /// the queue.

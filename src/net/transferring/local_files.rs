@@ -19,6 +19,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
+use essaim_base::private_files;
 use essaim_jobs::{BlobRef, NodeId};
 use essaim_os::file::AtOffset;
 use essaim_os::socket::{Connection, Listener, PASSES_FILES, User};
@@ -28,14 +30,12 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::shared_files::SharedFiles;
-use crate::blob::Blob;
-use crate::net::callbacks::Serve;
-use crate::net::connecting::commands::Client;
-use crate::net::connecting::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref};
-use crate::net::limits;
-use crate::net::naming::swarm_key::SwarmName;
-use crate::net::tuning::TRANSFERS;
-use crate::private_files;
+use crate::callbacks::Serve;
+use crate::connecting::commands::Client;
+use crate::connecting::framing::{BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref};
+use crate::limits;
+use crate::naming::swarm_key::SwarmName;
+use crate::tuning::TRANSFERS;
 
 /// Nodes from whose files this node copies blobs: this user's other nodes on this machine in the
 /// same swarm, and all peers if there is a shared folder.

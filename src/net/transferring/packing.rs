@@ -11,8 +11,8 @@ use std::time::Instant;
 use bytes::Bytes;
 use essaim_jobs::{NodeId, ability};
 
-use crate::net::naming::versions;
-use crate::net::tuning::TRANSFERS;
+use crate::naming::versions;
+use crate::tuning::TRANSFERS;
 
 /// Fastest level that still codes the entropy. It compresses some 300 MB of text per second.
 const LEVEL: i32 = 1;
@@ -80,7 +80,7 @@ pub fn unpack(packed: &[u8], piece: &mut [u8]) -> io::Result<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::tests::noise;
+    use crate::tests::noise;
 
     #[test]
     fn a_piece_is_unpacked_only_up_to_the_expected_size() {

@@ -8,11 +8,11 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use essaim_base::keyed_semaphore::KeyedSemaphore;
 use essaim_jobs::NodeId;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::keyed_semaphore::KeyedSemaphore;
-use crate::net::limits;
+use crate::limits;
 
 /// Places for the blobs that a node serves at once, in total, per peer and per IP address.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl ServingPlaces {
     }
 
     /// Returns the places for answers to one peer. The `network` is the result of
-    /// [`crate::net::naming::reach::public_network`].
+    /// [`crate::naming::reach::public_network`].
     pub fn of(&self, peer: NodeId, network: Option<IpAddr>) -> PeerPlaces {
         PeerPlaces {
             own: self.by_peer.of(peer),

@@ -14,8 +14,8 @@ use futures::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use crate::net::limits;
-use crate::net::tuning::TRANSFERS;
+use crate::limits;
+use crate::tuning::TRANSFERS;
 
 /// Leaky bucket that checks the average rate of one transfer. Only the time that this node waits
 /// for the peer counts, but not the time for the disk or for this node's own upload limit.

@@ -16,6 +16,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use essaim_base::blob::Blob;
 use essaim_jobs::{BlobId, BlobRef, NodeId};
 use essaim_os::file::{bytes_of_name, name_of_bytes, open_shared};
 use futures::io::{AsyncReadExt, AsyncWriteExt};
@@ -23,12 +24,11 @@ use libp2p::Stream;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use crate::blob::Blob;
-use crate::net::connecting::commands::Client;
-use crate::net::connecting::framing::{read_exact, with_stall_timeout, write_all};
-use crate::net::connecting::streams::Kind;
-use crate::net::limits;
-use crate::net::naming::addr;
+use crate::connecting::commands::Client;
+use crate::connecting::framing::{read_exact, with_stall_timeout, write_all};
+use crate::connecting::streams::Kind;
+use crate::limits;
+use crate::naming::addr;
 
 /// Function that returns the path of the file that contains a blob, and the blob's offset in it.
 /// Called where blocking is allowed.
@@ -77,7 +77,7 @@ impl SharedFiles {
 
     /// Asks the node `from` for the file that contains the blob `name`, and opens it. The bytes in
     /// the file are not verified, and the file may be too short.
-    pub(in crate::net) async fn request(
+    pub(crate) async fn request(
         &self,
         client: &Client,
         from: NodeId,
@@ -96,7 +96,7 @@ impl SharedFiles {
     }
 
     /// Reads a request for a blob, and names the file that contains it.
-    pub(in crate::net) async fn answer(self, mut stream: Stream) -> io::Result<()> {
+    pub(crate) async fn answer(self, mut stream: Stream) -> io::Result<()> {
         let mut id = [0; 32];
         read_exact(&mut stream, &mut id).await?;
         let found = self.blocking(move |shared| {

@@ -1,24 +1,24 @@
 //! Bound on a job's wrong results, in the forms in which the doors pass it on.
 
 use coordinator_free::Bound;
+use easy_ext::ext;
 use essaim_jobs::Diagnostic;
+use essaim_store::{Outputs, RunsExt};
 use serde_json::{Value, json};
-
-use crate::store::Outputs;
 
 /// Share of wrong results beyond which a bound is of little use.
 const WEAK: f64 = 0.2;
 
-impl Outputs {
+#[ext(OutputsBound)]
+pub impl Outputs {
     /// Returns the evidence about the job's results from strangers, once all outputs are final. It is
     /// empty before, and for a job without such results. Reads the disk.
-    #[must_use]
-    pub fn bound(&self) -> Bound {
+    fn bound(&self) -> Bound {
         self.runs().evidence().unwrap_or_default()
     }
 
     /// Returns the same for the earlier jobs from which this one has taken outputs.
-    pub(crate) fn earlier_bound(&self) -> Bound {
+    fn earlier_bound(&self) -> Bound {
         let mut all = Bound::default();
         self.runs().earlier_evidence().iter().for_each(|bound| all.add(bound));
         all
@@ -39,7 +39,7 @@ pub fn bound_fields(bound: &Bound) -> Value {
 }
 
 /// Describes the bound of a job, and that of the jobs from which it has taken outputs, in a line each.
-pub(crate) fn bound_lines(own: &Bound, earlier: &Bound) -> impl Iterator<Item = String> + use<> {
+pub fn bound_lines(own: &Bound, earlier: &Bound) -> impl Iterator<Item = String> + use<> {
     let is_weak = own.share().is_none_or(|share| share > WEAK);
     let advice = if is_weak { "; --wrong-below asks for a bound" } else { "" };
     let own = (own.results() > 0).then(|| format!("{own}{advice}"));

@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use essaim_base::keyed_semaphore::KeyedSemaphore;
 use essaim_jobs::{ChunkIndex, NodeId};
 use futures::future::{AbortHandle, AbortRegistration};
 use tokio::sync::Semaphore;
-
-use crate::keyed_semaphore::KeyedSemaphore;
 
 /// Maximum number of outputs per job that an author fetches at the same time. Outputs of up to 1
 /// MiB are in memory until they are stored, larger ones in files.

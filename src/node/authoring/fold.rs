@@ -4,11 +4,11 @@
 use std::io::Write;
 
 use bytes::Bytes;
+use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::Role;
 use essaim_worker::{ChunkSpec, Failure, JobSpec, Program, StopFlag};
 
-use crate::blob::{Blob, PIECE};
-use crate::node::segment::Segment;
+use crate::segment::Segment;
 
 /// Program and arguments for combining the outputs of all chunks into one result.
 #[derive(Debug)]

@@ -7,16 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use essaim_base::blob::Blob;
 use essaim_jobs::{BlobRef, IntervalSet, JobId, Manifest, NodeId, Page, bounds, decode, encode};
+use essaim_net as net;
+use essaim_store::{Blobs, CachedBlob, Inputs, KeptJob, Output, Outputs, SealedOutput};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::blob::Blob;
-use crate::net;
-use crate::node::running::source::{LARGE_BYTES, Source, rank};
-use crate::node::tuning::TUNING;
-use crate::node::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
-use crate::store::{Blobs, CachedBlob, Inputs, KeptJob, Output, Outputs, SealedOutput};
+use crate::running::source::{LARGE_BYTES, Source, rank};
+use crate::tuning::TUNING;
+use crate::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
 
 /// Number of peers that receive a copy of each blob. When three of ten peers vanish together, three
 /// copies lose one blob in 120, and four lose none.
@@ -349,10 +349,10 @@ mod tests {
 
     use bytes::Bytes;
     use essaim_jobs::AuthorId;
+    use essaim_net::{Config, Events, Serve, Verdict};
+    use essaim_store::BlobCache;
 
     use super::*;
-    use crate::net::{Config, Events, Serve, Verdict};
-    use crate::store::BlobCache;
 
     /// Starts the network of a node on loopback. The network runs as long as its events exist.
     async fn start(serve: Serve) -> (net::Handle, Events) {

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use coordinator_free::io::{Notice, View};
 use coordinator_free::message::Reason;
 use coordinator_free::{Checks, MemberView};
+use easy_ext::ext;
 use essaim_jobs::{JobId, Manifest, NodeId};
+use essaim_store::{Inputs, Outputs};
 use essaim_worker::{DataFile, JobSpec};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::handover::Handed;
-use crate::node::observing::diagnosis::standby::StandbyNotice;
-use crate::node::observing::snapshot::{JobSnapshot, Traffic};
-use crate::node::running::assets;
-use crate::node::segment::Segment;
-use crate::node::tabs::offer::BROWSERS;
-use crate::store::{Inputs, Outputs};
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::observing::snapshot::{JobSnapshot, Traffic};
+use crate::running::assets;
+use crate::segment::Segment;
+use crate::tabs::offer::BROWSERS;
 
 /// Handle of a job submitted by this node's user.
 #[derive(Debug)]
@@ -52,6 +53,32 @@ impl Job {
     #[must_use]
     pub fn spec(&self) -> JobSpec {
         assets::spec(&self.manifest, Arc::clone(&self.data))
+    }
+}
+
+#[ext(JobExt)]
+pub impl Job {
+    /// Returns the handle of a new job without earlier results, whose node reports on `channels`.
+    fn new(
+        Segment { manifest, inputs, outputs }: Segment,
+        data: Arc<[DataFile]>,
+        channels: (mpsc::Receiver<Notice>, watch::Receiver<Progress>, oneshot::Receiver<End>),
+    ) -> Job {
+        let (notices, progress, ended) = channels;
+        let (id, distrusted, again, reused) = (manifest.id(), 0, false, 0);
+        Job {
+            id,
+            manifest,
+            data,
+            distrusted,
+            inputs,
+            outputs,
+            again,
+            reused,
+            notices,
+            progress,
+            ended,
+        }
     }
 }
 
@@ -107,9 +134,10 @@ pub struct Progress {
     pub lost_files: bool,
 }
 
-impl Progress {
+#[ext(ProgressExt)]
+pub impl Progress {
     /// Returns the peers that take part in the job and respond. `me` is this node.
-    pub(crate) fn live_peers(&self, me: NodeId) -> impl Iterator<Item = &MemberView> {
+    fn live_peers(&self, me: NodeId) -> impl Iterator<Item = &MemberView> {
         let members = self.view.iter().flat_map(|view| &view.members);
         members.filter(move |member| ![me, BROWSERS].contains(&member.node) && member.alive)
     }

@@ -5,18 +5,16 @@
 //! (`essaim peers --mine`).
 
 use std::collections::HashSet;
-use std::fs;
-use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use essaim_base::machine::meeting_place;
+use essaim_base::private_files;
+use essaim_base::saved::whole;
 use essaim_jobs::NodeId;
+use essaim_net::SwarmName;
 use serde::{Deserialize, Serialize};
-
-use crate::machine::meeting_place;
-use crate::net::SwarmName;
-use crate::private_files;
-use crate::saved::whole;
 
 /// Name of the folder that lists the user's nodes on this machine.
 const FOLDER: &str = "nodes";

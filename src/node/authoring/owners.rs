@@ -1,5 +1,5 @@
 //! Owners of this node's peers. Workers prove to the author's node to whom they belong
-//! ([`Ownership`](crate::node::wire::Ownership)), so the author's node learns whose machines work for it.
+//! ([`Ownership`](crate::wire::Ownership)), so the author's node learns whose machines work for it.
 
 use std::collections::{HashSet, VecDeque};
 

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use essaim_jobs::NodeId;
+use essaim_store::{Home, Reputation, StoreError};
 
-use crate::node::since_1970;
-use crate::node::tuning::TUNING;
-use crate::store::{Home, Reputation, StoreError};
+use crate::since_1970;
+use crate::tuning::TUNING;
 
 /// Number of passed checks needed per wrong result for a good reputation.
 const GOOD: u64 = 40;

@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use coordinator_free::message::{Message, initials};
 use essaim_jobs::{ChunkSet, JobId, NodeId, encode};
+use essaim_net::{self as net, Event, KeyFolder, NetError, Topic};
+use essaim_store::{Home, derived_seed, read_keepers};
 use libp2p::Multiaddr;
 use libp2p::multiaddr::Protocol;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::net::{self, Event, KeyFolder, NetError, Topic};
-use crate::node::tuning::TUNING;
-use crate::node::wire::Direct;
-use crate::store::{Home, derived_seed, read_keepers};
+use crate::tuning::TUNING;
+use crate::wire::Direct;
 
 /// Maximum number of peers that are asked in addition to the recorded members.
 const MAX_PEERS: usize = 256;

@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use essaim_base::private_files;
 use essaim_jobs::{BlobId, Limits};
 use essaim_os::confine::IS_CONFINED;
 use essaim_os::process::this_executable;
@@ -16,7 +17,6 @@ use essaim_worker::process::{Launch, ProcessConfig, Protection, sandbox};
 use essaim_worker::{Chunk, JobSpec, ProgramId, Report, Request, Role, Sandbox, Workers};
 
 use super::{StartError, Unconfined};
-use crate::private_files;
 
 /// First command-line argument that makes the executable run as a sandbox process. It is not meant
 /// for users.
@@ -61,7 +61,7 @@ pub fn run_if_started_as_sandbox() {
 
 /// Returns true if this executable can start itself as a sandbox process, because `sandbox::init` has been
 /// called.
-pub(crate) fn is_ready() -> bool {
+pub fn is_ready() -> bool {
     READY.load(Ordering::Relaxed)
 }
 

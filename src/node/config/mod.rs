@@ -6,13 +6,13 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use essaim_net::{Internet, MachineName, NetError, PeerAddr, SharedFiles, SwarmName};
+use essaim_store::{Blobs, Home, HomeError, StoreError, is_full};
 use essaim_worker::process::{ProcessConfig, Protection};
 use essaim_worker::{EngineError, Sandbox};
 use libp2p::Multiaddr;
 
 use super::lending::governor::Terms;
-use crate::net::{Internet, MachineName, NetError, PeerAddr, SharedFiles, SwarmName};
-use crate::store::{Blobs, Home, HomeError, StoreError, is_full};
 
 /// Configuration of a node.
 #[derive(Debug)]

@@ -11,11 +11,11 @@ use tracing::info;
 
 use super::context::{Context, TaskEvent};
 use super::{accounts, kept, saving};
-use crate::node::authoring::handover::{self, Answer};
-use crate::node::job::JobState;
-use crate::node::lending::safekeeping::Promise;
-use crate::node::running::source::Source;
-use crate::node::wire::{BUNDLES, VerifiedAnnouncement};
+use crate::authoring::handover::{self, Answer};
+use crate::job::JobState;
+use crate::lending::safekeeping::Promise;
+use crate::running::source::Source;
+use crate::wire::{BUNDLES, VerifiedAnnouncement};
 
 /// Maximum number of blobs that this node keeps for a job in addition to the job's own: bundles of
 /// outputs, and their list.

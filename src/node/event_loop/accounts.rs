@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use coordinator_free::Member;
 use essaim_jobs::{AuthorId, NodeId, Signed};
+use essaim_store::{Account, Given, Reputation};
 
 use super::context::Context;
-use crate::node::authoring::owners::Owners;
-use crate::node::job::{AuthorSide, JobState};
-use crate::node::lending::weights::{Place, claims, givers, loads, weights};
-use crate::node::wire::{Direct, Ownership};
-use crate::node::write_to_disk;
-use crate::store::{Account, Given, Reputation};
+use crate::authoring::owners::Owners;
+use crate::job::{AuthorSide, JobState};
+use crate::lending::weights::{Place, claims, givers, loads, weights};
+use crate::wire::{Direct, Ownership};
+use crate::write_to_disk;
 
 /// Work that other people's machines have done for this node's user.
 pub(super) struct Accounts {

@@ -8,16 +8,16 @@ use bytes::Bytes;
 use coordinator_free::Tuning;
 use essaim_jobs::bounds::Text;
 use essaim_jobs::{BlobId, JobId, NodeId, Signed, encode};
+use essaim_net::{self as net, HandleExt, Topic};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::context::{JobTable, LocalNode, MAX_JOBS};
-use crate::net::{self, Topic};
-use crate::node::job::JobState;
-use crate::node::since_1970;
-use crate::node::tuning::TUNING;
-use crate::node::wire::{ADDRESSES, Announcement, AuthorLocation, Direct, keep_time};
+use crate::job::JobState;
+use crate::since_1970;
+use crate::tuning::TUNING;
+use crate::wire::{ADDRESSES, Announcement, AuthorLocation, Direct, keep_time};
 
 /// Maximum number of connected peers that receive a new job's announcement directly.
 const DIRECT_ANNOUNCEMENTS: usize = 64;

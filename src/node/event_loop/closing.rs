@@ -7,20 +7,21 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use coordinator_free::message::{Close, Message, Reason};
 use essaim_jobs::{Halt, JobId, Signed, bounds, encode};
+use essaim_net::Topic;
+use essaim_store::RunsExt;
 use essaim_worker::Request;
 use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, info};
 
 use super::context::TaskEvent;
 use super::{EventLoop, fellows, saving, spans};
-use crate::net::Topic;
-use crate::node::authoring::handover::{Answer, Handed, Handover};
-use crate::node::authoring::job_handle::End;
-use crate::node::job::JobState;
-use crate::node::observing::outcome::{self, LocalEnd};
-use crate::node::running::prefetch::ticket;
-use crate::node::tuning::TUNING;
-use crate::node::wire::{Direct, keep_time};
+use crate::authoring::handover::{Answer, Handed, Handover};
+use crate::authoring::job_handle::End;
+use crate::job::JobState;
+use crate::observing::outcome::{self, LocalEnd};
+use crate::running::prefetch::ticket;
+use crate::tuning::TUNING;
+use crate::wire::{Direct, keep_time};
 
 /// Maximum number of queued answers from the peers taking over a job.
 const ANSWERS: usize = 1_024;

@@ -6,18 +6,18 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use coordinator_free::message::Close;
 use essaim_jobs::{JobId, NodeId, Signed};
+use essaim_store::History;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument;
 
 use super::{EventLoop, snapshots, spans};
-use crate::node::authoring::job_handle::OpenJob;
-use crate::node::job::OwnJob;
-use crate::node::observing::bottleneck::Bottleneck;
-use crate::node::observing::diagnosis::Finding;
-use crate::node::observing::snapshot::Snapshot;
-use crate::node::segment::Segment;
-use crate::node::wire::VerifiedAnnouncement;
-use crate::store::History;
+use crate::authoring::job_handle::OpenJob;
+use crate::job::OwnJob;
+use crate::observing::bottleneck::Bottleneck;
+use crate::observing::diagnosis::Finding;
+use crate::observing::snapshot::Snapshot;
+use crate::segment::Segment;
+use crate::wire::VerifiedAnnouncement;
 
 /// Command to the event loop of a node.
 pub enum Command {

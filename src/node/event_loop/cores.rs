@@ -12,9 +12,9 @@ use tracing::info;
 use super::accounts::Accounts;
 use super::context::Context;
 use super::status::StatusBoard;
-use crate::node::job::JobState;
-use crate::node::lending::claims::Claims;
-use crate::node::lending::governor::Lent;
+use crate::job::JobState;
+use crate::lending::claims::Claims;
+use crate::lending::governor::Lent;
 
 /// Need of one job for cores.
 struct Need {

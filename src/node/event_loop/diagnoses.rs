@@ -3,15 +3,15 @@
 use std::collections::VecDeque;
 
 use essaim_jobs::{ChunkIndex, Diagnostic, JobId, JobOptions, NodeId, Trust};
+use essaim_net::PeerInfo;
 use tokio::time::Instant;
 
 use super::context::Context;
 use super::cores::Cores;
-use crate::net::PeerInfo;
-use crate::node::observing::bottleneck::Bottleneck;
-use crate::node::observing::diagnosis::standby::StandbyNotice;
-use crate::node::observing::diagnosis::{Cause, Diagnosis, Finding};
-use crate::node::segment::Segment;
+use crate::observing::bottleneck::Bottleneck;
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::observing::diagnosis::{Cause, Diagnosis, Finding};
+use crate::segment::Segment;
 
 /// Maximum number of ended jobs whose bottlenecks the node remembers.
 const BOTTLENECKS: usize = 64;

@@ -8,15 +8,15 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use coordinator_free::message::{Close, Message, Reason};
 use essaim_jobs::{JobId, NodeId, Signed, decode, encode};
+use essaim_net::Topic;
+use essaim_store::{CLOSED_KEPT, ClosedJob};
 use tokio::sync::watch;
 use tracing::info;
 
 use super::context::Context;
-use crate::net::Topic;
-use crate::node::job::AuthorSide;
-use crate::node::wire::{CLOCK_TOLERANCE, Direct, VerifiedAnnouncement, keep_time};
-use crate::node::{since_1970, write_to_disk};
-use crate::store::{CLOSED_KEPT, ClosedJob};
+use crate::job::AuthorSide;
+use crate::wire::{CLOCK_TOLERANCE, Direct, VerifiedAnnouncement, keep_time};
+use crate::{since_1970, write_to_disk};
 
 /// Maximum number of ended jobs that a node remembers. A late announcement does not open a
 /// remembered job again.
@@ -256,9 +256,9 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
     use essaim_jobs::Keypair;
+    use essaim_store::Store;
 
     use super::*;
-    use crate::store::Store;
 
     #[test]
     fn a_closed_job_stays_closed_after_a_restart() {

@@ -3,13 +3,13 @@
 
 use essaim_jobs::bounds::Text;
 use essaim_jobs::{JobId, NodeId};
+use essaim_net::{HandleExt, PeerInfo};
+use essaim_store::write_helpers;
 
 use super::context::Context;
-use crate::net::PeerInfo;
-use crate::node::job::AuthorSide;
-use crate::node::wire::{Added, FELLOW_ADDRESSES, FELLOWS, Fellow};
-use crate::node::write_to_disk;
-use crate::store::write_helpers;
+use crate::job::AuthorSide;
+use crate::wire::{Added, FELLOW_ADDRESSES, FELLOWS, Fellow};
+use crate::write_to_disk;
 
 /// Maximum number of a job's members that the next node in this home dials at its start.
 const REMEMBERED: usize = 32;

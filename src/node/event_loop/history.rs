@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use essaim_jobs::printable_line;
+use essaim_store::{Amount, History};
 
 use super::context::Context;
-use crate::node::write_to_disk;
-use crate::store::{Amount, History};
+use crate::write_to_disk;
 
 /// History of a node's work, with the part that is not on the disk yet.
 pub(super) struct WorkLog {

@@ -3,6 +3,8 @@
 use coordinator_free::io::Input;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, decode};
+use essaim_net::{Event, Topic};
+use essaim_store::{NoRoom, WriteResult as Stored};
 use essaim_worker::{ProgramError, ProgramId};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, info, warn};
@@ -11,16 +13,14 @@ use super::context::TaskEvent;
 use super::{
     EventLoop, absent_author, accounts, diagnoses, fellows, outputs, restoring, saving, spans,
 };
-use crate::net::{Event, Topic};
-use crate::node::authoring::handover::{Answer, CustodyReply};
-use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::diagnosis::standby::StandbyNotice;
-use crate::node::running::assets::program_of;
-use crate::node::running::prefetch::LostInput;
-use crate::node::running::reports::PoolEvent;
-use crate::node::running::source::Lack;
-use crate::node::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
-use crate::store::{NoRoom, WriteResult as Stored};
+use crate::authoring::handover::{Answer, CustodyReply};
+use crate::observing::diagnosis::Cause;
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::running::assets::program_of;
+use crate::running::prefetch::LostInput;
+use crate::running::reports::PoolEvent;
+use crate::running::source::Lack;
+use crate::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
 
 impl EventLoop {
     pub(super) async fn on_event(&mut self, event: Event) {

@@ -12,14 +12,14 @@ use super::context::{Context, TaskEvent};
 use super::programs::Programs;
 use super::status::printable;
 use super::{EventLoop, absent_author};
-use crate::node::lending::admission::{lacking_ability, native_refusal};
-use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::diagnosis::standby::StandbyNotice;
-use crate::node::running::assets::{Assets, program_of};
-use crate::node::running::source::{Holders, Lack, Source};
-use crate::node::since_1970;
-use crate::node::tuning::TUNING;
-use crate::node::wire::{Announcement, AnnouncementError, VerifiedAnnouncement};
+use crate::lending::admission::{lacking_ability, native_refusal};
+use crate::observing::diagnosis::Cause;
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::running::assets::{Assets, program_of};
+use crate::running::source::{Holders, Lack, Source};
+use crate::since_1970;
+use crate::tuning::TUNING;
+use crate::wire::{Announcement, AnnouncementError, VerifiedAnnouncement};
 
 impl EventLoop {
     /// Handles a peer's announcement of a job. Fetches the job's assets to join it, if the node is

@@ -10,7 +10,7 @@ use essaim_jobs::AuthorId;
 use tokio::time::Instant;
 
 use super::context::Context;
-use crate::node::job::ENTRY_BYTES;
+use crate::job::ENTRY_BYTES;
 
 /// Part of the lent memory that uncollected results may use.
 const MEMORY_PART: u64 = 16;

@@ -47,40 +47,23 @@ mod standby;
 mod status;
 mod tabs;
 
-pub use command::Command;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
-use coordinator_free::io::Output;
-use coordinator_free::message::{Close, Reason};
-use essaim_jobs::{AuthorId, JobId, Keypair, Signed, encode};
-use essaim_worker::{EngineError, Sandbox, Workers};
-use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
-use tracing::Instrument;
-
-use crate::net::{self, Events, Topic};
-use crate::node::authoring::own_nodes::OwnNodes;
-use crate::node::failure::{Alarm, NodeFailure};
-use crate::node::lending::claims::Claims;
-use crate::node::lending::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
-use crate::node::lending::power::Power;
-use crate::node::observing::status::Status;
-use crate::node::running::prefetch::InputBudgets;
-use crate::node::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
-use crate::node::tabs::port::{TabEvent, TabPort};
-use crate::node::tuning::TUNING;
-use crate::node::wire::Ownership;
-use crate::store::{Account, Blobs, ClosedJob, Store};
 use accounts::Accounts;
 use announcer::Announcer;
 use context::{BackgroundTasks, Context, JobTable, LocalNode, MAX_JOBS, Peers};
+use coordinator_free::io::Output;
+use coordinator_free::message::{Close, Reason};
 use cores::Cores;
 use diagnoses::Diagnoses;
 use ends::Ends;
+use essaim_jobs::{AuthorId, JobId, Keypair, Signed, encode};
+use essaim_net::{self as net, Events, Topic};
+use essaim_store::{Account, Blobs, ClosedJob, Store};
+use essaim_worker::{EngineError, Sandbox, Workers};
 use history::WorkLog;
 use programs::Programs;
 use restoring::DormantJobs;
@@ -88,6 +71,23 @@ use search::Search;
 use standby::Standby;
 use status::StatusBoard;
 use tabs::Tabs;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
+use tracing::Instrument;
+
+use crate::authoring::own_nodes::OwnNodes;
+use crate::failure::{Alarm, NodeFailure};
+use crate::lending::claims::Claims;
+use crate::lending::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
+use crate::lending::power::Power;
+use crate::observing::status::Status;
+use crate::running::prefetch::InputBudgets;
+use crate::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
+use crate::tabs::port::{TabEvent, TabPort};
+use crate::tuning::TUNING;
+use crate::wire::Ownership;
+
+pub use command::Command;
 
 /// Maximum number of worker report batches per iteration of the event loop.
 const REPORTS: usize = 256;
@@ -212,7 +212,7 @@ impl EventLoop {
         let lent = if cpus == 0 {
             watch::channel(Lent::default()).1
         } else {
-            let governor = Governor::new(terms, crate::machine::all_cpus());
+            let governor = Governor::new(terms, essaim_base::machine::all_cpus());
             let guard = alarm.watch(NodeFailure::Governor);
             let (workers, power) = (Arc::clone(&pool), Power::new(super::on_battery));
             let crowded = Arc::clone(&is_crowded);

@@ -6,10 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::{Input, Notice, Output, RunReport};
+use essaim_base::blob::Blob;
 use essaim_jobs::{
     BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, FailureNote, JobId, Leaf, Limits, NodeId,
     Receipt, bounds, encode,
 };
+use essaim_net::SLOWEST;
+use essaim_store::{KeptRun, Output as Collected, Outputs, Written};
 use essaim_worker::Request;
 use futures::future::Abortable;
 use tokio::task::spawn_blocking;
@@ -18,15 +21,12 @@ use tracing::warn;
 
 use super::accounts;
 use super::context::{Context, TaskEvent};
-use crate::blob::Blob;
-use crate::net::SLOWEST;
-use crate::node::authoring::handover;
-use crate::node::failure::NodeFailure;
-use crate::node::job::JobState;
-use crate::node::running::prefetch::ticket;
-use crate::node::running::source::{Lack, Source};
-use crate::node::tuning::TUNING;
-use crate::store::{KeptRun, Output as Collected, Outputs, Written};
+use crate::authoring::handover;
+use crate::failure::NodeFailure;
+use crate::job::JobState;
+use crate::running::prefetch::ticket;
+use crate::running::source::{Lack, Source};
+use crate::tuning::TUNING;
 
 /// Carries out an action that concerns the chunks or outputs of a job.
 pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {

@@ -4,15 +4,15 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use essaim_base::blob::Pieces;
 use essaim_jobs::BlobRef;
 use essaim_worker::{Input, JobSpec, ProgramId, Request};
 use tokio::time::Instant;
 
 use super::context::Context;
-use crate::blob::Pieces;
-use crate::node::job::JobState;
-use crate::node::running::assets::program_of;
-use crate::node::tuning::TUNING;
+use crate::job::JobState;
+use crate::running::assets::program_of;
+use crate::tuning::TUNING;
 
 /// Maximum number of unused compiled programs in the cache.
 const MAX_PROGRAMS: usize = 4;

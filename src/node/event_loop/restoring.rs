@@ -11,7 +11,9 @@ use std::time::Duration;
 use coordinator_free::Member;
 use coordinator_free::io::Input;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
+use essaim_base::blob::Pieces;
 use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, Manifest, NodeId, decode};
+use essaim_store::{BlobCache, BlobsExt, CachedBlob, CompleteBlob, KeptJob, KeptResult};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
@@ -20,15 +22,13 @@ use tracing::{info, warn};
 use super::context::Context;
 use super::ends::Ends;
 use super::saving::delete;
-use crate::blob::Pieces;
-use crate::node::authoring::survey::record_request;
-use crate::node::job::JobState;
-use crate::node::lending::safekeeping::Header;
-use crate::node::running::assets::Assets;
-use crate::node::running::source::{Holders, LARGE_BYTES, Source};
-use crate::node::since_1970;
-use crate::node::wire::VerifiedAnnouncement;
-use crate::store::{BlobCache, CachedBlob, CompleteBlob, KeptJob, KeptResult};
+use crate::authoring::survey::record_request;
+use crate::job::JobState;
+use crate::lending::safekeeping::Header;
+use crate::running::assets::Assets;
+use crate::running::source::{Holders, LARGE_BYTES, Source};
+use crate::since_1970;
+use crate::wire::VerifiedAnnouncement;
 
 /// Jobs on the disk that are not open. They belong to another swarm, this node lends no cores to
 /// others, or their programs or data have to be fetched again.

@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use essaim_jobs::{Diagnostic, JobId, Leaf, NodeId};
+use essaim_store::{KeptJob, write_keepers};
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::context::{Context, TaskEvent};
 use super::status::printable;
-use crate::node::job::JobState;
-use crate::node::lending::safekeeping::{Promise, Saved};
-use crate::node::tuning::TUNING;
-use crate::node::wire::FELLOWS;
-use crate::node::write_to_disk;
-use crate::store::{KeptJob, write_keepers};
+use crate::job::JobState;
+use crate::lending::safekeeping::{Promise, Saved};
+use crate::tuning::TUNING;
+use crate::wire::FELLOWS;
+use crate::write_to_disk;
 
 /// Begins to save whatever is new in the jobs of absent authors.
 pub(super) fn save_all(ctx: &mut Context) {

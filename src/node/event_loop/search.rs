@@ -5,8 +5,8 @@ use tokio::time::Instant;
 
 use super::context::Context;
 use super::ends::Ends;
-use crate::node::tuning::TUNING;
-use crate::node::wire::VerifiedAnnouncement;
+use crate::tuning::TUNING;
+use crate::wire::VerifiedAnnouncement;
 
 /// Planned and ongoing searches of a node.
 #[derive(Default)]

@@ -9,9 +9,9 @@ use super::context::Context;
 use super::standby::Standby;
 use super::status::{StatusBoard, printable};
 use super::tabs::Tabs;
-use crate::node::authoring::job_handle::OpenJob;
-use crate::node::job::JobState;
-use crate::node::observing::snapshot::{
+use crate::authoring::job_handle::OpenJob;
+use crate::job::JobState;
+use crate::observing::snapshot::{
     CELLS, CellSnapshot, DELAY_BYTES, JobSnapshot, LEAST_CELLS, LEAST_MEMBERS, MEMBERS,
     MemberSnapshot, Snapshot,
 };

@@ -11,14 +11,14 @@ use tracing::{Span, info};
 
 use super::context::Context;
 use super::spans;
-use crate::node::job::JobState;
-use crate::node::lending::governor::Lent;
-use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::diagnosis::standby::{self, SentNotices, StandbyNotice};
-use crate::node::observing::status::LendingLimit;
-use crate::node::running::assets::program_of;
-use crate::node::tuning::TUNING;
-use crate::node::wire::{AuthorLocation, VerifiedAnnouncement};
+use crate::job::JobState;
+use crate::lending::governor::Lent;
+use crate::observing::diagnosis::Cause;
+use crate::observing::diagnosis::standby::{self, SentNotices, StandbyNotice};
+use crate::observing::status::LendingLimit;
+use crate::running::assets::program_of;
+use crate::tuning::TUNING;
+use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
 /// Reasons that keep this node from working, and the notices about them that it has sent.
 pub(super) struct Standby {

@@ -4,16 +4,17 @@ use std::collections::HashSet;
 
 use essaim_jobs::manifest::Name;
 use essaim_jobs::{ChunkIndex, Diagnostic, Leaf, NodeId, printable_line};
+use essaim_net::HandleExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::context::{Context, JobTable, LocalNode};
-use crate::node::job::JobState;
-use crate::node::lending::governor::Lent;
-use crate::node::lending::power::Vigil;
-use crate::node::observing::status::{JobStatus, Status, outdated_key};
-use crate::node::running::reports::ProgressGauges;
-use crate::node::running::source::Holders;
+use crate::job::JobState;
+use crate::lending::governor::Lent;
+use crate::lending::power::Vigil;
+use crate::observing::status::{JobStatus, Status, outdated_key};
+use crate::running::reports::ProgressGauges;
+use crate::running::source::Holders;
 
 /// Error message if this node's announcements on the DHT fail.
 const UNANNOUNCED: &str = "cannot announce this node to the swarm: new peers may not find it";

@@ -1,4 +1,4 @@
-//! Connects the tabs of a node to its jobs ([`crate::node::tabs`]). While no link is valid, the chunks
+//! Connects the tabs of a node to its jobs ([`crate::tabs`]). While no link is valid, the chunks
 //! of a job go straight to the worker pool, and cost nothing here.
 
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coordinator_free::io::Input;
 use essaim_jobs::{ChunkIndex, Diagnostic, Leaf};
+use essaim_store::RunsExt;
 use essaim_worker::{Chunk, JobSpec, Report, Request};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -15,17 +16,17 @@ use tokio::time::Instant;
 use super::context::Context;
 use super::programs::Programs;
 use super::status::printable;
-use crate::node::job::JobState;
-use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::diagnosis::standby::StandbyNotice;
-use crate::node::observing::snapshot::MemberSnapshot;
-use crate::node::running::prefetch::{of_ticket, ticket};
-use crate::node::running::reports::Reporter;
-use crate::node::tabs::dispatch::{Action, Dispatch, Part, Situation};
-use crate::node::tabs::messages::Farewell;
-use crate::node::tabs::offer::{self, BROWSERS, Offer, Prepared};
-use crate::node::tabs::port::{TabEvent, TabStatus};
-use crate::node::tabs::roster::{Answer, Roster};
+use crate::job::JobState;
+use crate::observing::diagnosis::Cause;
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::observing::snapshot::MemberSnapshot;
+use crate::running::prefetch::{of_ticket, ticket};
+use crate::running::reports::Reporter;
+use crate::tabs::dispatch::{Action, Dispatch, Part, Situation};
+use crate::tabs::messages::Farewell;
+use crate::tabs::offer::{self, BROWSERS, Offer, Prepared};
+use crate::tabs::port::{TabEvent, TabStatus};
+use crate::tabs::roster::{Answer, Roster};
 
 /// Maximum number of jobs that tabs work on at the same time. Further ones wait for their turn.
 const JOBS: usize = 8;

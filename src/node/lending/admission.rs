@@ -5,9 +5,9 @@ use std::time::Duration;
 use essaim_jobs::{AuthorId, Diagnostic, JobOptions, Manifest, ability};
 use essaim_worker::native::Host;
 
-use crate::node::observing::diagnosis::Cause;
-use crate::node::observing::diagnosis::standby::StandbyNotice;
-use crate::node::wire::{LEAST_KEPT, keep_time};
+use crate::observing::diagnosis::Cause;
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::wire::{LEAST_KEPT, keep_time};
 
 /// Default maximum number of jobs of one author on which a node works at the same time.
 pub const JOBS_PER_AUTHOR: u16 = 16;

@@ -1,9 +1,8 @@
 //! Claims on cores for the jobs of this node's user. The owner's limits for lending do not apply to
 //! claimed cores.
 
+use essaim_base::machine::all_cpus;
 use tokio::sync::watch;
-
-use crate::machine::all_cpus;
 
 /// Numbers of cores of all claims that exist at a node.
 #[derive(Debug, Default)]
@@ -27,7 +26,7 @@ pub struct CoreClaim {
 
 impl CoreClaim {
     /// Adds a claim on `cores` cores, or on all cores of the machine if it has fewer.
-    pub(in crate::node) fn new(claims: watch::Sender<Claims>, cores: u16) -> CoreClaim {
+    pub(crate) fn new(claims: watch::Sender<Claims>, cores: u16) -> CoreClaim {
         let cores = cores.min(all_cpus());
         claims.send_modify(|claims| claims.0.push(cores));
         CoreClaim { claims, cores }

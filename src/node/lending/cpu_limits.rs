@@ -3,8 +3,9 @@
 //! version 1 or 2) and of that group's parents. Other systems have none of the files, and so no
 //! limits.
 
-use crate::saved::whole::{self, SHORT_BYTES};
 use std::path::{Path, PathBuf};
+
+use essaim_base::saved::whole::{self, SHORT_BYTES};
 
 /// Processor time that this process shares with other programs, in cores.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -19,9 +19,9 @@ use super::admission::Admission;
 use super::hours::{Hours, Moment};
 use super::load::LoadMeter;
 use super::power::Power;
-use crate::node::failure::Watch;
-use crate::node::observing::status::LendingLimit;
-use crate::node::tuning::TUNING;
+use crate::failure::Watch;
+use crate::observing::status::LendingLimit;
+use crate::tuning::TUNING;
 
 /// Processor load of other programs that is small enough to ignore, in cores. No machine is
 /// entirely idle.
@@ -445,8 +445,9 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[test]
     fn a_machine_that_is_unplugged_lends_nothing_until_it_is_plugged_in() {
-        use crate::node::failure::{Alarm, NodeFailure};
         use essaim_worker::{Engine, EngineConfig, Sandbox};
+
+        use crate::failure::{Alarm, NodeFailure};
         static IS_UNPLUGGED: AtomicBool = AtomicBool::new(true);
         let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() }).unwrap();
         let workers = Arc::new(Workers::new(Sandbox::Threads(engine, 1), |_| {}).unwrap());

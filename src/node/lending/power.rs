@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use essaim_os::machine::Awake;
 
-use crate::node::tuning::TUNING;
+use crate::tuning::TUNING;
 
 /// True if this machine runs on battery.
 #[must_use]

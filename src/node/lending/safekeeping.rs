@@ -10,15 +10,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coordinator_free::Ledger;
 use coordinator_free::message::{Ban, Seal};
+use essaim_base::blob::Blob;
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkSet, Diagnostic, JobId, Leaf, NodeId, Signed, encode};
+use essaim_store::{Blobs, CachedBlob, KeptJob, KeptResult, PartialBlobExt};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::blob::Blob;
-use crate::node::since_1970;
-use crate::node::tuning::TUNING;
-use crate::node::wire::{Announcement, AuthorLocation, Direct, FELLOWS, VerifiedAnnouncement};
-use crate::store::{Blobs, CachedBlob, KeptJob, KeptResult};
+use crate::since_1970;
+use crate::tuning::TUNING;
+use crate::wire::{Announcement, AuthorLocation, Direct, FELLOWS, VerifiedAnnouncement};
 
 /// Maximum number of answers per job that wait for the disk. Further requests get no answer.
 const WAITING: usize = 512;

@@ -8,8 +8,7 @@
 use std::collections::BTreeMap;
 
 use essaim_jobs::{AuthorId, NodeId};
-
-use crate::store::Given;
+use essaim_store::Given;
 
 /// Sum of the weights of the authors who have given, and of the newcomers.
 const GIVERS: u32 = 900_000;
@@ -23,7 +22,7 @@ const LOAD: u64 = 1 << 40;
 /// Place of an author's node. Places are compared only to find those that are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    /// Number of the network, as returned by [`network_of`](crate::node::authoring::own_nodes::network_of).
+    /// Number of the network, as returned by [`network_of`](crate::authoring::own_nodes::network_of).
     pub network: u64,
     /// Identifier of the node.
     pub node: NodeId,

@@ -5,12 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use easy_ext::ext;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::{BlobRef, ChunkInput, NodeId, Page, bounds, decode, printable_line};
 
 use super::diagnosis::{Cause, Finding};
 use super::text_position::{LineCounter, TextPosition};
-use crate::node::segment::Segment;
+use crate::segment::Segment;
 
 /// Maximum number of chunk table pages kept in memory. Outputs arrive from several parts of the
 /// table at the same time.
@@ -99,14 +100,6 @@ impl ChunkLabels {
         ChunkLabel { name: self.file_name(chunk).or(label.name), ..label }
     }
 
-    /// Returns the name in the label of a chunk. That of a file has no folder. Reads the disk.
-    pub(crate) fn short_name(&mut self, chunk: u32) -> Option<String> {
-        let file = self.file_name(chunk);
-        let name =
-            file.as_deref().and_then(|file| std::path::Path::new(file).file_name()?.to_str());
-        name.map(str::to_owned).or_else(|| self.of(chunk).name)
-    }
-
     /// Describes the input of a chunk in a message. The description is a short value, the name of a
     /// file, or the position in a text. Reads the disk.
     pub fn text(&mut self, chunk: u32) -> Option<String> {
@@ -124,28 +117,6 @@ impl ChunkLabels {
     fn position(&mut self, chunk: u32) -> Option<TextPosition> {
         let len = self.input(chunk)?.bytes();
         self.position_within(chunk, 0..len)
-    }
-
-    /// Returns the position of some bytes of a chunk's input, which count from behind its heading.
-    pub(crate) fn position_within(
-        &mut self,
-        chunk: u32,
-        bytes: Range<u64>,
-    ) -> Option<TextPosition> {
-        let inputs = &self.segment.inputs;
-        let mut part = inputs.text_part(chunk)?;
-        // Only the first job of a run has the beginning of standard input.
-        if part.path.is_none() && self.segment.manifest.first_chunk > 0 {
-            return None;
-        }
-        // With a heading, an input is longer than its part of the text.
-        let end = match inputs.text_part(chunk + 1).filter(|next| next.number == part.number) {
-            Some(next) => next.offset,
-            None => part.file.metadata().ok()?.len(),
-        };
-        part.offset += bytes.start;
-        let len = (bytes.end - bytes.start).min(end.saturating_sub(part.offset));
-        Some(TextPosition::find(part, len, &mut self.lines))
     }
 
     /// Returns the text that marks the output of a chunk. It is the file name, the range, or the
@@ -184,26 +155,6 @@ impl ChunkLabels {
             None => {
                 let unknown = |error| if values > 0 { PlaceholderError::Unknown } else { error };
                 replace_in_path(path, 0, &[], number).map_err(unknown)
-            }
-        }
-    }
-
-    /// Returns the values of a chunk, its short input, or the name of its file. Reads the disk.
-    pub(crate) fn values(&mut self, chunk: u32) -> Option<Bytes> {
-        match self.input(chunk)? {
-            ChunkInput::File { name, .. } => Some(name.as_str().to_owned().into()),
-            ChunkInput::Blob(blob) if blob.len > bounds::VALUES_BYTES as u64 => None,
-            ChunkInput::Inline(_) | ChunkInput::Blob(_) => self.content(chunk),
-        }
-    }
-
-    /// Returns the input of a chunk, unless its file has changed. Reads the disk.
-    pub(crate) fn content(&mut self, chunk: u32) -> Option<Bytes> {
-        match self.input(chunk)? {
-            ChunkInput::Inline(bytes) => Some(Bytes::copy_from_slice(&bytes)),
-            ChunkInput::Blob(blob) | ChunkInput::File { blob, .. } => {
-                let bytes = self.segment.inputs.find(&blob.id)?.read(0, blob.len as usize).ok()?;
-                (BlobRef::of(&bytes) == blob).then_some(bytes)
             }
         }
     }
@@ -254,6 +205,55 @@ impl ChunkLabels {
         }
         self.pages.push_back((number, Arc::clone(&page)));
         Some(page)
+    }
+}
+
+#[ext(ChunkLabelsExt)]
+pub impl ChunkLabels {
+    /// Returns the input of a chunk, unless its file has changed. Reads the disk.
+    fn content(&mut self, chunk: u32) -> Option<Bytes> {
+        match self.input(chunk)? {
+            ChunkInput::Inline(bytes) => Some(Bytes::copy_from_slice(&bytes)),
+            ChunkInput::Blob(blob) | ChunkInput::File { blob, .. } => {
+                let bytes = self.segment.inputs.find(&blob.id)?.read(0, blob.len as usize).ok()?;
+                (BlobRef::of(&bytes) == blob).then_some(bytes)
+            }
+        }
+    }
+
+    /// Returns the position of some bytes of a chunk's input, which count from behind its heading.
+    fn position_within(&mut self, chunk: u32, bytes: Range<u64>) -> Option<TextPosition> {
+        let inputs = &self.segment.inputs;
+        let mut part = inputs.text_part(chunk)?;
+        // Only the first job of a run has the beginning of standard input.
+        if part.path.is_none() && self.segment.manifest.first_chunk > 0 {
+            return None;
+        }
+        // With a heading, an input is longer than its part of the text.
+        let end = match inputs.text_part(chunk + 1).filter(|next| next.number == part.number) {
+            Some(next) => next.offset,
+            None => part.file.metadata().ok()?.len(),
+        };
+        part.offset += bytes.start;
+        let len = (bytes.end - bytes.start).min(end.saturating_sub(part.offset));
+        Some(TextPosition::find(part, len, &mut self.lines))
+    }
+
+    /// Returns the name in the label of a chunk. That of a file has no folder. Reads the disk.
+    fn short_name(&mut self, chunk: u32) -> Option<String> {
+        let file = self.file_name(chunk);
+        let name =
+            file.as_deref().and_then(|file| std::path::Path::new(file).file_name()?.to_str());
+        name.map(str::to_owned).or_else(|| self.of(chunk).name)
+    }
+
+    /// Returns the values of a chunk, its short input, or the name of its file. Reads the disk.
+    fn values(&mut self, chunk: u32) -> Option<Bytes> {
+        match self.input(chunk)? {
+            ChunkInput::File { name, .. } => Some(name.as_str().to_owned().into()),
+            ChunkInput::Blob(blob) if blob.len > bounds::VALUES_BYTES as u64 => None,
+            ChunkInput::Inline(_) | ChunkInput::Blob(_) => self.content(chunk),
+        }
     }
 }
 

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureNote, IntervalSet, JobId, NodeId};
+use essaim_net::PeerNames;
+use essaim_store::{Home, OUTCOME_BYTES, Store, StoreError, StoredOutcome};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::chunk_label::ChunkLabels;
 use super::diagnosis::{Cause, Evidence, FINDINGS, Finding};
-use crate::net::PeerNames;
-use crate::node::segment::Segment;
-use crate::node::{since_1970, write_to_disk};
-use crate::store::{Home, OUTCOME_BYTES, Store, StoreError, StoredOutcome};
+use crate::segment::Segment;
+use crate::{since_1970, write_to_disk};
 
 /// Maximum number of intervals in a list of chunks.
 const INTERVALS: usize = 128;

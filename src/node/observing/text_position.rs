@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 
 use essaim_jobs::printable_line;
 use essaim_os::file::AtOffset;
-
-use crate::store::{FileNumber, TextPart};
+use essaim_store::{FileNumber, TextPart};
 
 /// Maximum distance of a chunk's end from the beginning of its text at which lines are counted, in
 /// bytes. Further on, this would take long.

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::AuthorId;
 use essaim_os::process::{cpu_time, has_cpu_time};
+use essaim_store::{Amount, History};
 use serde::{Deserialize, Serialize};
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 use utoipa::ToSchema;
-
-use crate::store::{Amount, History};
 
 /// Maximum number of authors, and of programs, in a report.
 const LISTED: usize = 20;
@@ -64,11 +63,7 @@ pub struct WorkerUse {
 
 impl WorkReport {
     /// Sums up a history, and measures the processes. `me` is the node's user.
-    pub(in crate::node) async fn new(
-        history: History,
-        me: AuthorId,
-        processes: &[u32],
-    ) -> WorkReport {
+    pub(crate) async fn new(history: History, me: AuthorId, processes: &[u32]) -> WorkReport {
         let (mut authors, mut programs) = (BTreeMap::new(), BTreeMap::new());
         for (author, program, amount) in history.days.iter().flat_map(|day| &day.entries) {
             let author = if *author == me { "you".to_owned() } else { author.to_string() };

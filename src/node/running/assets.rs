@@ -4,14 +4,14 @@ use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
 use essaim_jobs::native::layer_of;
 use essaim_jobs::{BlobId, BlobRef, Manifest, bounds, encode};
+use essaim_store::CachedBlob;
 use essaim_worker::native::Layer;
 use essaim_worker::{Author, DataFile, Input, JobSpec, Mode, PROGRAM_BYTES, ProgramId, Stretch};
 
 use super::source::{Lack, Source};
-use crate::blob::Blob;
-use crate::store::CachedBlob;
 
 /// Program and data files of one job.
 #[derive(Clone, Debug)]

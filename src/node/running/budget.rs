@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use essaim_base::keyed_semaphore::KeyedSemaphore;
 use essaim_jobs::AuthorId;
 use tokio::sync::Notify;
-
-use crate::keyed_semaphore::KeyedSemaphore;
 
 /// Limit on the bytes or files that all authors use at once.
 ///

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use essaim_jobs::{ChunkIndex, FailureKind, FailureNote, Leaf};
+use essaim_store::NoRoom;
 use tokio::time::Instant;
 
-use crate::node::tuning::TUNING;
-use crate::store::NoRoom;
+use crate::tuning::TUNING;
 
 /// Advice for the owner of a machine on which an author has used up the author's share of the disk.
 const HINT: &str = "wait until its results are collected, or allow more with --disk SIZE";

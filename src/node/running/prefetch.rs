@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkInput, FileName, Manifest, Page, bounds, decode};
 use essaim_worker::{Chunk, Input, Request, Stretch, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
@@ -18,9 +19,8 @@ use tracing::Instrument;
 
 use super::budget::{Budget, Permit};
 use super::source::{LARGE_BYTES, Lack, Source};
-use crate::blob::Blob;
-use crate::node::failure::Watch;
-use crate::node::tabs::port::TabEvent;
+use crate::failure::Watch;
+use crate::tabs::port::TabEvent;
 
 /// Maximum number of inputs fetched for one job at the same time.
 const FETCHES: usize = 8;

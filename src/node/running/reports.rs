@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use essaim_jobs::{AuthorId, ChunkIndex, Diagnostic, FailureKind, FailureNote, Leaf, bounds};
+use essaim_store::{BlobWriter, Blobs, NoRoom, is_full};
 use essaim_worker::{Failure, ProgramError, ProgramId, Report};
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, warn};
 
 use super::prefetch::of_ticket;
-use crate::node::tuning::TUNING;
-use crate::store::{BlobWriter, Blobs, NoRoom, is_full};
+use crate::tuning::TUNING;
 
 /// Maximum number of queued report batches from the worker pool. When the queue is full, the pool's
 /// threads wait for the event loop.
@@ -317,9 +317,10 @@ impl Reporter {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+    use essaim_store::BlobCache;
+
     use super::*;
-    use crate::node::running::prefetch::ticket;
-    use crate::store::BlobCache;
+    use crate::running::prefetch::ticket;
 
     #[test]
     fn a_full_share_of_the_disk_holds_up_no_thread_of_the_pool() {

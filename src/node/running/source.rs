@@ -7,15 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use essaim_base::blob::{Blob, Pieces};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, NodeId};
+use essaim_net::{self as net, FetchError};
+use essaim_store::{Blobs, CachedBlob};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::blob::{Blob, Pieces};
-use crate::net::{self, FetchError};
-use crate::node::tuning::TUNING;
-use crate::store::{Blobs, CachedBlob};
+use crate::tuning::TUNING;
 
 /// Maximum number of attempts to fetch one blob. A patient source has no such limit.
 const TRIES: u32 = 5;

@@ -2,10 +2,16 @@
 
 use std::sync::Arc;
 
+use easy_ext::ext;
+use essaim_base::blob::Blob;
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{
     AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Role, Signed, ability, encode,
+};
+use essaim_net as net;
+use essaim_store::{
+    CacheKey, Code, Demands, Draft, DraftExt, Inputs, JobRow, SavedJob, SavedJobExt, StoreError,
 };
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
@@ -13,20 +19,17 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use super::submission::{Submission, SubmitError};
-use crate::blob::Blob;
-use crate::net;
-use crate::node::authoring::job_handle::{Job, Progress};
-use crate::node::authoring::reputation::{credible, distrusted};
-use crate::node::event_loop::Command;
-use crate::node::job::OwnJob;
-use crate::node::running::assets::Assets;
-use crate::node::running::source::{Holders, Source};
-use crate::node::tuning::TUNING;
-use crate::node::{Node, since_1970};
-use crate::store::{CacheKey, Code, Draft, Inputs, JobRow, SavedJob, StoreError};
+use crate::authoring::job_handle::{Job, Progress};
+use crate::authoring::reputation::{credible, distrusted};
+use crate::event_loop::Command;
+use crate::job::OwnJob;
+use crate::running::assets::Assets;
+use crate::running::source::{Holders, Source};
+use crate::tuning::TUNING;
+use crate::{Node, SubmissionExt, since_1970};
 
 /// Maximum number of queued notices to the user about one job.
-pub(crate) const NOTICES: usize = 1_024;
+pub const NOTICES: usize = 1_024;
 /// Error for a native job at a node that may have none.
 const NO_NATIVE: ManifestError = ManifestError::OutOfBounds("native program");
 
@@ -62,76 +65,6 @@ impl Node {
             Either::Left(job) => Ok(job),
             Either::Right(saved) => self.attach(saved).await,
         }
-    }
-
-    /// Works as [`Node::submit_or_continue`] does, but returns the saved job without continuing it.
-    pub(crate) async fn submit_or_find(
-        &self,
-        work: Submission,
-        is_wanted: impl Fn(&SavedJob) -> bool,
-    ) -> Result<Either<Job, SavedJob>, SubmitError> {
-        let is_native = work.is_native();
-        if is_native && self.native.is_none() {
-            return Err(NO_NATIVE.into());
-        }
-        let Submission { mut draft, program, .. } = work;
-        let author = self.home.keypair("author")?;
-        let chunks = draft.chunks() as u32;
-        let pages = draft.pages().map_err(StoreError::from)?;
-        let manifest = Manifest {
-            version: VERSION,
-            name: work.name.try_into()?,
-            program: program.blob(),
-            role: work.role,
-            argv: work.argv.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
-            values: work.values,
-            invoke: work.invoke.map(TryInto::try_into).transpose()?,
-            env: work
-                .env
-                .into_iter()
-                .map(|(name, value)| Ok::<_, TooLong>((name.try_into()?, value.try_into()?)))
-                .collect::<Result<_, _>>()?,
-            data: work.data,
-            out_files: work.out_files,
-            chunks,
-            first_chunk: work.first_chunk,
-            pages,
-            options: work.options,
-            author: AuthorId(author.public()),
-            swarm: self.swarm,
-            created_ms: since_1970().as_millis() as u64,
-            nonce: rand::random(),
-        };
-        let long_values = (manifest.values > 0 && manifest.role == Role::Map && draft.has_blobs())
-            .then_some(ability::LONG_VALUES);
-        let needs = if is_native { &[ability::NATIVE] } else { needs(&program) };
-        let manifest = manifest.needing(&[needs, long_values.as_slice()].concat())?;
-        manifest.check()?;
-        let bytes = encode(&manifest).len();
-        if bytes > bounds::MANIFEST_BYTES {
-            return Err(SubmitError::TooLarge(bytes));
-        }
-        let asked = draft.wrong_below;
-        let is_wanted = |saved: &SavedJob| saved.wrong_below() == asked && is_wanted(saved);
-        if work.resume
-            && let Some(saved) = self.same_job(&manifest, is_wanted)?
-        {
-            return Ok(Either::Right(saved));
-        }
-        let (key, is_fresh) = (work.reuse.then(|| cache_key(&manifest)), draft.is_fresh);
-        let row = JobRow::new(Signed::sign(manifest, &author));
-        let saved = draft.save(&self.home, row, program, key)?;
-        // The bound would say nothing about the results of earlier jobs.
-        let may_take = asked.is_none_or(|share| share >= 1.0);
-        let take = move |it: &SavedJob| if may_take { it.take_earlier(is_fresh) } else { Ok(0) };
-        let lookup = tokio::task::spawn_blocking(move || (take(&saved), saved));
-        let (reused, saved) =
-            lookup.await.map_err(|error| StoreError::Io(std::io::Error::other(error)))?;
-        let reused = reused.unwrap_or_else(|error| {
-            tracing::warn!(%error, "some results of earlier jobs cannot be read");
-            0
-        });
-        self.open(saved, author, false).await.map(|job| Either::Left(Job { reused, ..job }))
     }
 
     /// Returns the unfinished jobs that are saved in this node's home, with their progress. Jobs
@@ -260,7 +193,7 @@ impl Node {
 
     /// Returns a source that fetches blobs from all connected peers, also from those that connect
     /// later. A search for a blob waits until a peer has it.
-    pub(in crate::node) async fn source(&self) -> Source {
+    pub(crate) async fn source(&self) -> Source {
         let (known, holders) = watch::channel(all_peers(&self.net).await);
         let net = self.net.clone();
         tokio::spawn(async move {
@@ -270,6 +203,79 @@ impl Node {
         });
         let (blobs, net) = (Arc::clone(&self.blobs), self.net.clone());
         Source { blobs, net, holders, shared: true, payer: None }
+    }
+}
+
+#[ext(NodeSubmitExt)]
+pub impl Node {
+    /// Works as [`Node::submit_or_continue`] does, but returns the saved job without continuing it.
+    async fn submit_or_find(
+        &self,
+        work: Submission,
+        is_wanted: impl Fn(&SavedJob) -> bool,
+    ) -> Result<Either<Job, SavedJob>, SubmitError> {
+        let is_native = work.is_native();
+        if is_native && self.native.is_none() {
+            return Err(NO_NATIVE.into());
+        }
+        let Submission { mut draft, program, .. } = work;
+        let author = self.home.keypair("author")?;
+        let chunks = draft.chunks() as u32;
+        let pages = draft.pages().map_err(StoreError::from)?;
+        let manifest = Manifest {
+            version: VERSION,
+            name: work.name.try_into()?,
+            program: program.blob(),
+            role: work.role,
+            argv: work.argv.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            values: work.values,
+            invoke: work.invoke.map(TryInto::try_into).transpose()?,
+            env: work
+                .env
+                .into_iter()
+                .map(|(name, value)| Ok::<_, TooLong>((name.try_into()?, value.try_into()?)))
+                .collect::<Result<_, _>>()?,
+            data: work.data,
+            out_files: work.out_files,
+            chunks,
+            first_chunk: work.first_chunk,
+            pages,
+            options: work.options,
+            author: AuthorId(author.public()),
+            swarm: self.swarm,
+            created_ms: since_1970().as_millis() as u64,
+            nonce: rand::random(),
+        };
+        let long_values = (manifest.values > 0 && manifest.role == Role::Map && draft.has_blobs())
+            .then_some(ability::LONG_VALUES);
+        let needs = if is_native { &[ability::NATIVE] } else { needs(&program) };
+        let manifest = manifest.needing(&[needs, long_values.as_slice()].concat())?;
+        manifest.check()?;
+        let bytes = encode(&manifest).len();
+        if bytes > bounds::MANIFEST_BYTES {
+            return Err(SubmitError::TooLarge(bytes));
+        }
+        let Demands { is_fresh, wrong_below: asked } = draft.demands();
+        let is_wanted = |saved: &SavedJob| saved.wrong_below() == asked && is_wanted(saved);
+        if work.resume
+            && let Some(saved) = self.same_job(&manifest, is_wanted)?
+        {
+            return Ok(Either::Right(saved));
+        }
+        let key = work.reuse.then(|| cache_key(&manifest));
+        let row = JobRow::new(Signed::sign(manifest, &author));
+        let saved = draft.save(&self.home, row, program, key)?;
+        // The bound would say nothing about the results of earlier jobs.
+        let may_take = asked.is_none_or(|share| share >= 1.0);
+        let take = move |it: &SavedJob| if may_take { it.take_earlier(is_fresh) } else { Ok(0) };
+        let lookup = tokio::task::spawn_blocking(move || (take(&saved), saved));
+        let (reused, saved) =
+            lookup.await.map_err(|error| StoreError::Io(std::io::Error::other(error)))?;
+        let reused = reused.unwrap_or_else(|error| {
+            tracing::warn!(%error, "some results of earlier jobs cannot be read");
+            0
+        });
+        self.open(saved, author, false).await.map(|job| Either::Left(Job { reused, ..job }))
     }
 }
 

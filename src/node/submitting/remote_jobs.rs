@@ -3,16 +3,16 @@
 
 use coordinator_free::message::{Close, Reason};
 use essaim_jobs::{AuthorId, JobId, Keypair, Signed};
+use essaim_store::{Draft, JobRow, SavedJob, StoreError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
 use super::submission::SubmitError;
-use crate::node::Node;
-use crate::node::authoring::handover;
-use crate::node::event_loop::Command;
-use crate::node::tuning::TUNING;
-use crate::node::wire::VerifiedAnnouncement;
-use crate::store::{Draft, JobRow, SavedJob, StoreError};
+use crate::Node;
+use crate::authoring::handover;
+use crate::event_loop::Command;
+use crate::tuning::TUNING;
+use crate::wire::VerifiedAnnouncement;
 
 /// Maximum number of queued announcements during the search for a job. Further ones are dropped,
 /// because peers repeat them.
@@ -165,8 +165,8 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
     use super::*;
-    use crate::node::wire::Announcement;
-    use crate::node::wire::tests::{END, SWARM, announced};
+    use crate::wire::Announcement;
+    use crate::wire::tests::{END, SWARM, announced};
 
     /// Searches for a job of the author with the seed 1, while `announcements` arrive. Returns the
     /// number of the chosen one.

@@ -1,9 +1,9 @@
 //! Submission of jobs, and the errors that can occur.
 
+use easy_ext::ext;
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::{JobOptions, ManifestError, Mount, OutFile, Role};
-
-use crate::store::{Code, Draft, HomeError, StoreError};
+use essaim_store::{Code, Draft, HomeError, StoreError};
 
 /// Job to be submitted.
 #[derive(Debug)]
@@ -43,9 +43,10 @@ pub struct Submission {
     pub reuse: bool,
 }
 
-impl Submission {
+#[ext(SubmissionExt)]
+pub impl Submission {
     /// True if an environment variable describes a native program ([`essaim_jobs::native`]).
-    pub(crate) fn is_native(&self) -> bool {
+    fn is_native(&self) -> bool {
         self.env.iter().any(|(name, _)| name == essaim_jobs::native::VARIABLE)
     }
 }

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator_free::{Auditor, Verdict};
+use essaim_base::blob::Blob;
 use essaim_jobs::{BlobId, BlobRef, ChunkIndex, Leaf, Manifest, bounds, printable_line};
+use essaim_store::Written;
 use essaim_worker::Chunk;
 use tokio::time::Instant;
 
 use super::messages::{Farewell, Order, Reply};
 use super::roster::{Answer, Roster};
-use crate::blob::Blob;
-use crate::store::Written;
 
 /// Maximum length of an input for a tab, in bytes. The node runs chunks with longer ones.
 const INPUT_BYTES: u64 = 64 << 20;

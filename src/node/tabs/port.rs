@@ -59,13 +59,13 @@ pub struct TabStatus {
 /// Handle through which browsers lend their cores to a node. It does not keep the node running.
 #[derive(Clone, Debug)]
 pub struct TabPort {
-    pub(in crate::node) events: mpsc::Sender<TabEvent>,
+    pub(crate) events: mpsc::Sender<TabEvent>,
     status: watch::Receiver<TabStatus>,
 }
 
 impl TabPort {
     /// Creates a handle, and the event loop's ends of its channels.
-    pub(in crate::node) fn new() -> (TabPort, mpsc::Receiver<TabEvent>, watch::Sender<TabStatus>) {
+    pub(crate) fn new() -> (TabPort, mpsc::Receiver<TabEvent>, watch::Sender<TabStatus>) {
         let ((events, queue), (publisher, status)) =
             (mpsc::channel(EVENTS), watch::channel(TabStatus::default()));
         (TabPort { events, status }, queue, publisher)

@@ -10,16 +10,15 @@ use std::task::{Context, Poll};
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureNote, NodeId};
+use essaim_node::{Bound, End, OutputsBound, Progress, Traffic};
+use essaim_service::report::labels::place;
+use essaim_service::report::{Error, format};
+use essaim_service::{Continuing, Opened, Service, Storage, blocking};
 use tokio::sync::mpsc;
 
 use super::{CombinePolicy, Combiner, Request};
-use crate::node::{Bound, End, Progress, Traffic};
-use crate::report::Error;
-use crate::report::format;
-use crate::report::labels::place;
-use crate::run::files::not_stored;
-use crate::run::template::JobTemplate;
-use crate::service::{Continuing, Opened, Service, Storage, blocking};
+use crate::files::not_stored;
+use crate::template::JobTemplate;
 
 /// Maximum number of jobs that combine outputs at the same time. The outputs that they combine take
 /// up the disk a second time.

@@ -3,18 +3,17 @@
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::mpsc as threads;
+use std::sync::{Arc, mpsc as threads};
 
+use essaim_base::blob::Blob;
 use essaim_jobs::bounds;
+use essaim_node::{FRAME_BYTES, Frames, Lost};
 use essaim_os::file::AtOffset;
+use essaim_store::{Draft, FileNumber, Outputs};
 use tokio::sync::mpsc;
 
 use super::{Estimate, Part, Request};
-use crate::blob::Blob;
-use crate::node::{FRAME_BYTES, Frames, Lost};
-use crate::run::files::not_stored;
-use crate::store::{Draft, FileNumber, Outputs};
+use crate::files::not_stored;
 
 /// Maximum number of outputs combined into one by a single chunk.
 pub const GROUP: usize = 32;

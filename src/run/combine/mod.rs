@@ -17,19 +17,19 @@ mod tests;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::mpsc as threads;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, mpsc as threads};
 
+use essaim_base::blob::Blob;
 use essaim_jobs::bounds;
+use essaim_node::{Lost, Segment};
+use essaim_service::report::Error;
+use essaim_store::{Draft, Outputs};
 use tokio::sync::mpsc;
 
 use self::level::{GROUP, Item, Level, QUEUED_ITEMS};
-use crate::blob::Blob;
-use crate::node::{Lost, Segment};
-use crate::report::Error;
-use crate::run::divide::Divider;
-use crate::store::{Draft, Outputs};
+use crate::divide::Divider;
 
 pub use self::jobs::{CombineEvent, CombineJobs, failed_at};
 

@@ -7,12 +7,12 @@ use essaim_jobs::{
     AuthorId, BlobRef, ChunkInput, JobOptions, Keypair, Manifest, NodeId, Page, Role, Signed,
     decode,
 };
+use essaim_node::Ordered;
+use essaim_store::{Home, Inputs, JobRow, Output};
 use tempfile::TempDir;
 
 use super::level::MAX_CHUNKS;
 use super::*;
-use crate::node::Ordered;
-use crate::store::{Home, Inputs, JobRow, Output};
 
 /// Maximum length of a group of outputs, in bytes, chosen so that no test reaches it.
 const ROOM: u64 = 1 << 20;
@@ -372,7 +372,7 @@ fn a_combine_job_is_removed_after_a_crash() {
     }
     drop(home);
     let home = Home::open(&dir.path().join("home")).unwrap();
-    let left = crate::store::SavedJob::all(&home).unwrap();
+    let left = essaim_store::SavedJob::all(&home).unwrap();
     assert_eq!(
         left.iter().map(|saved| saved.row().manifest.body.role).collect::<Vec<_>>(),
         [Role::Map]

@@ -5,15 +5,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use coordinator_free::io::Notice;
+use easy_ext::ext;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
+use essaim_node::{End, doubt};
+use essaim_service::report::{Error, Reporter};
 use serde_json::json;
 
 use super::summary::Summary;
 use super::{Stop, outcome};
-use crate::node::{End, doubt};
-use crate::report::{Error, Reporter};
-use crate::run::segments::Segments;
-use crate::run::view::JobView;
+use crate::segments::Segments;
+use crate::view::JobView;
 
 /// Run that has ended. A job that stays on the disk counts as followed while this value lives.
 pub struct Ended {
@@ -21,8 +22,7 @@ pub struct Ended {
     pub end: End,
     /// True if somebody has cancelled the run. Its time limit does not count.
     pub is_cancelled: bool,
-    /// Notice of the failure that has ended the run.
-    pub(crate) fatal: Option<Notice>,
+    pub(super) fatal: Option<Notice>,
     pub(super) result: Result<(), Stop>,
     pub(super) summary: Summary,
     /// Reason why a finished job is still on the disk.
@@ -48,11 +48,6 @@ impl Ended {
     #[must_use]
     pub fn is_aborted(&self) -> bool {
         matches!(self.result, Err(Stop::Now(_)))
-    }
-
-    /// True if the node has stopped without ending or leaving the jobs.
-    pub(crate) fn has_lost_node(&self) -> bool {
-        !self.segments.have_ended()
     }
 
     /// Sends the last events, such as the summary, and returns the last state of the run.
@@ -85,5 +80,18 @@ impl Ended {
         let fields = summary.fields(&end, me, took, job_took);
         reporter.report(summary.text(&end, me, took), "done", fields);
         failures.map_or(Ok(view), Err)
+    }
+}
+
+#[ext(EndedExt)]
+pub impl Ended {
+    /// Takes the notice of the failure that has ended the run.
+    fn take_fatal(&mut self) -> Option<Notice> {
+        self.fatal.take()
+    }
+
+    /// True if the node has stopped without ending or leaving the jobs.
+    fn has_lost_node(&self) -> bool {
+        !self.segments.have_ended()
     }
 }

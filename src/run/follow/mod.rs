@@ -12,6 +12,10 @@ use std::time::{Duration, Instant};
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureNote, JobId};
+use essaim_node::{OutputsBound, Progress, Segment};
+use essaim_service::report::{Error, Reporter};
+use essaim_service::{Opened, Service, StorageExt};
+use essaim_store::RunsExt;
 use essaim_worker::StopFlag;
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -24,11 +28,8 @@ use super::divide::Divider;
 use super::output::{OutputError, note_of};
 use super::segments::{Event, Segments, StreamInput};
 use super::view::JobView;
-use crate::node::{Progress, Segment};
-use crate::report::{Error, Reporter};
-use crate::service::{Opened, Service};
 
-pub use self::ended::Ended;
+pub use self::ended::{Ended, EndedExt};
 pub use self::time_limit::TimeLimit;
 pub use super::output::Reader;
 
@@ -400,8 +401,10 @@ impl State<'_> {
                     self.stop.stop();
                 }
                 let (text, fields) = outcome::leaving(&self.segments, self.service);
-                let event = crate::report::Event { name: "leaving", text, fields };
-                self.notices.reporter.0.event(event);
+                match text {
+                    Some(text) => self.notices.reporter.report(text, "leaving", fields),
+                    None => self.notices.reporter.record("leaving", fields),
+                }
                 self.segments.leave(self.service, grace).await;
             }
         }

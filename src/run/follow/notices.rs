@@ -3,15 +3,15 @@
 
 use coordinator_free::io::Notice;
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, NodeId, printable};
+use essaim_node::{ChunkLabels, Job};
+use essaim_service::report::format::{self, chunk, count};
+use essaim_service::report::labels::{peer_label, place};
+use essaim_service::report::{Error, Reporter};
 use serde_json::{Value, json};
 
 use super::summary::{LostPeer, Summary};
-use crate::node::{ChunkLabels, Job};
-use crate::report::format::{self, chunk, count};
-use crate::report::labels::{peer_label, place};
-use crate::report::{Error, Reporter};
-use crate::run::combine::failed_at;
-use crate::run::failures::OTHERS_RUN;
+use crate::combine::failed_at;
+use crate::failures::OTHERS_RUN;
 
 /// Maximum number of different errors that are shown while failed chunks are tried again.
 const MAX_SHOWN: usize = 5;

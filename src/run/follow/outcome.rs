@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 
 use coordinator_free::message::Reason;
 use essaim_jobs::{Diagnostic, JobId};
+use essaim_node::End;
+use essaim_service::Service;
+use essaim_service::report::format::{count, size};
+use essaim_service::report::{Error, ErrorKind, Reporter};
 use serde_json::{Value, json};
 
 use super::Stop;
-use crate::node::End;
-use crate::report::format::{count, size};
-use crate::report::{Error, ErrorKind, Reporter};
-use crate::run::delays::Delays;
-use crate::run::output::{OutputError, not_folded};
-use crate::run::segments::Segments;
-use crate::service::Service;
+use crate::delays::Delays;
+use crate::output::{OutputError, not_folded};
+use crate::segments::Segments;
 
 /// Checks that all jobs of a run have succeeded, and that the output has been written.
 ///
@@ -197,7 +197,7 @@ pub fn report_detached(reporter: &Reporter, id: JobId, end: &End, key: &Path) {
 
 /// Returns the path of the file with the key of a job's author.
 pub fn key_file(service: &Service, job: JobId) -> PathBuf {
-    crate::store::author_key_file(service.home().dir(), job)
+    essaim_store::author_key_file(service.home().dir(), job)
 }
 
 /// Describes the state of a job left unfinished by this node.

@@ -3,13 +3,12 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use essaim_jobs::{IntervalSet, NodeId};
-use serde_json::{Map, Value, json};
-
-use crate::node::{BROWSERS, Bottleneck, Bound, End, bound_fields, bound_lines};
-use crate::report::format::count;
-use crate::report::labels::peer_label;
 use coordinator_free::Checks;
+use essaim_jobs::{IntervalSet, NodeId};
+use essaim_node::{BROWSERS, Bottleneck, Bound, End, bound_fields, bound_lines};
+use essaim_service::report::format::count;
+use essaim_service::report::labels::peer_label;
+use serde_json::{Map, Value, json};
 
 /// Maximum number of peers named in the summary.
 const MAX_NAMED: usize = 8;

@@ -3,10 +3,9 @@
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Diagnostic;
-
-use crate::node::Progress;
-use crate::report::format::{count, exact_duration};
-use crate::report::{Error, ErrorKind};
+use essaim_node::Progress;
+use essaim_service::report::format::{count, exact_duration};
+use essaim_service::report::{Error, ErrorKind};
 
 /// Limit on the real time of a whole run (`--wall`).
 #[derive(Clone, Copy, Debug)]

@@ -6,10 +6,10 @@ use std::sync::LazyLock;
 
 use essaim_jobs::placeholder::{has_placeholder, without_values};
 use essaim_jobs::{Diagnostic, printable_line};
+use essaim_service::report::{Error, Reporter};
 use regex::{Captures, Regex};
 
-use crate::report::{Error, Reporter};
-use crate::run::options::{Header, RunOptions};
+use crate::options::{Header, RunOptions};
 
 /// Names of shells.
 const SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "fish"];

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use essaim_jobs::Diagnostic;
 use essaim_jobs::split::{Block, Records, SplitError, TextSplitter};
+use essaim_service::report::{Error, Reporter};
+use essaim_store::{Draft, DraftExt, FileNumber};
 
 use super::{MAX_CHUNK_BYTES, split_failed};
-use crate::report::{Error, Reporter};
-use crate::run::cutting::Layout;
-use crate::run::files::{not_stored, shown};
-use crate::store::{Draft, FileNumber};
+use crate::cutting::Layout;
+use crate::files::{not_stored, shown};
 
 /// Chunker that splits text into chunks of whole lines or records. The text is stored in one file
 /// of the draft.

@@ -4,21 +4,22 @@
 use std::ffi::OsStr;
 use std::num::NonZeroU64;
 
+use essaim_base::FormatExt;
+use essaim_base::blob::Blob;
+use essaim_base::saved::format::{self, Format, SAMPLE_BYTES};
+use essaim_base::saved::heading::{self, may_have_names};
+use essaim_base::saved::packing::Packing;
+use essaim_base::saved::table::{self, Row, begins_with_names};
+use essaim_base::saved::text::{is_wide, with_line_feeds};
 use essaim_jobs::Diagnostic;
 use essaim_jobs::split::{Items, Records};
+use essaim_service::report::Error;
 
 use super::MAX_CHUNK_BYTES;
 use super::stdin::telling_start;
-use crate::blob::Blob;
-use crate::report::Error;
-use crate::run::cutting::Layout;
-use crate::run::files::{shown, unreadable};
-use crate::run::options::Header;
-use crate::saved::format::{self, Format, SAMPLE_BYTES};
-use crate::saved::heading::{self, may_have_names};
-use crate::saved::packing::Packing;
-use crate::saved::table::{self, Row, begins_with_names};
-use crate::saved::text::{is_wide, with_line_feeds};
+use crate::cutting::Layout;
+use crate::files::{shown, unreadable};
+use crate::options::Header;
 
 /// Ways to run a file that is no text.
 const NO_TEXT: &str = "--per-file gives the program each file as a whole, and --format lines cuts \

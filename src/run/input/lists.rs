@@ -4,17 +4,17 @@ use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
 use std::path::Path;
 
+use essaim_base::saved::format::{self, Format};
+use essaim_base::saved::text::{self, MARK};
 use essaim_jobs::Diagnostic;
 use essaim_jobs::split::MAX_CHUNKS;
 use essaim_os::file::name_of_bytes;
+use essaim_service::report::format::size;
+use essaim_service::report::{Error, Reporter};
 
 use super::names::Names;
-use crate::report::format::size;
-use crate::report::{Error, Reporter};
-use crate::run::files::{OpenInput, check, shown};
-use crate::run::options::InputOptions;
-use crate::saved::format::{self, Format};
-use crate::saved::text::{self, MARK};
+use crate::files::{OpenInput, check, shown};
+use crate::options::InputOptions;
 
 /// Maximum length of a list, in bytes.
 const MAX_LIST_BYTES: u64 = 256 << 20;

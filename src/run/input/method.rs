@@ -4,18 +4,18 @@
 use std::num::NonZeroU64;
 use std::ops::Range;
 
+use essaim_base::saved::format::Format;
 use essaim_jobs::OutFile;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::split::{self, Block, Items, Parameters, Records};
+use essaim_service::report::{Error, Reporter};
 
 use super::form::TextOptions;
 use super::names::Names;
 use super::parameters::{self, check_arguments};
 use super::{braces, split_failed};
-use crate::report::{Error, Reporter};
-use crate::run::options::{Header, InputOptions, RunOptions};
-use crate::saved::format::Format;
+use crate::options::{Header, InputOptions, RunOptions};
 
 /// Method for splitting the input into chunks.
 #[derive(Debug)]

@@ -20,15 +20,15 @@ use std::fs;
 
 use essaim_jobs::bounds;
 use essaim_jobs::split::SplitError;
+use essaim_service::Storage;
+use essaim_service::report::{Error, Reporter};
+use essaim_store::Draft;
 use serde_json::json;
 
 use super::cutting::Cutting;
 use super::files::{OpenInput, StoredInput, not_stored, shown};
 use super::trial::{SizeChoice, Trial};
-use crate::report::{Error, Reporter};
-use crate::run::options::RunOptions;
-use crate::service::Storage;
-use crate::store::Draft;
+use crate::options::RunOptions;
 
 pub use lists::file_names;
 pub use method::Method;

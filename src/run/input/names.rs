@@ -6,11 +6,11 @@ use std::sync::LazyLock;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::{OutFile, printable_line};
+use essaim_service::report::Error;
 use regex::{Captures, Regex};
 
 use super::braces::{self, Script};
-use crate::report::Error;
-use crate::run::options::{Header, RunOptions};
+use crate::options::{Header, RunOptions};
 
 /// Text in braces, with the backslash before it and the ending that selects a part of a path.
 static BRACES: LazyLock<Regex> = LazyLock::new(|| {

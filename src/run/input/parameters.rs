@@ -6,13 +6,13 @@ use essaim_jobs::placeholder::{PlaceholderError, has_placeholder, replace_placeh
 use essaim_jobs::split::{self, MAX_CHUNKS, Parameters, Source};
 use essaim_jobs::{bounds, printable_line};
 use essaim_os::file::name_of_bytes;
+use essaim_service::report::format::count;
+use essaim_service::report::{Error, Reporter};
 
 use super::lists::{List, Needs};
 use super::names::Names;
 use super::{split_failed, tables};
-use crate::report::format::count;
-use crate::report::{Error, Reporter};
-use crate::run::options::RunOptions;
+use crate::options::RunOptions;
 
 /// Returns the values of all lists (`::: 1 2 3`) of a run. Replaces the names of values in the
 /// run's placeholders by numbers, and gives the names to its output.

@@ -10,17 +10,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::{thread, vec};
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
 use essaim_jobs::split::{self, FramePart, FrameReader};
 use essaim_jobs::{Role, bounds};
 use essaim_os::file::AtOffset;
+use essaim_service::report::Error;
+use essaim_store::FileNumber;
 use essaim_worker::{ChunkSpec, Failure, StopFlag};
 
 use super::{InputCutter, MAX_CHUNK_BYTES, split_failed};
-use crate::blob::Blob;
-use crate::report::Error;
-use crate::run::files::{OpenInput, PIECE_BYTES, not_stored};
-use crate::run::trial::SizeChoice;
-use crate::store::FileNumber;
+use crate::files::{OpenInput, PIECE_BYTES, not_stored};
+use crate::trial::SizeChoice;
 
 /// Maximum number of output pieces waiting to be stored.
 const QUEUED_PIECES: usize = 16;

@@ -4,11 +4,11 @@ use std::io;
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
 use essaim_jobs::split::{Block, Items, Records, TextSplitter};
 
 use super::MAX_CHUNK_BYTES;
-use crate::blob::Blob;
-use crate::run::cutting::Layout;
+use crate::cutting::Layout;
 
 /// Maximum number of extra bytes for completing the last line or record of a piece.
 const MAX_EXCESS: u64 = 4 << 20;

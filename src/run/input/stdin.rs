@@ -8,24 +8,24 @@ use std::fs::File;
 use std::io;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::mpsc as threads;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::{Arc, mpsc as threads};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
+use essaim_base::saved::format;
 use essaim_jobs::split::Block;
 use essaim_os::file::AtOffset;
+use essaim_service::report::{Error, Reporter};
+use essaim_store::{self as store, Draft, FileNumber};
 use tokio::sync::mpsc;
 
 use super::chunker::{Chunker, Quotes};
-use crate::blob::Blob;
-use crate::report::{Error, Reporter};
-use crate::run::cutting::Layout;
-use crate::run::files::{OpenInput, not_stored};
-use crate::saved::format;
-use crate::store::{self, Draft, FileNumber};
+use crate::cutting::Layout;
+use crate::files::{OpenInput, not_stored};
 
 /// Number of bytes to read at a time: the capacity of a pipe.
 const PIECE_BYTES: usize = 64 << 10;

@@ -3,19 +3,19 @@
 
 use std::collections::BTreeSet;
 
+use essaim_base::saved::format::Format;
+use essaim_base::saved::table::{
+    self, Fault, MAX_CELLS, Row, begins_with_names, is_number, most_frequent,
+};
+use essaim_base::saved::text::trim;
 use essaim_jobs::printable_line;
 use essaim_jobs::split::{MAX_CHUNKS, Rows};
+use essaim_service::report::Error;
+use essaim_service::report::format::count;
 use serde_json::json;
 
 use super::lists::{List, Needs};
-use crate::report::Error;
-use crate::report::format::count;
-use crate::run::options::Header;
-use crate::saved::format::Format;
-use crate::saved::table::{
-    self, Fault, MAX_CELLS, Row, begins_with_names, is_number, most_frequent,
-};
-use crate::saved::text::trim;
+use crate::options::Header;
 
 /// Number of first rows that show the width and the heading of a table.
 const SAMPLE_ROWS: usize = 50;

@@ -6,22 +6,22 @@ use std::io;
 use std::path::Path;
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
+use essaim_base::saved::packing::Packing;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::split::{self, Block, InputSize, Records};
 use essaim_os::file::AtOffset;
+use essaim_service::report::Error;
+use essaim_store::{Draft, FileNumber};
 
 use super::chunker::{Chunker, Quotes};
 use super::form::{Doubt, Form, TextOptions};
 use super::samples::sample;
 use super::stdin::{self, Beginning, FirstPart};
 use super::{Cut, InputCutter, split_failed};
-use crate::blob::Blob;
-use crate::report::Error;
-use crate::run::cutting::Cutting;
-use crate::run::files::{OpenInput, PIECE_BYTES, StoredInput, check_length, shown, unreadable};
-use crate::run::trial::{SizeChoice, SizeQuery, Trial};
-use crate::saved::packing::Packing;
-use crate::store::{Draft, FileNumber};
+use crate::cutting::Cutting;
+use crate::files::{OpenInput, PIECE_BYTES, StoredInput, check_length, shown, unreadable};
+use crate::trial::{SizeChoice, SizeQuery, Trial};
 
 /// Text that can be read several times. Its file is open only while it is read, so that there may
 /// be any number of texts.

@@ -11,17 +11,17 @@ use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::split::{self, InputSize, Parameters};
 use essaim_jobs::{BlobRef, FileName};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
+use essaim_service::report::Error;
 use serde_json::json;
 
 use super::braces::has_value;
 use super::parameters::check_arguments;
 use super::{Cut, InputCutter, MAX_CHUNK_BYTES, split_failed};
-use crate::report::Error;
-use crate::run::cutting::Cutting;
-use crate::run::files::{
+use crate::cutting::Cutting;
+use crate::files::{
     StoredInput, check_length, name_for_program, namesakes, not_stored, shown, unreadable,
 };
-use crate::run::trial::{SizeChoice, SizeQuery};
+use crate::trial::{SizeChoice, SizeQuery};
 
 impl InputCutter<'_> {
     /// Creates one chunk for each combination of values, or for several if `-N` requests it.

@@ -6,14 +6,14 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{Builder, JoinHandle};
 use std::{io, iter};
 
+use essaim_node::{ChunkLabels, Lost, Segment};
+use essaim_service::report::{Error, Reporter};
+use essaim_store::SealedOutput;
 use serde_json::json;
 
 use super::files::ChunkFiles;
 use super::job_log::JobLog;
 use super::{OutputError, unreadable};
-use crate::node::{ChunkLabels, Lost, Segment};
-use crate::report::{Error, Reporter};
-use crate::store::SealedOutput;
 
 /// Thread that handles the outputs as they arrive. Dropping the sender ends it. The sender waits
 /// until the thread has handled all earlier segments; `None` only waits.
@@ -148,7 +148,8 @@ pub fn no_thread(error: &io::Error) -> OutputError {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+    use std::sync::atomic::AtomicU32;
+    use std::sync::atomic::Ordering::Relaxed;
     use std::thread;
 
     use super::*;

@@ -1,9 +1,8 @@
 //! Summary of what a native program has written to standard error on the chunks that have succeeded.
 
+use essaim_service::report::Reporter;
+use essaim_service::report::format::count;
 use serde_json::json;
-
-use crate::report::Reporter;
-use crate::report::format::count;
 
 /// Number of lines that are shown.
 const LINES: usize = 3;

@@ -3,7 +3,12 @@
 
 use std::io::{BufWriter, Write};
 
+use essaim_base::blob::Blob;
+use essaim_base::saved::heading::marked_lines;
 use essaim_jobs::Diagnostic;
+use essaim_node::{Lost, Segment};
+use essaim_service::report::Reporter;
+use essaim_store::SealedOutput;
 use serde_json::json;
 
 use super::complaints::Complaints;
@@ -13,13 +18,8 @@ use super::remarks::split_remarks;
 use super::sink::Sink;
 use super::table::Table;
 use super::{OutputError, copy, not_written, unreadable};
-use crate::blob::Blob;
-use crate::node::{Lost, Segment};
-use crate::report::Reporter;
-use crate::run::divide::Divider;
-use crate::run::options::OutputOptions;
-use crate::saved::heading::marked_lines;
-use crate::store::SealedOutput;
+use crate::divide::Divider;
+use crate::options::OutputOptions;
 
 /// Copies the outputs of chunks to their destination, one after another.
 pub struct Copier {

@@ -8,19 +8,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
 use essaim_jobs::{OutFile, bounds};
+use essaim_node::{ChunkLabels, Segment};
 use essaim_os::file::{identify, persist};
+use essaim_service::report::Error;
 
 use super::remarks::Remarks;
 use super::sink::new_beside;
 use super::{OutputError, copy, not_written, unreadable};
-use crate::blob::{Blob, PIECE};
-use crate::node::{ChunkLabels, Segment};
-use crate::report::Error;
-use crate::run::used_files::{UsedFiles, check_name, check_names};
+use crate::used_files::{UsedFiles, check_name, check_names};
 
 /// Checks that files can be written into a folder. The folder must exist.
 ///

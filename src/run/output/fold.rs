@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use essaim_base::blob::Blob;
 use essaim_jobs::{FailureKind, FailureNote, bounds};
+use essaim_node::{Fold, Lost};
+use essaim_service::report::Error;
 use essaim_worker::{Failure, StopFlag};
 
 use super::sink::Sink;
 use super::{OutputError, not_written};
-use crate::blob::Blob;
-use crate::node::{Fold, Lost};
-use crate::report::Error;
 
 /// Folds all outputs into one result, and writes the result to `sink`. Without any output, because
 /// all chunks have failed, the program does not run.

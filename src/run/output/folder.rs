@@ -7,21 +7,20 @@
 //! printed is in a file with the extension `.stdout`.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use essaim_base::blob::Blob;
 use essaim_jobs::bounds;
+use essaim_node::{ChunkLabelsExt, Segment};
 use essaim_os::file::refusal;
+use essaim_service::report::Error;
+use essaim_store::SealedOutput;
 
 use super::files::ChunkFiles;
 use super::labels::Labels;
 use super::sink::new_beside;
 use super::{OutputError, unreadable};
-use crate::blob::Blob;
-use crate::node::Segment;
-use crate::report::Error;
-use crate::store::SealedOutput;
 
 /// Maximum length of the chunk label in a file name, in bytes. File systems allow 255 bytes for the
 /// whole name.

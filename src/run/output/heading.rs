@@ -2,14 +2,14 @@
 
 use std::num::NonZeroU64;
 
+use essaim_base::blob::Blob;
+use essaim_base::saved::heading::{is_open, marked_lines};
+use essaim_base::saved::text::with_line_feeds;
 use essaim_jobs::split::{Block, Records, TextSplitter};
 use essaim_jobs::{bounds, printable_line};
+use essaim_service::report::Error;
 
 use super::{OutputError, unreadable};
-use crate::blob::Blob;
-use crate::report::Error;
-use crate::saved::heading::{is_open, marked_lines};
-use crate::saved::text::with_line_feeds;
 
 /// Number of bytes in which the end of a heading is searched first.
 const FIRST_BYTES: usize = 64 << 10;
@@ -75,7 +75,7 @@ fn difference(first: &[u8], heading: &[u8], chunk: u32) -> Error {
         let rest = text[start..].split(|byte| *byte == b'\n').next().unwrap_or_default();
         printable_line(&bounds::cut(String::from_utf8_lossy(rest).into(), SHOWN_BYTES))
     });
-    let number = crate::saved::text::line_at(heading, same);
+    let number = essaim_base::saved::text::line_at(heading, same);
     let message = format!(
         "the output of chunk {chunk} begins with another heading: `{other}`, not `{first}`, in line {number}"
     );

@@ -11,16 +11,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use essaim_jobs::{FailureKind, FailureNote, NodeId, Resource, printable_line};
+use essaim_node::{ChunkLabel, ChunkLabels, Segment};
 use essaim_os::file::AtOffset;
+use essaim_service::report::format::size;
+use essaim_service::report::labels::peer_label;
+use essaim_service::report::{Error, Reporter};
+use essaim_store::{ChunkTimes, SealedOutput};
 
 use super::{OutputError, not_written};
-use crate::node::{ChunkLabel, ChunkLabels, Segment};
-use crate::report::format::size;
-use crate::report::labels::peer_label;
-use crate::report::{Error, Reporter};
-use crate::run::options::is_dash;
-use crate::run::used_files::check_writable;
-use crate::store::{ChunkTimes, SealedOutput};
+use crate::options::is_dash;
+use crate::used_files::check_writable;
 
 const HEADER: &str = "Seq\tHost\tStarttime\tJobRuntime\tSend\tReceive\tExitval\tSignal\tCommand\n";
 /// Maximum length of a line in an existing log, in bytes. GNU parallel logs whole command lines.

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use crate::node::{ChunkLabels, Segment};
+use essaim_node::{ChunkLabels, Segment};
 
 /// Labels of the chunks of one segment. Outputs mostly come from the same segment as the last one.
 #[derive(Default)]

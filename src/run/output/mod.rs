@@ -20,10 +20,14 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::SystemTime;
 
+use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::{FailureNote, NodeId, OutFile, printable_line};
+use essaim_node::{Fold, Lost, Segment};
 use essaim_os::error::is_device_lost;
+use essaim_service::report::{self, Error, Reporter};
+use essaim_store::{JobRow, SealedOutput};
 use essaim_worker::{JobSpec, Program, StopFlag};
 
 use self::arrivals::{Arrivals, in_step, no_thread};
@@ -36,12 +40,8 @@ use self::sink::Sink;
 use super::combine::Combiner;
 use super::divide::Divider;
 use super::segments::SegmentQueue;
-use crate::blob::{Blob, PIECE};
-use crate::node::{Fold, Lost, Segment};
-use crate::report::{self, Error, Reporter};
-use crate::run::options::{OutputOptions, is_dash};
-use crate::run::used_files::{UsedFiles, full_path};
-use crate::store::{JobRow, SealedOutput};
+use crate::options::{OutputOptions, is_dash};
+use crate::used_files::{UsedFiles, full_path};
 
 pub use self::files::{check_folder, check_place};
 pub use self::fold::{fold_failure, not_folded, note_of};

@@ -6,11 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use essaim_jobs::{Diagnostic, NodeId, printable_line};
-
-use crate::node::Segment;
-use crate::report::Reporter;
-use crate::report::format::count;
-use crate::store::SealedOutput;
+use essaim_node::Segment;
+use essaim_service::report::Reporter;
+use essaim_service::report::format::count;
+use essaim_store::SealedOutput;
 
 /// Beginning of the lines that a worker adds to the standard error of a native program.
 const OF_WORKER: &str = "essaim: ";

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use essaim_jobs::TerminalFilter;
 use essaim_os::file::{is_of_this_process, is_pipe, persist, successor, sync_open};
+use essaim_service::report::{Error, Reporter, Writer};
 use tempfile::NamedTempFile;
 
 use super::{OutputError, not_written};
-use crate::report::{Error, Reporter, Writer};
-use crate::run::used_files::check_names;
+use crate::used_files::check_names;
 
 /// Destination of the output.
 pub enum Sink {

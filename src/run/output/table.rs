@@ -3,12 +3,13 @@
 
 use std::io::Write;
 
+use essaim_base::saved::table::{Fault, Rows};
+use essaim_base::saved::text::with_line_feeds;
+use essaim_node::{ChunkLabels, ChunkLabelsExt};
+use essaim_service::report::Error;
+use essaim_service::report::format::count;
+
 use super::{OutputError, not_written};
-use crate::node::ChunkLabels;
-use crate::report::Error;
-use crate::report::format::count;
-use crate::saved::table::{Fault, Rows};
-use crate::saved::text::with_line_feeds;
 
 type Cells = Vec<Vec<u8>>;
 

@@ -4,11 +4,11 @@ use std::pin::Pin;
 use std::task::Poll;
 
 use coordinator_free::io::Notice;
+use essaim_node::End;
 
 use super::Segments;
-use crate::node::End;
-use crate::run::combine::CombineEvent;
-use crate::run::input::FilledDraft;
+use crate::combine::CombineEvent;
+use crate::input::FilledDraft;
 
 /// Event during a run, such as the end of a job.
 pub enum Event {

@@ -13,6 +13,13 @@ use std::time::{Duration, Instant};
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureKind, FailureNote, JobId, NodeId};
+use essaim_node::{
+    BROWSERS, Bound, ChunkLabels, End, Handed, OutputsBound, Progress, ProgressExt, Segment,
+    Traffic,
+};
+use essaim_service::report::Error;
+use essaim_service::{Continuing, Opened, OpenedExt, Service, Storage, blocking};
+use essaim_store::is_full;
 use serde_json::{Value, json};
 
 use self::queue::SegmentSender;
@@ -24,10 +31,6 @@ use super::files::not_stored;
 use super::input::{FilledDraft, Source};
 use super::template::JobTemplate;
 use super::view::JobView;
-use crate::node::{BROWSERS, Bound, ChunkLabels, End, Handed, Progress, Segment, Traffic};
-use crate::report::Error;
-use crate::service::{Continuing, Opened, Service, Storage, blocking};
-use crate::store::is_full;
 
 pub use self::events::Event;
 pub use self::queue::SegmentQueue;
@@ -409,12 +412,12 @@ impl Segments {
 
     /// True if the node of another process goes on with the jobs that were left.
     pub fn are_released(&self) -> bool {
-        self.jobs().any(|job| job.is_released)
+        self.jobs().any(OpenedExt::is_released)
     }
 
     /// True if another command has cancelled one of the jobs.
     pub fn is_cancelled(&self) -> bool {
-        self.jobs().any(|job| job.cancelled.has_changed().unwrap_or(false))
+        self.jobs().any(OpenedExt::is_cancelled)
     }
 
     /// True if a peer works on one of the unfinished jobs. `me` is this node.

@@ -3,7 +3,7 @@
 
 use std::sync::mpsc as threads;
 
-use crate::node::Segment;
+use essaim_node::Segment;
 use tokio::sync::watch;
 
 /// Sending end of the queue of jobs for the thread that writes their outputs.

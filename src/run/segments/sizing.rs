@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-use crate::run::input::SegmentSize;
+use crate::input::SegmentSize;
 
 /// Minimum and maximum length of a segment of the input, in bytes.
 const SEGMENT_BYTES: (u64, u64) = (4 << 20, 256 << 20);

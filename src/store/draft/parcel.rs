@@ -7,20 +7,21 @@ use std::mem::take;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use easy_ext::ext;
 use essaim_jobs::BlobRef;
 use essaim_os::file::{identify, is_of_this_process, try_lock};
 use serde::{Deserialize, Serialize};
 
-use super::Draft;
-use crate::store::inputs::{BlobLocation, Files, PAGES};
-use crate::store::{Home, saved_job};
+use super::{Demands, Draft};
+use crate::inputs::{BlobLocation, Files, PAGES};
+use crate::{Home, saved_job};
 
 /// Age from which a draft that no process has locked counts as abandoned.
 const ABANDONED: Duration = Duration::from_secs(60);
 
 /// Parts of a complete draft that are not in its folder.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct DraftParcel {
+pub struct DraftParcel {
     /// Name of the draft's folder.
     dir: OsString,
     /// Path of each file, with its identity as the client sees it.
@@ -29,8 +30,7 @@ pub(crate) struct DraftParcel {
     labels: (Vec<u8>, Vec<u8>, Option<String>, Option<Vec<u8>>),
     cutting: Option<Vec<u8>>,
     has_blobs: bool,
-    is_fresh: bool,
-    wrong_below: Option<f64>,
+    demands: Demands,
 }
 
 /// Returns numbers by which two processes notice that one path leads them to different files.
@@ -39,9 +39,10 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
     Some((id.disk, id.number))
 }
 
-impl Draft {
+#[ext(DraftParcelExt)]
+pub impl Draft {
     /// Completes the draft for [`Draft::of_parcel`]. It is of no other use afterwards.
-    pub(crate) fn parcel(&mut self) -> io::Result<DraftParcel> {
+    fn parcel(&mut self) -> io::Result<DraftParcel> {
         let pages = self.pages()?;
         self.pages.flush()?;
         let describe = |path: PathBuf| {
@@ -58,15 +59,13 @@ impl Draft {
             labels: (positions, names, self.command.take(), self.notes.take()),
             cutting: self.cutting.take(),
             has_blobs: self.has_blobs,
-            is_fresh: self.is_fresh,
-            wrong_below: self.wrong_below,
+            demands: self.demands,
         })
     }
 
     /// Takes over a client's draft. Fails if this process does not see the client's input files.
-    pub(crate) fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
-        let DraftParcel { dir, files, table, labels, cutting, has_blobs, is_fresh, wrong_below } =
-            parcel;
+    fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
+        let DraftParcel { dir, files, table, labels, cutting, has_blobs, demands } = parcel;
         if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
             let path = Path::new(path).display();
             return Err(io::Error::other(format!("your running node does not find {path}")));
@@ -76,12 +75,12 @@ impl Draft {
         let files = Files::of(draft.dir.path().to_owned(), paths);
         let (page_refs, locations, chunks, bytes) = table;
         let (positions, names, command, notes) = labels;
-        let draft = Draft { files, page_refs, locations, chunks, bytes, wrong_below, ..draft };
-        Ok(Draft { positions, names, command, notes, cutting, has_blobs, is_fresh, ..draft })
+        let draft = Draft { files, page_refs, locations, chunks, bytes, ..draft };
+        Ok(Draft { positions, names, command, notes, cutting, has_blobs, demands, ..draft })
     }
 
     /// Deletes the drafts of clients that have died.
-    pub(crate) fn sweep(home: &Home) {
+    fn sweep(home: &Home) {
         for entry in fs::read_dir(home.jobs_dir()).into_iter().flatten().flatten() {
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
             if entry.file_name().to_string_lossy().starts_with(saved_job::DRAFT)

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use essaim_base::blob::{Blob, PieceError, Pieces};
 use essaim_jobs::{AuthorId, BlobRef};
 
-use crate::blob::{Blob, PieceError, Pieces};
-use crate::store::{BlobCache, Blobs, CachedBlob, CompleteBlob};
+use crate::{BlobCache, Blobs, CachedBlob, CompleteBlob};
 
 /// Creates a blob store with a limit of `max_bytes` bytes for other people's data.
 fn limited(dir: &Path, max_bytes: u64) -> Blobs {

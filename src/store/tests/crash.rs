@@ -14,10 +14,10 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use redb::{Database, StorageBackend};
 
-use super::result_cache::manifest;
-use crate::store::cache_lookup::CacheLookup;
-use crate::store::outputs::Disk;
-use crate::store::{CacheKey, JobRow, Output, Outputs, Store};
+use super::manifest::manifest;
+use crate::cache_lookup::CacheLookup;
+use crate::outputs::Disk;
+use crate::{CacheKey, JobRow, Output, Outputs, Store};
 
 const CHUNKS: u32 = 40;
 /// Chunks that are submitted together, in order.
@@ -148,7 +148,7 @@ fn content(chunk: u32) -> Vec<u8> {
 }
 
 /// Opens the store on simulated disks, with a file that holds the outputs for reading.
-fn open(db: &Image, outputs: &Image) -> (Result<Outputs, crate::store::StoreError>, Arc<File>) {
+fn open(db: &Image, outputs: &Image) -> (Result<Outputs, crate::StoreError>, Arc<File>) {
     let file = Arc::new(tempfile::tempfile().unwrap());
     file.write_all_at(&outputs.0.lock().unwrap().now, 0).unwrap();
     let opened =
@@ -177,7 +177,7 @@ fn collect(outputs: &Arc<Outputs>) -> Vec<u32> {
             outputs.put(Output {
                 chunk: *chunk,
                 worker,
-                bytes: crate::blob::Blob::Memory(content(*chunk).into()),
+                bytes: essaim_base::blob::Blob::Memory(content(*chunk).into()),
                 cacheable: true,
                 failed: false,
                 cpu_micros: 0,
@@ -334,7 +334,7 @@ fn power_may_be_lost_while_the_database_is_migrated() {
         let db = Image::new(&Arc::new(Mutex::new(Power { left, used: 0 })), bytes);
         let opened = Database::builder().create_with_backend(db.clone());
         let keys = opened.map_err(Into::into).and_then(Store::of).and_then(|store| {
-            crate::store::migration::move_cache_keys(&store)?;
+            crate::migration::move_cache_keys(&store)?;
             store.jobs()?.iter().map(|(job, _)| store.cache_key(*job)).collect()
         });
         (db, keys)

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use essaim_jobs::NodeId;
 
-use crate::store::chunk_sizes::SIZES_KEPT;
-use crate::store::{ChunkSizeKey, Home, PEERS_KEPT, Reputation, Store, StoredChunkSize};
+use crate::chunk_sizes::SIZES_KEPT;
+use crate::{ChunkSizeKey, Home, PEERS_KEPT, Reputation, Store, StoredChunkSize};
 
 fn node(n: u16) -> NodeId {
     let mut id = [9; 32];

@@ -9,7 +9,7 @@ use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Leaf};
 use tempfile::TempDir;
 
 use super::*;
-use crate::store::{KeptJob, KeptResult, KeptRun, checked_file};
+use crate::{KeptJob, KeptResult, KeptRun, checked_file};
 
 const AUTHOR: AuthorId = AuthorId([1; 32]);
 const ENGINE: &str = "engine-1";

@@ -10,12 +10,13 @@ use essaim_jobs::JobId;
 use redb::{Database, TableDefinition};
 use tempfile::TempDir;
 
-use crate::store::{Home, HomeError, SavedJob, Store, StoreError, migration};
+use crate::{Home, HomeError, SavedJob, Store, StoreError, migration};
 
 /// Unpacks the sample, and returns the path of its home.
 pub(super) fn old_home() -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/compatibility/ac0d169/home.tar.gz");
+    let archive =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/compatibility/ac0d169/home.tar.gz");
     let mut tar = Command::new("tar");
     tar.args(["--no-same-owner", "-xzf", archive]).current_dir(dir.path());
     assert!(tar.status().unwrap().success());

@@ -6,25 +6,26 @@ use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
-use essaim_jobs::manifest::VERSION;
 use essaim_jobs::{
-    AuthorId, BlobRef, ChunkInput, FailureKind, FailureNote, JobOptions, Manifest, NodeId, Page,
-    Role, Signed, decode, encode,
+    AuthorId, BlobRef, ChunkInput, FailureKind, FailureNote, Manifest, NodeId, Page, Role, Signed,
+    decode, encode,
 };
 
 mod blobs;
 mod crash;
 mod database;
 mod kept;
+mod manifest;
 mod migration;
 mod private;
-pub(crate) mod result_cache;
+mod result_cache;
+
+use essaim_base::blob::Blob;
 
 use super::{
     BlobCache, Draft, Home, HomeError, JobRow, Output, Outputs, Reputation, SavedJob, SealedOutput,
     WriteResult,
 };
-use crate::blob::Blob;
 
 /// Saves a job of 5,000 chunks over a text, some of them short; returns the job and its inputs.
 fn saved(home: &Home, dir: &Path) -> (SavedJob, Vec<Vec<u8>>) {
@@ -39,7 +40,7 @@ fn saved(home: &Home, dir: &Path) -> (SavedJob, Vec<Vec<u8>>) {
         at += input.len() as u64;
     }
     let author = home.keypair("author").unwrap();
-    let manifest = result_cache::manifest(
+    let manifest = manifest::manifest(
         inputs.len() as u32,
         draft.pages().unwrap(),
         AuthorId(author.public()),

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 use super::*;
-use crate::store::{CacheKey, Programs};
+use crate::{CacheKey, Programs};
 
 const SEED: [u8; 32] = *b"the author's key, from elsewhere";
 
@@ -39,7 +39,7 @@ fn submit(home: &Home, nonce: u64) -> SavedJob {
     draft.name("chunk");
     draft.push_inline(b"input").unwrap();
     let pages = draft.pages().unwrap();
-    let manifest = result_cache::manifest(1, pages, AuthorId(author.public()), nonce);
+    let manifest = manifest::manifest(1, pages, AuthorId(author.public()), nonce);
     let key = CacheKey::of(&manifest, "engine");
     let row = JobRow::new(Signed::sign(manifest, &author));
     draft.save(home, row, "program", Some(key)).unwrap()

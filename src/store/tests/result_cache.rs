@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
+use essaim_base::blob::Blob;
 use essaim_jobs::manifest::Mount;
 use essaim_jobs::{Halt, OutFile};
 
+use super::manifest::manifest;
 use super::*;
-use crate::blob::Blob;
-use crate::store::result_cache;
-use crate::store::{CacheKey, SealedOutput};
+use crate::{CacheKey, SealedOutput, result_cache};
 
 const ENGINE: &str = "engine-1/arch/1";
 const CHUNKS: u32 = 9_000;
@@ -97,29 +97,6 @@ impl Setup {
         };
         let all = list(self.dir.path().join("home/past")).flat_map(list);
         all.filter(|path| path.to_string_lossy().ends_with(ending)).collect()
-    }
-}
-
-pub(crate) fn manifest(chunks: u32, pages: Vec<BlobRef>, author: AuthorId, nonce: u64) -> Manifest {
-    Manifest {
-        version: VERSION,
-        name: "test".to_owned().try_into().unwrap(),
-        program: BlobRef::of(b"program"),
-        role: Role::Map,
-        argv: Vec::new(),
-        values: 0,
-        invoke: None,
-        env: Vec::new(),
-        data: Vec::new(),
-        out_files: Vec::new(),
-        chunks,
-        first_chunk: 0,
-        pages,
-        options: JobOptions { retries: 3, keep_seconds: 0, ..JobOptions::default() },
-        author,
-        swarm: [0; 32],
-        created_ms: 0,
-        nonce,
     }
 }
 

@@ -3,8 +3,8 @@
 
 use axum::Json;
 use axum::extract::{Path, State};
-use essaim::node::{CellSnapshot, Checks, MemberSnapshot, bound_fields};
 use essaim_jobs::{NodeId, Trust};
+use essaim_node::{CellSnapshot, Checks, MemberSnapshot, bound_fields};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

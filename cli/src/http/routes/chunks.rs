@@ -2,10 +2,10 @@
 
 use axum::Json;
 use axum::extract::{Path, Query, State};
-use essaim::control::JobSummary;
-use essaim::node::{Cause, ChunkLabels, Finding, Segment};
-use essaim::store::{SealedOutput, Written};
 use essaim_jobs::printable;
+use essaim_node::{Cause, ChunkLabels, Finding, Segment};
+use essaim_service::control::JobSummary;
+use essaim_store::{SealedOutput, Written};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 

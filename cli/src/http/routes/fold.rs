@@ -7,16 +7,16 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use essaim::blob::Blob;
-use essaim::node::{Ordered, Segment, record_fold};
-use essaim::store::free_bytes;
+use essaim_base::blob::Blob;
+use essaim_node::{Ordered, Segment, record_fold};
+use essaim_run::{fold_failure, not_folded, stored};
+use essaim_store::free_bytes;
 use essaim_worker::{Failure, StopFlag};
 
 use crate::fail::Fail;
 use crate::http::api::Api;
 use crate::http::monitor::gone;
 use crate::http::problem::Problem;
-use essaim::run::{fold_failure, not_folded, stored};
 
 /// Returns the result of the program's function `reduce`, for a job that does not run any more. The
 /// fold stops if the future is dropped.

@@ -5,8 +5,9 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use essaim::{control, run};
 use essaim_jobs::JobId;
+use essaim_run as run;
+use essaim_service::control;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use essaim::control::{self, LendingRequest};
-use essaim::node::{WorkReport, own_peers, reputations, runs_here};
+use essaim_node::{WorkReport, own_peers, reputations, runs_here};
+use essaim_service::control::{self, LendingRequest};
 
 use super::Shared;
 use crate::http::api::Api;
@@ -99,7 +99,7 @@ pub async fn list_peers(State(api): Shared) -> Result<Json<Vec<PeerReport>>, Pro
     found.sort_by_key(|found| found.node);
     let known = reputations(node.home()).map_err(|error| Problem::of_disk(&error))?;
     let own = own_peers(node.home()).map_err(|error| Problem::of_disk(&error))?;
-    let report = |found: &essaim::net::Found| {
+    let report = |found: &essaim_net::Found| {
         let seen = known.iter().find(|known| known.node == found.node);
         PeerReport::new(found, own.contains(&found.node) || runs_here(&found.node), seen)
     };

@@ -9,10 +9,13 @@ use axum::Json;
 use axum::extract::{FromRequest, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use essaim::report::{Event, Observer, Reporter};
-use essaim::run::{Invocation, JobSpec, OptionKind, Options, Plan, Settings};
-use essaim::store::{ProgramName, Programs, UploadNames};
 use essaim_jobs::{BlobId, printable, printable_line, split};
+use essaim_run::{
+    Invocation, InvocationExt, JobSpec, OptionKind, Options, OptionsExt, Plan, Settings,
+    SettingsExt,
+};
+use essaim_service::report::{Event, Observer, Reporter};
+use essaim_store::{ProgramName, Programs, UploadNames};
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::block_in_place;

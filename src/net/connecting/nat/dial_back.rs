@@ -9,10 +9,10 @@ use std::io;
 use futures::io::{AsyncReadExt, AsyncWriteExt};
 use libp2p::{Multiaddr, PeerId, Stream};
 
-use crate::net::connecting::commands::{Client, Command};
-use crate::net::connecting::framing::with_stall_timeout;
-use crate::net::limits;
-use crate::net::naming::reach::{self, is_relayed};
+use crate::connecting::commands::{Client, Command};
+use crate::connecting::framing::with_stall_timeout;
+use crate::limits;
+use crate::naming::reach::{self, is_relayed};
 
 /// Asks the peer at the other end of `stream` to dial this node at `address`.
 pub async fn ask(mut stream: Stream, address: Multiaddr) -> io::Result<()> {
@@ -44,7 +44,7 @@ pub fn is_own<'a>(address: &Multiaddr, mut ends: impl Iterator<Item = &'a Multia
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::naming::addr::tests::addrs;
+    use crate::naming::addr::tests::addrs;
 
     #[test]
     fn a_peer_is_dialled_back_at_its_own_address_only() {

@@ -15,7 +15,7 @@ use libp2p::core::transport::{
 };
 use libp2p::{Multiaddr, Transport};
 
-use crate::net::naming::reach::{self, Reach};
+use crate::naming::reach::{self, Reach};
 
 /// Transport that dials from the port on which the node listens where that is of use.
 pub struct OwnPort<T> {
@@ -76,7 +76,7 @@ mod tests {
     use libp2p::core::transport::dummy::DummyTransport;
 
     use super::*;
-    use crate::net::naming::addr::tests::addrs;
+    use crate::naming::addr::tests::addrs;
 
     #[test]
     fn a_node_dials_by_quic_from_the_port_on_which_it_listens() {

@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::router::{Refusal, Router};
-use crate::net::connecting::commands::{Client, Command};
-use crate::net::limits;
-use crate::net::naming::{addr, reach};
-use crate::net::tuning::NAT;
+use crate::connecting::commands::{Client, Command};
+use crate::limits;
+use crate::naming::{addr, reach};
+use crate::tuning::NAT;
 
 /// Address at which the routers of a local network receive searches.
 const ROUTERS: (Ipv4Addr, u16) = (Ipv4Addr::new(239, 255, 255, 250), 1_900);
@@ -162,7 +162,7 @@ mod tests {
     use essaim_test_support::router::{Mapped, MockRouter, OUTER_IP, Quirk};
 
     use super::*;
-    use crate::net::naming::addr::tests::addrs;
+    use crate::naming::addr::tests::addrs;
 
     const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
 

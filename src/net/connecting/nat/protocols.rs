@@ -13,8 +13,8 @@ use libp2p::swarm::{
 };
 use libp2p::{Multiaddr, PeerId, dcutr, relay};
 
-use crate::net::limits;
-use crate::net::tuning::NAT;
+use crate::limits;
+use crate::tuning::NAT;
 
 /// The libp2p behaviours for NAT traversal.
 #[derive(NetworkBehaviour)]

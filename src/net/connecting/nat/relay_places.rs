@@ -9,9 +9,9 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use tokio::time::Instant;
 
-use crate::net::limits;
-use crate::net::naming::reach::is_tcp;
-use crate::net::tuning::NAT;
+use crate::limits;
+use crate::naming::reach::is_tcp;
+use crate::tuning::NAT;
 
 /// A connected member that passes on connections to its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,19 +120,19 @@ pub mod tests {
     use essaim_jobs::NodeId;
 
     use super::*;
-    use crate::net::naming::addr::peer_id;
-    use crate::net::naming::addr::tests::addrs;
+    use crate::naming::addr::peer_id;
+    use crate::naming::addr::tests::addrs;
 
-    pub(in crate::net::connecting::nat) fn peer(number: u8) -> PeerId {
+    pub(in crate::connecting::nat) fn peer(number: u8) -> PeerId {
         peer_id(NodeId([number; 32]))
     }
 
-    pub(in crate::net::connecting::nat) fn network(last: u8) -> IpAddr {
+    pub(in crate::connecting::nat) fn network(last: u8) -> IpAddr {
         [198, 51, 100, last].into()
     }
 
     /// Creates a relay at the public IP address 198.51.100.`last`, which is also its distance.
-    pub(in crate::net::connecting::nat) fn relay(last: u8) -> Relay {
+    pub(in crate::connecting::nat) fn relay(last: u8) -> Relay {
         let at = |rest: &str| format!("/ip4/198.51.100.{last}/{rest}");
         Relay {
             peer: peer(last),

@@ -21,9 +21,9 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{interval, timeout};
 
 use super::router_answers::{Service, Url, location, services, value};
-use crate::net::limits;
-use crate::net::naming::reach::{self, Reach};
-use crate::net::tuning::NAT;
+use crate::limits;
+use crate::naming::reach::{self, Reach};
+use crate::tuning::NAT;
 
 /// A router's service that forwards ports.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use hyper::Uri;
 use hyper::http::uri::PathAndQuery;
 use roxmltree::{Document, Node, ParsingOptions};
 
-use crate::net::limits;
+use crate::limits;
 
 /// Names of the services that forward ports, without their versions.
 const SERVICES: [&str; 2] = [

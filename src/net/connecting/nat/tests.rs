@@ -4,14 +4,14 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
 use essaim_jobs::BlobRef;
 
-use crate::blob::Blob;
-use crate::net::connecting::commands::{Command, Dialled};
-use crate::net::naming::addr;
-use crate::net::naming::reach::is_relayed;
-use crate::net::tests::{Node, config, eventually, serving};
-use crate::net::{Config, Multiaddr, PeerAddr, Reachability, SwarmName};
+use crate::connecting::commands::{Command, Dialled};
+use crate::naming::addr;
+use crate::naming::reach::is_relayed;
+use crate::tests::{Node, config, eventually, serving};
+use crate::{Config, Multiaddr, PeerAddr, Reachability, SwarmName};
 
 /// Starts a relay, and a node with a place at it. Returns also the address of the node there.
 async fn relayed(config: impl Fn(Vec<PeerAddr>) -> Config) -> (Node, Node, PeerAddr) {

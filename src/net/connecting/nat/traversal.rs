@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::relay_places::{Places, Relay};
-use crate::net::limits;
-use crate::net::naming::addr::{ip, node_id};
-use crate::net::naming::reach::{Reach, is_relayed, is_tcp, widest};
-use crate::net::tuning::NAT;
+use crate::limits;
+use crate::naming::addr::{ip, node_id};
+use crate::naming::reach::{Reach, is_relayed, is_tcp, widest};
+use crate::tuning::NAT;
 
 /// Way in which peers in other networks can connect to a node. Relays are named by their
 /// identifiers, in hexadecimal.
@@ -323,8 +323,8 @@ fn is_shared(addr: &Multiaddr, outgoing: Option<IpAddr>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::connecting::nat::relay_places::tests::{network, peer, relay};
-    use crate::net::naming::addr::tests::addrs;
+    use crate::connecting::nat::relay_places::tests::{network, peer, relay};
+    use crate::naming::addr::tests::addrs;
 
     fn address(text: &str) -> Multiaddr {
         addrs(&[text]).remove(0)

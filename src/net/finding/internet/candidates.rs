@@ -9,9 +9,9 @@ use std::net::SocketAddrV4;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 
-use crate::net::connecting::commands::Dialled;
-use crate::net::limits;
-use crate::net::naming::reach;
+use crate::connecting::commands::Dialled;
+use crate::limits;
+use crate::naming::reach;
 
 /// Addresses of peers, each with the number of DHT nodes that have named it.
 pub type Named = HashMap<SocketAddrV4, usize>;

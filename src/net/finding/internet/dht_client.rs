@@ -14,9 +14,9 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use super::candidates::{Named, quic};
-use crate::net::limits;
-use crate::net::naming::reach::{self, Reach};
-use crate::net::tuning::{CONNECTIONS, DISCOVERY};
+use crate::limits;
+use crate::naming::reach::{self, Reach};
+use crate::tuning::{CONNECTIONS, DISCOVERY};
 
 #[derive(Debug)]
 pub(super) struct DhtClient {

@@ -17,11 +17,9 @@ mod schedule;
 #[cfg(test)]
 mod tests;
 
-use std::array;
-use std::iter;
-use std::mem;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{array, iter, mem};
 
 use futures::future::join_all;
 use libp2p::Multiaddr;
@@ -34,10 +32,10 @@ use self::candidates::{Candidates, Named, quic};
 use self::dht_client::DhtClient;
 use self::remembered::RememberedPeers;
 use self::schedule::Schedule;
-use crate::net::connecting::commands::{Client, Command, PeerInfo};
-use crate::net::naming::reach::{self, Reach};
-use crate::net::naming::swarm_key::SwarmName;
-use crate::net::tuning::DISCOVERY;
+use crate::connecting::commands::{Client, Command, PeerInfo};
+use crate::naming::reach::{self, Reach};
+use crate::naming::swarm_key::SwarmName;
+use crate::tuning::DISCOVERY;
 
 /// Settings of the search for peers all over the internet.
 ///

@@ -6,17 +6,17 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::PathBuf;
 
+use essaim_base::private_files;
 use futures::future::join_all;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use crate::net::connecting::commands::{Client, Command, PeerInfo};
-use crate::net::limits;
-use crate::net::naming::{addr, reach};
-use crate::net::tuning::DISCOVERY;
-use crate::private_files;
+use crate::connecting::commands::{Client, Command, PeerInfo};
+use crate::limits;
+use crate::naming::{addr, reach};
+use crate::tuning::DISCOVERY;
 
 #[derive(Debug)]
 pub(super) struct RememberedPeers {
@@ -112,7 +112,7 @@ mod tests {
     use essaim_jobs::NodeId;
 
     use super::*;
-    use crate::net::naming::addr::tests::addrs;
+    use crate::naming::addr::tests::addrs;
 
     /// Creates a peer that claims the given addresses, and is connected from the last one.
     fn peer(number: u8, addresses: &[&str]) -> PeerInfo {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::net::limits;
-use crate::net::tuning::DISCOVERY;
+use crate::limits;
+use crate::tuning::DISCOVERY;
 
 /// Schedule of the lookups in the DHT. Each lookup also announces this node.
 #[derive(Debug)]

@@ -7,8 +7,8 @@ use mainline::Testnet;
 use tokio::time::timeout;
 
 use super::*;
-use crate::net::tests::{Node, config};
-use crate::net::{Config, Event, parse_listen};
+use crate::tests::{Node, config};
+use crate::{Config, Event, parse_listen};
 
 /// Maximum time for a test that depends on chance.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -87,8 +87,7 @@ fn near_midnight_the_neighbouring_day_counts_as_well() {
 
 #[test]
 fn the_port_of_quic_is_announced() {
-    let port =
-        |addresses: &[&str]| announced_port(&crate::net::naming::addr::tests::addrs(addresses));
+    let port = |addresses: &[&str]| announced_port(&crate::naming::addr::tests::addrs(addresses));
     let near = ["/ip4/127.0.0.1/udp/9/quic-v1", "/ip4/10.0.0.7/tcp/8", "/ip6/2001:db8::7/tcp/7"];
     assert_eq!(port(&near), Some(9));
     assert_eq!(port(&near[1..]), None);

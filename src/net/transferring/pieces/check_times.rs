@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use blob_exchange::Input;
 
-use crate::net::tuning::TRANSFERS;
+use crate::tuning::TRANSFERS;
 
 /// Times of the latest events of one exchange, counted from its start.
 #[derive(Debug, Default)]

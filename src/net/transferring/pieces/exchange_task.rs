@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use blob_exchange::{Config, Exchange, Input, Layout, Output, Tuning};
 use bytes::Bytes;
+use essaim_base::blob::Pieces;
 use essaim_jobs::{BlobId, BlobRef, NodeId};
 use futures::channel::oneshot;
 use libp2p::Stream;
@@ -16,15 +17,14 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::check_times::CheckTimes;
 use super::session::{self, Session, SessionContext, TaskInput};
-use crate::blob::Pieces;
-use crate::net::connecting::commands::Client;
-use crate::net::connecting::streams::Kind;
-use crate::net::limits;
-use crate::net::naming::addr;
-use crate::net::transferring::blob_fetch::FetchError;
-use crate::net::transferring::packing::Packer;
-use crate::net::transferring::upload_limit::UploadLimit;
-use crate::net::tuning::TRANSFERS;
+use crate::connecting::commands::Client;
+use crate::connecting::streams::Kind;
+use crate::limits;
+use crate::naming::addr;
+use crate::transferring::blob_fetch::FetchError;
+use crate::transferring::packing::Packer;
+use crate::transferring::upload_limit::UploadLimit;
+use crate::tuning::TRANSFERS;
 
 /// Components needed to create the task that exchanges one blob.
 pub(super) struct Parts {

@@ -6,27 +6,27 @@ mod exchange_task;
 mod session;
 
 use std::collections::HashMap;
-use std::fmt;
-use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, io};
 
 use blob_exchange::Layout;
+use essaim_base::blob::Pieces;
 use essaim_jobs::{BlobRef, NodeId};
+use exchange_task::{Parts, Task};
 use futures::channel::oneshot;
 use libp2p::Stream;
+use session::TaskInput;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{AbortHandle, spawn_blocking};
 
 use super::blob_fetch::FetchError;
 use super::packing::Packer;
 use super::upload_limit::UploadLimit;
-use crate::blob::Pieces;
-use crate::net::callbacks::ServePieces;
-use crate::net::connecting::commands::Client;
-use crate::net::limits;
-use exchange_task::{Parts, Task};
-use session::TaskInput;
+use crate::callbacks::ServePieces;
+use crate::connecting::commands::Client;
+use crate::limits;
+
 pub use session::decode_session;
 
 /// Blob exchanges in progress on this node. Cheap to clone.

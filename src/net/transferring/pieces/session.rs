@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use blob_exchange::{Input, Layout, MESSAGE_BYTES, Message};
 use bytes::Bytes;
+use essaim_base::blob::{PieceError, Pieces, encoded_most};
 use essaim_jobs::{BlobRef, NodeId, decode, encode};
 use futures::channel::oneshot;
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, WriteHalf};
@@ -19,17 +20,16 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 
-use crate::blob::{PieceError, Pieces, encoded_most};
-use crate::net::connecting::framing::{
+use crate::connecting::framing::{
     BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_body, read_exact, read_head,
     with_stall_timeout, write_all,
 };
-use crate::net::limits;
-use crate::net::naming::peer_names::span;
-use crate::net::transferring::blob_fetch::FetchError;
-use crate::net::transferring::packing::{Packer, unpack};
-use crate::net::transferring::upload_limit::UploadLimit;
-use crate::net::tuning::TRANSFERS;
+use crate::limits;
+use crate::naming::peer_names::span;
+use crate::transferring::blob_fetch::FetchError;
+use crate::transferring::packing::{Packer, unpack};
+use crate::transferring::upload_limit::UploadLimit;
+use crate::tuning::TRANSFERS;
 
 const MESSAGE: u8 = 0;
 const PART: u8 = 1;

@@ -4,17 +4,17 @@
 use std::sync::Arc;
 
 use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, NodeId};
+use essaim_store::WriteResult as Stored;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::Instrument;
 
-use crate::node::authoring::handover::Handed;
-use crate::node::failure::{Alarm, NodeFailure};
-use crate::node::lending::safekeeping::{Promise, Saved};
-use crate::node::running::assets::Assets;
-use crate::node::running::prefetch::{InputBudgets, LostInput};
-use crate::node::running::source::Lack;
-use crate::node::wire::VerifiedAnnouncement;
-use crate::store::WriteResult as Stored;
+use crate::authoring::handover::Handed;
+use crate::failure::{Alarm, NodeFailure};
+use crate::lending::safekeeping::{Promise, Saved};
+use crate::running::assets::Assets;
+use crate::running::prefetch::{InputBudgets, LostInput};
+use crate::running::source::Lack;
+use crate::wire::VerifiedAnnouncement;
 
 /// Maximum number of queued results of background tasks. Tasks wait while the queue is full.
 const QUEUE: usize = 1_024;

@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::room::{Expected, Open, to_drop, to_give_up};
-use crate::node::job::{AuthorSide, JobState};
-use crate::node::lending::weights::Place;
-use crate::node::running::source::Holders;
+use crate::job::{AuthorSide, JobState};
+use crate::lending::weights::Place;
+use crate::running::source::Holders;
 
 /// Maximum number of jobs in which a node takes part at the same time.
 pub const MAX_JOBS: usize = 64;

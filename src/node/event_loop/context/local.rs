@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use essaim_base::machine::Memory;
 use essaim_jobs::{AuthorId, Keypair, NodeId, Signed, encode};
+use essaim_net::{self as net, Advert, Topic};
+use essaim_store::{Blobs, Store};
 use essaim_worker::Workers;
 use essaim_worker::native::Host;
 use tokio::time::Instant;
 use tracing::debug;
 
-use crate::machine::Memory;
-use crate::net::{self, Advert, Topic};
-use crate::node::failure::Alarm;
-use crate::node::lending::admission::Admission;
-use crate::node::wire::{Direct, Ownership};
-use crate::store::{Blobs, Store};
+use crate::failure::Alarm;
+use crate::lending::admission::Admission;
+use crate::wire::{Direct, Ownership};
 
 /// Network, storage, worker pool and settings of this node.
 pub struct LocalNode {

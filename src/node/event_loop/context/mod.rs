@@ -9,16 +9,16 @@ mod local;
 mod peers;
 mod room;
 
-pub use background::{BackgroundTasks, TaskEvent};
-pub use job_table::{JobTable, MAX_JOBS};
-pub use local::LocalNode;
-pub use peers::Peers;
-
 use coordinator_free::io::Input;
 use coordinator_free::message::Message;
 use essaim_jobs::{JobId, NodeId, encode};
 
-use crate::node::wire::Direct;
+use crate::wire::Direct;
+
+pub use background::{BackgroundTasks, TaskEvent};
+pub use job_table::{JobTable, MAX_JOBS};
+pub use local::LocalNode;
+pub use peers::Peers;
 
 /// State shared by the components of the event loop.
 pub struct Context {

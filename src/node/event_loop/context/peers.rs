@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use coordinator_free::io::Input;
 use essaim_jobs::NodeId;
 
-use crate::node::authoring::own_nodes::{OwnNodes, network_of, public_network_of};
-use crate::node::job::JobState;
-use crate::node::lending::weights::Place;
+use crate::authoring::own_nodes::{OwnNodes, network_of, public_network_of};
+use crate::job::JobState;
+use crate::lending::weights::Place;
 
 /// Peers that are connected to this node.
 pub struct Peers {

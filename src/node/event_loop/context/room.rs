@@ -6,13 +6,13 @@ use std::cmp::Reverse;
 use essaim_jobs::JobId;
 use tokio::time::Instant;
 
-use crate::node::tuning::TUNING;
+use crate::tuning::TUNING;
 
 /// Job of another person in the table.
 #[derive(Clone, Copy)]
 pub struct Open {
     pub job: JobId,
-    /// Load of the author, as returned by [`loads`](crate::node::lending::weights::loads).
+    /// Load of the author, as returned by [`loads`](crate::lending::weights::loads).
     pub load: u64,
     pub is_author_absent: bool,
     /// True if this node keeps results or files for the absent author.
@@ -24,7 +24,7 @@ pub struct Open {
 /// Job of another person whose files are being fetched.
 pub struct Expected {
     pub job: JobId,
-    /// Load of the author, as returned by [`loads`](crate::node::lending::weights::loads).
+    /// Load of the author, as returned by [`loads`](crate::lending::weights::loads).
     pub load: u64,
     /// True if this node has stored data for the author.
     pub has_begun: bool,
@@ -57,14 +57,13 @@ pub fn to_give_up(expected: &[Expected], load: u64, now: Instant) -> Option<JobI
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
-    use std::time::Duration;
-
     use std::collections::{BTreeMap, BTreeSet};
+    use std::time::Duration;
 
     use essaim_jobs::{AuthorId, NodeId};
 
     use super::*;
-    use crate::node::lending::weights::{Place, claims, loads};
+    use crate::lending::weights::{Place, claims, loads};
 
     /// Number of jobs for which there is place.
     const JOBS: u8 = 64;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::standby::StandbyNotice;
 use super::{Cause, FINDINGS, Finding};
-use crate::node::observing::bottleneck::Bottleneck;
+use crate::observing::bottleneck::Bottleneck;
 
 /// Maximum number of remembered standby notices (peers' reasons for not working on a job). The
 /// oldest notice is dropped first.

@@ -1,13 +1,13 @@
 //! Findings: reasons why a job is delayed, fails or ends, each with its evidence.
 
 use essaim_jobs::{Diagnostic, FailureKind, FailureNote, NodeId, bounds, printable};
+use essaim_net::PeerNames;
+use essaim_store::SealedOutput;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::net::PeerNames;
-use crate::node::observing::bottleneck::Bottleneck;
-use crate::node::wire::STANDBY_MESSAGE_BYTES;
-use crate::store::SealedOutput;
+use crate::observing::bottleneck::Bottleneck;
+use crate::wire::STANDBY_MESSAGE_BYTES;
 
 /// Reason why a job or a chunk is delayed, fails or ends. Programs read the names, so a name never
 /// changes.

@@ -6,19 +6,19 @@ mod evidence;
 mod finding;
 pub mod standby;
 
-pub use evidence::Evidence;
-pub use finding::{Cause, Finding};
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coordinator_free::io::{ChunkView, Holder, MemberView};
 use essaim_jobs::{Diagnostic, NodeId};
+use essaim_net::{PeerInfo, versions};
 use tokio::time::Instant;
 
 use self::standby::StandbyNotice;
-use crate::net::{PeerInfo, versions};
-use crate::node::tuning::TUNING;
+use crate::tuning::TUNING;
+
+pub use evidence::Evidence;
+pub use finding::{Cause, Finding};
 
 /// Maximum number of reasons reported by one diagnosis.
 pub const FINDINGS: usize = 12;

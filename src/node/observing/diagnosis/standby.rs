@@ -8,13 +8,13 @@ use std::fmt::Display;
 
 use bytesize::ByteSize;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
+use essaim_net::versions;
 use essaim_worker::Compilation;
 use tokio::time::Instant;
 
 use super::finding::{Cause, bounded};
-use crate::net::versions;
-use crate::node::tuning::TUNING;
-use crate::node::wire::Direct;
+use crate::tuning::TUNING;
+use crate::wire::Direct;
 
 /// Maximum number of remembered reasons for not working on a job.
 const REMEMBERED: usize = 256;

@@ -1,5 +1,4 @@
-use coordinator_free::message::Load;
-use coordinator_free::message::Reason;
+use coordinator_free::message::{Load, Reason};
 use essaim_jobs::{Diagnostic, FailureKind, FailureNote, IntervalSet};
 use essaim_worker::Compilation;
 
@@ -172,7 +171,7 @@ fn a_peer_that_gets_ready_or_is_slow_is_no_mystery() {
 #[test]
 fn another_version_is_seen_in_the_agent_string() {
     let mut job = Job::new(Vec::new());
-    let agent = crate::net::agent();
+    let agent = essaim_net::agent();
     job.connected = vec![
         connected(peer(1), "essaim/9.0.0 manifest/9"),
         connected(peer(2), &agent),

@@ -2,9 +2,9 @@ use essaim_jobs::AuthorId;
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
-use crate::node::tabs::messages::{Device, TabHello};
-use crate::node::tabs::roster::Seat;
-use crate::store::tests::result_cache::manifest;
+use crate::sample::manifest;
+use crate::tabs::messages::{Device, TabHello};
+use crate::tabs::roster::Seat;
 
 /// Gives `chunks` short chunks to a node with one core and four tabs with one core each. Returns the
 /// numbers of chunks at the node and at each tab.

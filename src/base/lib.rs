@@ -1,0 +1,12 @@
+//! Parts that all inner crates of `essaim` use: blobs, private files, files as people save them,
+//! and facts about the machine.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
+
+pub mod blob;
+pub mod keyed_semaphore;
+pub mod machine;
+pub mod private_files;
+pub mod saved;
+pub mod timers;
+pub use saved::format::FormatExt;

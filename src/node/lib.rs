@@ -1,0 +1,443 @@
+//! Node: takes part in a swarm, submits jobs, and runs chunks of other nodes' jobs. A node joins
+//! the core, the worker, the network and the store.
+//!
+//! [`Node::start`] starts a node, whose event loop does everything from then on. A
+//! node lends its cores to all jobs of the swarm, or only to its own ([`Whose`]); [`Node::submit`]
+//! opens a job.
+//!
+//! Each folder uses only those below it in this table:
+//!
+//! | folder | job |
+//! | --- | --- |
+//! | `submitting` | creates, finds and continues the jobs of this node's user |
+//! | `event_loop` | passes events to the jobs' state machines, and carries out their actions |
+//! | `authoring`, `lending` | the author's side of a job, and the side of a node that works for others |
+//! | `observing`, `running` | describes the node and its jobs; feeds the worker pool, and stores its outputs |
+//! | `tabs` | lets browsers run chunks for this node, and checks their results |
+
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
+
+mod authoring;
+mod config;
+mod event_loop;
+mod failure;
+mod gossip;
+mod job;
+mod lending;
+mod observing;
+mod running;
+#[cfg(test)]
+#[path = "../store/tests/manifest.rs"]
+mod sample;
+pub mod sandbox;
+mod segment;
+mod submitting;
+mod tabs;
+mod tuning;
+pub mod wire;
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use authoring::own_nodes::OwnNodes;
+use easy_ext::ext;
+use essaim_base::machine;
+use essaim_jobs::{AuthorId, JobId, Keypair, NodeId, Signed};
+use essaim_net as net;
+use essaim_net::{HandleExt, Internet, KeyFolder};
+use essaim_store::{BlobCache, Blobs, Home, SavedJob, StoreError};
+use essaim_worker::EngineError;
+use essaim_worker::native::Host;
+use essaim_worker::process::Protection;
+use event_loop::{Command, EventLoop, Parts};
+use failure::Alarm;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use gossip::GossipFilter;
+use lending::claims::Claims;
+use lending::governor::OwnerRequest;
+use tokio::sync::{mpsc, oneshot, watch};
+use wire::Ownership;
+
+pub use authoring::bound::{OutputsBound, bound_fields, bound_lines, doubt};
+pub use authoring::fold::{FRAME_BYTES, Fold, Frames, Lost, Ordered};
+pub use authoring::handover::Handed;
+pub use authoring::job_handle::{End, Job, JobExt, OpenJob, Progress, ProgressExt};
+pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
+pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
+pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
+pub use config::{Config, StartError};
+pub use coordinator_free::message::Reason;
+pub use coordinator_free::{Bound, Checks};
+pub use essaim_net::Reachability;
+pub use failure::NodeFailure;
+pub use lending::admission::{Admission, JOBS_PER_AUTHOR};
+pub use lending::claims::CoreClaim;
+pub use lending::governor::{Terms, When, Whose};
+pub use lending::hours::{HourRange, Hours, HoursError};
+pub use lending::power::on_battery;
+pub use observing::bottleneck::{Bottleneck, Limit};
+pub use observing::chunk_label::{ChunkLabel, ChunkLabels, ChunkLabelsExt};
+pub use observing::diagnosis::standby::StandbyNotice;
+pub use observing::diagnosis::{Cause, Finding};
+pub use observing::outcome::{JobOutcome, outcomes, record_fold};
+pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
+pub use observing::status::{JobStatus, LendingLimit, Status, outdated_key};
+pub use observing::text_position::TextPosition;
+pub use observing::work_report::{WorkReport, WorkShare, WorkerUse};
+pub use running::assets::spec;
+pub use segment::Segment;
+pub use submitting::opening::{NOTICES, NodeSubmitExt, mounted, saved_progress};
+pub use submitting::submission::{Submission, SubmissionExt, SubmitError};
+pub use tabs::messages::{Device, Farewell, Reply as TabReply, TAB_MESSAGE_BYTES, TabHello};
+pub use tabs::offer::{ALLOW_BROWSERS, BROWSERS, obstacle as obstacle_for_tabs};
+pub use tabs::port::{TabPort, TabStatus};
+pub use tabs::roster::TabReport;
+
+/// Maximum number of queued commands to the event loop.
+const COMMANDS: usize = 16;
+
+/// Handle of a running node. The node stops at once when its last handle is dropped;
+/// [`Node::shutdown`] leaves the swarm first.
+#[derive(Clone, Debug)]
+pub struct Node {
+    net: net::Handle,
+    /// Identifier of the swarm, which the manifests of this node's jobs contain.
+    swarm: [u8; 32],
+    /// User of this node.
+    author: AuthorId,
+    home: Arc<Home>,
+    terms: Arc<Terms>,
+    blobs: Arc<Blobs>,
+    commands: mpsc::Sender<Command>,
+    status: watch::Receiver<Status>,
+    requests: watch::Sender<OwnerRequest>,
+    claims: watch::Sender<Claims>,
+    /// End of the event loop. The value is true unless the loop has panicked.
+    event_loop: Shared<BoxFuture<'static, bool>>,
+    alarm: Alarm,
+    /// Protection of the sandbox processes; `None` if the node runs no programs of other people.
+    protection: Option<Protection>,
+    native: Option<Arc<Host>>,
+    tabs: TabPort,
+}
+
+impl Node {
+    /// Starts a node. Returns when the node listens.
+    ///
+    /// # Errors
+    /// Returns an error if the home, the network or the engine cannot be used, or if other people's
+    /// programs could not be contained.
+    pub async fn start(config: Config) -> Result<Node, StartError> {
+        machine::check_node_threads(config.terms.cpus)
+            .map_err(|error| EngineError::Thread { message: error.to_string() })?;
+        let protection = config.check_sandbox().await?;
+        let sandbox = config.bounded_sandbox();
+        let native = sandbox.native();
+        let seed = config.home.seed("node")?;
+        let keypair = Keypair::from_seed(&seed);
+        let me = NodeId(keypair.public());
+        let author = config.home.keypair("author")?;
+        let cache = BlobCache::new(&config.home.blobs_dir(), config.disk_bytes)
+            .map_err(StoreError::from)?;
+        let blobs = Arc::new(Blobs::new(config.home.dir().to_owned(), cache));
+        let (served, given) = (Arc::clone(&blobs), Arc::clone(&blobs));
+        let shared_files = config.shared_files(&blobs)?;
+        let peers_dir = Some(config.home.peers_dir());
+        let swarm = config.swarm.id();
+        let filter = GossipFilter::new(swarm, config.swarm.is_private());
+        let search = format!("{:?}", (config.mdns, config.internet.is_some(), &config.peers));
+        let seeks_peers = config.mdns || config.internet.is_some() || !config.peers.is_empty();
+        let keys = KeyFolder::new(Home::key_places(Some(config.home.dir())));
+        let (net, events) = net::start_with(
+            net::Config {
+                seed,
+                name: config.machine_name(),
+                swarm: config.swarm.clone(),
+                listen: config.listen,
+                peers: config.peers,
+                mdns: config.mdns,
+                internet: config.internet.map(|internet| Internet { peers_dir, ..internet }),
+                local_dir: config.local_dir.filter(|_| config.mdns),
+                shared_files,
+                serve: Arc::new(move |id| served.find(&id)),
+                serve_pieces: Arc::new(move |name| given.pieces(name)),
+                upload: config.upload,
+                validate: Arc::new(move |topic, bytes| filter.judge(since_1970(), topic, bytes)),
+            },
+            keys,
+        )
+        .await?;
+        if seeks_peers {
+            let helpers =
+                essaim_store::read_helpers(config.home.dir(), &swarm, &search).into_iter();
+            net.try_addresses(helpers.filter_map(|address| address.try_into().ok()).collect())
+                .await;
+        }
+        let store = config.home.store();
+        let named = store.own_peers()?;
+        let incarnation = store.next_incarnation(since_1970())?;
+        let closed = store.closed_jobs(since_1970().as_millis() as u64)?;
+        let (commands, incoming) = mpsc::channel(COMMANDS);
+        let (status, watching) = watch::channel(Status::default());
+        let (requests, requested) = watch::channel(OwnerRequest::Lend);
+        let claims = watch::Sender::default();
+        let alarm = Alarm::new();
+        let (event_loop, tabs) = EventLoop::new(Parts {
+            alarm: alarm.clone(),
+            net: net.clone(),
+            swarm,
+            search,
+            incarnation,
+            closed,
+            keypair,
+            home: config.home.dir().to_owned(),
+            blobs: Arc::clone(&blobs),
+            sandbox,
+            terms: config.terms.clone(),
+            requests: requested,
+            claims: claims.subscribe(),
+            status,
+            store: Arc::clone(config.home.store()),
+            account: config.home.account(),
+            ownership: Signed::sign(Ownership { swarm, node: me }, &author),
+            own_nodes: OwnNodes::new(me, config.home.dir(), &config.swarm, named),
+        })?;
+        let event_loop = tokio::spawn(event_loop.run(events, incoming));
+        let event_loop = event_loop.map(|ended| ended.is_ok()).boxed().shared();
+        let (home, terms, status) = (Arc::new(config.home), Arc::new(config.terms), watching);
+        Ok(Node {
+            net,
+            swarm,
+            author: AuthorId(author.public()),
+            home,
+            terms,
+            blobs,
+            commands,
+            status,
+            requests,
+            claims,
+            event_loop,
+            alarm,
+            protection,
+            native,
+            tabs,
+        })
+    }
+
+    /// Returns the owner's consent to native programs. Without it, the node neither runs nor
+    /// submits any.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn native(&self) -> Option<&Host> {
+        self.native.as_deref()
+    }
+
+    /// Returns the protection by the operating system that other people's programs find here.
+    /// `None` if the node runs no such programs.
+    #[must_use]
+    pub fn protection(&self) -> Option<&Protection> {
+        self.protection.as_ref()
+    }
+
+    /// Returns the handle through which browsers lend their cores to the node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tabs(&self) -> &TabPort {
+        &self.tabs
+    }
+
+    /// Returns the home folder of the node.
+    #[must_use]
+    pub fn home(&self) -> &Home {
+        &self.home
+    }
+
+    /// Returns the conditions under which the node lends its cores.
+    #[must_use]
+    pub fn terms(&self) -> &Terms {
+        &self.terms
+    }
+
+    /// Returns the handle to the node's network layer.
+    #[must_use]
+    pub fn net(&self) -> &net::Handle {
+        &self.net
+    }
+
+    /// Returns a channel with the status of the node, updated about ten times per second.
+    #[must_use]
+    pub fn status(&self) -> watch::Receiver<Status> {
+        self.status.clone()
+    }
+
+    /// Waits until an essential task or thread of the node has failed. The jobs of the node are
+    /// over for this process then, and stay on the disk.
+    pub fn failure(&self) -> impl Future<Output = NodeFailure> + Send + use<> {
+        let alarm = self.alarm.clone();
+        async move { alarm.raised().await }
+    }
+
+    /// Pauses or resumes the lending of this node's cores. Running chunks stand still while the
+    /// node is paused.
+    pub fn pause(&self, paused: bool) {
+        let request = if paused { OwnerRequest::Pause } else { OwnerRequest::Lend };
+        self.requests.send_replace(request);
+    }
+
+    /// True if the node is paused.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        *self.requests.borrow() == OwnerRequest::Pause
+    }
+
+    /// While the claim lives, the jobs of this node's user may use `cores` cores of this machine,
+    /// whatever the node lends. These jobs together get the largest claim or the lent cores,
+    /// whichever is more. Other people's jobs keep to the lent cores. Never blocks.
+    ///
+    /// A claim does not lift three limits. A node with [`Terms::cpus`] of 0 runs no chunks. The
+    /// user's chunks keep to [`Terms::memory_bytes`], but suspended chunks of others take none of
+    /// it from claimed cores. A node without sandbox processes has only [`Terms::cpus`] threads.
+    #[doc(hidden)]
+    pub fn claim_cores(&self, cores: u16) -> CoreClaim {
+        CoreClaim::new(self.claims.clone(), cores)
+    }
+
+    /// Leaves a job, while the job's other members continue to run it. The job stays on the disk
+    /// and can be attached again. The job's inputs and outputs are handed over to its peers first,
+    /// and the peers go on; [`End::handed`] reports the result. For the time `grace` after the
+    /// handover, [`Node::cancel`] can still cancel the job. If no peer works on the job, the node
+    /// leaves it at once.
+    pub async fn detach(&self, job: JobId, grace: Duration) {
+        // A node that has ended has left all its jobs.
+        let _ = self.commands.send(Command::Detach(job, grace)).await;
+    }
+
+    /// Invites peers to a job that will be detached, even if this node could run all of it alone.
+    pub async fn will_detach(&self, job: JobId) {
+        // A node that has ended has left all its jobs.
+        let _ = self.commands.send(Command::WillDetach(job)).await;
+    }
+
+    /// Cancels a job submitted by this node's user. All members stop their work on the job.
+    pub async fn cancel(&self, job: JobId) {
+        // A node that has ended has no job to cancel.
+        let _ = self.commands.send(Command::Cancel(job)).await;
+    }
+
+    /// Deletes a job that has ended, with all its files.
+    ///
+    /// # Errors
+    /// Returns an error if the files or the database cannot be written.
+    pub fn forget(&self, job: JobId) -> Result<(), StoreError> {
+        SavedJob::remove(&self.home, job)
+    }
+
+    /// Takes a snapshot of the node's current state. The snapshot of a node that is shutting down
+    /// is empty.
+    pub async fn snapshot(&self) -> Snapshot {
+        let (reply, answer) = oneshot::channel();
+        // A node that has ended does not answer.
+        let _ = self.commands.send(Command::Snapshot(reply)).await;
+        answer.await.unwrap_or_default()
+    }
+
+    /// Reports the work that the node has done while it lent its cores. If sandbox processes run,
+    /// they are measured for a fifth of a second.
+    pub async fn work(&self) -> WorkReport {
+        let (reply, answer) = oneshot::channel();
+        // A node that has ended does not answer.
+        let _ = self.commands.send(Command::Work(reply)).await;
+        let (history, processes) = answer.await.unwrap_or_default();
+        WorkReport::new(history, self.author, &processes).await
+    }
+
+    /// Returns the jobs of this node's user that the node works on, except those that only combine
+    /// outputs. The chunks of each job are summarized in at most `cells` ranges.
+    pub async fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
+        let (reply, answer) = oneshot::channel();
+        // A node that has ended does not answer.
+        let _ = self.commands.send(Command::OpenJobs(cells.max(1), reply)).await;
+        answer.await.unwrap_or_default()
+    }
+
+    /// Explains why a job or one of its chunks is not finished. The most immediate cause comes
+    /// first. Returns none if there is no such job or chunk.
+    pub async fn diagnose(&self, job: JobId, chunk: Option<u32>) -> Option<Vec<Finding>> {
+        let (reply, answer) = oneshot::channel();
+        self.commands.send(Command::Diagnose(job, chunk, reply)).await.ok()?;
+        let (mut findings, segment) = answer.await.ok().flatten()?;
+        let (me, names) = (self.net.node(), self.net.names().clone());
+        let complete = move || {
+            ChunkLabels::new(segment).complete(&mut findings, me);
+            findings.into_iter().map(|found| found.with_names(&names)).collect()
+        };
+        tokio::task::spawn_blocking(complete).await.ok()
+    }
+
+    /// Returns the limit of a job's speed, and the gain from its peers. The job is open at this
+    /// node, or has recently ended there. Returns none if it has no peers, or is too young to tell.
+    pub async fn bottleneck(&self, job: JobId) -> Option<Bottleneck> {
+        let (reply, answer) = oneshot::channel();
+        self.commands.send(Command::Bottleneck(job, reply)).await.ok()?;
+        answer.await.ok().flatten()
+    }
+
+    /// Announces the later jobs of this node's user to `peers` alone, at most 64, and invites all of
+    /// them. This serves measurements. It does not keep a job secret from other peers.
+    pub async fn only_with(&self, peers: impl IntoIterator<Item = NodeId>) {
+        // A node that has ended announces nothing.
+        let _ = self.commands.send(Command::OnlyWith(peers.into_iter().collect())).await;
+    }
+
+    /// Returns the outcomes of recently ended jobs, newest first. The jobs were submitted from this
+    /// node's home folder.
+    ///
+    /// # Errors
+    /// Returns an error if the home's database cannot be read.
+    pub fn outcomes(&self) -> Result<Vec<JobOutcome>, StoreError> {
+        outcomes(&self.home)
+    }
+
+    /// Leaves all jobs, informs the peers, and stops the node. Running chunks may finish, even if
+    /// they stood still.
+    pub async fn shutdown(self) {
+        self.requests.send_replace(OwnerRequest::Leave);
+        let _ = self.commands.send(Command::Leave).await;
+        self.event_loop.await;
+        self.net.shutdown().await;
+    }
+}
+
+#[ext(NodeExt)]
+pub impl Node {
+    /// Hands no job over to `peers`, which are about to end.
+    async fn expect_loss(&self, peers: Vec<NodeId>) {
+        // A node that has ended hands nothing over.
+        let _ = self.commands.send(Command::Ending(peers)).await;
+    }
+
+    fn shared_home(&self) -> Arc<Home> {
+        Arc::clone(&self.home)
+    }
+}
+
+/// Returns the current time as the duration since 1970 (Unix time).
+fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Writes data to the disk on a thread of its own, and waits for the end. An error is only logged,
+/// with the message `failure`.
+async fn write_to_disk<E: Display + Send + 'static>(
+    failure: &str,
+    write: impl FnOnce() -> Result<(), E> + Send + 'static,
+) {
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+        tracing::warn!(%error, "{failure}");
+    }
+}
+
+#[cfg(test)]
+mod tests;

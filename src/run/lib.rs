@@ -1,0 +1,65 @@
+//! Runs a job from its description to its last output. The command, the HTTP API, the Python
+//! package, the control socket and the module `essaim::swarm` are doors to this crate: they translate
+//! requests and events, and follow no job by themselves.
+//!
+//! The user's settings complete a [`JobSpec`]. The files are checked (`invocation`), the input is
+//! split (`plan`), and the job is submitted (`start`). `follow` then waits for its end, while a
+//! thread writes the outputs (`output`).
+
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
+
+mod archive;
+mod combine;
+pub mod compile;
+mod cutting;
+mod data;
+mod delays;
+mod divide;
+mod failures;
+mod files;
+mod finished;
+mod follow;
+mod handle;
+mod inner_names;
+mod input;
+mod invocation;
+mod native;
+mod options;
+mod output;
+mod plan;
+mod program;
+mod remembered;
+mod segments;
+mod settings;
+mod socket;
+mod spec;
+mod start;
+pub mod stored;
+mod template;
+mod trial;
+mod used_files;
+pub mod values;
+mod view;
+mod writes;
+
+pub use essaim_service::report::{Error, ErrorKind, Event};
+
+pub use self::delays::{Delays, summary};
+pub use self::finished::Finished;
+pub use self::follow::{Ended, EndedExt, Orders, Reader};
+pub use self::handle::{News, Run};
+pub use self::invocation::{Invocation, InvocationExt};
+pub use self::options::{
+    DataOption, InputOptions, NativeOptions, OutputOptions, ReducePlace, RunOptions,
+};
+pub use self::output::{OutputError, fold_failure, not_folded};
+pub use self::plan::Plan;
+pub use self::program::{find as find_program, read as read_program};
+pub use self::segments::SegmentQueue;
+pub use self::settings::{Settings, SettingsExt, words};
+pub use self::socket::answer;
+pub use self::spec::{JobSpec, OPTIONS, OptionKind, Options, OptionsExt};
+pub use self::start::{follow, start, start_below};
+pub use self::used_files::{Purpose, UsedFiles, check_writable};
+pub use self::view::JobView;
+pub use self::writes::read_files;

@@ -1,0 +1,299 @@
+//! Service: the user's node, as the code that runs a job sees it. The node is in this process, or
+//! in another one, such as `essaim join`.
+//!
+//! Both get the same calls. The client does all that depends on its folder, its files and its
+//! terminal: it writes the job to a draft in the node's home, and reads the outputs from there.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
+
+mod client;
+pub mod control;
+mod host;
+mod messages;
+mod opened;
+pub mod remote;
+pub mod report;
+mod session;
+mod storage;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use easy_ext::ext;
+use essaim_jobs::{JobId, NodeId};
+use essaim_net::SwarmName;
+use essaim_node::{Bottleneck, Job, Node, Submission, WorkReport};
+use serde::de::DeserializeOwned;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::mpsc;
+
+use self::host::Host;
+use self::messages::{Call, Opening, reply_of};
+use crate::remote::{Hosts, Ssh};
+use crate::report::{Error, Reporter, labels};
+
+pub use self::host::{Guest, check_cores};
+pub use self::messages::{About, Continuing, Lender};
+pub use self::opened::{Opened, OpenedExt};
+pub use self::storage::{Storage, StorageExt};
+
+/// Access to the user's node. Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct Service {
+    /// The node, if it is in this process.
+    host: Option<Arc<Host>>,
+    about: Arc<About>,
+    /// Number of cores that jobs get on this machine, whatever the node lends.
+    cores: u16,
+}
+
+impl Service {
+    /// Serves the control socket of a node in this process. With `network`, the node also runs the
+    /// jobs of other processes; see [`About::network`].
+    ///
+    /// # Errors
+    /// Returns an error if the socket cannot be created.
+    pub fn start(
+        node: Node,
+        swarm: &SwarmName,
+        network: Option<Vec<String>>,
+    ) -> Result<Service, Error> {
+        labels::learn_from(&node);
+        let host =
+            Host::start(node, swarm, network, |host, it| Box::pin(session::serve(host, it)))?;
+        Ok(Service { about: Arc::new(host.about.clone()), host: Some(host), cores: 0 })
+    }
+
+    /// Connects to the node in a home folder. Returns none unless a node of this version runs
+    /// there, answers soon, and accepts the jobs of other processes.
+    pub async fn connect(home: &Path) -> Option<Service> {
+        let about = Arc::new(client::greet(home).await?);
+        labels::learn(about.me, &about.name);
+        Some(Service { host: None, about, cores: 0 })
+    }
+
+    /// Gives the jobs that are opened through this value at least `cores` cores of this machine.
+    #[must_use]
+    pub fn with_cores(self, cores: u16) -> Service {
+        Service { cores, ..self }
+    }
+
+    /// Returns the number of this machine's cores that work on a job.
+    #[must_use]
+    pub fn cores(&self) -> u16 {
+        self.cores.max(self.about.cpus)
+    }
+
+    /// Describes the node.
+    #[must_use]
+    pub fn about(&self) -> &About {
+        &self.about
+    }
+
+    /// Returns the identifier of the node.
+    #[must_use]
+    pub fn me(&self) -> NodeId {
+        self.about.me
+    }
+
+    /// Returns the node, if it is in this process.
+    #[must_use]
+    pub fn node(&self) -> Option<&Node> {
+        self.host.as_deref().map(|host| &host.node)
+    }
+
+    /// Starts a worker on each host of `ssh`, in the background. The workers end with the node in
+    /// this process. If this machine runs no chunks, waits for the first one.
+    ///
+    /// # Errors
+    /// Returns an error if the node is in another process or a public swarm, if there are too many
+    /// hosts, or if this machine runs no chunks and all hosts have failed.
+    pub async fn add_hosts(&self, ssh: Ssh, reporter: Reporter) -> Result<(), Error> {
+        if ssh.logins.is_empty() {
+            return Ok(());
+        }
+        let host =
+            self.host.as_ref().ok_or_else(|| Error::new("no node has started", "report it"))?;
+        let hosts = Hosts::start(host.node.net(), ssh, reporter)?;
+        let first = hosts.first();
+        host.add_hosts(hosts);
+        if self.cores() == 0 && !first.await {
+            let hint = "see the messages about the hosts, or let this machine's cores work, too";
+            return Err(Error::new("no host has a worker", hint));
+        }
+        Ok(())
+    }
+
+    /// Ends the workers of [`Service::add_hosts`]. A command does so before it leaves its jobs, which
+    /// would otherwise be handed over to them. Returns true if there were any.
+    pub async fn dismiss_hosts(&self) -> bool {
+        match &self.host {
+            Some(host) => host.dismiss_hosts().await,
+            None => false,
+        }
+    }
+
+    /// Returns the node's home.
+    #[must_use]
+    pub fn home(&self) -> Storage {
+        self.node().map_or_else(|| Storage::InUse(self.about.home.clone().into()), Storage::of)
+    }
+
+    /// Submits a job, or continues an unfinished one with the same work.
+    ///
+    /// # Errors
+    /// Returns an error if the job breaks a bound or cannot be stored, or if the node is leaving.
+    pub async fn submit(&self, work: Submission, rule: Continuing) -> Result<Opened, Error> {
+        match &self.host {
+            Some(host) => host.submit(work, rule, self.cores).await,
+            None => {
+                let (parcel, _draft) = blocking(|| messages::pack(work))?;
+                let opening = Opening::Submit(Box::new(parcel), rule);
+                client::open(self.about.home.as_ref(), opening, self.cores).await
+            }
+        }
+    }
+
+    /// Continues an unfinished job in the node's home.
+    ///
+    /// # Errors
+    /// Returns an error if there is no such job, or if somebody else follows it.
+    pub async fn attach(&self, job: JobId) -> Result<Opened, Error> {
+        match &self.host {
+            Some(host) => host.attach(job, self.cores).await,
+            None => client::open(self.about.home.as_ref(), Opening::Attach(job), self.cores).await,
+        }
+    }
+
+    /// Cancels a job on all machines.
+    pub async fn cancel(&self, job: JobId) {
+        // A node that has ended has no job to cancel.
+        let _ = self.ask::<()>(Call::Cancel(job)).await;
+    }
+
+    /// Stops following a job. The node of another process goes on with the job, and that of this
+    /// process hands it over to its peers. For the time `grace`, the job can still be cancelled.
+    pub async fn leave(&self, job: &mut Opened, grace: Duration) {
+        match self.node() {
+            Some(node) => node.detach(job.id, grace).await,
+            None => job.release(grace),
+        }
+    }
+
+    /// Cancels and deletes a job that the node does not work on. Returns the number of peers that
+    /// were told.
+    ///
+    /// # Errors
+    /// Returns an error if there is no such job, or if it cannot be opened or deleted.
+    pub async fn discard(&self, job: JobId) -> Result<usize, Error> {
+        self.ask(Call::Discard(job)).await
+    }
+
+    /// Returns the limit of a job's speed, as [`Node::bottleneck`] does.
+    pub async fn bottleneck(&self, job: JobId) -> Option<Bottleneck> {
+        self.ask(Call::Bottleneck(job)).await.ok()?
+    }
+
+    /// Estimates the number of cores that peers lend. The search can take seconds.
+    pub async fn peer_cores(&self) -> u32 {
+        self.ask(Call::PeerCores).await.unwrap_or(0)
+    }
+
+    /// True if a peer on another machine is connected.
+    pub async fn has_distant_peers(&self) -> bool {
+        self.ask(Call::HasDistantPeers).await.unwrap_or(false)
+    }
+
+    /// Searches for the peers that lend cores.
+    pub async fn lenders(&self) -> Vec<Lender> {
+        self.ask(Call::Lenders).await.unwrap_or_default()
+    }
+
+    /// Reports the work that the node has done, as [`Node::work`] does.
+    pub async fn work(&self) -> Option<WorkReport> {
+        self.ask(Call::Work).await.ok()
+    }
+
+    /// Waits for a request of another process that the service does not answer itself.
+    pub async fn guest(&self) -> Guest {
+        match &self.host {
+            Some(host) => host.guest().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Returns the requests that concern the invitation of browsers, for a node in this process.
+    /// They end with the node. Only the first caller receives any.
+    #[must_use]
+    pub fn invitation_requests(&self) -> mpsc::Receiver<Guest> {
+        let (inviter, requests) = mpsc::channel(1);
+        let _ = self.host.as_ref().map(|host| host.inviter.set(inviter));
+        requests
+    }
+
+    /// True if browsers can work for the node through a link. For the node of another process, this
+    /// was so when the connection was made.
+    #[must_use]
+    pub fn invites(&self) -> bool {
+        self.node().map_or(self.about.invites, |node| node.tabs().status().is_invited)
+    }
+
+    /// Asks the owner of a node in this process to end it; see [`Service::finishing`].
+    pub fn finish(&self) {
+        self.host.iter().for_each(|host| host.finish());
+    }
+
+    /// Waits until somebody has asked a node in this process to end.
+    pub async fn finishing(&self) {
+        match &self.host {
+            Some(host) => host.finishing().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// True if a node in this process accepts no more jobs.
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.host.as_ref().is_some_and(|host| host.is_leaving())
+    }
+
+    /// Hands all jobs of a node in this process over to their peers, and accepts no more.
+    pub async fn hand_over(&self) {
+        if let Some(host) = &self.host {
+            host.hand_over().await;
+        }
+    }
+
+    /// Closes the control socket of a node in this process, and leaves the swarm.
+    pub async fn shutdown(self) {
+        if let Some(host) = self.host {
+            host.close().await;
+            host.dismiss_hosts().await;
+            host.node.clone().shutdown().await;
+        }
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, call: Call) -> Result<T, Error> {
+        match &self.host {
+            Some(host) => reply_of(&host.answer(call).await),
+            None => client::ask(self.about.home.as_ref(), &call).await,
+        }
+    }
+}
+
+#[ext(ServiceExt)]
+pub impl Service {
+    /// Takes charge of a job that the caller has submitted to [`Service::node`].
+    fn adopt(&self, job: Job) -> Option<Opened> {
+        self.host.as_ref().map(|host| host.hold(job, None))
+    }
+}
+
+/// Calls a function that blocks. Other tasks go on meanwhile, if the runtime has other threads.
+pub fn blocking<T>(call: impl FnOnce() -> T) -> T {
+    match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(call),
+        _ => call(),
+    }
+}

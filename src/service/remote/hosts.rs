@@ -1,0 +1,161 @@
+//! Workers of one node on hosts: their start, their return after a loss, and the messages about them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use essaim_base::machine::all_cpus;
+use essaim_jobs::NodeId;
+use essaim_net as net;
+use serde_json::json;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::login::Login;
+use super::session::{End, Sessions, Ssh};
+use crate::report::{Error, Reporter};
+
+/// Maximum number of hosts. Each has a process and a connection here.
+const HOSTS: usize = 256;
+/// Number of logins after which a host without a worker is given up. sshd refuses some at random
+/// while it has too many.
+const TRIES: u32 = 3;
+/// First and longest time before another login to a host whose worker was lost.
+const AGAIN: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+
+/// State of the worker on a host.
+#[derive(Clone, Debug)]
+enum State {
+    /// The worker has not joined yet. A login may have failed.
+    Starting(Option<Error>),
+    Joined(NodeId),
+    Lost,
+    Ended,
+}
+
+/// Workers on hosts. They end when this value is dropped.
+#[derive(Debug)]
+pub struct Hosts {
+    logins: Vec<Login>,
+    states: watch::Sender<Vec<State>>,
+    reporter: Reporter,
+    tasks: JoinSet<()>,
+}
+
+impl Hosts {
+    /// Begins to start a worker on each host. A host that is named twice gets one.
+    ///
+    /// # Errors
+    /// Returns an error if the node's swarm is public, or if there are too many hosts.
+    pub fn start(net: &net::Handle, ssh: Ssh, reporter: Reporter) -> Result<Hosts, Error> {
+        let mut logins: Vec<Login> = Vec::new();
+        for login in &ssh.logins {
+            if logins.len() <= HOSTS && logins.iter().all(|it| it.to_string() != login.to_string())
+            {
+                logins.push(login.clone());
+            }
+        }
+        if logins.len() > HOSTS {
+            let hint = "name fewer, and run `essaim service install` on the others";
+            return Err(Error::new(format!("there are more than {HOSTS} hosts"), hint).wrong_use());
+        } else if !net.swarm().is_private() {
+            return Err(Error::new(
+                "hosts cannot work on a job of a public swarm",
+                "leave out -S, or start the job anew with `essaim run -S`",
+            ));
+        }
+        let sessions = Arc::new(Sessions::new(net.clone(), ssh));
+        let states = watch::Sender::new(vec![State::Starting(None); logins.len()]);
+        let mut tasks = JoinSet::new();
+        for (at, login) in logins.iter().cloned().enumerate() {
+            let (sessions, states, reporter) = (sessions.clone(), states.clone(), reporter.clone());
+            tasks.spawn(async move {
+                let set = |state| states.send_modify(|all| all[at] = state);
+                keep(&sessions, &login, &reporter, set).await;
+                set(State::Ended);
+            });
+        }
+        Ok(Hosts { logins, states, reporter, tasks })
+    }
+
+    /// Guesses the number of cores on the hosts that have not failed, before they have told it.
+    pub fn expected_cores(&self) -> u32 {
+        let states = self.states.borrow();
+        let hosts = self.logins.iter().zip(&*states).filter(|(_, it)| !matches!(it, State::Ended));
+        hosts.map(|(login, _)| u32::from(login.cores.map_or_else(all_cpus, u16::from))).sum()
+    }
+
+    /// Waits until a worker has joined, and returns true, or until none can.
+    pub fn first(&self) -> impl Future<Output = bool> + use<> {
+        let mut states = self.states.subscribe();
+        async move {
+            let has_ended = |all: &[State]| all.iter().all(|it| matches!(it, State::Ended));
+            let is_up = |all: &[State]| all.iter().any(|it| matches!(it, State::Joined(_)));
+            let known = states.wait_for(|all| is_up(all) || has_ended(all)).await;
+            known.is_ok_and(|all| is_up(&all))
+        }
+    }
+
+    /// Ends all workers, and reports the hosts that have never answered. Returns the workers,
+    /// which may stay connected for a moment.
+    pub async fn dismiss(mut self) -> Vec<NodeId> {
+        self.tasks.shutdown().await;
+        let states = self.states.borrow().clone();
+        let mut workers = Vec::new();
+        for (login, state) in self.logins.iter().zip(states) {
+            match state {
+                State::Starting(Some(error)) => {
+                    report(&self.reporter, login, &error, "host-failed");
+                }
+                State::Starting(None) => {
+                    let message = format!("essaim: host {login} was not ready before the end");
+                    self.reporter.report(
+                        message,
+                        "host-late",
+                        json!({ "host": login.to_string() }),
+                    );
+                }
+                State::Joined(worker) => workers.push(worker),
+                State::Lost | State::Ended => {}
+            }
+        }
+        workers
+    }
+}
+
+/// Keeps a worker on a host. Returns if the worker leaves by itself, or if it has never worked.
+async fn keep(sessions: &Sessions, login: &Login, reporter: &Reporter, set: impl Fn(State)) {
+    let (mut has_worked, mut wait) = (false, AGAIN.0);
+    for tried in 1.. {
+        let mut has_joined = false;
+        let on_joined = |worker: NodeId| {
+            has_joined = true;
+            set(State::Joined(worker));
+            reporter.record(
+                "host-joined",
+                json!({ "host": login.to_string(), "peer": worker.to_string() }),
+            );
+        };
+        match sessions.run(login, on_joined).await {
+            End::Left => return,
+            End::Failed(error) | End::Unreached(error) if has_joined => {
+                let error = Error::new(error.parts().0, "essaim logs in there again by itself");
+                report(reporter, login, &error, "host-lost");
+                set(State::Lost);
+                (has_worked, wait) = (true, AGAIN.0);
+            }
+            _ if has_worked => wait = (2 * wait).min(AGAIN.1),
+            End::Unreached(error) if tried < TRIES => set(State::Starting(Some(error))),
+            End::Failed(error) | End::Unreached(error) => {
+                return report(reporter, login, &error, "host-failed");
+            }
+        }
+        sleep(wait.mul_f64(rand::random_range(0.5..1.0))).await;
+    }
+}
+
+fn report(reporter: &Reporter, login: &Login, error: &Error, name: &'static str) {
+    let (message, hint) = error.parts();
+    let fields = json!({ "host": login.to_string(), "message": message, "hint": hint });
+    reporter.report(format!("essaim: host {login}: {error}"), name, fields);
+}

@@ -1,0 +1,107 @@
+//! The end on the host: a worker that another machine has started.
+
+use std::io::{self, BufRead, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::thread;
+
+use essaim_net::HandleExt;
+use essaim_node::Node;
+use libp2p::Multiaddr;
+use libp2p::multiaddr::Protocol;
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+
+/// First command-line argument of a worker that another machine starts. It is not meant for users.
+pub const ARGUMENT: &str = "remote-worker";
+/// Second argument with which the command only shows, by its exit status, that it knows the first.
+pub const PROBE: &str = "--probe";
+/// Line by which a worker asks for its order.
+pub(super) const READY: &str = "essaim-ready";
+/// Line after which the streams of a worker carry its connection.
+pub(super) const JOINED: &str = "essaim-joined";
+/// Maximum length of an order, in bytes.
+const ORDER_BYTES: u64 = 64 << 10;
+
+/// Order for a worker. It is one line of JSON.
+#[derive(Serialize, Deserialize)]
+#[allow(missing_debug_implementations, reason = "it contains a secret")]
+pub struct Order {
+    /// Text with the key of the private swarm.
+    pub key: String,
+    /// Options of `essaim join`.
+    pub options: Vec<String>,
+}
+
+impl Order {
+    /// Returns the order as a line.
+    #[must_use]
+    pub fn line(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default() + "\n"
+    }
+
+    /// Reads an order.
+    ///
+    /// # Errors
+    /// Returns an error if the next line is no order.
+    pub fn read(from: impl BufRead) -> io::Result<Order> {
+        let mut line = String::new();
+        from.take(ORDER_BYTES).read_line(&mut line)?;
+        Ok(serde_json::from_str(&line)?)
+    }
+
+    /// Asks the machine at the other end of the streams for an order.
+    ///
+    /// # Errors
+    /// Returns an error if that machine has gone.
+    pub fn ask(from: impl BufRead, mut to: impl Write) -> io::Result<Order> {
+        // A login script may have printed a part of a line.
+        write!(to, "\n{READY}\n").and_then(|()| to.flush())?;
+        Order::read(from)
+    }
+}
+
+/// Connects a node, which listens on TCP, to the one at the other end of the streams.
+/// Returns when this connection has ended.
+///
+/// # Errors
+/// Returns an error if the connection cannot be made.
+pub async fn tether(
+    node: &Node,
+    from: impl Read + Send + 'static,
+    mut to: impl Write + Send + 'static,
+) -> io::Result<()> {
+    let port = node.net().addresses().iter().find_map(|address| {
+        match address.iter().collect::<Vec<_>>()[..] {
+            [Protocol::Ip4(_), Protocol::Tcp(port), ..] => Some(port),
+            _ => None,
+        }
+    });
+    let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port.unwrap_or_default()))?;
+    socket.set_nodelay(true)?;
+    let end = Multiaddr::from(Ipv4Addr::LOCALHOST).with(Protocol::Tcp(socket.local_addr()?.port()));
+    writeln!(to, "{JOINED}").and_then(|()| to.flush())?;
+    let (ends, mut ended) = mpsc::channel(2);
+    pump(from, socket.try_clone()?, ends.clone())?;
+    pump(socket, to, ends)?;
+    tokio::select! {
+        _ = ended.recv() => {}
+        () = node.net().hold(&end) => {}
+    }
+    Ok(())
+}
+
+/// Starts a thread that copies bytes without delay, and reports its end.
+fn pump(
+    mut from: impl Read + Send + 'static,
+    mut to: impl Write + Send + 'static,
+    end: mpsc::Sender<()>,
+) -> io::Result<()> {
+    let copy = move || {
+        let mut bytes = vec![0; 64 << 10];
+        while let Ok(len @ 1..) = from.read(&mut bytes)
+            && to.write_all(&bytes[..len]).and_then(|()| to.flush()).is_ok()
+        {}
+        let _ = end.try_send(());
+    };
+    thread::Builder::new().name("tether".into()).spawn(copy).map(drop)
+}

@@ -1,0 +1,78 @@
+//! Persistent state of a node on disk: keys, database, served blobs, and jobs with their outputs.
+//! Knows nothing of the network, of scheduling, or of the command line.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_types))]
+
+mod account;
+mod backup;
+mod blob_cache;
+mod blobs;
+mod cache_lookup;
+mod checked_file;
+mod chunk_sizes;
+mod clean;
+mod closed_jobs;
+mod complete_blob;
+mod database;
+mod database_file;
+mod disk_budget;
+mod draft;
+mod error;
+mod hash_tree;
+mod helpers;
+mod history;
+mod home;
+mod http_files;
+mod inputs;
+mod job_files;
+mod job_outcomes;
+mod keepers;
+mod kept_job;
+mod kept_log;
+mod layout;
+mod lock;
+mod migration;
+mod output_index;
+mod outputs;
+mod partial_blob;
+mod programs;
+mod repair;
+mod result_cache;
+mod rows;
+mod runs;
+mod saved_job;
+mod sealed_output;
+#[cfg(test)]
+mod tests;
+
+pub use account::{Account, Given};
+pub use blob_cache::{BlobCache, CachedBlob};
+pub use blobs::{BlobWriter, Blobs, BlobsExt};
+pub use chunk_sizes::{ChunkSizeKey, StoredChunkSize};
+pub use clean::{CleanError, Cleaning, Space};
+pub use closed_jobs::{CLOSED_KEPT, ClosedJob};
+pub use complete_blob::CompleteBlob;
+pub use database::{PEERS_KEPT, Reputation, Store};
+pub use disk_budget::{NoRoom, free_bytes, is_full};
+pub use draft::{Code, Demands, Draft, DraftExt, DraftParcel, DraftParcelExt};
+pub use error::StoreError;
+pub use helpers::{read_helpers, write_helpers};
+pub use history::{Amount, History};
+pub use home::{Home, HomeError, HomeExt, author_key_file, derived_seed};
+pub use http_files::{HttpFiles, Upload, UploadNames};
+pub use inputs::{FileNumber, Inputs, InputsExt, TextPart};
+pub use job_files::{JobFiles, JobFilesExt};
+pub use job_outcomes::{OUTCOME_BYTES, StoredOutcome};
+pub use keepers::{read_keepers, write_keepers};
+pub use kept_job::KeptJob;
+pub use kept_log::{KeptResult, KeptRun};
+pub use layout::COMPILED;
+pub use output_index::{IndexPart, Output};
+pub use outputs::{Outputs, OutputsExt, SealedChunk, WriteResult};
+pub use partial_blob::{PartialBlob, PartialBlobExt};
+pub use programs::{PROGRAM_FILE_BYTES, ProgramName, Programs, ProgramsError, verified_program};
+pub use repair::Repair;
+pub use rows::{CacheKey, JobRow};
+pub use runs::{ChunkTimes, FatalFailure, Origin, Runs, RunsExt};
+pub use saved_job::{SavedJob, SavedJobExt};
+pub use sealed_output::{SealedOutput, Written};
