@@ -7,11 +7,11 @@ pub const LINKS: &str = "links";
 pub const LONG_VALUES: &str = "rows";
 /// Ability to work on a job that began with a manifest of version 2 ([`crate::legacy`]).
 pub const MANIFEST_2: &str = "manifest-2";
-/// Ability to understand jobs with a native program ([`crate::native`]). The name is short, because
-/// nodes of 81c17053 cut a longer version text before the end of the machine's name.
+/// Ability to understand jobs with a native program ([`crate::native`]).
 pub const NATIVE: &str = "exe";
 /// Ability to read pieces of blobs that are compressed with Zstandard. No job needs it.
 pub const ZSTD: &str = "zstd";
 
-/// All abilities of this version of essaim.
+/// All abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the
+/// first 96 characters of the version text.
 pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];

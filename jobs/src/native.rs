@@ -83,7 +83,8 @@ impl Native {
 
     /// Reads the value of [`VARIABLE`]. Returns `None` if it is malformed, or if the command would
     /// lie outside its folder.
-    pub(crate) fn parse(digits: &str) -> Option<Native> {
+    #[must_use]
+    pub fn parse(digits: &str) -> Option<Native> {
         let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
         let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
         let native: Native = decode(&bytes, bounds::ARG_BYTES).ok()?;

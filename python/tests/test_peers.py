@@ -154,7 +154,7 @@ def test_a_forked_process_does_not_keep_the_node_alive(script):
     assert script(text).stdout.readline() == "ended\n"
 
 
-def test_a_worker_that_lies_is_outvoted(worker):
+def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
     """The liar is a real node whose copy of a data file is changed after it has been verified."""
 
     def read(_):
@@ -175,6 +175,12 @@ def test_a_worker_that_lies_is_outvoted(worker):
         assert swarm.submit(read, 0).result() == "wrong", "the worker does not lie"
     with Swarm(cpus=0, trust="quorum", data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
         assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
+    # To another author, it is right in one map, and lies in the next.
+    with Swarm(cpus=1, home=tmp_path / "other", data=data, peers=[liar.address]) as swarm:
+        while not swarm.bound():
+            assert set(swarm.map(spin, [50_000] * 40, chunksize=1)) == {25_000}
+        while "earlier results may be wrong" not in capsys.readouterr().err:
+            assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
 
 
 @pytest.mark.parametrize("release", ["81c17053", "069a2dda"])

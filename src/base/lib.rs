@@ -1,9 +1,10 @@
-//! Parts that all inner crates of `essaim` use: blobs, private files, files as people save them,
-//! and facts about the machine.
+//! Parts that all inner crates of `essaim` use: the description of a job, blobs, private files, files
+//! as people save them, and facts about the machine.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
 pub mod blob;
+pub mod description;
 pub mod keyed_semaphore;
 pub mod machine;
 pub mod private_files;

@@ -50,8 +50,8 @@ pub(super) const CLAIMED: usize = 64;
 /// identity has 67.
 pub(super) const ADDRESS_BYTES: usize = 128;
 /// Maximum length of the software version reported by a peer, in characters. The text also contains
-/// the name of the peer's machine.
-pub(super) const AGENT_CHARS: usize = 96;
+/// its abilities, and the name of its machine.
+pub(super) const AGENT_CHARS: usize = 512;
 /// Maximum length of a machine's name, in bytes.
 pub(super) const NAME_BYTES: usize = 32;
 /// Maximum number of remembered names of peers. Names of peers that have left are remembered for

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use coordinator_free::{Bound, Load, Member, MemberView, Notice, Resume};
 use essaim_base::blob::Pieces;
+use essaim_base::description::{Description, Purpose};
 use essaim_base::machine::all_cpus;
 use essaim_jobs::{
     AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, Keypair, Leaf, Manifest, NodeId,
@@ -47,6 +48,8 @@ pub struct JobState {
     pub number: u32,
     /// Manifest that describes the job.
     pub manifest: Arc<Manifest>,
+    /// What the manifest says about the job's program.
+    pub description: Description,
     /// State machine that decides what this node does for the job.
     pub member: Member,
     /// Task that fetches the inputs of chunks before they run.
@@ -99,6 +102,11 @@ pub struct JobState {
 }
 
 impl JobState {
+    /// True unless the job only serves another one.
+    pub fn is_of_user(&self) -> bool {
+        self.description.purpose == Purpose::User
+    }
+
     /// Returns the author whose share of this node's disk and memory the job uses. Returns `None`
     /// for a job of this node's user, which has no such limit.
     pub fn payer(&self) -> Option<AuthorId> {

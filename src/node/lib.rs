@@ -25,6 +25,7 @@ mod gossip;
 mod job;
 mod lending;
 mod observing;
+mod released;
 mod running;
 #[cfg(test)]
 #[path = "../store/tests/manifest.rs"]
@@ -70,6 +71,7 @@ pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError};
 pub use coordinator_free::message::Reason;
 pub use coordinator_free::{Bound, Checks};
+pub use essaim_base::description::ALLOW_BROWSERS;
 pub use essaim_net::Reachability;
 pub use failure::NodeFailure;
 pub use lending::admission::{Admission, JOBS_PER_AUTHOR};
@@ -86,12 +88,13 @@ pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapsho
 pub use observing::status::{JobStatus, LendingLimit, Status, outdated_key};
 pub use observing::text_position::TextPosition;
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse};
+pub use released::Submission;
 pub use running::assets::spec;
 pub use segment::Segment;
 pub use submitting::opening::{NOTICES, NodeSubmitExt, mounted, saved_progress};
-pub use submitting::submission::{Submission, SubmissionExt, SubmitError};
+pub use submitting::submission::{NewJob, SubmitError};
 pub use tabs::messages::{Device, Farewell, Reply as TabReply, TAB_MESSAGE_BYTES, TabHello};
-pub use tabs::offer::{ALLOW_BROWSERS, BROWSERS, obstacle as obstacle_for_tabs};
+pub use tabs::offer::{BROWSERS, obstacle as obstacle_for_tabs};
 pub use tabs::port::{TabPort, TabStatus};
 pub use tabs::roster::TabReport;
 

@@ -9,13 +9,13 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use essaim_base::blob::Blob;
-use essaim_jobs::manifest::FIRST_PART;
-use essaim_jobs::{BlobId, FailureKind, FailureNote, Halt, JobOptions, NodeId, Role};
+use essaim_base::description::{Description, Purpose, first_part};
+use essaim_jobs::{FailureKind, FailureNote, Halt, JobOptions, NodeId};
 use essaim_node::{
-    Bound, ChunkLabels, ChunkLabelsExt, Lost, OutputsBound, Segment, Submission, TextPosition, spec,
+    Bound, ChunkLabels, ChunkLabelsExt, Lost, NewJob, OutputsBound, Segment, TextPosition,
 };
 use essaim_service::report::{Error, Reporter};
-use essaim_service::{Continuing, Service};
+use essaim_service::{Continuing, Service, ServiceExt};
 use essaim_store::{Demands, DraftExt, InputsExt, RunsExt, SealedOutput};
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -208,8 +208,7 @@ impl Outputs {
         };
         // A program may treat the beginning of the input differently, so that keeps its number.
         let rest = pieces.split_off(usize::from(part.number == 0));
-        let [a, b, c, d, ..] = BlobId::of(&part.number.to_le_bytes()).0;
-        let first = FIRST_PART + (u32::from_le_bytes([a, b, c, d]) >> 2);
+        let first = first_part(part.number);
         let jobs = [(0, pieces), (first, rest)].into_iter().filter(|(_, all)| !all.is_empty());
         let started: Vec<_> =
             jobs.map(|(first, all)| shared.start(self, first, all, is_last_try)).collect();
@@ -321,7 +320,7 @@ impl Shared {
     }
 
     /// Describes a job like that of `segment`, whose chunks are `pieces`.
-    fn submission(&self, of: &Segment, first: u32, pieces: &[Piece]) -> io::Result<Submission> {
+    fn submission(&self, of: &Segment, first: u32, pieces: &[Piece]) -> io::Result<NewJob> {
         let Segment { manifest, inputs, .. } = of;
         let mut draft = self.service.home().draft()?;
         draft
@@ -333,33 +332,26 @@ impl Shared {
         }
         pieces.iter().try_for_each(|piece| draft.push_copy(&piece.input))?;
         let program = inputs.find(&manifest.program.id).ok_or(io::ErrorKind::NotFound)?;
-        let (spec, halt) = (spec(manifest, Arc::default()), Halt::Never);
-        Ok(Submission {
-            name: spec.name,
-            program: program.read(0, program.len() as usize)?.into(),
-            role: Role::Map,
+        let description = Description {
+            purpose: Purpose::Part,
             first_chunk: first,
-            argv: spec.argv,
             values: 0,
-            invoke: spec.invoke,
-            env: spec.env,
-            draft,
-            data: manifest.data.clone(),
             out_files: Vec::new(),
-            options: JobOptions { halt, reduces: false, keep_seconds: 0, ..manifest.options },
-            resume: false,
-            reuse: false,
-        })
+            options: JobOptions { halt: Halt::Never, reduces: false, ..manifest.options },
+            ..Description::of(manifest)
+        };
+        let program = program.read(0, program.len() as usize)?.into();
+        Ok(NewJob { description, program, draft, reuse: false })
     }
 }
 
 /// Runs a job, deletes it, and returns its outputs, which can still be read, and their bound.
 async fn run(
     service: &Service,
-    work: Submission,
+    work: NewJob,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(Vec<SealedOutput>, Bound), Option<Error>> {
-    let mut opened = service.submit(work, Continuing::Transient).await?;
+    let mut opened = service.open(work, Continuing::Transient).await?;
     let (id, job, mut is_stopped) = (opened.id, &mut *opened, false);
     let end = loop {
         tokio::select! {

@@ -75,9 +75,8 @@ impl Invocation {
         let began = Instant::now();
         check_words(&options)?;
         let native = options.is_native.then(|| native::describe(&options)).transpose()?;
-        match &native {
-            Some(native) => options.env.push(native.variable()),
-            None => check_program(&options.program)?,
+        if native.is_none() {
+            check_program(&options.program)?;
         }
         let method = Method::of(&mut options, &reporter)?;
         if method.reads_files() {

@@ -59,7 +59,7 @@ pub use self::segments::SegmentQueue;
 pub use self::settings::{Settings, SettingsExt, words};
 pub use self::socket::answer;
 pub use self::spec::{JobSpec, OPTIONS, OptionKind, Options, OptionsExt};
-pub use self::start::{follow, start, start_below};
+pub use self::start::{follow, follow_with, start, start_below};
 pub use self::used_files::{Purpose, UsedFiles, check_writable};
 pub use self::view::JobView;
 pub use self::writes::read_files;

@@ -6,7 +6,9 @@ use std::path::{PathBuf, absolute};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use essaim_jobs::{BlobId, Halt, Limits, Trust, encode};
+use essaim_base::description::Description;
+use essaim_jobs::native::Native;
+use essaim_jobs::{BlobId, Halt, JobOptions, Limits, Trust, encode};
 use essaim_os::stdio::stdin_path;
 use essaim_service::Storage;
 use essaim_service::report::format::{count, size};
@@ -98,7 +100,11 @@ impl Plan {
             seed,
             &spec.argv,
             &spec.invoke,
-            &spec.env,
+            spec.env
+                .iter()
+                .cloned()
+                .chain(spec.native.as_ref().map(Native::variable))
+                .collect::<Vec<_>>(),
             &data.mounts,
             // With a higher limit, the chunks must stay the same, or none of them is reused.
             Limits::default().memory_bytes,
@@ -126,8 +132,20 @@ impl Plan {
             used = writes::check_run(options, &sources, (&method, &files), draft.chunks() as u32)?;
         }
         let notes = notes(&sources, &draft, &cut, &options.output);
-        let template = JobTemplate {
+        let description = Description {
             name: program.name.clone(),
+            native: invocation.native,
+            argv: args,
+            values,
+            invoke: options.invoke.clone(),
+            env: options.env.clone(),
+            data: data.mounts.clone(),
+            out_files: options.out_files.clone(),
+            options: JobOptions { reduces: folds, ..options.of_job() },
+            ..Description::default()
+        };
+        let template = JobTemplate {
+            description,
             program: program.bytes.clone(),
             // The cut of a stream depends on the time: its results are of no use to later jobs.
             reuse: options.cache && cut.rest.is_none(),
@@ -139,9 +157,7 @@ impl Plan {
                 .filter(|_| !has_chunk_files && options.output.can_divide()),
             wrong_below: invocation.wrong_below,
             options: invocation.options,
-            args,
             data,
-            values,
             folds,
         };
         let (used, reporter, began) = (Arc::new(used), invocation.reporter, invocation.began);
@@ -159,7 +175,8 @@ impl Plan {
     /// Prints the plan of the job for `essaim run --dry-run`.
     pub fn report(&self) {
         let Plan { program, combine, draft, reporter, .. } = self;
-        let JobTemplate { args, folds, data, .. } = &self.template;
+        let JobTemplate { description: Description { argv: args, .. }, folds, data, .. } =
+            &self.template;
         let text = self.text();
         let outputs = match (folds, combine) {
             (true, Some(CombinePolicy::Always)) => {

@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::{env, io};
 
 use easy_ext::ext;
+use essaim_base::description::ALLOW_BROWSERS;
 use essaim_base::saved::text::decode_string;
 use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::{Trust, printable_line, split};
 use essaim_net::SwarmName;
-use essaim_node::ALLOW_BROWSERS;
 use essaim_os::file::with_slashes;
 use essaim_os::place::{self, Kind};
 use essaim_service::report::Error;

@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use essaim_base::description::Description;
 use essaim_jobs::{Diagnostic, Manifest};
 use essaim_node::obstacle_for_tabs;
 use essaim_service::report::format::{age, count, is_command_line};
 use essaim_service::report::{Error, Reporter};
-use essaim_service::{Continuing, Opened, Service, blocking};
+use essaim_service::{Continuing, Opened, Service, ServiceExt, blocking};
 use essaim_store::{Origin, RunsExt};
 use serde_json::json;
 
@@ -48,7 +49,17 @@ pub async fn start_below(
 
 /// Follows a job that a door has opened itself. The job stays on the disk after its end.
 pub fn follow(service: &Service, job: Opened, reader: Option<Reader>) -> Run {
-    Followed { keeps: true, ..Followed::new(job, reader, Reporter::default()) }.spawn(service)
+    follow_with(service, job, reader, Reporter::default())
+}
+
+/// Works as [`follow`] does, and sends the job's events to `reporter`.
+pub fn follow_with(
+    service: &Service,
+    job: Opened,
+    reader: Option<Reader>,
+    reporter: Reporter,
+) -> Run {
+    Followed { keeps: true, ..Followed::new(job, reader, reporter) }.spawn(service)
 }
 
 impl Plan {
@@ -91,13 +102,13 @@ impl Plan {
             None if is_command_line(&options.command) => Continuing::IfSame,
             _ => Continuing::Never,
         };
-        let job = service.submit(template.submission(draft, 0), rule).await?;
+        let job = service.open(template.submission(draft, 0), rule).await?;
         if job.again {
             notes.store(&reporter, home.dir(), job.id);
         }
         let fields = json!({
             "job": job.id.to_string(),
-            "name": template.name,
+            "name": template.description.name,
             "chunks": chunks,
             "bytes": bytes,
             "cut": cut.size.fields(),
@@ -210,7 +221,7 @@ fn origins(origins: &[Origin]) -> String {
 /// Says that invited browsers cannot run a job. Otherwise, if the node `is_shared` with other commands,
 /// says who can read the job.
 fn report_browsers(reporter: &Reporter, manifest: &Manifest, is_shared: bool) {
-    if let Some(Diagnostic { message, hint }) = obstacle_for_tabs(manifest) {
+    if let Some(Diagnostic { message, hint }) = obstacle_for_tabs(&Description::of(manifest)) {
         let message = format!("invited browsers do not work on this job: {message}");
         reporter.warn(&Diagnostic::new(message, hint), "no-browsers");
     } else if is_shared {

@@ -4,8 +4,9 @@
 use std::io;
 
 use bytes::Bytes;
-use essaim_jobs::{Halt, JobOptions, Role};
-use essaim_node::Submission;
+use essaim_base::description::{Description, Purpose};
+use essaim_jobs::{Halt, JobOptions};
+use essaim_node::NewJob;
 use essaim_service::Storage;
 use essaim_store::{Demands, Draft, DraftExt};
 
@@ -16,20 +17,16 @@ use crate::options::RunOptions;
 /// Properties shared by all jobs of one `essaim run` command.
 #[derive(Debug)]
 pub struct JobTemplate {
-    /// Name of the program.
-    pub name: String,
+    /// Description of the jobs that run the chunks of the input.
+    pub description: Description,
     /// WebAssembly code of the program.
     pub program: Bytes,
     /// Options of the command `essaim run`.
     pub options: RunOptions,
     /// Share of the strangers' results that the wrong ones must be shown to stay below.
     pub wrong_below: Option<f64>,
-    /// Arguments of the program.
-    pub args: Vec<String>,
     /// Data files of the program.
     pub data: Data,
-    /// Number of values per chunk for filling placeholders such as `{1}` in the arguments.
-    pub values: u8,
     /// True if the program folds its outputs into one result.
     pub folds: bool,
     /// True if results of earlier jobs may be reused (result cache).
@@ -45,14 +42,14 @@ pub struct JobTemplate {
 impl JobTemplate {
     /// Creates a job that is ready to be submitted. `draft` contains the chunks. `first_chunk` is
     /// the number of the first chunk for the program.
-    pub fn submission(&self, mut draft: Draft, first_chunk: u32) -> Submission {
+    pub fn submission(&self, mut draft: Draft, first_chunk: u32) -> NewJob {
         if let Some(cutting) = &self.cutting {
             draft.set_cutting(serde_json::to_vec(cutting).unwrap_or_default());
         }
         self.describe(draft, first_chunk)
     }
 
-    fn describe(&self, mut draft: Draft, first_chunk: u32) -> Submission {
+    fn describe(&self, mut draft: Draft, first_chunk: u32) -> NewJob {
         if let Some(notes) = &self.notes {
             draft.set_notes(notes.clone());
         }
@@ -61,36 +58,19 @@ impl JobTemplate {
         if !options.command.is_empty() {
             draft.set_command(&options.command);
         }
-        Submission {
-            name: self.name.clone(),
-            program: self.program.clone().into(),
-            role: Role::Map,
-            first_chunk,
-            argv: self.args.clone(),
-            values: self.values,
-            invoke: options.invoke.clone(),
-            env: options.env.clone(),
-            draft,
-            data: self.data.mounts.clone(),
-            out_files: options.out_files.clone(),
-            options: JobOptions { reduces: self.folds, ..options.of_job() },
-            resume: false,
-            reuse: self.reuse,
-        }
+        let description = Description { first_chunk, ..self.description.clone() };
+        NewJob { description, program: self.program.clone().into(), draft, reuse: self.reuse }
     }
 
     /// Creates a job that combines the outputs of the run. `draft` contains the chunks, which are
     /// numbered from `first_chunk` on. The job is of use to this run only.
-    pub fn combine_submission(&self, draft: Draft, first_chunk: u32) -> Submission {
+    pub fn combine_submission(&self, draft: Draft, first_chunk: u32) -> NewJob {
         let work = self.describe(draft, first_chunk);
-        let halt = Halt::default();
-        Submission {
-            role: Role::Combine,
-            out_files: Vec::new(),
-            options: JobOptions { halt, reduces: false, keep_seconds: 0, ..work.options },
-            reuse: false,
-            ..work
-        }
+        let options =
+            JobOptions { halt: Halt::default(), reduces: false, ..work.description.options };
+        let (purpose, out_files) = (Purpose::Combine, Vec::new());
+        let description = Description { purpose, out_files, options, ..work.description };
+        NewJob { description, reuse: false, ..work }
     }
 
     /// Prepares a job with the data files of the run, but without chunks. Blocks.

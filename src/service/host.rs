@@ -9,8 +9,8 @@ use coordinator_free::message::Reason;
 use essaim_jobs::JobId;
 use essaim_net::{Found, SwarmName};
 use essaim_node::{
-    CoreClaim, Job, Node, NodeExt, NodeSubmitExt, ProgressExt, Submission, SubmissionExt,
-    SubmitError, Whose, runs_here,
+    CoreClaim, Job, NewJob, Node, NodeExt, NodeSubmitExt, ProgressExt, SubmitError, Whose,
+    runs_here,
 };
 use essaim_store::{DraftExt, HomeExt, SavedJob, SavedJobExt};
 use futures::future::{BoxFuture, Either};
@@ -189,18 +189,18 @@ impl Host {
 
     pub async fn submit(
         &self,
-        work: Submission,
+        work: NewJob,
         rule: Continuing,
         cores: u16,
     ) -> Result<Opened, Error> {
-        if work.is_native() && self.node.native().is_none() {
+        if work.description.native.is_some() && self.node.native().is_none() {
             let hint = "start it with --native, in a private swarm (`essaim pair`)";
             return Err(
                 Error::new("this node was not started for native programs", hint).wrong_use()
             );
         }
         check_cores(work.draft.demands().wrong_below, cores.max(self.about.cpus))?;
-        let (options, files, reuse) = (work.options, work.draft.files(), work.reuse);
+        let (options, files, reuse) = (work.description.options, work.draft.files(), work.reuse);
         let is_same = |saved: &SavedJob| {
             saved.row().manifest.body.options == options
                 && saved.row().files == files
@@ -213,7 +213,7 @@ impl Host {
         let resume = matches!(rule, Continuing::IfSame | Continuing::Always);
         let opening = self.admit().await?;
         let claim = self.node.claim_cores(cores);
-        match self.node.submit_or_find(Submission { resume, ..work }, is_wanted).await? {
+        match self.node.submit_or_find(work, resume.then_some(is_wanted)).await? {
             Either::Left(job) => Ok(self.hold(job, Some(claim))),
             Either::Right(saved) => {
                 drop(opening);

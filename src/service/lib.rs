@@ -23,7 +23,7 @@ use std::time::Duration;
 use easy_ext::ext;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
-use essaim_node::{Bottleneck, Job, Node, Submission, WorkReport};
+use essaim_node::{Bottleneck, Job, NewJob, Node, Submission, WorkReport};
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
@@ -145,14 +145,7 @@ impl Service {
     /// # Errors
     /// Returns an error if the job breaks a bound or cannot be stored, or if the node is leaving.
     pub async fn submit(&self, work: Submission, rule: Continuing) -> Result<Opened, Error> {
-        match &self.host {
-            Some(host) => host.submit(work, rule, self.cores).await,
-            None => {
-                let (parcel, _draft) = blocking(|| messages::pack(work))?;
-                let opening = Opening::Submit(Box::new(parcel), rule);
-                client::open(self.about.home.as_ref(), opening, self.cores).await
-            }
-        }
+        self.open(work.try_into()?, rule).await
     }
 
     /// Continues an unfinished job in the node's home.
@@ -284,6 +277,18 @@ impl Service {
 
 #[ext(ServiceExt)]
 pub impl Service {
+    /// Submits a job, or continues an unfinished one with the same work.
+    async fn open(&self, work: NewJob, rule: Continuing) -> Result<Opened, Error> {
+        match &self.host {
+            Some(host) => host.submit(work, rule, self.cores).await,
+            None => {
+                let (parcel, _draft) = blocking(|| messages::pack(work))?;
+                let opening = Opening::Submit(Box::new(parcel), rule);
+                client::open(self.about.home.as_ref(), opening, self.cores).await
+            }
+        }
+    }
+
     /// Takes charge of a job that the caller has submitted to [`Service::node`].
     fn adopt(&self, job: Job) -> Option<Opened> {
         self.host.as_ref().map(|host| host.hold(job, None))

@@ -6,10 +6,9 @@ use std::io;
 use std::time::Duration;
 
 use coordinator_free::io::Notice;
-use essaim_jobs::{
-    BlobRef, FailureNote, JobId, JobOptions, Mount, NodeId, OutFile, Role, decode, encode,
-};
-use essaim_node::{End, Progress, Submission, SubmitError};
+use essaim_base::description::Description;
+use essaim_jobs::{BlobRef, FailureNote, JobId, NodeId, decode, encode};
+use essaim_node::{End, NewJob, Progress, SubmitError};
 use essaim_store::{
     ChunkSizeKey, Code, Draft, DraftParcel, DraftParcelExt, Home, IndexPart, JobFiles, StoreError,
     StoredChunkSize,
@@ -21,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/3");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/4");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -142,57 +141,36 @@ pub enum Update {
     Ended(Box<End>),
 }
 
-/// [`Submission`] on its way to the node of another process.
+/// [`NewJob`] on its way to the node of another process.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Parcel {
-    draft: DraftParcel,
+    description: Description,
     program: Result<Vec<u8>, (OsString, BlobRef)>,
-    call: (String, Vec<String>, u8, Option<String>),
-    env: Vec<(String, String)>,
-    job: (Role, u32, Vec<Mount>, Vec<OutFile>, JobOptions, bool),
+    draft: DraftParcel,
+    reuse: bool,
 }
 
-/// Packs a submission. Its draft must live until the node has answered. Blocks.
-pub fn pack(work: Submission) -> Result<(Parcel, Draft), Error> {
-    let Submission { name, program, role, first_chunk, argv, values, invoke, env, .. } = work;
-    let Submission { mut draft, data, out_files, options, reuse, .. } = work;
+/// Packs a job. Its draft must live until the node has answered. Blocks.
+pub fn pack(
+    NewJob { description, program, mut draft, reuse }: NewJob,
+) -> Result<(Parcel, Draft), Error> {
     let program = match program {
         Code::Bytes(bytes) => Ok(bytes.into()),
         Code::File(path, blob) => Err((std::path::absolute(&path).unwrap_or(path).into(), blob)),
     };
-    let parcel = Parcel {
-        draft: draft.parcel().map_err(StoreError::from)?,
-        program,
-        call: (name, argv, values, invoke),
-        env,
-        job: (role, first_chunk, data, out_files, options, reuse),
-    };
-    Ok((parcel, draft))
+    let packed = draft.parcel().map_err(StoreError::from)?;
+    Ok((Parcel { description, program, draft: packed, reuse }, draft))
 }
 
-/// Unpacks a submission in the node with the given home. Blocks.
-pub fn unpack(parcel: Parcel, home: &Home) -> Result<Submission, Error> {
-    let Parcel { draft, program, call: (name, argv, values, invoke), env, job } = parcel;
-    let (role, first_chunk, data, out_files, options, reuse) = job;
+/// Unpacks a job in the node with the given home. Blocks.
+pub fn unpack(
+    Parcel { description, program, draft, reuse }: Parcel,
+    home: &Home,
+) -> Result<NewJob, Error> {
     let hint = "with --home DIR, the command starts a node of its own";
     let draft = Draft::of_parcel(home, draft).map_err(|error| Error::of(&error, hint))?;
     let program = program.map_or_else(|(path, blob)| Code::File(path.into(), blob), Code::from);
-    Ok(Submission {
-        name,
-        program,
-        role,
-        first_chunk,
-        argv,
-        values,
-        invoke,
-        env,
-        draft,
-        data,
-        out_files,
-        options,
-        resume: false,
-        reuse,
-    })
+    Ok(NewJob { description, program, draft, reuse })
 }
 
 impl From<StoreError> for Error {

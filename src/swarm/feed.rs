@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, Weak};
 
-use essaim_node::{Progress, Submission};
+use essaim_node::Progress;
 use essaim_store::Draft;
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
@@ -103,8 +103,8 @@ impl Series {
         Ok(async move {
             let compose = move || options.compose(program, draft, false);
             let composed = tokio::task::spawn_blocking(compose).await;
-            let (program, work) = composed.map_err(|_| Error::Gone)??;
-            let work = (program, Submission { first_chunk, ..work });
+            let mut work = composed.map_err(|_| Error::Gone)??;
+            work.1.description.first_chunk = first_chunk;
             let (progress, mut changes) = watch::channel(Progress::default());
             let report = async {
                 while changes.changed().await.is_ok() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureKind, FailureNote};
-use essaim_node::{OutputsBound, Progress, Segment, Submission, doubt, record_fold};
+use essaim_node::{NewJob, NodeSubmitExt, OutputsBound, Progress, Segment, doubt, record_fold};
 use essaim_run::{self as run, EndedExt, OutputError, Reader};
 use essaim_service::{ServiceExt, check_cores};
 use essaim_store::DraftExt;
@@ -22,13 +22,13 @@ use super::{Error, Program, SwarmRef};
 /// Returns an error if not all results have been sent.
 pub async fn run<T: Send + 'static>(
     mut swarm: SwarmRef,
-    (program, work): (Program, Submission),
+    (program, work): (Program, NewJob),
     read: Read<T>,
     results: mpsc::Sender<T>,
     progress: watch::Sender<Progress>,
 ) -> Result<(), Error> {
     check_cores(work.draft.demands().wrong_below, swarm.shared.service.cores())?;
-    let job = swarm.shared.node.submit(work).await?;
+    let job = swarm.shared.node.submit_new(work).await?;
     let outputs = Arc::clone(&job.outputs);
     let (id, spec, segment, mut changes) =
         (job.id, job.spec(), Segment::of(&job), job.progress.clone());

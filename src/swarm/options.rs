@@ -4,9 +4,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use essaim_base::description::Description;
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::{BlobRef, JobOptions, Mount, Role, bounds};
-use essaim_node::Submission;
+use essaim_jobs::{BlobRef, JobOptions, Mount, bounds};
+use essaim_node::NewJob;
 use essaim_store::{Demands, Draft, DraftExt};
 
 use super::{Error, Program};
@@ -30,7 +31,7 @@ impl Options {
         program: Program,
         mut draft: Draft,
         reduces: bool,
-    ) -> Result<(Program, Submission), Error> {
+    ) -> Result<(Program, NewJob), Error> {
         let names = self.data.iter().map(|(name, _)| name.as_str());
         check_names(names).map_err(Error::DataName)?;
         let data = self
@@ -39,22 +40,16 @@ impl Options {
             .map(|(name, path)| mount(name, path, &mut draft))
             .collect::<Result<_, _>>()?;
         draft.set_demands(Demands { wrong_below: self.wrong_below, is_fresh: false });
-        let work = Submission {
+        let description = Description {
             name: program.name.clone(),
-            program: program.bytes.clone().into(),
-            role: Role::Map,
-            first_chunk: 0,
             argv: self.argv,
-            values: 0,
-            invoke: None,
             env: self.env,
-            draft,
             data,
-            out_files: Vec::new(),
             options: JobOptions { reduces, ..self.job },
-            resume: false,
-            reuse: self.reuse,
+            ..Description::default()
         };
+        let work =
+            NewJob { description, program: program.bytes.clone().into(), draft, reuse: self.reuse };
         Ok((program, work))
     }
 }

@@ -8,20 +8,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use essaim_base::description::Description;
 use essaim_base::saved::whole;
 use essaim_jobs::native::ENVIRONMENT;
-use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, Role, bounds};
-use essaim_node::Submission;
+use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, bounds};
+use essaim_node::NewJob;
 use essaim_service::Storage;
 use essaim_store::{Code, Demands, Draft, DraftExt, StoreError};
 use essaim_worker::{Engine, EngineConfig};
 
-use super::frames::JobRequest;
+use super::frames::{JobRequest, NativeRequest};
 use crate::fail::Fail;
 use crate::format::size;
 
 /// Number of seconds after which peers drop a job without `keep` if this node disappears.
-pub const UNKEPT_SECONDS: u32 = 60;
+const UNKEPT_SECONDS: u32 = 60;
 /// Maximum number of files whose hashes are remembered.
 const REMEMBERED: usize = 1_024;
 
@@ -45,7 +46,7 @@ impl KnownFiles {
         home: &Storage,
         job: JobRequest,
         inputs: &[Vec<u8>],
-    ) -> Result<Submission, Fail> {
+    ) -> Result<NewJob, Fail> {
         let unwritten = |error: io::Error| {
             let error = StoreError::from(error);
             Fail::of(&error, error.hint())
@@ -54,9 +55,9 @@ impl KnownFiles {
         draft.set_demands(Demands { wrong_below: job.wrong_below, is_fresh: false });
         inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
         let (mut files, mut env) = (job.data, Vec::new());
+        let native = job.native.as_ref().map(NativeRequest::described);
         let program = match job.native {
             Some(native) => {
-                env.push(native.described().variable());
                 env.extend(native.variables);
                 for (layer, parts) in native.environment.into_iter().enumerate() {
                     let name = |part| format!("{ENVIRONMENT}{layer}/{part}");
@@ -73,22 +74,17 @@ impl KnownFiles {
         let limits = Limits { memory_bytes: memory, millis, output_bytes, fuel: None };
         let usual = JobOptions { halt: Halt::Never, ..JobOptions::default() };
         let keep_seconds = if job.keep { usual.keep_seconds } else { UNKEPT_SECONDS };
-        Ok(Submission {
+        let description = Description {
             name: job.name,
-            program,
-            role: Role::Map,
-            first_chunk: 0,
+            native,
             argv: job.argv,
-            values: 0,
             invoke: job.invoke,
             env,
-            draft,
             data,
-            out_files: Vec::new(),
             options: JobOptions { limits, retries, copies, trust, keep_seconds, ..usual },
-            resume: false,
-            reuse: job.cache,
-        })
+            ..Description::default()
+        };
+        Ok(NewJob { description, program, draft, reuse: job.cache })
     }
 
     /// Returns the hash of a program. Checks the program when it is named for the first time.

@@ -1,18 +1,19 @@
 //! Job of a client. Its results are sent to the client as they become final.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_node::{Bound, End, OutputsBound, Reason};
 use essaim_run::{self as run, Finished, Orders, Reader};
+use essaim_service::report::{Event, Observer, Reporter};
 use essaim_service::{Opened, Service};
 use essaim_store::Outputs;
 use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::task::block_in_place;
 
-use super::files::UNKEPT_SECONDS;
 use super::frames::Client;
 use crate::fail::Fail;
 use crate::peer_label::peer_label;
@@ -35,17 +36,18 @@ impl Followed {
     pub fn start(
         service: &Service,
         job: Opened,
-        tag: u64,
+        (tag, is_kept): (u64, bool),
         client: Client,
     ) -> (Followed, impl Future<Output = ()> + use<>) {
         let (id, outputs, chunks) = (job.id, Arc::clone(&job.outputs), job.manifest.chunks);
-        let is_kept = job.manifest.options.keep_seconds > UNKEPT_SECONDS;
         let (sent, to) = (Arc::clone(&outputs), client.clone());
         let reader: Reader = Box::new(move |_, _| {
             send_all(&sent, chunks, tag, &to).unwrap_or_else(|fail| to.refuse(tag, &fail));
             Ok(())
         });
-        let (mut run, home) = (run::follow(service, job, Some(reader)), service.home());
+        let reporter = Reporter(Arc::new(Watcher { tag, client: client.clone() }));
+        let (mut run, home) =
+            (run::follow_with(service, job, Some(reader), reporter), service.home());
         let (orders, (release, released)) = (run.orders().clone(), oneshot::channel());
         let followed = Followed { id, orders, outputs, chunks, is_kept, release };
         let outputs = Arc::clone(&followed.outputs);
@@ -78,16 +80,33 @@ impl Followed {
     }
 }
 
+/// Observer of the job of the request `tag`, which notes the peers that return wrong results.
+struct Watcher {
+    tag: u64,
+    client: Client,
+}
+
+impl Observer for Watcher {
+    fn event(&self, event: Event) {
+        let peers = event.fields["peers"].as_array().filter(|_| event.name == "outvoted");
+        for peer in peers.into_iter().flatten().filter_map(|peer| peer.as_str()) {
+            self.client.tell_evidence(self.tag, |evidence| evidence.add_liar(self.tag, peer));
+        }
+    }
+}
+
 /// Sends the result of each chunk to the client, until the job or the client ends.
 fn send_all(outputs: &Outputs, chunks: u32, tag: u64, client: &Client) -> Result<(), Fail> {
+    let mut by = BTreeMap::<String, u64>::new();
     for (sent, (chunk, output)) in
         (1..).zip((0..chunks as usize).map_while(|it| outputs.wait_nth(it)))
     {
+        *by.entry(output.worker.to_string()).or_default() += 1;
         // A client that has all results knows their bound.
         if let Some(bound) =
             (sent == chunks).then(|| outputs.bound()).filter(|it| *it != Bound::default())
         {
-            client.add_bound(tag, &bound);
+            client.tell_evidence(tag, |evidence| evidence.add_job(tag, &bound, &by));
         }
         let Finished { input, peer, cpu, result } = Finished::read(chunk as usize, &output)
             .map_err(|error| {

@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use essaim_jobs::native::{Native, Origin};
-use essaim_jobs::{Trust, bounds};
-use essaim_node::{Bound, bound_fields, doubt};
+use essaim_jobs::{Diagnostic, Trust, bounds};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::evidence::Evidence;
 use crate::console::event;
 use crate::fail::Fail;
 use crate::stdio::StdWriter;
@@ -139,13 +139,12 @@ fn read_frame(from: &mut impl Read) -> io::Result<Frame> {
 #[derive(Clone, Debug)]
 pub struct Client {
     to: Arc<Mutex<StdWriter>>,
-    /// Evidence about the results from strangers, in all jobs of the client that are done.
-    bound: Arc<Mutex<Bound>>,
+    evidence: Arc<Mutex<Evidence>>,
 }
 
 impl Client {
     pub fn new(to: StdWriter) -> Client {
-        Client { to: Arc::new(Mutex::new(to)), bound: Arc::default() }
+        Client { to: Arc::new(Mutex::new(to)), evidence: Arc::default() }
     }
 
     /// Sends the event `name` for the request `tag`, followed by `bytes`. Returns false if the
@@ -158,12 +157,17 @@ impl Client {
         to.write_all(&head).and_then(|()| to.write_all(bytes)).is_ok()
     }
 
-    /// Adds the evidence of the job of the request `tag` to that of the others, and sends the sum.
-    pub fn add_bound(&self, tag: u64, bound: &Bound) {
-        let mut all = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
-        all.add(bound);
-        let warning = doubt(bound).map(|it| json!({ "message": it.message, "hint": it.hint }));
-        self.send("bound", tag, json!({ "bound": bound_fields(&all), "warning": warning }), &[]);
+    /// Changes the evidence about the strangers' results, and sends it with the warning that `change`
+    /// returns.
+    pub fn tell_evidence(
+        &self,
+        tag: u64,
+        change: impl FnOnce(&mut Evidence) -> Option<Diagnostic>,
+    ) {
+        let mut evidence = self.evidence.lock().unwrap_or_else(PoisonError::into_inner);
+        let warning =
+            change(&mut evidence).map(|it| json!({ "message": it.message, "hint": it.hint }));
+        self.send("bound", tag, json!({ "bound": evidence.fields(), "warning": warning }), &[]);
     }
 
     /// Reports that the request `tag` has failed. No further event follows for it.

@@ -1,6 +1,7 @@
 //! `essaim install --python`. Only the Python package knows its interpreters, so it does the work.
 
-use std::env::{self, consts::EXE_SUFFIX};
+use std::env::consts::EXE_SUFFIX;
+use std::env::{self};
 use std::path::PathBuf;
 
 use tokio::process::Command;

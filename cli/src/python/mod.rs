@@ -4,6 +4,7 @@
 //! on at the peers or in the user's running node, and a later client can attach to them.
 
 mod cores;
+mod evidence;
 mod files;
 mod followed;
 mod frames;
@@ -15,7 +16,7 @@ use essaim_jobs::JobId;
 use essaim_net::SwarmName;
 use essaim_run::{JobSpec, Settings, SettingsExt};
 use essaim_service::control::{self, Connection};
-use essaim_service::{Continuing, Opened, Service};
+use essaim_service::{Continuing, Opened, Service, ServiceExt};
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, block_in_place};
@@ -175,9 +176,9 @@ impl Server {
     }
 
     async fn answer(&mut self, (request, inputs): Frame) {
-        let (tag, job) = match request {
-            Request::Submit { tag, job } => (tag, self.submit(*job, inputs).await),
-            Request::Attach { tag, job } => (tag, self.attach(&job).await),
+        let (tag, is_kept, job) = match request {
+            Request::Submit { tag, job } => (tag, job.keep, self.submit(*job, inputs).await),
+            Request::Attach { tag, job } => (tag, true, self.attach(&job).await),
             Request::Release { tag } => {
                 return self.jobs.remove(&tag).map_or((), Followed::release);
             }
@@ -191,7 +192,8 @@ impl Server {
         };
         let started = json!({ "job": job.id.to_string(), "cores": self.cores.known() });
         self.client.send("started", tag, started, &[]);
-        let (followed, task) = Followed::start(&self.service, job, tag, self.client.clone());
+        let (followed, task) =
+            Followed::start(&self.service, job, (tag, is_kept), self.client.clone());
         self.jobs.insert(tag, followed);
         self.tasks.spawn(task);
     }
@@ -204,7 +206,7 @@ impl Server {
         let rule = if job.keep { Continuing::Never } else { Continuing::Transient };
         let work = block_in_place(|| self.files.submission(&self.service.home(), job, &inputs))?;
         drop(inputs);
-        self.service.submit(work, rule).await
+        self.service.open(work, rule).await
     }
 
     async fn attach(&self, name: &str) -> Result<Opened, Fail> {

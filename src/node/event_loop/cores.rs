@@ -109,7 +109,8 @@ impl Cores {
 
 fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {
     let cores = if state.author.is_some() { lent.max(claimed) } else { lent };
-    let at_once = state.manifest.native().map_or(u16::MAX, |native| (cores / native.cores).max(1));
+    let at_once =
+        state.description.native.as_ref().map_or(u16::MAX, |native| (cores / native.cores).max(1));
     let load = state.member.load();
     let limit = state.manifest.options.limits.memory_bytes;
     Need {

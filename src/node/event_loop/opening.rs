@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tuning};
+use essaim_base::description::Description;
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, NodeId, Signed};
 use essaim_store::{BlobsExt, InputsExt, KeptJob, RunsExt};
 use essaim_worker::Author;
@@ -165,6 +166,7 @@ impl EventLoop {
         let prefetch = start_prefetch(&self.ctx, number, &manifest, watching, payer);
         let mut state = JobState {
             number,
+            description: Description::of(&manifest),
             manifest,
             member,
             prefetch,

@@ -54,7 +54,7 @@ impl Programs {
             return;
         }
         let (job, program) = (state.number.into(), program_of(&state.manifest));
-        let verified = state.held.iter().filter(|_| state.manifest.is_native());
+        let verified = state.held.iter().filter(|_| state.description.native.is_some());
         self.idle.remove(program);
         self.verified.insert(program, verified.map(|blob| blob.pieces()).collect());
         // The job comes first, because the priority of the compiler depends on its author.

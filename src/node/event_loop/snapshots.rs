@@ -54,7 +54,7 @@ pub(super) fn open_jobs(ctx: &Context, standby: &Standby, tabs: &Tabs, cells: u3
             snapshot: job(ctx, (standby, tabs), state, MEMBERS, cells),
         })
     };
-    ctx.jobs.states().filter(|state| !state.manifest.is_auxiliary()).filter_map(open).collect()
+    ctx.jobs.states().filter(|state| state.is_of_user()).filter_map(open).collect()
 }
 
 fn job(

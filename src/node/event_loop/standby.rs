@@ -84,7 +84,7 @@ impl Standby {
             && state.opened.elapsed() >= TUNING.preparing_after
             && let Some(compilation) = ctx.node.pool.compilation(program)
         {
-            if state.manifest.is_native() {
+            if state.description.native.is_some() {
                 let text = Diagnostic::new(
                     "unpacking the program",
                     "wait: it is unpacked once per machine",

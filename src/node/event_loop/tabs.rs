@@ -74,8 +74,8 @@ impl Tabs {
     ) {
         let manifest = &state.manifest;
         let is_own = state.author.is_some() || manifest.author == ctx.node.owner();
-        if is_own || ctx.node.net.swarm().is_private() && offer::is_allowed(manifest) {
-            let obstacle = offer::obstacle(manifest);
+        if is_own || ctx.node.net.swarm().is_private() && state.description.allows_browsers() {
+            let obstacle = offer::obstacle(&state.description);
             self.candidates.insert(state.number, Candidate { program, spec, obstacle });
         }
     }
@@ -280,7 +280,7 @@ impl Tabs {
             else {
                 continue;
             };
-            if candidate.obstacle.is_none() && !state.manifest.is_auxiliary() && jobs.len() < JOBS {
+            if candidate.obstacle.is_none() && state.is_of_user() && jobs.len() < JOBS {
                 jobs.push(printable(&state.manifest.name));
             }
             if let Some(author) = &mut state.author {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
+use essaim_base::description::Description;
 use essaim_jobs::native::layer_of;
 use essaim_jobs::{BlobId, BlobRef, Manifest, bounds, encode};
 use essaim_store::CachedBlob;
@@ -106,7 +107,7 @@ fn environment(manifest: &Manifest, data: &[DataFile]) -> Arc<[Layer]> {
 
 /// Returns the part of a job's manifest needed by the worker pool. The author counts as a stranger.
 pub fn spec(manifest: &Manifest, data: Arc<[DataFile]>) -> JobSpec {
-    let native = manifest.native();
+    let Description { name, native, argv, values, invoke, env, .. } = Description::of(manifest);
     let (environment, data) = match native {
         Some(_) => {
             let others = data.iter().filter(|file| layer_of(&file.name).is_none());
@@ -117,16 +118,12 @@ pub fn spec(manifest: &Manifest, data: Arc<[DataFile]>) -> JobSpec {
     JobSpec {
         native,
         environment,
-        name: manifest.program_name().to_owned(),
-        argv: manifest.arguments(),
-        values: manifest.values,
-        invoke: manifest.invoke.as_ref().map(|name| name.as_str().to_owned()),
+        name,
+        argv,
+        values,
+        invoke,
         ok: manifest.options.ok,
-        env: manifest
-            .variables()
-            .iter()
-            .map(|(name, value)| (name.as_str().to_owned(), value.as_str().to_owned()))
-            .collect(),
+        env,
         data: data.into(),
         out_files: manifest.out_files.iter().map(|file| file.path.as_str().to_owned()).collect(),
         // The seed depends on the program alone, so that the same chunk gives the same output in

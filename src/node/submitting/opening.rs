@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use easy_ext::ext;
 use essaim_base::blob::Blob;
-use essaim_jobs::bounds::{self, TooLong};
-use essaim_jobs::manifest::VERSION;
+use essaim_base::description::Purpose;
+use essaim_jobs::bounds::{self};
 use essaim_jobs::{
-    AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Role, Signed, ability, encode,
+    AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Signed, ability, encode,
 };
 use essaim_net as net;
 use essaim_store::{
@@ -18,7 +18,7 @@ use futures::future::Either;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use super::submission::{Submission, SubmitError};
+use super::submission::{NewJob, SubmitError};
 use crate::authoring::job_handle::{Job, Progress};
 use crate::authoring::reputation::{credible, distrusted};
 use crate::event_loop::Command;
@@ -26,7 +26,7 @@ use crate::job::OwnJob;
 use crate::running::assets::Assets;
 use crate::running::source::{Holders, Source};
 use crate::tuning::TUNING;
-use crate::{Node, SubmissionExt, since_1970};
+use crate::{Node, since_1970};
 
 /// Maximum number of queued notices to the user about one job.
 pub const NOTICES: usize = 1_024;
@@ -40,31 +40,6 @@ impl Node {
     /// Returns an error if the home cannot be written.
     pub fn draft(&self) -> std::io::Result<Draft> {
         Draft::new(self.home())
-    }
-
-    /// Submits a job.
-    ///
-    /// # Errors
-    /// Returns an error if the job breaks a bound or cannot be stored, or if the node is shutting
-    /// down.
-    pub async fn submit(&self, work: Submission) -> Result<Job, SubmitError> {
-        self.submit_or_continue(work, |_| true).await
-    }
-
-    /// Submits a job. With [`Submission::resume`], only a saved job for which `is_wanted` returns
-    /// true is continued instead.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Node::submit`].
-    pub async fn submit_or_continue(
-        &self,
-        work: Submission,
-        is_wanted: impl Fn(&SavedJob) -> bool,
-    ) -> Result<Job, SubmitError> {
-        match self.submit_or_find(work, is_wanted).await? {
-            Either::Left(job) => Ok(job),
-            Either::Right(saved) => self.attach(saved).await,
-        }
     }
 
     /// Returns the unfinished jobs that are saved in this node's home, with their progress. Jobs
@@ -208,61 +183,53 @@ impl Node {
 
 #[ext(NodeSubmitExt)]
 pub impl Node {
-    /// Works as [`Node::submit_or_continue`] does, but returns the saved job without continuing it.
+    /// Submits a job, even if a saved one does the same work.
+    async fn submit_new(&self, work: NewJob) -> Result<Job, SubmitError> {
+        match self.submit_or_find(work, None::<fn(&SavedJob) -> bool>).await? {
+            Either::Left(job) => Ok(job),
+            Either::Right(saved) => self.attach(saved).await,
+        }
+    }
+
+    /// Submits a job, or else returns a saved one that does the same work, and for which `is_wanted`
+    /// returns true.
     async fn submit_or_find(
         &self,
-        work: Submission,
-        is_wanted: impl Fn(&SavedJob) -> bool,
+        NewJob { description, program, mut draft, reuse }: NewJob,
+        is_wanted: Option<impl Fn(&SavedJob) -> bool>,
     ) -> Result<Either<Job, SavedJob>, SubmitError> {
-        let is_native = work.is_native();
+        let is_native = description.native.is_some();
         if is_native && self.native.is_none() {
             return Err(NO_NATIVE.into());
         }
-        let Submission { mut draft, program, .. } = work;
         let author = self.home.keypair("author")?;
-        let chunks = draft.chunks() as u32;
-        let pages = draft.pages().map_err(StoreError::from)?;
+        let (chunks, pages) = (draft.chunks() as u32, draft.pages().map_err(StoreError::from)?);
+        let has_values = description.values > 0 && description.purpose != Purpose::Combine;
+        let long_values = (has_values && draft.has_blobs()).then_some(ability::LONG_VALUES);
+        let needs =
+            [if is_native { &[] } else { needs(&program) }, long_values.as_slice()].concat();
         let manifest = Manifest {
-            version: VERSION,
-            name: work.name.try_into()?,
-            program: program.blob(),
-            role: work.role,
-            argv: work.argv.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
-            values: work.values,
-            invoke: work.invoke.map(TryInto::try_into).transpose()?,
-            env: work
-                .env
-                .into_iter()
-                .map(|(name, value)| Ok::<_, TooLong>((name.try_into()?, value.try_into()?)))
-                .collect::<Result<_, _>>()?,
-            data: work.data,
-            out_files: work.out_files,
             chunks,
-            first_chunk: work.first_chunk,
             pages,
-            options: work.options,
             author: AuthorId(author.public()),
             swarm: self.swarm,
             created_ms: since_1970().as_millis() as u64,
             nonce: rand::random(),
+            ..description.manifest(program.blob(), &needs)?
         };
-        let long_values = (manifest.values > 0 && manifest.role == Role::Map && draft.has_blobs())
-            .then_some(ability::LONG_VALUES);
-        let needs = if is_native { &[ability::NATIVE] } else { needs(&program) };
-        let manifest = manifest.needing(&[needs, long_values.as_slice()].concat())?;
         manifest.check()?;
         let bytes = encode(&manifest).len();
         if bytes > bounds::MANIFEST_BYTES {
             return Err(SubmitError::TooLarge(bytes));
         }
         let Demands { is_fresh, wrong_below: asked } = draft.demands();
-        let is_wanted = |saved: &SavedJob| saved.wrong_below() == asked && is_wanted(saved);
-        if work.resume
-            && let Some(saved) = self.same_job(&manifest, is_wanted)?
+        if let Some(is_wanted) = is_wanted
+            && let Some(saved) =
+                self.same_job(&manifest, |it| it.wrong_below() == asked && is_wanted(it))?
         {
             return Ok(Either::Right(saved));
         }
-        let key = work.reuse.then(|| cache_key(&manifest));
+        let key = reuse.then(|| cache_key(&manifest));
         let row = JobRow::new(Signed::sign(manifest, &author));
         let saved = draft.save(&self.home, row, program, key)?;
         // The bound would say nothing about the results of earlier jobs.

@@ -1,54 +1,21 @@
 //! Submission of jobs, and the errors that can occur.
 
-use easy_ext::ext;
+use essaim_base::description::Description;
+use essaim_jobs::ManifestError;
 use essaim_jobs::bounds::{self, TooLong};
-use essaim_jobs::{JobOptions, ManifestError, Mount, OutFile, Role};
 use essaim_store::{Code, Draft, HomeError, StoreError};
 
 /// Job to be submitted.
 #[derive(Debug)]
-pub struct Submission {
-    /// Name of the job for people, and of the program for itself (`argv[0]`).
-    pub name: String,
-    /// WebAssembly program that runs the chunks.
+pub struct NewJob {
+    pub description: Description,
+    /// Code of the program, or the name of a command that each worker has.
     pub program: Code,
-    /// Role of the program in the job: map or combine.
-    pub role: Role,
-    /// Number of the job's first chunk, as seen by the program. It is not 0 if the job continues
-    /// the input of another job.
-    pub first_chunk: u32,
-    /// Command-line arguments of the program.
-    pub argv: Vec<String>,
-    /// Maximum number of values per chunk for placeholders in the arguments. Zero if the arguments
-    /// have no placeholders.
-    pub values: u8,
-    /// Exported function of the program that runs a chunk. `None` means the function `_start`.
-    pub invoke: Option<String>,
-    /// Environment variables of the program.
-    pub env: Vec<(String, String)>,
-    /// Draft of the job, with the inputs of its chunks and the content of the data files. There is
-    /// at least one chunk.
+    /// Inputs of the chunks, of which there is at least one, and the content of the data files.
     pub draft: Draft,
-    /// Data files that the program may read.
-    pub data: Vec<Mount>,
-    /// Files written by the program that are part of each chunk's output.
-    pub out_files: Vec<OutFile>,
-    /// Options of the job.
-    pub options: JobOptions,
-    /// True if an earlier job with the same work should be continued. Such a job has the same
-    /// chunks, inputs and copies. Without one, a new job starts.
-    pub resume: bool,
     /// True if the job may reuse outputs of earlier jobs. Its own outputs are then kept for later
     /// jobs.
     pub reuse: bool,
-}
-
-#[ext(SubmissionExt)]
-pub impl Submission {
-    /// True if an environment variable describes a native program ([`essaim_jobs::native`]).
-    fn is_native(&self) -> bool {
-        self.env.iter().any(|(name, _)| name == essaim_jobs::native::VARIABLE)
-    }
 }
 
 /// Error that can occur when a job is submitted, continued or ended.

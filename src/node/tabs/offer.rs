@@ -1,30 +1,22 @@
 //! Decides which jobs browsers can run faithfully, and prepares the files that they download.
 
 use bytes::Bytes;
+use essaim_base::description::Description;
 use essaim_jobs::{BlobId, Diagnostic, Manifest, NodeId, encode};
 use essaim_worker::{Input, JobSpec, Stretch, for_browsers};
 
 use super::messages::Order;
 
-/// Environment variable by which an author lets the members of a private swarm pass a job on to
-/// their browsers. Its value is `1`.
-pub const ALLOW_BROWSERS: &str = "ESSAIM_ALLOW_BROWSERS";
 /// Identifier that stands for all tabs of a node where a peer is named. No node has it.
 pub const BROWSERS: NodeId = NodeId([0; 32]);
 /// Maximum memory limit of a job for tabs, and maximum length of its data files, in bytes.
 const MEMORY_BYTES: u64 = 1 << 30;
 
-/// True if the author of a job has allowed members to pass it on to their browsers.
-pub fn is_allowed(manifest: &Manifest) -> bool {
-    let mut variables = manifest.variables().iter();
-    variables.any(|(name, value)| name.as_str() == ALLOW_BROWSERS && value.as_str() == "1")
-}
-
 /// Returns the reason why the options of a job keep it away from tabs, if there is one.
-pub fn obstacle(manifest: &Manifest) -> Option<Diagnostic> {
-    let options = &manifest.options;
-    let data = manifest.data.iter().fold(0, |sum: u64, mount| sum.saturating_add(mount.blob.len));
-    let (message, hint) = if manifest.is_native() {
+pub fn obstacle(job: &Description) -> Option<Diagnostic> {
+    let options = &job.options;
+    let data = job.data.iter().fold(0, |sum: u64, mount| sum.saturating_add(mount.blob.len));
+    let (message, hint) = if job.native.is_some() {
         ("a browser cannot run a native program", "run `essaim join --native` on other machines")
     } else if options.limits.fuel.is_some() {
         ("a browser cannot count instructions", "leave out --fuel")

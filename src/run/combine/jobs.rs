@@ -13,7 +13,7 @@ use essaim_jobs::{FailureNote, NodeId};
 use essaim_node::{Bound, End, OutputsBound, Progress, Traffic};
 use essaim_service::report::labels::place;
 use essaim_service::report::{Error, format};
-use essaim_service::{Continuing, Opened, Service, Storage, blocking};
+use essaim_service::{Continuing, Opened, Service, ServiceExt, Storage, blocking};
 use tokio::sync::mpsc;
 
 use super::{CombinePolicy, Combiner, Request};
@@ -107,7 +107,7 @@ impl CombineJobs {
             }
             Request::Run(draft, first_chunk, reply) => {
                 let work = self.template.combine_submission(*draft, first_chunk);
-                let job = service.submit(work, Continuing::Transient).await;
+                let job = service.open(work, Continuing::Transient).await;
                 let job = job.map_err(|error| failed(&error))?;
                 let _ = reply.try_send(Arc::clone(&job.outputs));
                 self.open.push(job);

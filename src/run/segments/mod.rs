@@ -18,7 +18,7 @@ use essaim_node::{
     Traffic,
 };
 use essaim_service::report::Error;
-use essaim_service::{Continuing, Opened, OpenedExt, Service, Storage, blocking};
+use essaim_service::{Continuing, Opened, OpenedExt, Service, ServiceExt, Storage, blocking};
 use essaim_store::is_full;
 use serde_json::{Value, json};
 
@@ -194,8 +194,8 @@ impl Segments {
         }
         let mut fields = None;
         if let Some(submission) = submission {
-            let name = submission.name.clone();
-            match service.submit(submission, rule).await {
+            let name = submission.description.name.clone();
+            match service.open(submission, rule).await {
                 Ok(job) => {
                     let id = job.id.to_string();
                     fields =

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
-use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin, VARIABLE};
+use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin};
 use essaim_jobs::output::archive_path;
 use essaim_jobs::{Role, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
@@ -308,7 +308,7 @@ impl Runner {
             Origin::Environment => text.replace(ENVIRONMENT_FOLDER, &self.tree.to_string_lossy()),
             Origin::Worker | Origin::Job => text.clone(),
         };
-        let variables = job.env.iter().filter(|(name, _)| name != VARIABLE);
+        let variables = job.env.iter();
         command
             .args(job.argv.iter().map(placed))
             .current_dir(&self.scratch.folder)

@@ -1,0 +1,180 @@
+//! Typed description of a job, and its codec.
+//!
+//! The fields of a [`Manifest`] cannot change: its hash identifies the job, and the nodes of all
+//! releases read it. So it has no field for a native program, or for the purpose of a job. Other code
+//! uses the [`Description`], and does not know where the manifest has these facts.
+
+use essaim_jobs::bounds::{Text, TooLong};
+use essaim_jobs::manifest::{FIRST_PART, VERSION};
+use essaim_jobs::native::{self, Native};
+use essaim_jobs::{AuthorId, BlobId, BlobRef, JobOptions, Manifest, Mount, OutFile, Role, ability};
+use serde::{Deserialize, Serialize};
+
+/// Environment variable by which an author lets the members of a private swarm pass a job on to
+/// their browsers. Its value is `1`.
+pub const ALLOW_BROWSERS: &str = "ESSAIM_ALLOW_BROWSERS";
+
+/// Reason why a job exists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Purpose {
+    /// A user has asked for it.
+    #[default]
+    User,
+    /// It runs the parts of another job's chunk. A manifest shows this only for parts that have the
+    /// numbers of [`first_part`].
+    Part,
+    /// It combines the outputs of another job.
+    Combine,
+}
+
+/// What a job does with each of its chunks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Description {
+    /// Name of the job for people, and of the program for itself (`argv[0]`).
+    pub name: String,
+    /// Description of the program if it is a native one; `None` for WebAssembly.
+    pub native: Option<Native>,
+    /// Reason why the job exists. Peers keep only a user's job for an absent author.
+    pub purpose: Purpose,
+    /// Number of the job's first chunk, as the program sees it.
+    pub first_chunk: u32,
+    /// Arguments of the program.
+    pub argv: Vec<String>,
+    /// Maximum number of values per chunk for the placeholders in the arguments.
+    pub values: u8,
+    /// Exported function of the program that runs a chunk. `None` means the function `_start`.
+    pub invoke: Option<String>,
+    /// Environment variables that the program sees.
+    pub env: Vec<(String, String)>,
+    /// Data files that the program may read.
+    pub data: Vec<Mount>,
+    /// Files written by the program that are part of each chunk's output.
+    pub out_files: Vec<OutFile>,
+    pub options: JobOptions,
+}
+
+impl Description {
+    /// Decodes the description in a manifest.
+    #[must_use]
+    pub fn of(manifest: &Manifest) -> Description {
+        let native = manifest.native();
+        let variables = manifest.variables().iter();
+        let variables = variables.map(|(name, value)| (name.as_str(), value.as_str()));
+        let is_seen = |(name, _): &(&str, &str)| native.is_none() || *name != native::VARIABLE;
+        Description {
+            name: manifest.program_name().to_owned(),
+            purpose: match manifest.role {
+                Role::Combine => Purpose::Combine,
+                _ if manifest.is_auxiliary() => Purpose::Part,
+                _ => Purpose::User,
+            },
+            first_chunk: manifest.first_chunk,
+            argv: manifest.arguments(),
+            values: manifest.values,
+            invoke: manifest.invoke.as_ref().map(|name| name.as_str().to_owned()),
+            env: variables.filter(is_seen).map(|(name, it)| (name.into(), it.into())).collect(),
+            data: manifest.data.clone(),
+            out_files: manifest.out_files.clone(),
+            options: manifest.options,
+            native,
+        }
+    }
+
+    /// Encodes the description in a manifest, which still lacks its chunks, its author and its swarm.
+    /// `needs` are the abilities that the program and the inputs require.
+    ///
+    /// # Errors
+    /// Returns an error if a name, an argument or a variable is too long.
+    pub fn manifest(self, program: BlobRef, needs: &[&str]) -> Result<Manifest, TooLong> {
+        let variable = |(name, value)| Ok((Text::try_from(name)?, Text::try_from(value)?));
+        let env = self.env.into_iter().chain(self.native.as_ref().map(Native::variable));
+        let keep_seconds =
+            if self.purpose == Purpose::User { self.options.keep_seconds } else { 0 };
+        let manifest = Manifest {
+            version: VERSION,
+            name: self.name.try_into()?,
+            program,
+            role: if self.purpose == Purpose::Combine { Role::Combine } else { Role::Map },
+            argv: self.argv.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            values: self.values,
+            invoke: self.invoke.map(TryInto::try_into).transpose()?,
+            env: env.map(variable).collect::<Result<_, TooLong>>()?,
+            data: self.data,
+            out_files: self.out_files,
+            chunks: 0,
+            first_chunk: self.first_chunk,
+            pages: Vec::new(),
+            options: JobOptions { keep_seconds, ..self.options },
+            author: AuthorId([0; 32]),
+            swarm: [0; 32],
+            created_ms: 0,
+            nonce: 0,
+        };
+        manifest.needing(&[self.native.map(|_| ability::NATIVE).as_slice(), needs].concat())
+    }
+
+    /// True if the author lets the members of a private swarm pass the job on to their browsers.
+    #[must_use]
+    pub fn allows_browsers(&self) -> bool {
+        self.env.iter().any(|(name, value)| name == ALLOW_BROWSERS && value == "1")
+    }
+}
+
+/// Returns the number of the first part of the chunk or part with the number `whole`.
+#[must_use]
+pub fn first_part(whole: u32) -> u32 {
+    let [a, b, c, d, ..] = BlobId::of(&whole.to_le_bytes()).0;
+    FIRST_PART + (u32::from_le_bytes([a, b, c, d]) >> 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use essaim_jobs::native::Origin;
+
+    use super::*;
+
+    fn plain() -> Description {
+        let env = vec![("A".to_owned(), "1".to_owned())];
+        Description {
+            name: "p".into(),
+            argv: vec!["{}".into()],
+            values: 1,
+            env,
+            ..Description::default()
+        }
+    }
+
+    fn encoded(description: &Description, needs: &[&str]) -> Manifest {
+        description.clone().manifest(BlobRef::of(b"program"), needs).unwrap()
+    }
+
+    #[test]
+    fn each_description_returns_from_its_manifest() {
+        let options = JobOptions { keep_seconds: 0, ..JobOptions::default() };
+        for description in [
+            plain(),
+            Description { native: Some(Native::new(Origin::Worker, "xz".into())), ..plain() },
+            Description { purpose: Purpose::Part, first_chunk: first_part(7), options, ..plain() },
+            Description { purpose: Purpose::Combine, options, ..plain() },
+        ] {
+            for needs in [&[][..], &[ability::LONG_VALUES]] {
+                assert_eq!(Description::of(&encoded(&description, needs)), description);
+            }
+        }
+    }
+
+    #[test]
+    fn a_manifest_has_the_form_that_the_releases_read() {
+        assert_eq!(encoded(&plain(), &[]).version, 7);
+        let native = Native::new(Origin::Worker, "xz".into());
+        let manifest = encoded(&Description { native: Some(native), ..plain() }, &["rows"]);
+        let env: Vec<_> = manifest.env.iter().map(|(a, b)| (a.as_str(), b.as_str())).collect();
+        let program = ("ESSAIM_NATIVE", "0002787a0102787a00000100");
+        assert_eq!(
+            (manifest.version, env),
+            (8, vec![("ESSAIM_NEEDS", "exe,rows"), ("A", "1"), program])
+        );
+        let part = Description { purpose: Purpose::Part, first_chunk: first_part(7), ..plain() };
+        assert!(encoded(&part, &[]).is_auxiliary());
+    }
+}
