@@ -103,7 +103,7 @@ def test_a_loop_with_a_budget_of_time_ends(swarm):
 
 
 def cheapest(costs):
-    costs.append(sys.maxsize)
+    costs.append((1 << sys.hash_info.width - 1) - 1)
     return {"best": [min(costs)], "count": len(costs)}
 
 

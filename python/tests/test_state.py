@@ -333,6 +333,15 @@ def test_a_call_that_reads_the_command_line_or_the_time_of_a_file_warns(request,
         assert "time of a file" in str(swarm.submit(function, tmp_path / "text").exception())
 
 
+def test_a_call_that_reads_the_largest_size_warns(swarm):
+    def import_all():
+        exec("from sys import *", names := {})
+        return names["maxsize"], hasattr(sys, "absent")
+
+    assert swarm.submit(import_all).result() == (2**31 - 1, False)
+    assert "sys.maxsize" in str(swarm.submit(lambda cost: min(cost, sys.maxsize), 3 << 30).exception())
+
+
 def test_a_call_that_asks_for_the_working_folder_warns(swarm, tmp_path):
     for function in [os.getcwd, lambda: os.path.abspath("a"), lambda: Path("a").resolve()]:
         assert "working folder" in str(swarm.submit(function).exception())

@@ -270,6 +270,7 @@ def boot():
     for part in [seeds, clock, paths, process, settings]:
         part.install()
     process.watch_folder()
+    process.watch_maxsize()
     builtins._essaim_prepare()
 
 

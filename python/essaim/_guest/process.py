@@ -1,5 +1,5 @@
-"""Notes where the user's code reads an environment variable, the command line, the time of a file, or the working folder,
-and gets another answer than on the host.
+"""Notes where the user's code reads an environment variable, the command line, the time of a file, the working folder, or
+`sys.maxsize`, and gets another answer than on the host.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ _FOLDER = (
     "a call has asked for the working folder, which is `/` in the sandbox\n"
     "  hint: with the option `files` or `outputs`, it has the same path as here"
 )
+_MAXSIZE = "a call has read `sys.maxsize`, which is only 2147483647 in the sandbox\n  hint: write `math.inf`, or the number"
 # Beginnings of the names of modules that read such things for their callers.
 _PASSING = ("_collections_abc", "argparse", "collections.abc", "genericpath", "getopt", "optparse", "pathlib", "posixpath")
 # Beginning of 2020, which is the time of the files that were sent, and the length of a day, in seconds.
@@ -103,3 +104,19 @@ def watch_folder() -> None:
     getcwd = _noting(os.getcwd, _FOLDER, "/".__eq__)
     getcwd.__name__, getcwd.__qualname__, getcwd.__module__ = "getcwd", "getcwd", "posix"
     os.getcwd = vars(sys.modules["posix"])["getcwd"] = getcwd
+
+
+def watch_maxsize() -> None:
+    """Notes the readings of `sys.maxsize` by the user's functions. Many packages read it as they are imported, without harm."""
+    maxsize = vars(sys).pop("maxsize")
+
+    def read(name: str) -> object:
+        if name == "__all__":
+            return [one for one in [*vars(sys), "maxsize"] if not one.startswith("_")]
+        if name != "maxsize":
+            raise AttributeError(f"module 'sys' has no attribute {name!r}")
+        if (frame := sys._getframe(1)).f_code.co_name != "<module>" and notices.is_of_user(frame):
+            notices.differs(_MAXSIZE)
+        return maxsize
+
+    vars(sys)["__getattr__"] = read
