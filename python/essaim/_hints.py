@@ -8,6 +8,7 @@ _SPELLINGS = {
     "--block": "chunksize=…",
     "--copies": "copies=…",
     "--cores": "cores=…",
+    "--cpus 1": "Swarm(cpus=1)",
     "--cpus": "Swarm(cpus=…)",
     "--home": "Swarm(home=…)",
     "--needs": "needs=[…]",
@@ -16,14 +17,18 @@ _SPELLINGS = {
     "--swarm": "Swarm(swarm=…)",
     "--timeout": "swarm.options(timeout=…)",
     "--trust own": 'trust="own"',
+    "--trust quorum": 'trust="quorum"',
     "--trust": "trust=…",
+    "--wrong-below 100%": "wrong_below=1.0",
     "--wrong-below": "wrong_below=…",
     "`essaim attach": "swarm.attach()",
     "`essaim explain": "job.explain()",
     "`essaim peers": "swarm.peers()",
 }
+# Options that have a spelling together with their values.
+_PHRASES = "|".join(rf"{re.escape(words)}(?!\w)" for words in _SPELLINGS if words.startswith("--") and " " in words)
 # Command between backticks, or option with the name of its value.
-_PART = re.compile(r"(`essaim \w+)[^`]*`|(--trust own|(?<![\w-])--[a-z][a-z-]*)(?: [A-Z]+\b)?")
+_PART = re.compile(rf"(`essaim \w+)[^`]*`|({_PHRASES}|(?<![\w-])--[a-z][a-z-]*)(?: [A-Z]+\b)?")
 _OF_NODE = " (options of `essaim join` on another machine, and of Swarm(node_options=[…]) on this one)"
 
 

@@ -195,7 +195,8 @@ class Swarm(Executor):
         session = Session(arguments, home and os.fspath(home), packer)
         try:
             # The user's settings, and the kind of the swarm, decide what the caller leaves open.
-            settings = session.dispatcher.node["options"] | ({"trust": "own", "copies": 1, "wrong_below": None} if is_native else {})
+            unchecked = {"trust": "own", "copies": 1, "wrong_below": None} if is_native else {}
+            settings = session.dispatcher.node["options"] | unchecked
             super().__init__(session, defaults.changed({**settings, **options}))
             session.initializer = functools.partial(initializer, *initargs) if initializer else None
             session.dispatcher.images = (self._environment if is_native else self._images)(sent, preload)

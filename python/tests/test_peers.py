@@ -234,5 +234,5 @@ def test_a_map_among_strangers_earns_the_bound_that_is_asked_for(worker):
         assert swarm.bound().wrong_below <= 0.5 and "from" in str(swarm.bound())
         with pytest.raises(ValueError, match="a share between 0 and 1"):
             swarm.options(wrong_below=5)
-    with Swarm(cpus=0, wrong_below=0.5) as swarm, pytest.raises(SwarmError, match=r"wrong_below=….*\n.*Swarm\(cpus="):
+    with Swarm(cpus=0, wrong_below=0.5) as swarm, pytest.raises(SwarmError, match=r"add Swarm\(cpus=1\);.* wrong_below=1.0 "):
         swarm.submit(abs, -1).result()

@@ -35,6 +35,7 @@ pub enum Kind {
 /// of `main`. In a sandbox process, this function does not return.
 ///
 /// ```no_run
+/// # use essaim_node as essaim;
 /// essaim::sandbox::init();
 /// // A runtime starts threads and must come after `init`; `#[tokio::main]` would be too early.
 /// let runtime = tokio::runtime::Runtime::new()?;

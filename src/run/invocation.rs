@@ -181,7 +181,7 @@ impl Invocation {
 
 #[ext(InvocationExt)]
 pub impl Invocation {
-    /// Sets the share of [`Settings::wrong_below`](super::Settings::wrong_below).
+    /// Sets the share of [`SettingsExt::wrong_below`](super::SettingsExt::wrong_below).
     fn wrong_below(self, wrong_below: Option<f64>) -> Invocation {
         Invocation { wrong_below, ..self }
     }

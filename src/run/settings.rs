@@ -217,7 +217,7 @@ impl Settings {
 #[ext(SettingsExt)]
 pub impl Settings {
     /// Returns the share that `wrong-below` sets for a job with the options `given`. It is no part of
-    /// [`RunOptions`], and goes to [`Invocation::wrong_below`](super::Invocation::wrong_below).
+    /// [`RunOptions`], and goes to [`InvocationExt::wrong_below`](super::InvocationExt::wrong_below).
     ///
     /// # Errors
     /// Returns an error if the value is no share.
@@ -308,7 +308,7 @@ fn invalid(name: &str, word: &str, file: Option<&Path>, error: &Error) -> Error 
     Error::new(message, hint).wrong_use()
 }
 
-/// Gives a value to one of [`Options::all`].
+/// Gives a value to one of [`OptionsExt::all`].
 fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
     let switch = || word.parse::<bool>().map_err(|_| Error::new("write true or false", ""));
     match name {

@@ -171,7 +171,7 @@ pub enum OptionKind {
     Switch,
 }
 
-/// Names of the first forty [`Options`]. [`Options::all`] returns the later ones, too.
+/// Names of the first forty [`Options`]. The list cannot grow; [`Options::has`] knows all.
 pub const OPTIONS: [(&str, OptionKind); 40] = {
     use OptionKind::{Number, Size, Switch, Text, Texts};
     [

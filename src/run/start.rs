@@ -34,7 +34,7 @@ pub async fn start(service: &Service, options: RunOptions) -> Result<Run, Error>
     start_below(service, options, None).await
 }
 
-/// Works as [`start`] does, with the share of [`Invocation::wrong_below`].
+/// Works as [`start`] does, with the share of [`InvocationExt::wrong_below`].
 pub async fn start_below(
     service: &Service,
     options: RunOptions,

@@ -448,8 +448,7 @@ pub fn check_cores(wrong_below: Option<f64>, cores: u16) -> Result<(), Error> {
     if wrong_below.is_none_or(|share| share >= 1.0) || cores > 0 {
         return Ok(());
     }
-    let message =
-        "--wrong-below needs this machine to run a sample, but it has no core for the job";
+    let message = "a bound on wrong results needs this machine to run a sample, but it has no core for the job";
     let hint = "add --cpus 1; if the option is from your settings, --wrong-below 100% turns it off";
     Err(Error::new(message, hint).wrong_use())
 }

@@ -1,4 +1,4 @@
-"""The Rust items that programs can reach. `essaim` passes on items of its inner crates, which get the names that they have there."""
+"""The Rust items that programs can reach. `essaim` passes on items of its inner crates, under names of its own."""
 
 import collections
 import json
@@ -32,17 +32,18 @@ class Library:
         rustdoc.chmod(0o755)
         flags = "-Zunstable-options --output-format=json --document-hidden-items"
         env = os.environ | {"RUSTDOC": str(rustdoc), "RUSTDOCFLAGS": flags}
-        subprocess.run(["cargo", "doc", "--quiet", "--locked", "--workspace", "--no-deps", "--lib"], cwd=checkout, env=env, check=True)
+        document = ["cargo", "doc", "--quiet", "--locked", "--workspace", "--no-deps", "--lib"]
+        subprocess.run(document, cwd=checkout, env=env, check=True)
         self.docs = checkout / env.get("CARGO_TARGET_DIR", "target") / "doc"
         self.outer = self.listing("essaim")
         self.names = MOVED | dict(self.aliases())
-        # Items of the inner crates that a program can name, and the names of their own traits, which it cannot.
+        # Items of the inner crates that a program can name. It cannot name their traits, or call the methods of these.
         self.inner = []
         for crate in INNER:
             is_hidden = False
             for item in map(self.unalias, self.listing(crate)):
                 if re.match(r"(#\[.*?\] )*(impl|pub (struct|enum|trait|mod))\b", item):
-                    is_hidden = bool(re.match(r"impl\S* essaim_\w+::.* for ", item) and NAMES_INNER.search(item.split(" for ")[0]))
+                    is_hidden = " for " in item and bool(NAMES_INNER.search(item.split(" for ")[0]))
                 subject = re.match(ITEM, item)
                 is_named = not NAMES_INNER.search(subject[2] if subject else item)
                 # A free function may follow the methods of a trait.
@@ -136,8 +137,9 @@ class Library:
         source.write_text("#![allow(warnings)]\nfn main() {\n" + "\n".join(sorted(lines)) + "\n}\n")
         command = ["cargo", "check", "--quiet", "--locked", "--workspace", "--lib", "--message-format", "json"]
         built = map(json.loads, subprocess.check_output(command, cwd=self.checkout).splitlines())
-        files = {one["target"]["name"]: one["filenames"][0] for one in built if one.get("filenames", [""])[0].endswith(".rmeta")}
+        files = {one["target"]["name"]: file for one in built for file in one.get("filenames", []) if file.endswith(".rmeta")}
         crates = [f"--extern={crate}={files[crate]}" for crate in ["essaim", *SHARED]]
         search = f"-Ldependency={os.path.dirname(files['essaim'])}"
-        subprocess.run(["rustc", "--edition=2024", "--emit=metadata", "--out-dir", self.folder, search, *crates, source], check=True)
+        options = ["--edition=2024", "--emit=metadata", "--out-dir", self.folder, search]
+        subprocess.run(["rustc", *options, *crates, source], check=True)
         print(f"a program that uses {len(lines)} released names compiles")

@@ -30,7 +30,7 @@ fn a_job_earns_the_usual_or_the_asked_bound_and_none_without_own_runs() {
 
 /// Lies rarely at first, so that some lies are accepted, and always in the end.
 fn rarely_then_always(chunk: ChunkIndex) -> Leaf {
-    if chunk.0 % 97 == 0 || chunk.0 > 2_700 { wrong(chunk) } else { right(chunk) }
+    if chunk.0.is_multiple_of(97) || chunk.0 > 2_700 { wrong(chunk) } else { right(chunk) }
 }
 
 #[test]

@@ -59,7 +59,7 @@ impl Job {
 #[ext(JobExt)]
 pub impl Job {
     /// Returns the handle of a new job without earlier results, whose node reports on `channels`.
-    fn new(
+    fn on_channels(
         Segment { manifest, inputs, outputs }: Segment,
         data: Arc<[DataFile]>,
         channels: (mpsc::Receiver<Notice>, watch::Receiver<Progress>, oneshot::Receiver<End>),

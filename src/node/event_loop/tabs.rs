@@ -335,10 +335,11 @@ fn may_check(ctx: &Context, state: &JobState) -> bool {
 
 /// Notes the part of the tabs in a job of this node's user.
 fn credit(ctx: &mut Context, number: u32, dispatch: &Dispatch) {
-    if let Some(author) = ctx.jobs.by_number(number).and_then(|job| ctx.jobs.author_mut(&job)) {
-        if std::mem::replace(&mut author.by_tabs, dispatch.accepted) == 0 && dispatch.accepted > 0 {
-            author.outputs.runs().set_helped();
-        }
+    if let Some(author) = ctx.jobs.by_number(number).and_then(|job| ctx.jobs.author_mut(&job))
+        && std::mem::replace(&mut author.by_tabs, dispatch.accepted) == 0
+        && dispatch.accepted > 0
+    {
+        author.outputs.runs().set_helped();
     }
 }
 

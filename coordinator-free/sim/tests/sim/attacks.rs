@@ -135,7 +135,7 @@ const ATTACKS: [Attack; 37] = [
         cost: 1.0,
         honest: 58,
         wrong: 8,
-        jobs: 6,
+        jobs: 2,
         time: 1.8,
         ..attack("6 keys that lie once in ten results", 6, Plot { lies: 0.1, ..LIAR })
     },
@@ -166,7 +166,7 @@ const ATTACKS: [Attack; 37] = [
         trust: Trust::Quorum,
         chunks: 3_000,
         wrong: 12,
-        jobs: 6,
+        jobs: 2,
         // Each lie begins the sample anew, and the author runs it alone.
         time: 10.0,
         ..attack("8 liars that return, every result checked", 8, Plot { returns: true, ..LIAR })
