@@ -478,7 +478,10 @@ impl World {
                 }
             }
             Nature::Hostile(plot) => self.plot(number, chunk, plot),
-            _ if self.scenario.errors > 0.0 && self.rng.chance(self.scenario.errors) => {
+            _ if number != 0
+                && self.scenario.errors > 0.0
+                && self.rng.chance(self.scenario.errors) =>
+            {
                 Leaf::Inline(Bytes::from(format!("error {number} {chunk} {:?}", self.now)))
             }
             _ => {

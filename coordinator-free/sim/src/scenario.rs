@@ -174,7 +174,7 @@ pub struct Scenario {
     /// Minimum, target and maximum size of the groups in which members exchange their complete
     /// state.
     pub group: GroupSize,
-    /// Fraction of an honest node's runs that return a wrong output.
+    /// Fraction of an honest peer's runs that return a wrong output. The author's node never errs.
     pub errors: f64,
     /// True if wrong results accepted by the author are only counted; false if they end the
     /// simulation.

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use coordinator_free::Tuning;
+use coordinator_free::{Reason, Tuning};
 use essaim_jobs::Trust;
 use essaim_sim::event::Fault;
 use essaim_sim::net::{Rng, Weather};
@@ -16,7 +16,7 @@ use super::Asked;
 pub const CHUNKS: usize = 240;
 /// Mean running time of a chunk in seconds.
 const MEAN: f64 = 1.0;
-/// Fraction of the runs in which an honest node returns a wrong output.
+/// Fraction of the runs in which an honest peer returns a wrong output.
 const ERRORS: f64 = 1e-4;
 /// Maximum duration of a job, as a multiple of the ideal duration.
 const LIMIT: f64 = 30.0;
@@ -65,9 +65,10 @@ pub fn run(asked: &Asked) -> Result<(), String> {
         return Err(format!("there is no such attack; hint: use one of {}", known.join(", ")));
     }
     println!("wrong: believed wrong results per 10,000 chunks, mean and worst of {seeds} jobs");
+    println!("failed: jobs that have named a wrong output; the other columns leave them out");
     println!(
-        "{:28} {:9} {:>6} {:>7} {:>6} {:>7} {:>6} {:>6}",
-        "attack", "rule", "wrong", "worst", "extra", "time", "held", "bans"
+        "{:28} {:9} {:>6} {:>7} {:>6} {:>7} {:>6} {:>6} {:>6}",
+        "attack", "rule", "wrong", "worst", "extra", "time", "held", "bans", "failed"
     );
     for &peers in asked.peers.as_deref().unwrap_or(&[64]) {
         let case = |hostile, plot| Case {
@@ -106,12 +107,17 @@ fn line(name: &str, case: &Case, rules: &[Rule], seeds: u64) -> Result<(), Strin
                 .map_err(|halt| format!("{name}, {rule}, seed {seed}: {halt}"))?;
             outcomes.push((ideal, outcome));
         }
+        let failed = outcomes.extract_if(.., |(_, it)| it.reason != Some(Reason::Done)).count();
+        if outcomes.is_empty() {
+            println!("{name:28} {rule:9} {failed:50}");
+            continue;
+        }
         let mean = |of: &dyn Fn(&(f64, Outcome)) -> f64| {
             outcomes.iter().map(of).sum::<f64>() / outcomes.len() as f64
         };
         let wrong = |(_, outcome): &(f64, Outcome)| outcome.wrong as f64 / chunks * 1e4;
         println!(
-            "{name:28} {rule:9} {:6.2} {:7.2} {:5.1}% {:6.2}x {:5.0}% {:6.2}",
+            "{name:28} {rule:9} {:6.2} {:7.2} {:5.1}% {:6.2}x {:5.0}% {:6.2} {failed:6}",
             mean(&wrong),
             outcomes.iter().map(wrong).fold(0.0, f64::max),
             mean(&|(_, outcome)| (outcome.runs as f64 / chunks - 1.0) * 100.0),
