@@ -1,6 +1,6 @@
 //! Test that kills the author of a job, its workers, or both with `kill -9` at random instants. The
-//! processes are real. No safe output is lost, no safe output is computed again, and every home
-//! opens.
+//! processes are real. No safe output is lost, none is computed again except for the author's
+//! sample, and every home opens.
 //!
 //! `cargo kill 1000` runs 1,000 rounds. `ESSAIM_KILL_SEED=N` sets the first seed,
 //! `ESSAIM_KILL_ROUNDS` the number of rounds in `cargo test`. A seed determines what is killed and

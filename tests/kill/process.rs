@@ -29,6 +29,11 @@ impl Process {
         Process { child: command.spawn().unwrap(), stdout, stderr, status: None, was_killed: false }
     }
 
+    /// True if the process is a worker, and not the author.
+    pub fn is_worker(&self) -> bool {
+        self.stdout.to_string_lossy().ends_with("join.out")
+    }
+
     /// Returns the standard output of the process so far.
     pub fn printed(&self) -> Vec<u8> {
         std::fs::read(&self.stdout).unwrap()
