@@ -199,24 +199,17 @@ async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Res
     let invite = run.invite.terms();
     let hosts = run.machine.ssh.hosts()?;
     let terms = run.machine.native.terms();
-    let share = run.wrong_below()?;
-    let mut run = run.options(&options.swarm_with(&hosts))?;
+    let mut run = run.choices(&options.swarm_with(&hosts))?;
     let options = &options.with_native(run.is_native.then_some(terms));
     if !run.is_native {
-        run.program = programs::locate(console, options, run.program)?;
+        run.program = programs::locate(console, options, run.program.clone())?;
     }
     let show = async |service: &Service| {
         server = http::show(console, listener, service, options, Owner::Command).await?;
         Ok(())
     };
-    let done = run::run(
-        console,
-        options,
-        (machine, hosts),
-        (run, share, invite),
-        has_page.then_some(show),
-    )
-    .await;
+    let done =
+        run::run(console, options, (machine, hosts), (run, invite), has_page.then_some(show)).await;
     if let Some(server) = server {
         server.close().await;
     }

@@ -3,9 +3,8 @@
 //! The guest kit is not published on crates.io. The command contains the kit's sources, and copies
 //! them into the folder.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use essaim_embedded::{KIT_MANIFEST, KIT_SOURCES};
 use serde_json::json;

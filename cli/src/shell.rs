@@ -1,9 +1,8 @@
 //! `essaim shell`: installs shell completions and man pages for this user. Both are generated from
 //! the definition of the command line.
 
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use clap::{Command, ValueEnum};
 use clap_complete::Shell;

@@ -120,6 +120,12 @@ impl Description {
     }
 }
 
+/// True if the command that a job stores is a command line, and does not describe a program's request.
+#[must_use]
+pub fn is_command_line(command: &str) -> bool {
+    command.starts_with("cd ") || command.starts_with("essaim ")
+}
+
 /// Returns the number of the first part of the chunk or part with the number `whole`.
 #[must_use]
 pub fn first_part(whole: u32) -> u32 {

@@ -75,9 +75,10 @@ pub mod report {
     pub use essaim_service::report::{Error, ErrorKind, Event, Observer, Reporter, Wants, Writer};
 
     pub mod format {
+        pub use essaim_base::description::is_command_line;
         pub use essaim_service::report::format::{
-            age, chunk, coarse_duration, count, counts, duration, exact_duration, hint,
-            is_command_line, rate, running_time, short, size,
+            age, chunk, coarse_duration, count, counts, duration, exact_duration, hint, rate,
+            running_time, short, size,
         };
     }
 
@@ -90,10 +91,28 @@ pub mod report {
 
 pub mod run {
     pub use essaim_run::{
-        DataOption, Delays, Ended, InputOptions, Invocation, NativeOptions, OPTIONS, OptionKind,
-        Orders, OutputError, OutputOptions, Plan, Purpose, Reader, ReducePlace, RunOptions,
-        SegmentQueue, Settings, UsedFiles, answer, check_writable, find_program, fold_failure,
-        follow, not_folded, read_files, read_program, start, summary, words,
+        DataOption, Delays, Ended, InputOptions, Invocation, NativeOptions, OptionKind, Orders,
+        OutputError, OutputOptions, Plan, Purpose, Reader, ReducePlace, RunOptions, SegmentQueue,
+        Settings, UsedFiles, answer, check_writable, find_program, fold_failure, follow,
+        not_folded, read_files, read_program, start, summary, words,
+    };
+
+    /// Names of the options of a job in release 069a2dda, each with the form of its value.
+    #[rustfmt::skip]
+    pub const OPTIONS: [(&str, OptionKind); 40] = {
+        use OptionKind::{Number, Size, Switch, Text, Texts};
+        [
+            ("native", Switch), ("cores", Number), ("needs", Texts), ("speculate", Switch),
+            ("per-file", Switch), ("colsep", Text), ("csv", Switch), ("header", Text),
+            ("encoding", Text), ("trim", Text), ("no-run-if-empty", Switch), ("max-args", Number),
+            ("block", Size), ("lines", Number), ("records", Size), ("delimiter", Text),
+            ("recstart", Text), ("recend", Text), ("format", Text), ("arg0", Text), ("env", Texts),
+            ("allow-browsers", Switch), ("invoke", Text), ("strict", Switch), ("timeout", Text),
+            ("memory", Size), ("max-output", Size), ("fuel", Number), ("wall", Text),
+            ("retries", Number), ("ok", Text), ("halt", Text), ("trust", Text), ("copies", Number),
+            ("out-file", Texts), ("collect", Texts), ("no-reduce", Switch), ("keep", Text),
+            ("cache", Switch), ("no-cache", Switch),
+        ]
     };
 
     pub mod stored {

@@ -12,13 +12,13 @@ use essaim_jobs::native::{Native, Origin, VARIABLE};
 use essaim_jobs::placeholder::without_values;
 use essaim_jobs::split::{List, Source, parameter_lists};
 use essaim_os::file::name_of_bytes;
-use essaim_service::report::format::is_command_line;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Home;
 
 use super::files::{check, metadata};
 use super::input::{Method, file_names};
 use super::{inner_names, native, program, writes};
+use crate::choices::{Choices, More};
 use crate::compile;
 use crate::options::{DataOption, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles};
@@ -50,8 +50,7 @@ pub struct Invocation {
     pub files: Vec<OsString>,
     /// Method for splitting the input into chunks.
     pub(super) method: Method,
-    /// Share of the strangers' results that the wrong ones must be shown to stay below.
-    pub(super) wrong_below: Option<f64>,
+    pub(super) more: More,
     /// Options of the run.
     pub options: RunOptions,
     pub reporter: Reporter,
@@ -71,58 +70,8 @@ impl Invocation {
     /// Returns an error if options contradict one another, if values cannot be read or do not fit
     /// the arguments, if a file does not exist, if a script has no interpreter, or if an output
     /// would replace a file that the run uses, or cannot be written.
-    pub fn new(mut options: RunOptions, reporter: Reporter) -> Result<Invocation, Error> {
-        let began = Instant::now();
-        check_words(&options)?;
-        let native = options.is_native.then(|| native::describe(&options)).transpose()?;
-        if native.is_none() {
-            check_program(&options.program)?;
-        }
-        let method = Method::of(&mut options, &reporter)?;
-        if method.reads_files() {
-            let mut named = options.input.files.iter().filter(|name| *name != "-");
-            named.try_for_each(|name| check(name, NO_INPUT))?;
-        }
-        let files = match &options.input.files_from {
-            Some(list) => file_names(list, &options.input, &reporter)?,
-            None => options.input.files.clone(),
-        };
-        if method.values_for(&options.args, &options.out_files) > 0 {
-            inner_names::check(&options, &files, &reporter)?;
-        }
-        for data in &options.data {
-            metadata(data.file.as_os_str(), NO_DATA)?;
-        }
-        let mut invocation = Invocation {
-            program: options.program.clone(),
-            native,
-            script: None,
-            args: arguments(&options.args, &method)?,
-            data: options.data.clone(),
-            files,
-            method,
-            wrong_below: None,
-            options: options.clone(),
-            reporter,
-            began: (began, began),
-            sources: Vec::new(),
-            used: UsedFiles::default(),
-        };
-        if !options.is_native
-            && is_script(&options.program)
-            && !program::is_folder(&options.program)?
-        {
-            invocation.interpret(options.python.as_deref())?;
-        }
-        let sources = invocation.list_sources(&options);
-        if is_command_line(&options.command) && sources.iter().any(|(_, path)| is_dash(path)) {
-            // The ellipsis stands for the file that was standard input.
-            invocation.options.command += " < …";
-        }
-        // If two chunks of a text have different files, all have.
-        let used =
-            writes::check_run(&options, &sources, (&invocation.method, &invocation.files), 2)?;
-        Ok(Invocation { sources, used, ..invocation })
+    pub fn new(options: RunOptions, reporter: Reporter) -> Result<Invocation, Error> {
+        Invocation::of(options.into(), reporter)
     }
 
     /// Lists the files and folders that the run reads.
@@ -181,9 +130,60 @@ impl Invocation {
 
 #[ext(InvocationExt)]
 pub impl Invocation {
-    /// Sets the share of [`SettingsExt::wrong_below`](super::SettingsExt::wrong_below).
-    fn wrong_below(self, wrong_below: Option<f64>) -> Invocation {
-        Invocation { wrong_below, ..self }
+    /// Works as [`Invocation::new`] does, with all options.
+    fn of(choices: Choices, reporter: Reporter) -> Result<Invocation, Error> {
+        let Choices { released: mut options, more } = choices;
+        let began = Instant::now();
+        check_words(&options)?;
+        let native = options.is_native.then(|| native::describe(&options)).transpose()?;
+        if native.is_none() {
+            check_program(&options.program)?;
+        }
+        let method = Method::of(&mut options, &reporter)?;
+        if method.reads_files() {
+            let mut named = options.input.files.iter().filter(|name| *name != "-");
+            named.try_for_each(|name| check(name, NO_INPUT))?;
+        }
+        let files = match &options.input.files_from {
+            Some(list) => file_names(list, &options.input, &reporter)?,
+            None => options.input.files.clone(),
+        };
+        if method.values_for(&options.args, &options.out_files) > 0 {
+            inner_names::check(&options, &files, &reporter)?;
+        }
+        for data in &options.data {
+            metadata(data.file.as_os_str(), NO_DATA)?;
+        }
+        let mut invocation = Invocation {
+            program: options.program.clone(),
+            native,
+            script: None,
+            args: arguments(&options.args, &method)?,
+            data: options.data.clone(),
+            files,
+            method,
+            more,
+            options: options.clone(),
+            reporter,
+            began: (began, began),
+            sources: Vec::new(),
+            used: UsedFiles::default(),
+        };
+        if !options.is_native
+            && is_script(&options.program)
+            && !program::is_folder(&options.program)?
+        {
+            invocation.interpret(options.python.as_deref())?;
+        }
+        let sources = invocation.list_sources(&options);
+        if invocation.more.is_of_command && sources.iter().any(|(_, path)| is_dash(path)) {
+            // The ellipsis stands for the file that was standard input.
+            invocation.options.command += " < …";
+        }
+        // If two chunks of a text have different files, all have.
+        let used =
+            writes::check_run(&options, &sources, (&invocation.method, &invocation.files), 2)?;
+        Ok(Invocation { sources, used, ..invocation })
     }
 }
 

@@ -9,6 +9,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
 mod archive;
+mod choices;
 mod combine;
 pub mod compile;
 mod cutting;
@@ -35,6 +36,7 @@ mod socket;
 mod spec;
 mod start;
 pub mod stored;
+mod table;
 mod template;
 mod trial;
 mod used_files;
@@ -44,6 +46,7 @@ mod writes;
 
 pub use essaim_service::report::{Error, ErrorKind, Event};
 
+pub use self::choices::{Change, Choices, Given, OptionKind, Row};
 pub use self::delays::{Delays, summary};
 pub use self::finished::Finished;
 pub use self::follow::{Ended, EndedExt, Orders, Reader};
@@ -58,8 +61,9 @@ pub use self::program::{find as find_program, read as read_program};
 pub use self::segments::SegmentQueue;
 pub use self::settings::{Settings, SettingsExt, words};
 pub use self::socket::answer;
-pub use self::spec::{JobSpec, OPTIONS, OptionKind, Options, OptionsExt};
-pub use self::start::{follow, follow_with, start, start_below};
+pub use self::spec::{JobSpec, Options};
+pub use self::start::{follow, follow_with, start, start_chosen};
+pub use self::table::TABLE;
 pub use self::used_files::{Purpose, UsedFiles, check_writable};
 pub use self::view::JobView;
 pub use self::writes::read_files;

@@ -16,18 +16,10 @@ use super::options::{NativeOptions, RunOptions};
 const MILLIS: u64 = 3_600_000;
 /// Maximum length of the first line of a script, in bytes, as in Linux.
 const FIRST_LINE: u64 = 256;
-/// Options that only native programs have, and those that only WebAssembly has.
-const NATIVE: [&str; 4] = ["cores", "needs", "speculate", "cache"];
-const WEB_ASSEMBLY: [&str; 6] = ["trust", "copies", "wrong-below", "strict", "fuel", "invoke"];
 
 /// Makes the program of a run a native one. Its results are not checked.
 pub(super) fn set_defaults(run: &mut RunOptions) {
     (run.is_native, run.trust, run.limits.millis) = (true, Trust::Own, MILLIS);
-}
-
-/// True if the setting of an option applies to a program of this kind.
-pub(super) fn fits(option: &str, is_native: bool) -> bool {
-    !if is_native { &WEB_ASSEMBLY[..] } else { &NATIVE[..] }.contains(&option)
 }
 
 /// Checks that the options of a run fit the kind of its program.

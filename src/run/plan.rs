@@ -17,6 +17,7 @@ use essaim_store::Draft;
 use essaim_worker::{Engine, EngineConfig, JobSpec, Mode};
 use serde_json::json;
 
+use super::choices::Choices;
 use super::combine::CombinePolicy;
 use super::data::Data;
 use super::files::not_stored;
@@ -155,8 +156,7 @@ impl Plan {
                 .cutting
                 .clone()
                 .filter(|_| !has_chunk_files && options.output.can_divide()),
-            wrong_below: invocation.wrong_below,
-            options: invocation.options,
+            options: Choices { released: invocation.options, more: invocation.more },
             data,
             folds,
         };

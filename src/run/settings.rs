@@ -1,6 +1,7 @@
 //! The user's settings file, `essaim.toml`, and the one place at which a job gets its options: from
 //! its spec, else from the settings, else by default.
 
+use std::collections::btree_map::Entry;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::{env, io};
@@ -16,8 +17,10 @@ use essaim_os::place::{self, Kind};
 use essaim_service::report::Error;
 use toml::{Table, Value};
 
+use super::choices::{Case, Change, Choices, Given, OptionKind, Row};
 use super::options::{DataOption, InputOptions, RunOptions};
-use super::spec::{JobSpec, OptionKind, Options, OptionsExt, current};
+use super::spec::{JobSpec, Options, current};
+use super::table::TABLE;
 use super::{native, values};
 
 /// Settings whose values are paths, or end with one behind `=`.
@@ -38,14 +41,6 @@ const PATHS: [&str; 15] = [
     "shared-files",
     "sshloginfile",
 ];
-/// Options that cut a text, in groups whose members exclude each other.
-const FOR_TEXT: [&[&str]; 3] = [
-    &["block", "lines"],
-    &["records", "delimiter", "format", "recstart"],
-    &["records", "delimiter", "format", "recend"],
-];
-/// Options for lists of values.
-const FOR_VALUES: [&str; 4] = ["colsep", "csv", "max-args", "no-run-if-empty"];
 
 /// Contents of the settings file.
 #[derive(Clone, Debug, Default)]
@@ -97,10 +92,75 @@ impl Settings {
     /// Returns an error if an option does not exist or has a wrong value, or if the job has
     /// several kinds of input.
     pub fn complete(&self, spec: JobSpec, swarm: &SwarmName) -> Result<RunOptions, Error> {
+        Ok(self.choose(spec, Given::default(), swarm)?.released)
+    }
+
+    /// Returns all options of a job whose input is `input`, and not that of its spec.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Settings::complete`].
+    pub fn complete_for(
+        &self,
+        input: InputOptions,
+        spec: JobSpec,
+        swarm: &SwarmName,
+    ) -> Result<RunOptions, Error> {
+        Ok(self.choose_for(input, spec, Given::default(), swarm)?.released)
+    }
+
+    /// True if a job with the options `given` has a native program.
+    #[must_use]
+    pub fn is_native(&self, given: &Options) -> bool {
+        let is_set = || self.of_run("native").and_then(Value::as_bool) == Some(true);
+        if given.0.contains_key("native") { given.is_on("native") } else { is_set() }
+    }
+
+    /// Adds the settings that fit a job with the input `input` to the options that it has.
+    fn add_fitting(&self, input: &InputOptions, given: &mut Given) -> Result<(), Error> {
+        let is_range = input.range.is_some() || input.range_word().is_some();
+        let has_files = input.values.is_none() && !is_range;
+        let case = Case {
+            is_native: match given.0.contains_key("native") {
+                true => given.is_on("native"),
+                false => self.is_native(&Options::default()),
+            },
+            is_range,
+            has_files,
+            is_text: has_files && !given.is_on("per-file"),
+            has_values: input.values.is_some(),
+            has_table: input.values.iter().flatten().any(|word| word == "::::"),
+            has_list: input.files_from.is_some(),
+        };
+        let rival =
+            |row: &Row, of: &Given| TABLE.iter().find(|it| of.is_on(it.name) && row.excludes(it));
+        let (mut set, path) = (Given::default(), self.path.as_deref());
+        for row in TABLE.iter().filter(|row| !given.0.contains_key(row.name) && (row.fits)(&case)) {
+            let Some(value) = self.of_run(row.name).filter(|_| rival(row, given).is_none()) else {
+                continue;
+            };
+            set.0.insert(row.name, parse_value(row, value, path)?);
+            if let Some(other) = rival(row, &set).filter(|_| set.is_on(row.name)) {
+                let path = path.unwrap_or(Path::new("")).display();
+                let message = format!("{path} sets both {} and {}", other.name, row.name);
+                return Err(
+                    Error::new(message, "delete one of the lines, or type the option").wrong_use()
+                );
+            }
+        }
+        given.0.extend(set.0);
+        Ok(())
+    }
+}
+
+#[ext(SettingsExt)]
+pub impl Settings {
+    /// Returns all options of a job in a swarm. Those that are `given` come before those of its spec.
+    /// Fails as [`Settings::complete`] does.
+    fn choose(&self, spec: JobSpec, given: Given, swarm: &SwarmName) -> Result<Choices, Error> {
         let (inputs, range) = (spec.inputs.iter().map(Into::into).collect(), spec.range.clone());
         let values = (!spec.values.is_empty()).then(|| value_words(&spec.values)).transpose()?;
         let input = InputOptions { files: inputs, values, range, ..InputOptions::default() };
-        let mut run = self.complete_for(input, spec, swarm)?;
+        let mut run = self.choose_for(input, spec, given, swarm)?;
         // As an input, the range is split by the program's own function, unless a file is meant.
         let InputOptions { files, range, per_file, .. } = &mut run.input;
         if let Some(word) = range.as_ref().map(|range| format!("{}..{}", range.start, range.end))
@@ -115,46 +175,23 @@ impl Settings {
         Ok(run)
     }
 
-    /// Returns all options of a job whose input is `input`, and not that of its spec.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Settings::complete`].
-    pub fn complete_for(
+    /// Works as [`SettingsExt::choose`] does, for a job whose input is not that of its spec.
+    fn choose_for(
         &self,
         input: InputOptions,
         spec: JobSpec,
+        mut given: Given,
         swarm: &SwarmName,
-    ) -> Result<RunOptions, Error> {
+    ) -> Result<Choices, Error> {
         let JobSpec { program, args, data, out, results, options, .. } = spec;
-        if let Some(key) = options.0.keys().find(|key| !Options::has(key)) {
-            let names: Vec<&str> = Options::all().map(|(name, _)| name).collect();
-            let hint = format!("the options are {}", names.join(", "));
-            let message = format!("a job has no option `{}`", printable_line(key));
-            return Err(Error::new(message, hint).wrong_use());
-        }
-        let mut defaults = self.fitting(&input, &options)?;
-        let is_native = self.is_native(&options);
-        defaults.retain(|name| native::fits(name, is_native));
-        let mut run = RunOptions { args, input, ..RunOptions::new(program) };
-        let is_asked = self.wrong_below(&options)?.is_some_and(|share| share < 1.0);
-        if swarm.is_private() && !is_asked {
+        options.0.iter().try_for_each(|(name, value)| given.parse(name, value))?;
+        self.add_fitting(&input, &mut given)?;
+        let mut run = Choices::from(RunOptions { args, input, ..RunOptions::new(program) });
+        let changes = TABLE.iter().filter_map(|row| given.0.get(row.name)).flatten();
+        changes.for_each(|change| (change.apply)(&mut run));
+        let is_asked = run.more.wrong_below.is_some_and(|share| share < 1.0);
+        if swarm.is_private() && !is_asked && !given.is_on("trust") {
             run.trust = Trust::Own;
-        }
-        for (name, kind) in Options::all() {
-            let given = options.0.iter().find(|(key, _)| current(key) == name);
-            let (value, file) =
-                match (given, self.of_run(name).filter(|_| defaults.contains(&name))) {
-                    (Some((_, value)), _) => (value, None),
-                    (None, Some(value)) => (value, self.path.as_deref()),
-                    (None, None) => continue,
-                };
-            let wrong = |word: &str, error| invalid(name, word, file, &error);
-            let no_value = || Error::new("write a text, a number, true or false", "");
-            let words = words(value.clone()).ok_or_else(|| wrong("…", no_value()))?;
-            let skipped = if kind == OptionKind::Texts { 0 } else { words.len().saturating_sub(1) };
-            for word in &words[skipped..] {
-                set(&mut run, name, word).map_err(|error| wrong(word, error))?;
-            }
         }
         native::check(&run)?;
         if is_asked {
@@ -167,69 +204,24 @@ impl Settings {
         (run.output.file, run.output.folder) = (out, results);
         Ok(run)
     }
-
-    /// True if a job with the options `given` has a native program.
-    #[must_use]
-    pub fn is_native(&self, given: &Options) -> bool {
-        let is_set = || self.of_run("native").and_then(Value::as_bool) == Some(true);
-        if given.0.contains_key("native") { given.is_on("native") } else { is_set() }
-    }
-
-    /// Returns the options whose settings fit the input of a job, and the options that it has.
-    fn fitting(&self, input: &InputOptions, given: &Options) -> Result<Vec<&'static str>, Error> {
-        let is_on = |value: &Value| words(value.clone()).is_none_or(|all| all != ["false"]);
-        let is_given = |name: &str| given.0.get(name).is_some_and(is_on);
-        let is_range = input.range.is_some() || input.range_word().is_some();
-        let has_values = input.values.is_some();
-        let has_files = !has_values && !is_range;
-        let is_text = has_files && !is_given("per-file");
-        let cuts_text = |name: &str| FOR_TEXT.iter().any(|group| group.contains(&name));
-        let exclude = |one: &str, other: &str| match (one, other) {
-            ("per-file", name) | (name, "per-file") => cuts_text(name) || name == "header",
-            _ => one != other && FOR_TEXT.iter().any(|it| it.contains(&one) && it.contains(&other)),
-        };
-        let fits = |name: &&str| match *name {
-            name if Options::all().any(|(other, _)| is_given(other) && exclude(name, other)) => {
-                false
-            }
-            "block" => is_text || is_range,
-            // A typed value must not become a name by a setting.
-            "header" => is_text || input.values.iter().flatten().any(|word| word == "::::"),
-            "per-file" => has_files,
-            "encoding" | "trim" => has_values || input.files_from.is_some(),
-            name if cuts_text(name) => is_text,
-            name => has_values || !FOR_VALUES.contains(&name),
-        };
-        let fitting: Vec<_> = Options::all().map(|(name, _)| name).filter(fits).collect();
-        let is_set = |name: &&&str| self.of_run(name).is_some_and(is_on) && !is_given(name);
-        let set = || fitting.iter().filter(is_set);
-        match set().find_map(|one| Some((one, set().find(|other| exclude(one, other))?))) {
-            Some((one, other)) => {
-                let path = self.path.as_deref().unwrap_or(Path::new("")).display();
-                let message = format!("{path} sets both {one} and {other}");
-                Err(Error::new(message, "delete one of the lines, or type the option").wrong_use())
-            }
-            None => Ok(fitting),
-        }
-    }
 }
 
-#[ext(SettingsExt)]
-pub impl Settings {
-    /// Returns the share that `wrong-below` sets for a job with the options `given`. It is no part of
-    /// [`RunOptions`], and goes to [`InvocationExt::wrong_below`](super::InvocationExt::wrong_below).
+impl Given {
+    /// Parses the value of an option, unless the option has one already.
     ///
     /// # Errors
-    /// Returns an error if the value is no share.
-    fn wrong_below(&self, given: &Options) -> Result<Option<f64>, Error> {
-        let name = "wrong-below";
-        let set = self.of_run(name).filter(|_| !self.is_native(given));
-        let (value, file) =
-            given.0.get(name).map_or((set, self.path.as_deref()), |value| (Some(value), None));
-        let word =
-            value.map(|it| words(it.clone()).and_then(|mut all| all.pop()).unwrap_or_default());
-        word.map(|it| values::share(&it).map_err(|error| invalid(name, &it, file, &error)))
-            .transpose()
+    /// Returns an error if there is no such option, or if the value is wrong.
+    pub fn parse(&mut self, name: &str, value: &Value) -> Result<(), Error> {
+        let Some(row) = TABLE.iter().find(|row| row.name == current(name)) else {
+            let names: Vec<&str> = TABLE.iter().map(|row| row.name).collect();
+            let hint = format!("the options are {}", names.join(", "));
+            let message = format!("a job has no option `{}`", printable_line(name));
+            return Err(Error::new(message, hint).wrong_use());
+        };
+        if let Entry::Vacant(place) = self.0.entry(row.name) {
+            place.insert(parse_value(row, value, None)?);
+        }
+        Ok(())
     }
 }
 
@@ -308,59 +300,13 @@ fn invalid(name: &str, word: &str, file: Option<&Path>, error: &Error) -> Error 
     Error::new(message, hint).wrong_use()
 }
 
-/// Gives a value to one of [`OptionsExt::all`].
-fn set(run: &mut RunOptions, name: &str, word: &str) -> Result<(), Error> {
-    let switch = || word.parse::<bool>().map_err(|_| Error::new("write true or false", ""));
-    match name {
-        "native" if switch()? => native::set_defaults(run),
-        "native" => {}
-        "cores" => {
-            run.native.cores = values::number(word, 1..=u8::MAX)?.into();
-            run.limits.memory_bytes *= u64::from(run.native.cores);
-        }
-        "needs" => run.native.tags.extend(values::tags(word)?),
-        "speculate" => run.native.speculates = switch()?,
-        "cache" => run.native.reuses = switch()?,
-        "per-file" => run.input.per_file = switch()?,
-        "colsep" => run.input.column_separator = Some(values::column_separator(word)?),
-        "max-args" => run.input.values_per_chunk = Some(values::positive(word)?),
-        "block" => run.input.block = Some(values::block(word)?),
-        "lines" => run.input.lines = Some(values::positive(word)?),
-        "records" => run.input.record_bytes = Some(values::record(word)?),
-        "delimiter" => run.input.delimiter = Some(values::delimiter(word)?.0),
-        "recstart" => run.input.record_start = Some(values::delimiter(word)?.0),
-        "recend" => run.input.record_end = Some(values::record_end(word)?.0),
-        "format" => run.input.format = values::format(word)?,
-        "csv" => run.input.csv = switch()?,
-        "header" => run.input.header = Some(values::header(word)?),
-        "encoding" => run.input.encoding = Some(values::encoding(word)?),
-        "trim" => run.input.trim = Some(values::trim(word)?),
-        "no-run-if-empty" => run.input.skips_empty = switch()?,
-        "arg0" => run.arg0 = Some(values::program_name(word)?),
-        "env" => run.env.push(values::variable(word)?),
-        "allow-browsers" => run.env.extend(switch()?.then(|| (ALLOW_BROWSERS.into(), "1".into()))),
-        "invoke" => run.invoke = Some(word.to_owned()),
-        "strict" => run.strict = switch()?,
-        "timeout" => run.limits.millis = values::chunk_time(word)?.as_millis() as u64,
-        "memory" => run.limits.memory_bytes = values::chunk_memory(word)?,
-        "max-output" => run.limits.output_bytes = values::chunk_output(word)?,
-        "fuel" => run.limits.fuel = Some(values::positive(word)?.get()),
-        "wall" => run.wall = Some(values::wall_time(word)?),
-        "retries" => run.retries = values::number(word, 0..=100)?.into(),
-        "ok" => run.ok = values::statuses(word)?,
-        "halt" => run.halt = values::halt(word)?,
-        "trust" => run.trust = values::trust(word)?,
-        // See `Settings::wrong_below`.
-        "wrong-below" => {}
-        "copies" => run.copies = values::number(word, 1..=8)?,
-        "out-file" => run.out_files.push(values::out_file(word)?),
-        "collect" => run.out_files.push(values::out_folder(word)?),
-        "no-reduce" => run.no_reduce = switch()?,
-        "keep" => run.keep = values::keep(word)?,
-        "no-cache" => run.cache = !switch()?,
-        _ => unreachable!("{name} is not among the options"),
-    }
-    Ok(())
+/// Parses the value of an option. `file` is the settings file, if the value is there.
+fn parse_value(row: &Row, value: &Value, file: Option<&Path>) -> Result<Vec<Change>, Error> {
+    let wrong = |word: &str, error| invalid(row.name, word, file, &error);
+    let no_value = || Error::new("write a text, a number, true or false", "");
+    let words = words(value.clone()).ok_or_else(|| wrong("…", no_value()))?;
+    let skipped = if row.kind == OptionKind::Texts { 0 } else { words.len().saturating_sub(1) };
+    words[skipped..].iter().map(|word| (row.parse)(word).map_err(|it| wrong(word, it))).collect()
 }
 
 /// Converts a value from the settings file into command-line arguments.
@@ -394,7 +340,6 @@ fn value_words(lists: &[Vec<String>]) -> Result<Vec<OsString>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::OptionsExt;
 
     fn complete(settings: &str, spec: JobSpec) -> Result<RunOptions, Error> {
         let settings = Settings { path: Some("s.toml".into()), table: settings.parse().unwrap() };
@@ -411,10 +356,15 @@ mod tests {
     }
 
     #[test]
-    fn every_option_is_known_and_a_wrong_value_names_its_origin() {
-        for (name, _) in Options::all() {
-            drop(complete("", JobSpec::new("p").option(name, "1")));
-        }
+    fn the_defaults_in_the_help_are_those_of_a_job() {
+        let defaults = TABLE.iter().filter(|row| !row.default.is_empty());
+        let spec = defaults.fold(JobSpec::new("p"), |spec, row| spec.option(row.name, row.default));
+        let [shown, real] = [spec, JobSpec::new("p")].map(|spec| complete("", spec).unwrap());
+        assert_eq!(format!("{shown:?}"), format!("{real:?}"));
+    }
+
+    #[test]
+    fn a_wrong_value_names_its_origin() {
         let error = complete("[run]\ncopies = 9", JobSpec::new("p")).unwrap_err();
         assert_eq!(error.parts().1, "the value is in s.toml");
         let error = complete("", JobSpec::new("p").option("trsut", "own")).unwrap_err();

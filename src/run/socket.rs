@@ -11,10 +11,11 @@ use essaim_service::report::{Error, Event};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::choices::Given;
 use super::handle::News;
 use super::settings::Settings;
 use super::spec::JobSpec;
-use super::start::start_below;
+use super::start::start_chosen;
 use super::view::JobView;
 use crate::SettingsExt;
 
@@ -58,14 +59,13 @@ async fn run(
     }
     let paths = inputs.iter().chain(data.iter().map(|(_, path)| path)).chain(out).chain(results);
     let mut paths: Vec<_> = paths.chain([program]).cloned().collect();
-    let settings = Settings::read()?;
-    let (share, options) = (settings.wrong_below(&spec.options)?, settings.complete(spec, swarm)?);
+    let options = Settings::read()?.choose(spec, Given::default(), swarm)?;
     let files = options.out_files.iter().filter_map(|file| file.destination.as_ref());
     paths.extend(files.map(|path| Path::new(path.as_str()).to_owned()));
     if let Some(path) = paths.iter().find(|path| !path.is_absolute()) {
         return Err(wrong(&format!("`{}` is no absolute path", path.display())));
     }
-    let mut run = start_below(service, options, share).await?;
+    let mut run = start_chosen(service, options).await?;
     let gone = || Error::new("the client has gone", "keep the connection open until the job ends");
     loop {
         tokio::select! {

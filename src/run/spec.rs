@@ -4,9 +4,10 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use easy_ext::ext;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
+
+use crate::table::TABLE;
 
 /// Description of a job: a program, one kind of input, and options. What it does not say comes
 /// from the table `[run]` of the user's settings, or is the default of `essaim run`.
@@ -95,18 +96,7 @@ impl JobSpec {
 
 /// Options of a job by name. Names and values are those of `essaim run`, whose help explains them.
 /// In JSON, as in the settings file, a value is a text, a number, a truth value, or a list.
-///
-/// | options | value |
-/// | --- | --- |
-/// | `timeout`, `wall`, `keep` | time, such as `90s` |
-/// | `memory`, `max-output`, `block`, `records` | bytes, such as `65536` or `64KiB` |
-/// | `lines`, `max-args`, `fuel`, `retries`, `copies`, `cores` | whole number |
-/// | `per-file`, `csv`, `no-run-if-empty`, `strict`, `no-reduce`, `no-cache` | `true` or `false` |
-/// | `native`, `speculate`, `cache`, `allow-browsers` | `true` or `false` |
-/// | `wrong-below` | share, such as `1%` |
-/// | `trust`, `halt`, `ok`, `invoke`, `arg0`, `delimiter`, `colsep` | text |
-/// | `format`, `header`, `recstart`, `recend`, `encoding`, `trim` | text |
-/// | `env`, `out-file`, `collect`, `needs` | any number of texts |
+/// A time is written as `90s`, a size as `65536` or `64KiB`, and a switch as `true` or `false`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Options(pub(super) Table);
@@ -123,7 +113,7 @@ impl Options {
     /// True if a job has an option with this name.
     #[must_use]
     pub fn has(name: &str) -> bool {
-        Options::all().any(|(known, _)| known == current(name))
+        TABLE.iter().any(|row| row.name == current(name))
     }
 
     /// True if the last value of a switch is `true`.
@@ -147,74 +137,7 @@ impl Options {
     }
 }
 
-#[ext(OptionsExt)]
-pub impl Options {
-    /// Returns the names of all options, each with the form of its value.
-    fn all() -> impl Iterator<Item = (&'static str, OptionKind)> {
-        OPTIONS.into_iter().chain([("wrong-below", OptionKind::Text)])
-    }
-}
-
 /// Returns the present name of an option.
 pub fn current(name: &str) -> &str {
     if name == "output" { "max-output" } else { name }
 }
-
-/// Form of an option's value in JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OptionKind {
-    Text,
-    Texts,
-    /// A number of bytes, or a text with a unit.
-    Size,
-    Number,
-    Switch,
-}
-
-/// Names of the first forty [`Options`]. The list cannot grow; [`Options::has`] knows all.
-pub const OPTIONS: [(&str, OptionKind); 40] = {
-    use OptionKind::{Number, Size, Switch, Text, Texts};
-    [
-        // These two change the defaults of later ones.
-        ("native", Switch),
-        ("cores", Number),
-        ("needs", Texts),
-        ("speculate", Switch),
-        ("per-file", Switch),
-        ("colsep", Text),
-        ("csv", Switch),
-        ("header", Text),
-        ("encoding", Text),
-        ("trim", Text),
-        ("no-run-if-empty", Switch),
-        ("max-args", Number),
-        ("block", Size),
-        ("lines", Number),
-        ("records", Size),
-        ("delimiter", Text),
-        ("recstart", Text),
-        ("recend", Text),
-        ("format", Text),
-        ("arg0", Text),
-        ("env", Texts),
-        ("allow-browsers", Switch),
-        ("invoke", Text),
-        ("strict", Switch),
-        ("timeout", Text),
-        ("memory", Size),
-        ("max-output", Size),
-        ("fuel", Number),
-        ("wall", Text),
-        ("retries", Number),
-        ("ok", Text),
-        ("halt", Text),
-        ("trust", Text),
-        ("copies", Number),
-        ("out-file", Texts),
-        ("collect", Texts),
-        ("no-reduce", Switch),
-        ("keep", Text),
-        ("cache", Switch),
-        ("no-cache", Switch),
-    ]
-};

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use essaim_base::description::Description;
 use essaim_jobs::{Diagnostic, Manifest};
 use essaim_node::obstacle_for_tabs;
-use essaim_service::report::format::{age, count, is_command_line};
+use essaim_service::report::format::{age, count};
 use essaim_service::report::{Error, Reporter};
 use essaim_service::{Continuing, Opened, Service, ServiceExt, blocking};
 use essaim_store::{Origin, RunsExt};
 use serde_json::json;
 
+use super::choices::Choices;
 use super::combine::CombineJobs;
 use super::divide::Divider;
 use super::follow::{Followed, Reader, TimeLimit};
@@ -31,18 +32,13 @@ use crate::InvocationExt;
 /// # Errors
 /// Returns the errors of [`Invocation::new`], [`Plan::on`] and [`Plan::submit`].
 pub async fn start(service: &Service, options: RunOptions) -> Result<Run, Error> {
-    start_below(service, options, None).await
+    start_chosen(service, options.into()).await
 }
 
-/// Works as [`start`] does, with the share of [`InvocationExt::wrong_below`].
-pub async fn start_below(
-    service: &Service,
-    options: RunOptions,
-    share: Option<f64>,
-) -> Result<Run, Error> {
+/// Works as [`start`] does, with all options.
+pub async fn start_chosen(service: &Service, choices: Choices) -> Result<Run, Error> {
     let (reporter, channels) = Channels::new();
-    let invocation = blocking(|| Invocation::new(options, reporter))?;
-    let invocation = invocation.wrong_below(share).build().await?;
+    let invocation = blocking(|| Invocation::of(choices, reporter))?.build().await?;
     let run = Plan::on(service, invocation).await?.submit(service, None).await?;
     Ok(run.with(channels))
 }
@@ -99,7 +95,7 @@ impl Plan {
         let (chunks, bytes) = (draft.chunks(), draft.bytes());
         let rule = match needs_own_job(&template) {
             _ if options.resume => Continuing::Always,
-            None if is_command_line(&options.command) => Continuing::IfSame,
+            None if options.more.is_of_command => Continuing::IfSame,
             _ => Continuing::Never,
         };
         let job = service.open(template.submission(draft, 0), rule).await?;

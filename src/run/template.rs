@@ -12,7 +12,7 @@ use essaim_store::{Demands, Draft, DraftExt};
 
 use super::cutting::Cutting;
 use super::data::Data;
-use crate::options::RunOptions;
+use crate::choices::Choices;
 
 /// Properties shared by all jobs of one `essaim run` command.
 #[derive(Debug)]
@@ -22,9 +22,7 @@ pub struct JobTemplate {
     /// WebAssembly code of the program.
     pub program: Bytes,
     /// Options of the command `essaim run`.
-    pub options: RunOptions,
-    /// Share of the strangers' results that the wrong ones must be shown to stay below.
-    pub wrong_below: Option<f64>,
+    pub options: Choices,
     /// Data files of the program.
     pub data: Data,
     /// True if the program folds its outputs into one result.
@@ -54,7 +52,10 @@ impl JobTemplate {
             draft.set_notes(notes.clone());
         }
         let options = &self.options;
-        draft.set_demands(Demands { is_fresh: options.is_fresh(), wrong_below: self.wrong_below });
+        draft.set_demands(Demands {
+            is_fresh: options.is_fresh(),
+            wrong_below: options.more.wrong_below,
+        });
         if !options.command.is_empty() {
             draft.set_command(&options.command);
         }

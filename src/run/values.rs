@@ -219,9 +219,21 @@ pub fn variable(text: &str) -> Result<(String, String), Error> {
 
 /// Parses a small whole number, and checks that it is within `bounds`.
 pub(super) fn number(text: &str, bounds: RangeInclusive<u8>) -> Result<u8, Error> {
-    let (least, most) = (bounds.start(), bounds.end());
-    let number = text.parse().ok().filter(|number| bounds.contains(number));
-    number.ok_or_else(|| wrong(format!("write a whole number from {least} to {most}")))
+    let unknown =
+        |_| wrong(format!("write a whole number from {} to {}", bounds.start(), bounds.end()));
+    let number: i64 = text.parse().map_err(unknown)?;
+    let fitting = number.try_into().ok().filter(|it| bounds.contains(it));
+    fitting.ok_or_else(|| wrong(format!("{number} is not in {bounds:?}")))
+}
+
+/// Parses the value of a switch.
+pub(super) fn switch(text: &str) -> Result<bool, Error> {
+    text.parse().map_err(|_| wrong("write true or false"))
+}
+
+/// Accepts any text.
+pub(super) fn text(text: &str) -> Result<String, Error> {
+    Ok(text.to_owned())
 }
 
 /// Parses a share above 0, such as `1%` or `0.01`. A bare `1` could mean either form.

@@ -23,7 +23,6 @@ use super::opened::Opened;
 use super::{blocking, storage};
 use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Requests, Response};
 use crate::remote::Hosts;
-use crate::report::format::is_command_line;
 use crate::report::{Error, labels};
 
 /// Timeout for connecting to the peers that work on a discarded job, and for its end afterwards.
@@ -205,7 +204,7 @@ impl Host {
             saved.row().manifest.body.options == options
                 && saved.row().files == files
                 && saved.cache_key().is_ok_and(|key| key.is_some() == reuse)
-                && saved.command().is_some_and(|command| is_command_line(&command))
+                && saved.is_of_command()
         };
         let is_wanted = |saved: &SavedJob| {
             (rule == Continuing::Always || is_same(saved)) && !self.is_followed(saved.id())

@@ -9,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use easy_ext::ext;
 use essaim_base::blob::Blob;
+use essaim_base::description::is_command_line;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Signed};
@@ -277,6 +278,11 @@ pub impl SavedJob {
     /// Returns the share of wrong results that the job's user has asked it to stay below.
     fn wrong_below(&self) -> Option<f64> {
         super::runs::wrong_below(&self.dir)
+    }
+
+    /// True if a command line has submitted the job.
+    fn is_of_command(&self) -> bool {
+        self.command().is_some_and(|command| is_command_line(&command))
     }
 
     /// Replaces the notes of an unfinished job in a home that may be in use.

@@ -8,7 +8,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use essaim_jobs::{Halt, JobOptions, Trust};
-use essaim_run::RunOptions;
+use essaim_run::Choices;
 use essaim_store::Draft;
 use futures::TryStreamExt;
 use serde::de::DeserializeOwned;
@@ -165,7 +165,7 @@ impl<O> Map<O> {
         runtime: Handle,
         program: Program,
         inputs: Result<Draft, Error>,
-        (defaults, wrong_below): &(RunOptions, Option<f64>),
+        defaults: &Choices,
     ) -> Map<O> {
         let options = Options {
             argv: Vec::new(),
@@ -177,7 +177,7 @@ impl<O> Map<O> {
                 ..defaults.of_job()
             },
             reuse: defaults.cache,
-            wrong_below: *wrong_below,
+            wrong_below: defaults.more.wrong_below,
         };
         Map { shared, runtime, program, inputs, options, output: PhantomData }
     }

@@ -58,7 +58,7 @@ use std::sync::Arc;
 
 use essaim_net::SwarmName;
 use essaim_node::{Node, StartError};
-use essaim_run::{self as run, JobSpec, Run, RunOptions, Settings, SettingsExt};
+use essaim_run::{self as run, Choices, Given, JobSpec, Run, Settings, SettingsExt};
 use essaim_service::Service;
 use essaim_service::remote::Ssh;
 use essaim_service::report::{self, Observer, Reporter};
@@ -104,7 +104,7 @@ struct Shared {
     /// The user's settings, as they were when the node started.
     settings: Settings,
     /// Options of a job whose host program sets none.
-    defaults: (RunOptions, Option<f64>),
+    defaults: Choices,
     /// True if the node is leaving the swarm.
     leaving: watch::Sender<bool>,
 }
@@ -154,8 +154,7 @@ impl Swarm {
         let engine = Engine::new(EngineConfig { threads: 1, ..EngineConfig::default() })
             .map_err(StartError::from)?;
         let (settings, swarm) = (Settings::read()?, config.swarm.clone());
-        let share = settings.wrong_below(&run::Options::default())?;
-        let defaults = (settings.complete(JobSpec::default(), &swarm)?, share);
+        let defaults = settings.choose(JobSpec::default(), Given::default(), &swarm)?;
         let node = config.start().await?;
         let (service, leaving) =
             (Service::start(node.clone(), &swarm, None)?, watch::Sender::default());
@@ -231,10 +230,9 @@ impl Swarm {
     /// Returns an error if an option is wrong, if the program or the input cannot be used, or if the
     /// job cannot be stored.
     pub async fn run(&self, spec: JobSpec) -> Result<Run, run::Error> {
-        let share = self.shared.settings.wrong_below(&spec.options)?;
-        let options = self.shared.settings.complete(spec, &self.shared.swarm)?;
+        let options = self.shared.settings.choose(spec, Given::default(), &self.shared.swarm)?;
         let mut swarm = SwarmRef::new(Arc::clone(&self.shared));
-        let run = run::start_below(&self.shared.service, options, share).await?;
+        let run = run::start_chosen(&self.shared.service, options).await?;
         let orders = run.orders().clone();
         self.runtime.spawn(async move {
             tokio::select! {

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 
 use clap::parser::ValueSource;
-use clap::{ArgAction, ArgMatches};
+use clap::{ArgAction, ArgMatches, FromArgMatches};
 use essaim_base::machine::{all_cpus, half_memory};
 use essaim_jobs::Diagnostic;
 use essaim_net::{Internet, SwarmName};
@@ -11,8 +11,8 @@ use essaim_node::sandbox::Kind as Sandbox;
 use essaim_node::{Admission, Hours, Terms, When, Whose};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_run::{
-    InputOptions, JobSpec, Options, OptionsExt, OutputOptions, ReducePlace, RunOptions, Settings,
-    SettingsExt,
+    Choices, Given, InputOptions, JobSpec, Options, OutputOptions, ReducePlace, Settings,
+    SettingsExt, TABLE,
 };
 use essaim_worker::native::Terms as NativeTerms;
 
@@ -127,10 +127,9 @@ impl Run {
     ///
     /// # Errors
     /// Returns an error if the settings cannot be read.
-    pub fn options(self, swarm: &SwarmName) -> Result<RunOptions, Fail> {
+    pub fn choices(self, swarm: &SwarmName) -> Result<Choices, Fail> {
+        let given = self.given()?;
         let Run { input, program_options: setup, job, .. } = self;
-        let mut spec = JobSpec::new(self.program).args(self.args);
-        spec.options = self.given;
         let input = InputOptions {
             files: self.inputs.into_iter().flat_map(expanded).collect(),
             files_from: input.files_from,
@@ -139,28 +138,25 @@ impl Run {
             range: input.range,
             ..InputOptions::default()
         };
-        let run = Settings::read()?.complete_for(input, spec, swarm)?;
-        Ok(RunOptions {
-            python: setup.python,
-            simd: !setup.no_simd,
-            data: setup.data,
-            no_reduce: run.no_reduce && self.combine.reduce.is_none(),
-            reduce: self.combine.reduce.map(Into::into),
-            resume: job.resume,
-            detach: job.detach,
-            dry_run: job.dry_run,
-            output: self.out.options(),
-            command: command_line(),
-            ..run
-        })
+        let spec = JobSpec::new(self.program).args(self.args);
+        let mut run = Settings::read()?.choose_for(input, spec, given, swarm)?;
+        (run.python, run.simd, run.data) = (setup.python, !setup.no_simd, setup.data);
+        run.no_reduce &= self.reduce.is_none();
+        (run.reduce, run.output) = (self.reduce.map(Into::into), self.out.options());
+        (run.resume, run.detach, run.dry_run) = (job.resume, job.detach, job.dry_run);
+        (run.command, run.more.is_of_command) = (command_line(), true);
+        Ok(run)
     }
 
-    /// Returns the share of wrong results that the run must be shown to stay below.
-    ///
-    /// # Errors
-    /// Returns an error if the settings cannot be read.
-    pub fn wrong_below(&self) -> Result<Option<f64>, Fail> {
-        Settings::read()?.wrong_below(&self.given)
+    /// Returns the options of the job that were typed, with the two that also concern this machine.
+    fn given(&self) -> Result<Given, Fail> {
+        let mut given = self.given.0.clone();
+        let native = self.machine.native.native.then(|| ("native", "true".to_owned()));
+        for (name, word) in native.into_iter().chain(self.cores.map(|it| ("cores", it.to_string())))
+        {
+            given.parse(name, &word.into())?;
+        }
+        Ok(given)
     }
 
     /// Forgets the settings that do not fit what was typed. The library does so for the options
@@ -168,12 +164,11 @@ impl Run {
     pub fn prefer_typed(&mut self, matches: &ArgMatches) {
         let typed = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
         let yields = |id: &str, rivals: &[&str]| !typed(id) && rivals.iter().any(|it| typed(it));
-        self.native.cores.take_if(|_| !typed("cores"));
+        self.cores.take_if(|_| !typed("cores"));
         if !self.machine.native.native && typed("cores") && !typed("cpus") {
-            self.machine.cpus = self.native.cores.take();
-            self.given.remove("cores");
+            self.machine.cpus = self.cores.take();
         }
-        let Run { input, out, combine, parameters, .. } = self;
+        let Run { input, out, reduce, parameters, .. } = self;
         let has_values = parameters.is_some();
         let cutting = ["inputs", "files_from", "per_file", "lines", "records", "delimiter"];
         input.range.take_if(|_| yields("range", &cutting) || (has_values && !typed("range")));
@@ -189,7 +184,7 @@ impl Run {
         out.tag &= !yields("tag", &["results", "reduce", "out_csv"]);
         out.out_csv &= !yields("out_csv", &["results", "reduce", "tag", "max_args"]);
         let apart = ["no_reduce", "unordered", "tag", "results", "out_csv", "out_header"];
-        combine.reduce.take_if(|_| yields("reduce", &apart));
+        reduce.take_if(|_| yields("reduce", &apart));
     }
 }
 
@@ -199,27 +194,13 @@ fn expanded(word: OsString) -> Vec<OsString> {
     Some(wildcard_matches(&word)).filter(|files| !files.is_empty()).unwrap_or_else(|| vec![word])
 }
 
-/// Returns the options of a job that were typed. `run` is the verb that `matches` belong to.
-pub fn given(run: &clap::Command, matches: &ArgMatches) -> Options {
-    let mut given = Options::default();
-    for option in run.get_arguments() {
-        let id = option.get_id().as_str();
-        if let Some(name) = option.get_long().filter(|name| Options::has(name))
-            && matches.value_source(id) == Some(ValueSource::CommandLine)
-        {
-            matches.get_raw(id).into_iter().flatten().for_each(|it| given.add(name, it.display()));
-        }
-    }
-    given
-}
-
 /// Parses the words of the options that a client of the API gives to a job.
 ///
 /// # Errors
 /// Returns an error if an option is wrong, names a file on this machine, or concerns the command.
-pub fn job_options(words: &[String]) -> Result<Options, Fail> {
+pub fn job_options(words: &[String]) -> Result<Given, Fail> {
     let wrong = |message: &str| {
-        let names = Options::all().map(|(name, _)| name).collect::<Vec<_>>().join(", --");
+        let names = TABLE.iter().map(|row| row.name).collect::<Vec<_>>().join(", --");
         Fail::new(message, format!("the options are --{names}; `essaim help run` explains them"))
     };
     let run = command().find_subcommand("run").cloned();
@@ -238,7 +219,7 @@ pub fn job_options(words: &[String]) -> Result<Options, Fail> {
             None => return Err(wrong("`options` contains a word that belongs to no option")),
         }
     }
-    Ok(given(&parser, &matches))
+    Run::from_arg_matches(&matches).map_err(|error| wrong(&error.to_string()))?.given()
 }
 
 impl ThisMachine {
@@ -306,28 +287,5 @@ impl From<SandboxArg> for Sandbox {
             SandboxArg::Process => Sandbox::Process,
             SandboxArg::None => Sandbox::None,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_defaults_in_the_help_are_those_of_the_library() {
-        let (command, mut spec) = (command(), JobSpec::new("p"));
-        let options = command.find_subcommand("run").unwrap().get_arguments();
-        let mut known = 0;
-        for option in options.filter(|option| option.get_long().is_some_and(Options::has)) {
-            known += 1;
-            for value in option.get_default_values() {
-                spec.options.add(option.get_long().unwrap(), value.display());
-            }
-        }
-        let options = Settings::default().complete(spec, &SwarmName::default()).unwrap();
-        let python = std::env::var_os("ESSAIM_PYTHON").filter(|path| !path.is_empty());
-        let expected = RunOptions { python: python.map(Into::into), ..RunOptions::new("p".into()) };
-        assert_eq!(format!("{options:?}"), format!("{expected:?}"));
-        assert_eq!(known, Options::all().count());
     }
 }

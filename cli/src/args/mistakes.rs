@@ -186,7 +186,7 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
             let hint = "leave out --detach, or keep the workers with `essaim join --ssh HOSTS`";
             return Some(Diagnostic::new(message, hint));
         }
-        Command::Run(run) if run.native.cores.is_some() && !run.machine.native.native => {
+        Command::Run(run) if run.cores.is_some() && !run.machine.native.native => {
             let message = "without --native, --cores is another name for --cpus";
             return Some(Diagnostic::new(message, "give only one of them, or add --native"));
         }

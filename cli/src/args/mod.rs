@@ -7,6 +7,7 @@ mod help;
 mod hosts;
 pub mod http;
 pub mod invite;
+mod job;
 mod mistakes;
 mod native;
 mod parsing;

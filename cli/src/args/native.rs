@@ -40,33 +40,6 @@ pub struct NativeArgs {
     pub scratch: Option<PathBuf>,
 }
 
-/// Options of a job with a native program.
-#[derive(Debug, Clone, Args)]
-#[command(next_help_heading = NATIVE)]
-#[allow(dead_code, reason = "clap checks and explains the options of a job; see `Run::given`")]
-pub struct NativeJobArgs {
-    /// Give each chunk N cores, for a program with threads [default: 1]
-    ///
-    /// The program finds N in the variables ESSAIM_CORES and OMP_NUM_THREADS. The default of
-    /// --memory grows with N. Without --native, this option means the same as --cpus.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=1024))]
-    pub cores: Option<u16>,
-    /// Use only machines that have joined with `--tag TAG` (can be repeated)
-    #[arg(long, value_name = "TAG", value_parser = tags, hide_short_help = true)]
-    pub needs: Vec<Tags>,
-    /// Let an idle machine run a copy of a slow chunk, and take the first result
-    ///
-    /// Without this option, a chunk runs again only after it has failed, or its machine has.
-    #[arg(long, hide_short_help = true)]
-    pub speculate: bool,
-    /// Reuse the results of earlier jobs, as is the default for WebAssembly
-    ///
-    /// For each input, only the latest job that has had it counts, and a message names that job.
-    /// essaim does not notice if a command or the files of a machine have changed since.
-    #[arg(long, conflicts_with = "no_cache", hide_short_help = true)]
-    pub cache: bool,
-}
-
 /// Tags of machines.
 #[derive(Debug, Clone)]
 pub struct Tags(pub Vec<String>);

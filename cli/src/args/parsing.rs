@@ -12,7 +12,7 @@ use essaim_store::Home;
 
 use super::bench::Own;
 use super::service::{ServiceAction, ServiceArgs};
-use super::{Cli, Command, Global, Typed, command, convert, help, mistakes};
+use super::{Cli, Command, Global, Typed, command, help, mistakes};
 use crate::config::Config;
 
 /// Kinds of clap's errors that are help texts.
@@ -93,8 +93,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     let is_shown = matches.subcommand_name() == Some("config");
     let configured = if is_shown { config.show(&defaults, &matches) } else { String::new() };
     let with_run = matches.subcommand_matches("bench").unwrap_or(&matches);
-    let typed = command.find_subcommand("run").zip(with_run.subcommand_matches("run"));
-    let given = typed.map(|(run, matches)| (convert::given(run, matches), matches.clone()));
+    let of_run = with_run.subcommand_matches("run").cloned().unwrap_or_default();
     let is_join = matches!(matches.subcommand_name(), Some("join" | "service"));
     let of_join = if is_join { Typed::of(&command, &matches) } else { Typed::default() };
     let peers_from = matches.value_source("peers");
@@ -117,14 +116,12 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     };
     match run {
         Some(run) => {
-            let (given, matches) = given.unwrap_or_default();
-            run.given = given;
             let arguments = arguments.unwrap_or_default().into_iter().map(OsString::into_string);
             run.args = arguments.collect::<Result<_, _>>().map_err(|word| {
                 command.error(ErrorKind::InvalidUtf8, format!("the argument {word:?} is not UTF-8"))
             })?;
             run.parameters = parameters;
-            run.prefer_typed(&matches);
+            run.prefer_typed(&of_run);
         }
         None if parameters.is_some() || arguments.is_some() => {
             return Err(command.error(

@@ -13,7 +13,9 @@ use essaim_base::machine::all_cpus;
 use essaim_bench::report::{Machine, Report, Workload};
 use essaim_bench::{Options, Progress, html, workloads};
 use essaim_jobs::{Diagnostic, printable_line};
-use essaim_run::{Invocation, Purpose, RunOptions, check_writable, find_program, read_files};
+use essaim_run::{
+    Choices, Invocation, Purpose, RunOptions, check_writable, find_program, read_files,
+};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 
@@ -135,12 +137,13 @@ async fn prepared(console: Console, node: &NodeOptions, run: &Run) -> Result<Run
     if run.http.address.is_some() {
         let hint = "leave it out; --html FILE writes a report";
         return Err(Fail::new("`essaim bench` has no page for --http", hint).wrong_use());
-    } else if run.checks.wrong_below.is_some() {
+    }
+    let program = programs::locate(console, node, run.program.clone())?;
+    let Choices { released: options, more } = run.clone().choices(&node.swarm)?;
+    if more.wrong_below.is_some() {
         let hint = "leave it out; `essaim run` shows what the bound costs";
         return Err(Fail::new("`essaim bench` earns no bound for --wrong-below", hint).wrong_use());
     }
-    let program = programs::locate(console, node, run.program.clone())?;
-    let options = run.clone().options(&node.swarm)?;
     let reporter = console.reporter();
     let program = while_building(&program, find_program(&reporter, &program, options.simd)).await?;
     Ok(RunOptions { program, cache: false, ..options })

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use essaim_jobs::JobId;
 use essaim_net::SwarmName;
-use essaim_run::{JobSpec, Settings, SettingsExt};
+use essaim_run::{Given, JobSpec, Settings, SettingsExt};
 use essaim_service::control::{self, Connection};
 use essaim_service::{Continuing, Opened, Service, ServiceExt};
 use serde_json::{Map, Value, json};
@@ -105,11 +105,11 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
 fn settings(swarm: &SwarmName) -> Result<Map<String, Value>, Fail> {
     let settings = Settings::read()?;
     let spec = JobSpec::default().option("native", false);
-    let run = settings.complete(spec.clone(), swarm)?;
+    let run = settings.choose(spec, Given::default(), swarm)?;
     let all = [
         ("trust", json!(format!("{:?}", run.trust).to_lowercase())),
         ("copies", json!(run.copies)),
-        ("wrong-below", json!(settings.wrong_below(&spec.options)?)),
+        ("wrong-below", json!(run.more.wrong_below)),
         ("retries", json!(run.retries)),
         ("timeout", json!(run.limits.millis as f64 / 1e3)),
         ("memory", json!(run.limits.memory_bytes)),

@@ -8,7 +8,7 @@ use std::io::{self, IsTerminal};
 use std::sync::Arc;
 use std::time::Duration;
 
-use essaim_run::{Invocation, InvocationExt, Plan, Run, RunOptions};
+use essaim_run::{Choices, Invocation, InvocationExt, Plan, Run, RunOptions};
 use essaim_service::remote::Login;
 use essaim_service::{Service, Storage};
 use serde_json::json;
@@ -34,10 +34,10 @@ pub async fn run(
     console: Console,
     options: &NodeOptions,
     (machine, hosts): (Machine, Vec<Login>),
-    (run, share, invite): (RunOptions, Option<f64>, Option<Terms>),
+    (run, invite): (Choices, Option<Terms>),
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
-    let invocation = Invocation::new(run, console.reporter())?.wrong_below(share);
+    let invocation = Invocation::of(run, console.reporter())?;
     let invocation = while_building(&invocation.program.clone(), invocation.build()).await?;
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();
     let earlier = earlier::home(options, &command);

@@ -33,11 +33,6 @@ pub fn count(n: u64, noun: &str) -> String {
     format!("{digits} {noun}{plural}")
 }
 
-/// True if the command of a job is a command line, and does not describe a program's request.
-pub fn is_command_line(command: &str) -> bool {
-    command.starts_with("cd ") || command.starts_with("essaim ")
-}
-
 /// Describes how many chunks of a job have a result, such as `4 of 7 chunks here, 3 failed`.
 /// `sealed` includes the failed chunks, and `state` describes the others.
 pub fn counts(chunks: u64, sealed: u64, failed: u64, state: &str) -> String {

@@ -11,8 +11,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use essaim_jobs::{BlobId, printable, printable_line, split};
 use essaim_run::{
-    Invocation, InvocationExt, JobSpec, OptionKind, Options, OptionsExt, Plan, Settings,
-    SettingsExt,
+    Given, Invocation, InvocationExt, JobSpec, OptionKind, Options, Plan, Row, Settings,
+    SettingsExt, TABLE,
 };
 use essaim_service::report::{Event, Observer, Reporter};
 use essaim_store::{ProgramName, Programs, UploadNames};
@@ -111,17 +111,15 @@ async fn submit(
 ) -> Result<JobInfo, Problem> {
     let folder = api.files.names().map_err(|error| Problem::of_disk(&error))?;
     let mut names = Names { folder, given: Vec::new() };
-    let spec = block_in_place(|| spec(&api, job, &mut names))?;
+    let (spec, given) = block_in_place(|| spec(&api, job, &mut names))?;
     let (service, swarm) = (&api.monitor.service, &api.monitor.swarm);
     let warnings = Arc::new(Warnings(Mutex::new(Some(Vec::new()))));
     let reporter = Reporter(warnings.clone());
     let plan = async {
-        let settings = Settings::read()?;
-        let share = settings.wrong_below(&spec.options)?;
-        let mut options = settings.complete(spec, swarm)?;
+        let mut options = Settings::read()?.choose(spec, given, swarm)?;
         (options.output.is_kept, options.command) = (true, "POST /api/v1/jobs".to_owned());
-        let invocation = block_in_place(|| Invocation::new(options, reporter))?;
-        Plan::on(service, invocation.wrong_below(share)).await
+        let invocation = block_in_place(|| Invocation::of(options, reporter))?;
+        Plan::on(service, invocation).await
     };
     let plan = plan.await.map_err(|fail| names.problem(&fail))?;
     drop(permit);
@@ -144,8 +142,8 @@ impl Observer for Warnings {
     }
 }
 
-/// Converts a request into the description of a job.
-fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<JobSpec, Problem> {
+/// Converts a request into the description of a job, and the options that it has in words.
+fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<(JobSpec, Given), Problem> {
     if job
         .args
         .iter()
@@ -161,9 +159,8 @@ fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<JobSpec, Problem> {
     let kinds = [!job.inputs.is_empty(), job.range.is_some(), !job.values.is_empty()];
     let options = job_options(&job.options);
     let options = options.map_err(|fail| Problem::of(StatusCode::UNPROCESSABLE_ENTITY, &fail))?;
-    let mut all = job.settings;
-    all.extend(options);
-    let is_native = Settings::read().is_ok_and(|settings| settings.is_native(&all));
+    let is_set = || Settings::read().is_ok_and(|settings| settings.is_native(&job.settings));
+    let is_native = options.is_on("native") || is_set();
     let program = match &job.program.hash {
         Some(hash) => names.add(&job.program.name, hash)?,
         // A path would name a file of this machine.
@@ -181,7 +178,7 @@ fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<JobSpec, Problem> {
         return Err(Problem::invalid("the job has no input, or several kinds of input", hint));
     }
     let mut spec = JobSpec::new(program).args(job.args);
-    (spec.options, spec.values) = (all, job.values);
+    (spec.options, spec.values) = (job.settings, job.values);
     for File { name, hash } in &job.data {
         spec.data.push((name.clone(), names.add(name, hash)?));
     }
@@ -190,13 +187,13 @@ fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<JobSpec, Problem> {
     }
     let range = job.range.as_deref().map(split::parse_range).transpose();
     spec.range = range.map_err(|error| Problem::invalid(&error, error.hint()))?;
-    Ok(spec)
+    Ok((spec, options))
 }
 
 /// Describes the field `settings` for the OpenAPI file.
 fn settings_schema() -> ObjectBuilder {
     let of = |kind| ObjectBuilder::new().schema_type(kind);
-    let all = Options::all().fold(ObjectBuilder::new(), |all, (name, kind)| match kind {
+    let all = TABLE.iter().fold(ObjectBuilder::new(), |all, &Row { name, kind, .. }| match kind {
         OptionKind::Text => all.property(name, of(Type::String.into())),
         OptionKind::Texts => all.property(name, ArrayBuilder::new().items(of(Type::String.into()))),
         OptionKind::Size => {
