@@ -52,7 +52,7 @@ pub use limits::{
 pub use naming::addr::{AddrError, PeerAddr, parse_listen};
 pub use naming::key_folder::KeyFolder;
 pub use naming::peer_names::{MachineName, PeerNames, PeerNamesExt};
-pub use naming::reach::{is_on_loopback, is_public, shared_address};
+pub use naming::reach::{is_on_loopback, is_public, link_of, shared_address};
 pub use naming::swarm_key::SwarmName;
 pub use naming::topic::Topic;
 pub use naming::versions;

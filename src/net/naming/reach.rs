@@ -126,6 +126,16 @@ pub fn independent(networks: impl Iterator<Item = Option<IpAddr>>) -> usize {
     networks.filter(|network| network.is_none_or(|network| seen.insert(network))).count()
 }
 
+/// Returns what counts as one address: a device can choose among all IPv6 addresses of its link,
+/// which have the same first 64 bits.
+#[must_use]
+pub fn link_of(ip: IpAddr) -> IpAddr {
+    match ip.to_canonical() {
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+        ip => ip,
+    }
+}
+
 fn first_48_bits(ip: Ipv6Addr) -> IpAddr {
     Ipv6Addr::from_bits(ip.to_bits() >> 80 << 80).into()
 }
@@ -219,10 +229,7 @@ pub fn is_near_service<'a>(
     seen: &Multiaddr,
     own: impl Iterator<Item = &'a Multiaddr>,
 ) -> bool {
-    let link = |addr: &Multiaddr| match ip(addr)?.to_canonical() {
-        IpAddr::V6(ip) => Some(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()),
-        ip => Some(ip),
-    };
+    let link = |addr: &Multiaddr| ip(addr).map(link_of);
     let is_outside =
         is_relayed(seen) || Reach::of(seen) == Reach::World && link(seen) != link(addr);
     if !is_outside || !is_tcp(addr) || Reach::of(addr) < Reach::World {

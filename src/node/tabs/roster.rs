@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use coordinator_free::Standing;
 use essaim_jobs::{NodeId, bounds, printable_line};
+use essaim_net::link_of;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 use utoipa::ToSchema;
@@ -222,7 +223,7 @@ impl Roster {
     fn make_room(&mut self, known: Option<u32>, address: IpAddr) -> bool {
         for (most, is_all) in [(TABS_PER_ADDRESS, false), (TABS, true)] {
             let counts = |(number, tab): &(&u32, &Tab)| {
-                Some(**number) != known && (is_all || is_same_place(tab.address, address))
+                Some(**number) != known && (is_all || link_of(tab.address) == link_of(address))
             };
             if self.tabs.iter().filter(counts).count() >= most {
                 let mut others = self.tabs.iter().filter(counts);
@@ -272,16 +273,8 @@ impl Roster {
     /// Returns the memory for the results of a tab, of all tabs at its address, and of all tabs.
     fn used(&self, tab: u32) -> [usize; 3] {
         let Some(tab) = self.tabs.get(&tab) else { return BYTES };
-        let near = self.tabs.values().filter(|other| is_same_place(other.address, tab.address));
+        let near = self.tabs.values().filter(|it| link_of(it.address) == link_of(tab.address));
         [tab.bytes(), near.map(Tab::bytes).sum(), self.tabs.values().map(Tab::bytes).sum()]
-    }
-}
-
-/// True if two addresses count as one. A device can choose among all IPv6 addresses of its network.
-fn is_same_place(one: IpAddr, other: IpAddr) -> bool {
-    match (one, other) {
-        (IpAddr::V6(one), IpAddr::V6(other)) => one.to_bits() >> 64 == other.to_bits() >> 64,
-        _ => one == other,
     }
 }
 
