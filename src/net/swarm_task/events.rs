@@ -1,12 +1,12 @@
 //! Handling of libp2p events in the task that owns the libp2p swarm.
 
 use std::collections::HashMap;
-use std::io;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_jobs::printable_line;
+use futures::FutureExt;
 use libp2p::core::ConnectedPoint;
 use libp2p::core::transport::PortUse;
 use libp2p::gossipsub::{self, MessageAcceptance};
@@ -489,26 +489,26 @@ impl SwarmTask {
             self.tasks.spawn(answer.instrument(span(node)));
             return;
         }
-        let (serve, advert, upload) =
-            (self.parts.serve.clone(), self.advert.clone(), self.parts.upload.clone());
-        let (client, shared) = (self.parts.client.clone(), self.parts.shared_files.clone());
-        let packer = Some(self.parts.packer.clone()).filter(|it| it.is_reader(&peer.node));
-        let places = self.serving.of(peer.node, peer.public_network());
-        let (membership, me) =
-            (self.parts.membership.clone(), (self.parts.node, self.parts.names.clone()));
+        let (parts, client) = (&self.parts, || self.parts.client.clone());
+        let answered = match (kind, &parts.shared_files) {
+            (Kind::Blob, _) => {
+                let packer = parts.packer.is_reader(&peer.node).then(|| parts.packer.clone());
+                let places = self.serving.of(peer.node, peer.public_network());
+                let (serve, upload) = (parts.serve.clone(), parts.upload.clone());
+                blob_fetch::answer(stream, serve, places, upload, packer).boxed()
+            }
+            (Kind::DialBack, _) => dial_back::answer(stream, id, client()).boxed(),
+            (Kind::Removal, _) => {
+                let me = (parts.node, parts.names.clone());
+                removal::answer(stream, client(), parts.membership.clone(), me).boxed()
+            }
+            (Kind::Tether, _) => tether::answer(stream).boxed(),
+            (Kind::Place, Some(shared)) => shared.clone().answer(stream).boxed(),
+            (Kind::Place, None) => return,
+            _ => cpu_adverts::answer(stream, self.advert.clone()).boxed(),
+        };
         let answer = async move {
-            let answered: io::Result<()> = match kind {
-                Kind::Blob => blob_fetch::answer(stream, serve, places, upload, packer).await,
-                Kind::DialBack => dial_back::answer(stream, id, client).await,
-                Kind::Removal => removal::answer(stream, client, membership, me).await,
-                Kind::Tether => tether::answer(stream).await,
-                Kind::Place => match shared {
-                    Some(shared) => shared.answer(stream).await,
-                    None => Ok(()),
-                },
-                _ => cpu_adverts::answer(stream, advert).await,
-            };
-            if let Err(error) = answered {
+            if let Err(error) = answered.await {
                 tracing::debug!(?kind, %error, "a request was not answered");
             }
             drop(share);
