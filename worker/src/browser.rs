@@ -5,7 +5,7 @@
 //! results of relaxed vector instructions: they become the strict ones that this engine uses. And it
 //! may round twice in a multiply-add, which has no strict form: the program gets a test for that.
 
-use essaim_wasi::Input;
+use essaim_wasi::{Input, PAGE_BYTES};
 use wasm_encoder::{
     BlockType, CodeSection, Encode, ExportKind, Function, Instruction, MemorySection, MemoryType,
     Module, RawSection, SectionId,
@@ -15,8 +15,6 @@ use wasmparser::{BinaryReaderError, FunctionBody, Operator, Parser, Payload, Typ
 use crate::error::bounded;
 use crate::module::{leb128, to_binary};
 
-/// Length of a page of WebAssembly memory, in bytes.
-const PAGE_BYTES: u64 = 64 << 10;
 /// Encoding of the type of the added functions, `(func (param i32) (result i32))`.
 const ADDED_TYPE: [u8; 5] = [0x60, 1, 0x7f, 1, 0x7f];
 /// Name of the added function that returns 1 for the argument 1 if the browser can run the program.

@@ -9,7 +9,7 @@
 use std::io;
 
 use essaim_os::memory::replace_pages;
-use essaim_wasi::{Breach, Data, DataFile};
+use essaim_wasi::{Breach, Data, DataFile, PAGE_BYTES};
 use wasmparser::{Parser, Payload};
 use wasmtime::{Instance, Memory, Store};
 
@@ -18,8 +18,6 @@ use crate::limits::Hosted;
 
 /// Name under which a program exports the memory that begins with an image.
 const EXPORT: &str = "essaim_image";
-/// Length of a page of WebAssembly memory, in bytes. It is a multiple of the system's page length.
-const PAGE_BYTES: u64 = 64 << 10;
 
 /// Checks that a valid module does not have both an image and data of its own. The engine reuses
 /// the pages with a module's data for the next instance, and an image would remove them.

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::io;
 
-use essaim_wasi::{Breach, Memory, Readable};
+use essaim_wasi::{Breach, Memory, PAGE_BYTES, Readable};
 
 #[link(wasm_import_module = "host")]
 unsafe extern "C" {
@@ -17,9 +17,6 @@ unsafe extern "C" {
     fn read_message(into: *mut u8, len: usize);
     fn write_output(from: *const u8, len: usize);
 }
-
-/// Length of a page of WebAssembly memory, in bytes.
-const PAGE_BYTES: u64 = 64 << 10;
 
 /// Returns the first `len` bytes of the message that the Web Worker is handling.
 pub(crate) fn message(len: u32) -> Vec<u8> {

@@ -45,7 +45,7 @@ pub use error::{Breach, ChunkError};
 pub use guest::Guest;
 pub use input::{Handle, Input, Readable, Stretch};
 pub use limits::{MemoryLimit, StopFlag};
-pub use memory::Memory;
+pub use memory::{Memory, PAGE_BYTES};
 pub use out_files::{Output, with_archive};
 pub use progress::Progress;
 pub use spec::{Author, Chunk, ChunkSpec, JobSpec};

@@ -5,6 +5,9 @@ use std::borrow::Cow;
 
 use crate::error::Breach;
 
+/// Length of a page of WebAssembly memory, in bytes. It is a multiple of the system's page length.
+pub const PAGE_BYTES: u64 = 64 << 10;
+
 /// Linear memory of a running WebAssembly program. It need not be in the address space of this code.
 /// Each function fails with [`Breach::Pointer`] if its range is out of bounds.
 pub trait Memory {
