@@ -3,7 +3,8 @@
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::Native;
 use essaim_node::Node;
-use essaim_worker::native::{Allowance, Protection};
+use essaim_os::native::Support;
+use essaim_worker::native::Allowance;
 use serde_json::json;
 
 use crate::console::Console;
@@ -32,7 +33,7 @@ pub fn words(allowance: Option<&Allowance>) -> Vec<String> {
 /// Says what the holders of the swarm's key can do on this machine, and which protection it lacks.
 pub fn report_consent(console: Console, node: &Node) {
     let Some(host) = node.native().filter(|_| node.terms().cpus > 0) else { return };
-    let Protection { has_namespaces, guards_signals } = match host.protection() {
+    let Support { has_namespaces, guards_signals } = match host.protection() {
         Ok(protection) => protection,
         Err(Diagnostic { message, hint }) => {
             let message = format!("this machine stands by in native jobs: {message}");

@@ -284,7 +284,7 @@ pub mod native {
     };
 
     /// Protection that a system has beyond the minimum.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
     pub struct Support {
         /// True if programs get their own lists of processes and mounts.
         pub has_namespaces: bool,

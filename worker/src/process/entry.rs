@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::child::{Broken, COMPILE, Message, RUN, compile, run};
 use super::frame;
-use super::native::{self, runner};
+use super::native::runner;
 use super::protection::{CHECK, Protection};
 use crate::engine::Mode;
 
@@ -37,7 +37,7 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
             if done.is_ok() { said } else { ExitCode::FAILURE }
         }
         (Some(CHECK), ..) => say(&Protection::of_this_process()),
-        (Some(runner::CHECK), ..) => say(&native::Protection::of_this_process()),
+        (Some(runner::CHECK), ..) => say(&essaim_os::native::support()),
         _ => {
             let _ = writeln!(
                 io::stderr(),

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use bytes::Bytes;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::{Native, Origin, platform};
-use essaim_os::native as system;
+use essaim_os::native::{self as system, Support};
 use essaim_wasi::{Author, Input, JobSpec};
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,7 @@ use super::layers;
 use crate::error::{ProgramError, bounded};
 use crate::process::Launch;
 
-/// First command-line argument of a sandbox process that only looks for its [`Protection`].
+/// First command-line argument of a sandbox process that only looks for its [`Support`].
 pub(crate) const CHECK: &str = "check-native";
 /// Folders of the system, which every program may read.
 const SYSTEM: [&str; 17] = [
@@ -94,28 +94,12 @@ pub struct Terms {
     pub disk_bytes: u64,
 }
 
-/// Protection that this system gives beyond Landlock and seccomp.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Protection {
-    /// True if programs get their own lists of processes and mounts.
-    pub has_namespaces: bool,
-    /// True if programs cannot send signals to other processes of their user.
-    pub guards_signals: bool,
-}
-
-impl Protection {
-    /// Returns the protection that this process, which has one thread only, could give.
-    pub(crate) fn of_this_process() -> Result<Protection, String> {
-        let system::Support { has_namespaces, guards_signals } = system::support()?;
-        Ok(Protection { has_namespaces, guards_signals })
-    }
-
-    fn find(launch: &Launch) -> Result<Protection, String> {
-        let done = launch.command(&[CHECK.to_owned()]).stderr(Stdio::piped()).output();
-        let done = done.map_err(|error| error.to_string())?;
-        postcard::from_bytes(&done.stderr)
-            .map_err(|_| format!("a check ended early ({})", done.status))?
-    }
+/// Starts a sandbox process, and returns the protection that it could give.
+fn find_support(launch: &Launch) -> Result<Support, String> {
+    let done = launch.command(&[CHECK.to_owned()]).stderr(Stdio::piped()).output();
+    let done = done.map_err(|error| error.to_string())?;
+    postcard::from_bytes(&done.stderr)
+        .map_err(|_| format!("a check ended early ({})", done.status))?
 }
 
 /// Everything that a sandbox process needs to run one native program.
@@ -157,7 +141,7 @@ pub struct Host {
     /// Conditions of the machine's owner.
     pub terms: Terms,
     /// State of the machine, or the reason why it runs no native programs.
-    state: Result<(Place, Protection), Diagnostic>,
+    state: Result<(Place, Support), Diagnostic>,
 }
 
 impl Host {
@@ -165,7 +149,7 @@ impl Host {
     #[must_use]
     pub fn new(terms: Terms, launch: &Launch) -> Host {
         let state = || {
-            let protection = Protection::find(launch).map_err(|reason| {
+            let protection = find_support(launch).map_err(|reason| {
                 let hint = "docs/sandbox.md lists what native programs need";
                 Diagnostic::new(format!("it cannot confine native programs: {reason}"), hint)
             })?;
@@ -191,7 +175,7 @@ impl Host {
     }
 
     /// Returns the protection against native programs, or the reason why none run here.
-    pub fn protection(&self) -> Result<Protection, &Diagnostic> {
+    pub fn protection(&self) -> Result<Support, &Diagnostic> {
         self.state.as_ref().map(|(_, protection)| *protection)
     }
 

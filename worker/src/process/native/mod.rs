@@ -11,6 +11,6 @@ mod scratch;
 mod watch;
 
 pub use essaim_wasi::Layer;
-pub use host::{Allowance, Host, Protection, Terms, folder_to_allow};
+pub use host::{Allowance, Host, Terms, folder_to_allow};
 pub use layers::remove_layers;
 pub use scratch::is_executable;
