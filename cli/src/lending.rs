@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::console::{Console, print};
 use super::fail::Fail;
-use super::format::{coarse_duration, count, running_time, size};
+use super::format::{coarse_duration, count, running_time, short, size};
 use super::homes::{no_answer, settle};
 use super::node::NodeOptions;
 use super::peer_label::label_of;
@@ -83,7 +83,7 @@ fn work_text(work: &WorkReport) -> String {
     let days: Vec<WorkShare> = work.days.iter().rev().cloned().collect();
     for (word, shares) in [("on", &days), ("for", &work.authors), ("of", &work.programs)] {
         for WorkShare { name, chunks, cpu_seconds, .. } in shares.iter().take(SHOWN) {
-            let name = if word == "for" { name.get(..8).unwrap_or(name) } else { name };
+            let name = if word == "for" { short(name) } else { name };
             let (time, chunks) = (cpu(*cpu_seconds), count(*chunks, "chunk"));
             text += &format!("\n    {word:3} {name:12} {time:>9}, {chunks}");
         }

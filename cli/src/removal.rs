@@ -2,7 +2,7 @@
 
 use essaim_base::machine::half_memory;
 use essaim_jobs::{Diagnostic, Keypair, NodeId};
-use essaim_net::{KeyFolder, Machine, Roll};
+use essaim_net::{KeyFolder, Machine, MachineName, Roll};
 use essaim_node::sandbox::Kind;
 use essaim_node::{Node, Terms, outdated_key};
 use serde_json::json;
@@ -11,6 +11,7 @@ use crate::args::swarm::Remove;
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::NodeOptions;
+use crate::peer_label::label_of;
 
 /// Gives a new key to all machines that are online, except the named ones.
 ///
@@ -133,11 +134,8 @@ fn find(machines: &[Machine], word: &str) -> Result<usize, Fail> {
 
 fn labels(machines: &[Machine]) -> Vec<String> {
     let nodes = machines.iter().flat_map(|machine| &machine.nodes);
-    let label = |(node, name): &(NodeId, Option<_>)| match name {
-        Some(name) => format!("{}@{name}", node.short()),
-        None => node.short(),
-    };
-    nodes.map(label).collect()
+    let text = |name: &Option<_>| name.as_ref().map(MachineName::to_string).unwrap_or_default();
+    nodes.map(|(node, name)| label_of(&node.to_string(), &text(name))).collect()
 }
 
 fn listed(labels: &[String]) -> String {

@@ -89,8 +89,7 @@ pub fn read_logins(file: &Path) -> Result<Vec<Login>, Error> {
         Error::new(message, "name a text file with one host per line").wrong_use()
     };
     let text = read_short(file, FILE_BYTES).map_err(|error| wrong(&error))?;
-    let text = text.replace("\r\n", "\n");
-    let lines = text.split(['\n', '\r']).map(|line| line.split('#').next().unwrap_or_default());
+    let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default());
     let lines: Vec<_> = (1..).zip(lines).filter(|(_, line)| !line.trim().is_empty()).collect();
     if lines.is_empty() {
         return Err(wrong(&"it names none"));
