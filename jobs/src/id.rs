@@ -24,15 +24,7 @@ macro_rules! id {
             /// else.
             #[must_use]
             pub fn parse(text: &str) -> Option<$name> {
-                let mut id = [0; 32];
-                let digits = text.as_bytes();
-                if digits.len() != 2 * id.len() || !digits.iter().all(u8::is_ascii_hexdigit) {
-                    return None;
-                }
-                for (byte, at) in id.iter_mut().zip((0..).step_by(2)) {
-                    *byte = u8::from_str_radix(&text[at..at + 2], 16).ok()?;
-                }
-                Some($name(id))
+                blake3::Hash::from_hex(text).ok().map(|id| $name(id.into()))
             }
         }
 

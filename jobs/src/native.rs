@@ -4,8 +4,6 @@
 //! The manifest of such a job needs the ability [`crate::ability::NATIVE`], and has the description
 //! of the program among its environment variables.
 
-use std::fmt::Write;
-
 use serde::{Deserialize, Serialize};
 
 use crate::bounds;
@@ -75,10 +73,7 @@ impl Native {
     /// Returns the name and the value of the environment variable that makes a job native.
     #[must_use]
     pub fn variable(&self) -> (String, String) {
-        let mut digits = String::new();
-        // Writing to a text cannot fail.
-        let _ = encode(self).iter().try_for_each(|byte| write!(digits, "{byte:02x}"));
-        (VARIABLE.to_owned(), digits)
+        (VARIABLE.to_owned(), encode(self).iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
     /// Reads the value of [`VARIABLE`]. Returns `None` if it is malformed, or if the command would
