@@ -17,7 +17,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use essaim_test_support::{guest, process};
 use essaim_worker::{
-    Chunk, Engine, EngineConfig, Failure, JobSpec, ProgramId, Report, Request, Role, Sandbox,
+    Chunk, Engine, EngineConfig, Failure, ProgramId, ProgramSpec, Report, Request, Role, Sandbox,
     Workers,
 };
 
@@ -112,7 +112,7 @@ impl Under {
             sender.send(ended).unwrap();
         });
         let workers = workers.unwrap();
-        let (program, spec) = (ProgramId::plain([1; 32]), JobSpec::default());
+        let (program, spec) = (ProgramId::plain([1; 32]), ProgramSpec::default());
         workers.submit(Request::Load {
             program,
             bytes: std::fs::read(guest("nothing")).unwrap().into(),
@@ -159,7 +159,7 @@ impl Endless {
             reports.into_iter().filter(over).for_each(|report| sender.send(report).unwrap());
         });
         let workers = workers.unwrap();
-        let mut spec = JobSpec::default();
+        let mut spec = ProgramSpec::default();
         spec.limits.millis = millis;
         let program = ProgramId::plain([2; 32]);
         workers

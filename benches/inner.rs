@@ -22,7 +22,7 @@ use essaim_jobs::split::{Block, Items, TextSplitter};
 use essaim_jobs::{Leaf, Receipt};
 use essaim_test_support::guest;
 use essaim_worker::{
-    Chunk, Engine, EngineConfig, JobSpec, ProgramId, Report, Request, Role, Sandbox, Workers,
+    Chunk, Engine, EngineConfig, ProgramId, ProgramSpec, Report, Request, Role, Sandbox, Workers,
 };
 
 #[path = "core/pair.rs"]
@@ -129,7 +129,7 @@ fn start(sandbox: Sandbox) -> (Workers, Receiver<u64>) {
     let program = ProgramId::plain([1; 32]);
     workers
         .submit(Request::Load { program, bytes: std::fs::read(guest("nothing")).unwrap().into() });
-    workers.submit(Request::Job { job: 1, program, spec: JobSpec::default() });
+    workers.submit(Request::Job { job: 1, program, spec: ProgramSpec::default() });
     (workers, finished)
 }
 

@@ -19,7 +19,8 @@ use bytes::Bytes;
 use essaim::build::SIMD;
 use essaim_kernels::{KERNELS, Kernel};
 use essaim_worker::{
-    Chunk, Engine, EngineConfig, JobSpec, Mode, ProgramId, Report, Request, Role, Sandbox, Workers,
+    Chunk, Engine, EngineConfig, Mode, ProgramId, ProgramSpec, Report, Request, Role, Sandbox,
+    Workers,
 };
 use rayon::prelude::*;
 use sandbox::sandbox_processes;
@@ -149,7 +150,7 @@ impl Under {
         under
             .workers
             .submit(Request::Load { program: id, bytes: fs::read(program).unwrap().into() });
-        under.workers.submit(Request::Job { job: 1, program: id, spec: JobSpec::default() });
+        under.workers.submit(Request::Job { job: 1, program: id, spec: ProgramSpec::default() });
         assert_eq!(under.reports.recv().unwrap(), Report::Loaded { program: id });
         under
     }

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 use essaim_bench::{SplitMix64, zipf_text};
 use essaim_test_support::{example, root};
-use essaim_worker::{ChunkSpec, Engine, EngineConfig, Interrupt, JobSpec, Program, StopFlag};
+use essaim_worker::{ChunkSpec, Engine, EngineConfig, Interrupt, Program, ProgramSpec, StopFlag};
 
 use swarm::Swarm;
 
@@ -112,7 +112,7 @@ impl Compiled {
 
     /// Returns the CPU time of one program run, in seconds. The best of three runs counts.
     fn seconds(&self, input: &[u8]) -> f64 {
-        let mut spec = JobSpec::default();
+        let mut spec = ProgramSpec::default();
         spec.limits.millis = 600_000;
         let run = || {
             let input = bytes::Bytes::copy_from_slice(input);

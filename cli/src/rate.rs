@@ -1,7 +1,7 @@
-//! Speed of a running job, from the chunks that end while it is watched.
+//! Meter of a running job's speed and remaining time, for the progress bar, `essaim top` and the page.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Minimum time over which a rate is averaged.
 const WINDOW: Duration = Duration::from_secs(5);
@@ -16,16 +16,16 @@ const STEPS: u32 = 64;
 #[derive(Debug, Default)]
 pub struct Rate {
     /// Times at which a number of finished chunks was observed, the earliest first.
-    earlier: VecDeque<(Instant, u32)>,
-    latest: Option<(Instant, u32)>,
+    earlier: VecDeque<(Duration, u64)>,
+    latest: Option<(Duration, u64)>,
     /// Time at which the number has last grown, or else of the first observation.
-    grown: Option<Instant>,
+    grown: Option<Duration>,
     longest_pause: Duration,
 }
 
 impl Rate {
-    /// Records that `done` chunks have ended until `now`.
-    pub fn observe(&mut self, now: Instant, done: u32) {
+    /// Records that `done` chunks have ended until `now`, a time since any fixed moment.
+    pub fn observe(&mut self, now: Duration, done: u64) {
         self.longest_pause = self.longest_pause.max(now - *self.grown.get_or_insert(now));
         if self.latest.replace((now, done)).is_some_and(|(_, before)| done > before) {
             self.grown = Some(now);
@@ -42,12 +42,12 @@ impl Rate {
     /// Returns the number of chunks that end per second. Returns none until one has ended.
     pub fn per_second(&self) -> Option<f64> {
         let ((from, before), (to, after)) = (*self.earlier.front()?, self.latest?);
-        (after > before && to > from).then(|| f64::from(after - before) / (to - from).as_secs_f64())
+        (after > before && to > from).then(|| (after - before) as f64 / (to - from).as_secs_f64())
     }
 
     /// Returns the time that `chunks` more chunks need at this rate, in seconds.
-    pub fn seconds_for(&self, chunks: u32) -> Option<u64> {
-        self.per_second().map(|rate| (f64::from(chunks) / rate).ceil() as u64)
+    pub fn seconds_for(&self, chunks: u64) -> Option<u64> {
+        self.per_second().map(|rate| (chunks as f64 / rate).ceil() as u64)
     }
 }
 
@@ -57,9 +57,9 @@ mod tests {
 
     /// Returns the rate after each second of a job, of which `done` returns the finished chunks.
     fn rates(seconds: u32, done: fn(u32) -> u32) -> Vec<Option<f64>> {
-        let (mut rate, began) = (Rate::default(), Instant::now());
+        let mut rate = Rate::default();
         let at = |second: u32| {
-            rate.observe(began + Duration::from_secs(second.into()), done(second));
+            rate.observe(Duration::from_secs(second.into()), done(second).into());
             assert!(rate.earlier.len() < 1_000);
             rate.per_second()
         };

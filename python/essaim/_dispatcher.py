@@ -327,6 +327,8 @@ class Dispatcher:
             self.bound = event["bound"]
             if event["warning"]:
                 tell(str(SwarmError(**event["warning"])))
+        elif name == "warning":
+            tell(str(SwarmError(event["message"], event["hint"])))
         elif tag in self._questions:
             self._questions.pop(tag)(event)
         elif tag not in self._jobs:

@@ -17,17 +17,17 @@ pub const ALLOW_BROWSERS: &str = "ESSAIM_ALLOW_BROWSERS";
 /// Reason why a job exists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Purpose {
-    /// A user has asked for it.
+    /// A user has asked for the job.
     #[default]
     User,
-    /// It runs the parts of another job's chunk. A manifest shows this only for parts that have the
+    /// The job runs the parts of another job's chunk. A manifest shows this only for parts that have the
     /// numbers of [`first_part`].
     Part,
-    /// It combines the outputs of another job.
+    /// The job combines the outputs of another job.
     Combine,
 }
 
-/// What a job does with each of its chunks.
+/// Description of a job: its program, and all that the program gets beside the input of a chunk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
     /// Name of the job for people, and of the program for itself (`argv[0]`).

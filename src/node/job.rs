@@ -10,8 +10,8 @@ use essaim_base::blob::Pieces;
 use essaim_base::description::{Description, Purpose};
 use essaim_base::machine::all_cpus;
 use essaim_jobs::{
-    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, Keypair, Leaf, Manifest, NodeId,
-    Signed,
+    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, JobId, Keypair, Leaf, Manifest,
+    NodeId, Signed,
 };
 use essaim_store::{
     CachedBlob, FatalFailure, Inputs, KeptResult, KeptRun, Outputs, RunsExt, SealedChunk,
@@ -48,8 +48,10 @@ pub struct JobState {
     pub number: u32,
     /// Manifest that describes the job.
     pub manifest: Arc<Manifest>,
-    /// What the manifest says about the job's program.
+    /// Description of the job, decoded from its manifest.
     pub description: Description,
+    /// Identifier of the job's program in the worker pool.
+    pub program: essaim_worker::ProgramId,
     /// State machine that decides what this node does for the job.
     pub member: Member,
     /// Task that fetches the inputs of chunks before they run.
@@ -105,6 +107,7 @@ impl JobState {
     /// True unless the job only serves another one.
     pub fn is_of_user(&self) -> bool {
         self.description.purpose == Purpose::User
+            && self.author.as_ref().is_none_or(|author| author.serves.is_none())
     }
 
     /// Returns the author whose share of this node's disk and memory the job uses. Returns `None`
@@ -254,8 +257,8 @@ pub struct AuthorSide {
     pub given_up: u32,
     /// Number of chunks with final (sealed) results, for each node that ran them.
     pub by: BTreeMap<NodeId, u32>,
-    /// Number of accepted results of this node's tabs. In `by`, they count for this node.
-    pub by_tabs: u32,
+    /// Job whose chunks this one divides, or whose outputs it combines.
+    pub serves: Option<JobId>,
     /// Nodes that may not work on the job, because they were banned from earlier jobs.
     pub distrusted: Vec<NodeId>,
     /// Nodes whose results passed checks in earlier jobs, with the number of passed checks.
@@ -293,7 +296,7 @@ impl AuthorSide {
             sealed: own.outputs.sealed().len() as u32,
             given_up: own.outputs.given_up().len() as u32,
             by: own.outputs.counts_by_worker(),
-            by_tabs: 0,
+            serves: own.outputs.runs().serves(),
             distrusted: own.distrusted,
             credible: own.credible,
             observations: Observations::default(),
@@ -378,8 +381,9 @@ impl AuthorSide {
     pub fn progress(&self, member: &Member, connected: usize) -> Progress {
         let (mut view, mut by) = (member.view(), self.by.clone());
         let me = &mut view.members[0];
-        if let Some(own) = by.get_mut(&me.node).filter(|_| self.by_tabs > 0) {
-            let count = self.by_tabs.min(*own);
+        let by_tabs = self.outputs.runs().by_tabs();
+        if let Some(own) = by.get_mut(&me.node).filter(|_| by_tabs > 0) {
+            let count = by_tabs.min(*own);
             *own -= count;
             by.insert(BROWSERS, count);
         }

@@ -27,9 +27,6 @@ mod lending;
 mod observing;
 mod released;
 mod running;
-#[cfg(test)]
-#[path = "../store/tests/manifest.rs"]
-mod sample;
 pub mod sandbox;
 mod segment;
 mod submitting;
@@ -83,7 +80,7 @@ pub use observing::bottleneck::{Bottleneck, Limit};
 pub use observing::chunk_label::{ChunkLabel, ChunkLabels, ChunkLabelsExt};
 pub use observing::diagnosis::standby::StandbyNotice;
 pub use observing::diagnosis::{Cause, Finding};
-pub use observing::outcome::{JobOutcome, outcomes, record_fold};
+pub use observing::outcome::{JobOutcome, outcomes, record_fold, record_parts};
 pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
 pub use observing::status::{JobStatus, LendingLimit, Status, outdated_key};
 pub use observing::text_position::TextPosition;
@@ -94,7 +91,7 @@ pub use segment::Segment;
 pub use submitting::opening::{NOTICES, NodeSubmitExt, mounted, saved_progress};
 pub use submitting::submission::{NewJob, SubmitError};
 pub use tabs::messages::{Device, Farewell, Reply as TabReply, TAB_MESSAGE_BYTES, TabHello};
-pub use tabs::offer::{BROWSERS, obstacle as obstacle_for_tabs};
+pub use tabs::offer::{BROWSERS, Worker, obstacle as obstacle_for_tabs};
 pub use tabs::port::{TabPort, TabStatus};
 pub use tabs::roster::TabReport;
 

@@ -4,7 +4,6 @@ use essaim_base::description::{Description, Purpose};
 use essaim_jobs::native::{Native, VARIABLE};
 use essaim_jobs::{JobOptions, ManifestError, Mount, OutFile, Role};
 use essaim_store::{Code, Draft, SavedJob};
-use futures::future::Either;
 
 use crate::{Job, NewJob, Node, NodeSubmitExt, SubmitError};
 
@@ -100,9 +99,6 @@ impl Node {
         is_wanted: impl Fn(&SavedJob) -> bool,
     ) -> Result<Job, SubmitError> {
         let resumes = work.resume;
-        match self.submit_or_find(work.try_into()?, resumes.then_some(is_wanted)).await? {
-            Either::Left(job) => Ok(job),
-            Either::Right(saved) => self.attach(saved).await,
-        }
+        self.submit_or_attach(work.try_into()?, resumes.then_some(is_wanted)).await
     }
 }

@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
-use essaim_jobs::{AuthorId, BlobRef, ChunkIndex, ChunkInput, Page, encode};
+use essaim_base::description::Description;
+use essaim_jobs::{BlobRef, ChunkIndex, ChunkInput, Page, encode};
 use essaim_worker::{Engine, EngineConfig, Sandbox, Workers};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::running::prefetch::{InputBudgets, Prefetch, PrefetchConfig};
 use super::*;
-use crate::sample::manifest;
 use crate::sandbox;
 
 /// Maximum time for a node to report a failure. A node that works reports it at once.
@@ -104,7 +104,11 @@ async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
     let (lost, mut reports) = tokio::sync::mpsc::channel(1);
     let config = PrefetchConfig {
         number: 1,
-        manifest: Arc::new(manifest(101, vec![page], AuthorId([0; 32]), 0)),
+        manifest: Arc::new(essaim_jobs::Manifest {
+            chunks: 101,
+            pages: vec![page],
+            ..Description::default().manifest(BlobRef::of(b"program"), &[]).unwrap()
+        }),
         source: node.source().await,
         budgets: InputBudgets::new(1 << 20),
         pool: Arc::new(Workers::new(Sandbox::Threads(engine, 1), drop).unwrap()),

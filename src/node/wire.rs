@@ -363,7 +363,8 @@ pub(super) mod tests {
     use std::collections::BTreeSet;
 
     use coordinator_free::message::{Ban, Close, Record, Seal};
-    use essaim_jobs::{JobOptions, Keypair, Receipt, Role};
+    use essaim_base::description::Description;
+    use essaim_jobs::{Keypair, Receipt};
 
     use super::*;
 
@@ -379,26 +380,10 @@ pub(super) mod tests {
 
     /// Creates the announcement number `seq` of the only job of an author.
     pub fn announced(author: &Keypair, seq: u64) -> Announcement {
-        let manifest = Manifest {
-            version: VERSION,
-            name: "test".to_owned().try_into().unwrap(),
-            program: BlobRef::of(b"program"),
-            role: Role::Map,
-            argv: Vec::new(),
-            values: 0,
-            invoke: None,
-            env: Vec::new(),
-            data: Vec::new(),
-            out_files: Vec::new(),
-            chunks: 1,
-            first_chunk: 0,
-            pages: vec![BlobRef::of(b"page")],
-            options: JobOptions::default(),
-            author: AuthorId(author.public()),
-            swarm: SWARM,
-            created_ms: 0,
-            nonce: 0,
-        };
+        let job = Description { name: "test".into(), ..Description::default() };
+        let manifest = job.manifest(BlobRef::of(b"program"), &[]).unwrap();
+        let (pages, id) = (vec![BlobRef::of(b"page")], AuthorId(author.public()));
+        let manifest = Manifest { chunks: 1, pages, author: id, swarm: SWARM, ..manifest };
         let location = AuthorLocation {
             job: manifest.id(),
             node: NodeId([2; 32]),

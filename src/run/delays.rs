@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use essaim_jobs::NodeId;
-use essaim_node::{BROWSERS, Cause, Progress, StandbyNotice};
+use essaim_node::{Cause, Progress, StandbyNotice, Worker};
 use essaim_service::report::format::count;
 use essaim_service::report::labels::peer_label;
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ impl Delays {
 
     /// Returns the reason why invited browsers do not work on the job.
     pub fn of_browsers(&self) -> Option<&StandbyNotice> {
-        self.peers.get(&BROWSERS)
+        self.peers.iter().find(|(peer, _)| Worker::from(**peer) == Worker::Tabs).map(|(_, it)| it)
     }
 
     /// Returns the number of nodes that work slowly, because other programs use their machines.
@@ -58,7 +58,7 @@ impl Delays {
         let here = self.here.iter().map(|notice| format!("this machine: {}", summary(notice)));
         let peers = self.peers.iter().take(MAX_NAMED);
         let peers = peers.map(|(peer, notice)| {
-            let kind = if *peer == BROWSERS { "" } else { "peer " };
+            let kind = if Worker::from(*peer) == Worker::Tabs { "" } else { "peer " };
             format!("{kind}{}: {}", peer_label(peer), summary(notice))
         });
         let more = self.peers.len().saturating_sub(MAX_NAMED);

@@ -6,6 +6,7 @@ use essaim_node::{ChunkLabels, Segment};
 use essaim_service::report::Error;
 use essaim_service::report::format::{self, chunk, count};
 use essaim_service::report::labels::place;
+use essaim_store::OutputParts;
 
 /// Maximum number of different errors in an error message.
 const MAX_ERRORS: usize = 10;
@@ -96,7 +97,7 @@ impl Failures {
         self.is_native |= segment.manifest.is_native();
         self.folds |= segment.manifest.options.reduces;
         let mut labels = ChunkLabels::new(segment.clone());
-        for index in segment.outputs.given_up().iter() {
+        for index in segment.outputs.failed().iter() {
             if !divides && self.failed.len() >= MAX_READ {
                 self.failed.add(segment.number(index));
                 continue;

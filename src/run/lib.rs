@@ -3,8 +3,8 @@
 //! requests and events, and follow no job by themselves.
 //!
 //! The user's settings complete a [`JobSpec`]. The files are checked (`invocation`), the input is
-//! split (`plan`), and the job is submitted (`start`). `follow` then waits for its end, while a
-//! thread writes the outputs (`output`).
+//! split (`plan`), and the job is submitted (`start`). `follow` then waits for the end of the run's
+//! `steps`, while a thread writes the outputs (`output`).
 
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
@@ -29,12 +29,13 @@ mod options;
 mod output;
 mod plan;
 mod program;
+mod queue;
 mod remembered;
-mod segments;
 mod settings;
 mod socket;
 mod spec;
 mod start;
+mod steps;
 pub mod stored;
 mod table;
 mod template;
@@ -49,7 +50,7 @@ pub use essaim_service::report::{Error, ErrorKind, Event};
 pub use self::choices::{Change, Choices, Given, OptionKind, Row};
 pub use self::delays::{Delays, summary};
 pub use self::finished::Finished;
-pub use self::follow::{Ended, EndedExt, Orders, Reader};
+pub use self::follow::{Ended, Orders, Reader};
 pub use self::handle::{News, Run};
 pub use self::invocation::{Invocation, InvocationExt};
 pub use self::options::{
@@ -58,11 +59,12 @@ pub use self::options::{
 pub use self::output::{OutputError, fold_failure, not_folded};
 pub use self::plan::Plan;
 pub use self::program::{find as find_program, read as read_program};
-pub use self::segments::SegmentQueue;
+pub use self::queue::SegmentQueue;
 pub use self::settings::{Settings, SettingsExt, words};
 pub use self::socket::answer;
 pub use self::spec::{JobSpec, Options};
-pub use self::start::{follow, follow_with, start, start_chosen};
+pub use self::start::{follow, start, start_chosen};
+pub use self::steps::{Held, JobEnd, Jobs, Step};
 pub use self::table::TABLE;
 pub use self::used_files::{Purpose, UsedFiles, check_writable};
 pub use self::view::JobView;

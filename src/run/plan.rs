@@ -14,7 +14,7 @@ use essaim_service::Storage;
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Draft;
-use essaim_worker::{Engine, EngineConfig, JobSpec, Mode};
+use essaim_worker::{Engine, EngineConfig, Mode, ProgramSpec};
 use serde_json::json;
 
 use super::choices::Choices;
@@ -84,7 +84,7 @@ impl Plan {
         let data = Data::open(&data, reporter, home, &mut draft)?;
         let seed = BlobId::of(&program.bytes).0;
         let values = method.values_for(&args, &options.out_files);
-        let spec = JobSpec {
+        let spec = ProgramSpec {
             name: program.name.clone(),
             argv: args.clone(),
             values,
@@ -95,7 +95,7 @@ impl Plan {
             seed,
             limits,
             native: invocation.native.clone(),
-            ..JobSpec::default()
+            ..ProgramSpec::default()
         };
         let work = encode(&(
             seed,

@@ -6,10 +6,10 @@ use std::path::Path;
 
 use essaim_net::SwarmName;
 use essaim_service::Service;
-use essaim_service::control::Connection;
+use essaim_service::control::{Connection, respond};
 use essaim_service::report::{Error, Event};
 use serde_json::{Value, json};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 
 use super::choices::Given;
 use super::handle::News;
@@ -83,5 +83,5 @@ async fn run(
 
 async fn send(client: &mut Connection, name: &str, mut fields: Value) -> io::Result<()> {
     fields["event"] = name.into();
-    client.write_all(format!("{fields}\n").as_bytes()).await
+    respond(client, &fields).await
 }

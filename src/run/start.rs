@@ -13,16 +13,16 @@ use essaim_store::{Origin, RunsExt};
 use serde_json::json;
 
 use super::choices::Choices;
-use super::combine::CombineJobs;
+use super::combine::{CombineStep, Combiner};
 use super::divide::Divider;
-use super::follow::{Followed, Reader, TimeLimit};
+use super::follow::{Followed, Reader, Stream, TimeLimit};
 use super::handle::{Channels, Run};
 use super::input;
 use super::invocation::Invocation;
 use super::options::RunOptions;
 use super::output::Destination;
 use super::plan::Plan;
-use super::segments::StreamInput;
+use super::steps::{Jobs, Source};
 use super::template::JobTemplate;
 use super::trial::ThreadCount;
 use crate::InvocationExt;
@@ -45,17 +45,8 @@ pub async fn start_chosen(service: &Service, choices: Choices) -> Result<Run, Er
 
 /// Follows a job that a door has opened itself. The job stays on the disk after its end.
 pub fn follow(service: &Service, job: Opened, reader: Option<Reader>) -> Run {
-    follow_with(service, job, reader, Reporter::default())
-}
-
-/// Works as [`follow`] does, and sends the job's events to `reporter`.
-pub fn follow_with(
-    service: &Service,
-    job: Opened,
-    reader: Option<Reader>,
-    reporter: Reporter,
-) -> Run {
-    Followed { keeps: true, ..Followed::new(job, reader, reporter) }.spawn(service)
+    let (jobs, _) = Jobs::new(service, Reporter::default());
+    Followed { keeps: true, ..Followed::new(job, jobs, reader, Reporter::default()) }.spawn(service)
 }
 
 impl Plan {
@@ -115,17 +106,14 @@ impl Plan {
         }
         report_earlier_work(&reporter, &job, options.resume);
         let source = cut.rest.map(input::Reader::start).transpose().map_err(Error::no_thread)?;
-        let (combine, combiner) = combine
-            .filter(|_| to.is_some())
-            .map(|policy| {
-                let chunks = source.is_none().then_some(job.manifest.chunks);
-                CombineJobs::new(Arc::clone(&template), policy, chunks, home.dir())
-            })
-            .unzip();
-        let divider = match to.is_some() && template.cutting.is_some() {
-            true => Divider::new(service, &reporter),
-            false => Divider::default(),
-        };
+        let (jobs, step) = Jobs::new(service, reporter.clone());
+        let combiner = combine.filter(|_| to.is_some()).map(|policy| {
+            let (step, template) = (step.of(Source::Combine), Arc::clone(&template));
+            let chunks = source.is_none().then_some(job.manifest.chunks);
+            Combiner::new(chunks, policy, CombineStep { step, template, job: job.id })
+        });
+        let (combines, divides) = (combiner.is_some(), to.is_some() && template.cutting.is_some());
+        let divider = if divides { Divider::new(&step, &reporter) } else { Divider::default() };
         let writer = to.map(|to| {
             let to = to.at(service.me()).beside(used, PathBuf::new()).dividing(divider.clone());
             let to = if job.again { to.continuing(0) } else { to };
@@ -143,14 +131,10 @@ impl Plan {
             time_limit,
             keeps: options.output.is_kept || options.detach,
             detaches: options.detach,
-            combine,
+            combines,
             divider,
-            stream: source.map(|source| StreamInput {
-                source,
-                template: Arc::clone(&template),
-                first_bytes: bytes,
-            }),
-            ..Followed::new(job, writer.or(reader), reporter)
+            stream: source.map(|source| Stream::new(source, Arc::clone(&template), bytes)),
+            ..Followed::new(job, jobs, writer.or(reader), reporter)
         };
         Ok(followed.spawn(service))
     }

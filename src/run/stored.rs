@@ -13,7 +13,7 @@ use essaim_service::control::JobSummary;
 use essaim_service::report::format::{chunk, counts};
 use essaim_service::report::{Error, Reporter};
 use essaim_service::{Service, Storage, StorageExt, blocking};
-use essaim_store::{Inputs, JobFiles, JobFilesExt, Outputs};
+use essaim_store::{Inputs, JobFiles, JobFilesExt, OutputParts, Outputs};
 use essaim_worker::{Engine, EngineConfig, Mode, Program, StopFlag};
 use serde_json::json;
 
@@ -26,6 +26,7 @@ use super::output::{
     Destination, Folding, OutputError, folded_in_order, not_folded, write_outputs,
 };
 use super::remembered::Remembered;
+use super::steps::Jobs;
 use super::writes::check_stored;
 
 /// Checked destination for the output of a job that is to be continued.
@@ -84,13 +85,15 @@ impl Attaching {
             let notes = Remembered::of(&files).with_output(&output);
             notes.store(&reporter, service.home().dir(), job.id);
         }
-        let summary = JobSummary::new(job.id, &job.manifest, &job.progress.borrow(), true);
+        let mut summary = JobSummary::new(job.id, &job.manifest, &job.progress.borrow(), true);
+        summary.failed = job.outputs.failed().len() as u32;
         let here =
             counts(summary.chunks.into(), summary.sealed.into(), summary.failed.into(), "here");
         reporter.report(format!("essaim: {}: {here}", summary.name), "attached", json!(summary));
         let folds = reducer.is_some();
+        let (jobs, step) = Jobs::new(service, reporter.clone());
         let divider = match output.can_divide() && job.manifest.out_files.is_empty() {
-            true => Divider::new(service, &reporter),
+            true => Divider::new(&step, &reporter),
             false => Divider::default(),
         };
         let writer = to.dividing(divider.clone()).writer(
@@ -98,7 +101,7 @@ impl Attaching {
             job.spec(),
             None,
         );
-        let followed = Followed::new(job, Some(writer), reporter);
+        let followed = Followed::new(job, jobs, Some(writer), reporter);
         Ok(Followed { began, folds, divider, ..followed }.spawn(service))
     }
 }
@@ -141,7 +144,7 @@ pub fn write(
     let (inputs, outputs) = job.open()?;
     report_bound(&outputs, reporter);
     let (chunks, sealed) = (manifest.chunks.into(), outputs.sealed().len());
-    let here = counts(chunks, sealed, outputs.given_up().len(), "are here");
+    let here = counts(chunks, sealed, outputs.failed().len(), "are here");
     // `reason` says what the missing outputs mean, and `more` how to get all that are here.
     let incomplete = |reason: &str, more: &str| {
         let join = |text: &str| if text.is_empty() { String::new() } else { format!("; {text}") };
@@ -157,7 +160,7 @@ pub fn write(
     let fold = fold.map(|fold| Folding { fold, combiner: None });
     let has_content =
         |file: &&PathBuf| file.metadata().is_ok_and(|it| it.is_file() && it.len() > 0);
-    let is_part = sealed == chunks && !outputs.given_up().is_empty() && !output.is_printed();
+    let is_part = sealed == chunks && !outputs.failed().is_empty() && !output.is_printed();
     if let Some(file) = output.file.as_ref().filter(|_| is_part).filter(has_content) {
         let reason = format!("{} is not replaced by a part of the output", file.display());
         return Err(incomplete(&reason, "-o with a new name saves the part"));

@@ -5,7 +5,7 @@ use std::io;
 
 use bytes::Bytes;
 use essaim_base::description::{Description, Purpose};
-use essaim_jobs::{Halt, JobOptions};
+use essaim_jobs::{Halt, JobId, JobOptions};
 use essaim_node::NewJob;
 use essaim_service::Storage;
 use essaim_store::{Demands, Draft, DraftExt};
@@ -44,18 +44,16 @@ impl JobTemplate {
         if let Some(cutting) = &self.cutting {
             draft.set_cutting(serde_json::to_vec(cutting).unwrap_or_default());
         }
-        self.describe(draft, first_chunk)
+        self.describe(draft, first_chunk, None)
     }
 
-    fn describe(&self, mut draft: Draft, first_chunk: u32) -> NewJob {
+    fn describe(&self, mut draft: Draft, first_chunk: u32, serves: Option<JobId>) -> NewJob {
         if let Some(notes) = &self.notes {
             draft.set_notes(notes.clone());
         }
         let options = &self.options;
-        draft.set_demands(Demands {
-            is_fresh: options.is_fresh(),
-            wrong_below: options.more.wrong_below,
-        });
+        let (is_fresh, wrong_below) = (options.is_fresh(), options.more.wrong_below);
+        draft.set_demands(Demands { is_fresh, wrong_below, serves });
         if !options.command.is_empty() {
             draft.set_command(&options.command);
         }
@@ -64,9 +62,9 @@ impl JobTemplate {
     }
 
     /// Creates a job that combines the outputs of the run. `draft` contains the chunks, which are
-    /// numbered from `first_chunk` on. The job is of use to this run only.
-    pub fn combine_submission(&self, draft: Draft, first_chunk: u32) -> NewJob {
-        let work = self.describe(draft, first_chunk);
+    /// numbered from `first_chunk` on. The job is of use only to the run of the job that it `serves`.
+    pub fn combine_submission(&self, draft: Draft, first_chunk: u32, serves: JobId) -> NewJob {
+        let work = self.describe(draft, first_chunk, Some(serves));
         let options =
             JobOptions { halt: Halt::default(), reduces: false, ..work.description.options };
         let (purpose, out_files) = (Purpose::Combine, Vec::new());

@@ -14,7 +14,7 @@ use essaim_service::report::Error;
 use essaim_service::report::format::{self, chunk, count, exact_duration, running_time, size};
 use essaim_service::{Service, Storage, StorageExt};
 use essaim_store::{ChunkSizeKey, StoredChunkSize};
-use essaim_worker::{ChunkSpec, Failure, JobSpec, Outcome, StopFlag, on_large_stack};
+use essaim_worker::{ChunkSpec, Failure, Outcome, ProgramSpec, StopFlag, on_large_stack};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -212,7 +212,7 @@ pub struct Trial<'a> {
     /// Program to run in the trial.
     pub program: &'a CheckedProgram,
     /// Arguments, environment, data and limits of the program.
-    pub spec: JobSpec,
+    pub spec: ProgramSpec,
     /// Threads that may work on the job.
     pub threads: &'a (dyn Fn() -> Threads + Sync),
     /// True if a sample of other machines' results is checked.

@@ -70,9 +70,13 @@ pub async fn open(home: &Path, opening: Opening, cores: u16) -> Result<Opened, E
         cancel,
     };
     tokio::spawn(mirror.run(node, released));
-    let mut job =
-        Job::on_channels(Segment { manifest, inputs, outputs }, data, (notices, progress, ended));
-    (job.id, job.distrusted, job.again, job.reused) = (files.id(), distrusted, again, reused);
+    let mut job = Job::on_channels(
+        files.id(),
+        Segment { manifest, inputs, outputs },
+        data,
+        (notices, progress, ended),
+    );
+    (job.distrusted, job.again, job.reused) = (distrusted, again, reused);
     Ok(Opened { job, cancelled, release: Some(release), is_released: false, _cores: None })
 }
 

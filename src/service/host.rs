@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use coordinator_free::message::Reason;
@@ -14,14 +14,13 @@ use essaim_node::{
 };
 use essaim_store::{DraftExt, HomeExt, SavedJob, SavedJobExt};
 use futures::future::{BoxFuture, Either};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::{RwLock, mpsc, oneshot, watch};
-use tokio::task::{JoinHandle, JoinSet};
 
 use super::messages::{About, Call, Continuing, Lender, reply};
 use super::opened::Opened;
 use super::{blocking, storage};
-use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Requests, Response};
+use crate::control::{self, Connection, LendingRequest, NodeStatus, Request, Response, Server};
 use crate::remote::Hosts;
 use crate::report::{Error, labels};
 
@@ -36,7 +35,7 @@ const LATER_POLL: Duration = Duration::from_millis(500);
 pub type Guest = (Value, Connection);
 
 /// Function that answers a connection of another process.
-pub type Session = fn(Arc<Host>, Guest) -> BoxFuture<'static, io::Result<()>>;
+pub type Session = fn(Arc<Host>, String, Connection) -> BoxFuture<'static, io::Result<()>>;
 
 /// Node's side of an [`Opened`].
 #[derive(Debug, Default)]
@@ -69,7 +68,7 @@ pub struct Host {
     arrivals: tokio::sync::Mutex<mpsc::Receiver<Guest>>,
     /// Channel for requests that concern the invitation of browsers, if the command answers them.
     pub inviter: OnceLock<mpsc::Sender<Guest>>,
-    socket: Mutex<Option<JoinHandle<()>>>,
+    socket: Mutex<Option<Server>>,
     /// Workers that this node has started by ssh.
     hosts: Mutex<Vec<Hosts>>,
 }
@@ -81,15 +80,9 @@ impl Host {
         network: Option<Vec<String>>,
         session: Session,
     ) -> Result<Arc<Host>, Error> {
-        let (dir, terms) = (node.home().dir(), node.terms());
-        let (others, connections) = mpsc::channel(1);
-        let requests = control::listen_also(dir, Some(others));
-        let requests = requests.map_err(|error| {
-            let message = format!("no socket for its owner in {}: {error}", dir.display());
-            Error::new(message, "make room there, or name another folder with --home DIR")
-        })?;
+        let (dir, terms) = (node.home().dir().to_owned(), node.terms());
         let about = About {
-            home: std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).into(),
+            home: std::path::absolute(&dir).unwrap_or_else(|_| dir.clone()).into(),
             me: node.net().node(),
             name: labels::peer_name(&node.net().node()).unwrap_or_default(),
             swarm: swarm.id(),
@@ -113,9 +106,15 @@ impl Host {
             socket: Mutex::default(),
             hosts: Mutex::default(),
         });
-        let stage = host.stage.subscribe();
-        let serving = serve(Arc::downgrade(&host), stage, requests, connections, session);
-        *lock(&host.socket) = Some(tokio::spawn(serving));
+        let weak = Arc::downgrade(&host);
+        let answer = move |line, client| match weak.upgrade() {
+            Some(host) => session(host, line, client),
+            None => Box::pin(async { Ok(()) }),
+        };
+        *lock(&host.socket) = Some(Server::start(&dir, answer).map_err(|error| {
+            let message = format!("no socket for its owner in {}: {error}", dir.display());
+            Error::new(message, "make room there, or name another folder with --home DIR")
+        })?);
         Ok(host)
     }
 
@@ -126,6 +125,7 @@ impl Host {
             Call::About | Call::Open(..) => {
                 reply(Ok(About { invites: node.tabs().status().is_invited, ..self.about.clone() }))
             }
+            Call::Control(request) => reply(Ok(json!(self.respond(request).await).to_string())),
             Call::Home(call) => blocking(|| storage::answer(node.home(), call)),
             Call::Cancel(job) => {
                 node.cancel(job).await;
@@ -159,7 +159,7 @@ impl Host {
     }
 
     /// Answers a request of a command such as `essaim jobs`.
-    async fn respond(&self, request: Request) -> Response {
+    pub async fn respond(&self, request: Request) -> Response {
         match request {
             Request::Lending(request) if self.about.network.is_some() => {
                 control::apply(&self.node, request).await;
@@ -396,8 +396,7 @@ impl Host {
         self.stage.send_replace(Stage::Closed);
         let socket = lock(&self.socket).take();
         if let Some(socket) = socket {
-            // The task fails only if the runtime ends.
-            let _ = socket.await;
+            socket.close().await;
         }
     }
 
@@ -406,36 +405,6 @@ impl Host {
         // The sender lives as long as `self`.
         let _ = self.stage.subscribe().wait_for(|stage| *stage == Stage::Closed).await;
     }
-}
-
-/// Serves the control socket until it is closed, or the node is dropped.
-async fn serve(
-    host: Weak<Host>,
-    mut stage: watch::Receiver<Stage>,
-    mut requests: Requests,
-    mut connections: mpsc::Receiver<Guest>,
-    session: Session,
-) {
-    let mut sessions = JoinSet::new();
-    loop {
-        let is_closed = async { drop(stage.wait_for(|stage| *stage == Stage::Closed).await) };
-        tokio::select! {
-            () = is_closed => break,
-            Some(control::Call { request, reply }) = requests.next() => {
-                let Some(host) = host.upgrade() else { break };
-                // The other command may have ended.
-                let _ = reply.send(host.respond(request).await);
-            }
-            Some(guest) = connections.recv() => {
-                host.upgrade().map(|host| sessions.spawn(session(host, guest)));
-            }
-            Some(_) = sessions.join_next() => {}
-        }
-    }
-    drop(connections);
-    requests.close().await;
-    // Clients learn how their jobs have ended, unless they are stopped.
-    let _ = tokio::time::timeout(LATER_POLL, sessions.join_all()).await;
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,7 +1,7 @@
 //! Service: the user's node, as the code that runs a job sees it. The node is in this process, or
 //! in another one, such as `essaim join`.
 //!
-//! Both get the same calls. The client does all that depends on its folder, its files and its
+//! Both get the same calls (`messages`), from every door. The client does all that depends on its folder, its files and its
 //! terminal: it writes the job to a draft in the node's home, and reads the outputs from there.
 
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
@@ -23,11 +23,12 @@ use std::time::Duration;
 use easy_ext::ext;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
-use essaim_node::{Bottleneck, Job, NewJob, Node, Submission, WorkReport};
+use essaim_node::{Bottleneck, Finding, Job, NewJob, Node, Submission, WorkReport};
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
 
+use self::control::{Request, Response};
 use self::host::Host;
 use self::messages::{Call, Opening, reply_of};
 use crate::remote::{Hosts, Ssh};
@@ -60,8 +61,9 @@ impl Service {
         network: Option<Vec<String>>,
     ) -> Result<Service, Error> {
         labels::learn_from(&node);
-        let host =
-            Host::start(node, swarm, network, |host, it| Box::pin(session::serve(host, it)))?;
+        let host = Host::start(node, swarm, network, |host, line, it| {
+            Box::pin(session::serve(host, line, it))
+        })?;
         Ok(Service { about: Arc::new(host.about.clone()), host: Some(host), cores: 0 })
     }
 
@@ -286,6 +288,16 @@ pub impl Service {
                 let opening = Opening::Submit(Box::new(parcel), rule);
                 client::open(self.about.home.as_ref(), opening, self.cores).await
             }
+        }
+    }
+
+    /// Returns the reasons why a job that the node works on makes no progress.
+    async fn explain(&self, job: JobId) -> Vec<Finding> {
+        let response =
+            self.ask::<String>(Call::Control(Request::Explain { job, chunk: None })).await;
+        match serde_json::from_str(&response.unwrap_or_default()) {
+            Ok(Response::Findings(findings)) => findings,
+            _ => Vec::new(),
         }
     }
 

@@ -17,10 +17,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use crate::control::Request;
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/4");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/5");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -82,6 +83,8 @@ pub enum Continuing {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Call {
     About,
+    /// A released request. The reply is the text of its response.
+    Control(Request),
     Home(HomeCall),
     /// Opens a job with the given number of cores. [`Update`]s follow the reply, [`OpenedJob`].
     Open(Opening, u16),

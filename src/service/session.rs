@@ -11,30 +11,36 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 
 use super::blocking;
-use super::host::{Guest, Host};
+use super::host::Host;
 use super::messages::{
     Call, Continuing, OpenedJob, Opening, PROTOCOL, Update, receive, reply, send, unpack,
 };
 use super::opened::Opened;
-use crate::control::{self, Connection, Response};
+use crate::control::{self, Connection, Line, Response};
 use crate::report::Error;
 
-/// Answers a connection whose first line is `request`.
-pub async fn serve(host: Arc<Host>, (request, mut client): Guest) -> io::Result<()> {
+/// Answers a connection that has begun with `line`.
+pub async fn serve(host: Arc<Host>, line: String, mut client: Connection) -> io::Result<()> {
     // The node of a single command only answers for its home.
     let is_embedded = host.about.network.is_none();
-    let is_invitation = request.get("invite").is_some();
-    if let Some(inviter) = host.inviter.get().filter(|_| is_invitation) {
-        return inviter.send((request, client)).await.map_err(io::Error::other);
-    } else if is_invitation || is_embedded && request.get("client").is_none() {
-        return control::respond(&mut client, &Response::NotApplicable).await;
-    }
-    let Some(protocol) = request.get("client") else {
-        return host.guests.send((request, client)).await.map_err(io::Error::other);
+    let response = match (Line::parse(&line), host.inviter.get()) {
+        (Line::Calls(protocol), _) if protocol != PROTOCOL => return Ok(()),
+        (Line::Calls(_), _) => return answer(host, client, is_embedded).await,
+        (Line::Request(request), _) => host.respond(request).await,
+        (Line::Invitation(line), Some(to)) => {
+            return to.send((line, client)).await.map_err(io::Error::other);
+        }
+        (Line::Guest(line), _) if !is_embedded => {
+            return host.guests.send((line, client)).await.map_err(io::Error::other);
+        }
+        (Line::Invitation(_) | Line::Guest(_), _) => Response::NotApplicable,
+        (Line::Wrong(response), _) => response,
     };
-    if protocol != PROTOCOL {
-        return Ok(());
-    }
+    control::respond(&mut client, &response).await
+}
+
+/// Answers the call of a client.
+async fn answer(host: Arc<Host>, mut client: Connection, is_embedded: bool) -> io::Result<()> {
     let call = receive(&mut client).await?;
     let (opening, cores) = match decode(&call, call.len()).map_err(io::Error::other)? {
         call if is_embedded && !matches!(call, Call::Home(_)) => return Ok(()),

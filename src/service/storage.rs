@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use easy_ext::ext;
 use essaim_jobs::{FailureNote, JobId, NodeId};
-use essaim_node::{self as node, Node, NodeExt, PeerReputation, record_fold};
+use essaim_node::{self as node, Node, NodeExt, PeerReputation, record_fold, record_parts};
 use essaim_store::{
     ChunkSizeKey, Cleaning, Draft, DraftExt, Home, HomeError, HomeExt, JobFiles, JobFilesExt,
     SavedJob, StoreError, StoredChunkSize,
@@ -175,7 +175,10 @@ pub(super) fn answer(home: &Home, call: HomeCall) -> Vec<u8> {
             let saved = saved.or_else(|| SavedJob::ended(home, job));
             saved.map(|saved| saved.files().with_outputs_of(&saved)).transpose()
         })),
-        HomeCall::Forget(job) => stored(SavedJob::remove(home, job)),
+        HomeCall::Forget(job) => {
+            record_parts(home, job);
+            stored(SavedJob::remove(home, job))
+        }
         HomeCall::Clean(only) => {
             reply(Cleaning::outputs_of(home, only).map_err(|error| Error::of(&error, error.hint())))
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use easy_ext::ext;
 use essaim_base::private_files;
-use essaim_jobs::{BlobRef, ChunkInput, FileName, Page, bounds, encode};
+use essaim_jobs::{BlobRef, ChunkInput, FileName, JobId, Page, bounds, encode};
 use essaim_os::file::{AtOffset, rename, sync, try_lock};
 use tempfile::TempDir;
 
@@ -68,7 +68,7 @@ struct Copies {
     end: u64,
 }
 
-/// What a user demands of a job's results. It concerns only the author's node.
+/// What a run demands of one of its jobs. It concerns only the author's node.
 #[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
 pub struct Demands {
     /// True if the job takes no results of earlier jobs, even if it keeps its own for later ones.
@@ -76,6 +76,8 @@ pub struct Demands {
     /// Share of the strangers' results that the wrong ones must be shown to stay below. Such a job
     /// takes no results of earlier jobs either.
     pub wrong_below: Option<f64>,
+    /// Job whose chunks this one divides, or whose outputs it combines.
+    pub serves: Option<JobId>,
 }
 
 /// A job that is still being prepared, and that no other node knows yet. Dropping the draft deletes
@@ -384,8 +386,9 @@ impl Draft {
             private_files::write(&self.dir.path().join(inputs::NAMES), &self.names)?;
         }
         let share = (super::runs::WRONG_BELOW, &self.demands.wrong_below.as_ref().map(encode));
+        let serves = (super::runs::SERVES, &self.demands.serves.as_ref().map(encode));
         for (name, content) in
-            [(inputs::NOTES, &self.notes), (inputs::CUTTING, &self.cutting), share]
+            [(inputs::NOTES, &self.notes), (inputs::CUTTING, &self.cutting), share, serves]
         {
             if let Some(content) = content {
                 private_files::write(&self.dir.path().join(name), content)?;

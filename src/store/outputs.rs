@@ -123,7 +123,7 @@ impl Outputs {
         let file = Arc::new(File::open(dir.join(OUTPUTS))?);
         let outputs = Outputs::indexed(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
         outputs.close();
-        Ok(outputs)
+        Ok(Outputs { runs: Runs::open(dir), ..outputs })
     }
 
     /// Reads the index of a job's outputs from the database.

@@ -23,7 +23,7 @@ use super::error::unless_full;
 use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
 use super::layout::{OUTPUTS, PAST, job_dir};
 use super::rows::{Batch, BatchDigest, CachedJob, JobRow};
-use super::{Store, StoreError, runs};
+use super::{Store, StoreError, parts, runs};
 
 /// Maximum total size of all cached jobs, in bytes. They may use at most the free disk space
 /// divided by the next constant, so that the cache never fills a disk.
@@ -139,23 +139,23 @@ fn reusable(store: &Store, job: JobId, chunks: u32) -> Result<Vec<bool>, StoreEr
 
 /// Returns the names of the files that later jobs and the author need of a finished job. `dir` is
 /// the folder of the job.
-fn needed(dir: &Path, manifest: &Manifest) -> Vec<&'static str> {
+fn needed(dir: &Path, manifest: &Manifest) -> Vec<String> {
     let mut names = vec![OUTPUTS, PAGES, LOCATIONS];
     let optional = [NAMES, NOTES].into_iter().chain(runs::FILES);
     names.extend(optional.filter(|name| dir.join(name).exists()));
     // Outputs that are printed as they are need no program, and a program can be large.
     names.extend(manifest.options.reduces.then_some(PROGRAM));
-    names
+    names.into_iter().map(Into::into).chain(parts::divided(dir).iter().map(parts::name)).collect()
 }
 
 /// Creates the folder of a cached job, with hard links to the files `names` in the folder `from`.
 /// `row` is the job's encoded [`JobRow`].
-fn link(from: &Path, names: &[&str], to: &Path, row: &[u8]) -> io::Result<()> {
+fn link(from: &Path, names: &[String], to: &Path, row: &[u8]) -> io::Result<()> {
     private_files::folder(to)?;
     for name in names {
         fs::hard_link(from.join(name), to.join(name))?;
     }
-    if !names.contains(&PROGRAM) {
+    if !names.iter().any(|name| name == PROGRAM) {
         // Each job has such a file.
         private_files::write(&to.join(PROGRAM), b"")?;
     }

@@ -2,7 +2,7 @@
 //! it took, which chunks met a limit, which failure ended the job, and how far its results are to be
 //! trusted. Each is a file in the job's folder, which the jobs of older versions lack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -31,6 +31,10 @@ const STOPPED: &str = "stopped";
 const ORIGINS: &str = "origins";
 /// Name of the file with the encoded share that the job's wrong results must be shown to stay below.
 pub(super) const WRONG_BELOW: &str = "wrong-below";
+/// Name of the file with the encoded identifier of the job that this one serves.
+pub(super) const SERVES: &str = "serves";
+/// Name of the file with the encoded [`Tabs`].
+const TABS: &str = "tabs";
 /// Name of the file with the encoded evidence that the job has earned about its results.
 const BOUND: &str = "bound";
 /// Name of the empty file that a job has if some outputs of its author's node are from browsers.
@@ -40,7 +44,7 @@ const EARLIER_BOUNDS: &str = "earlier-bounds";
 /// Name of the empty file that a job has if it has accepted outputs that could not be checked.
 const UNCHECKED: &str = "unchecked";
 /// Names of the files of this module that a cached job keeps.
-pub(super) const FILES: [&str; 6] = [TIMES, LIMITED, FATAL, STOPPED, BOUND, EARLIER_BOUNDS];
+pub(super) const FILES: [&str; 7] = [TIMES, LIMITED, FATAL, STOPPED, BOUND, EARLIER_BOUNDS, TABS];
 /// Length of the record of a chunk: the arrival in milliseconds since 1970 (64 bits), and the CPU
 /// time in microseconds (32 bits), both big-endian.
 const TIME_BYTES: usize = 12;
@@ -79,6 +83,15 @@ pub struct Origin {
     pub has_moved: bool,
 }
 
+/// Browsers' tabs that have run chunks of a job. The outputs name the author's node instead.
+#[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
+struct Tabs {
+    /// Identifier and name of each tab.
+    names: Vec<(NodeId, String)>,
+    /// Index in `names`, by chunk.
+    of_chunk: BTreeMap<u32, usize>,
+}
+
 /// Facts about the runs of one job's chunks. The default has no folder, and stores nothing.
 #[derive(Debug, Default)]
 pub struct Runs {
@@ -86,13 +99,23 @@ pub struct Runs {
     times: Option<File>,
     /// Chunks that have met a limit, and are not in the file yet.
     unsaved: Mutex<IntervalSet>,
+    tabs: Mutex<Tabs>,
 }
 
 impl Runs {
     /// Opens the facts in the folder of a job. Without a file for them, times are not stored.
     pub(super) fn open(dir: &Path) -> Runs {
         let times = private_files::options().create(true).truncate(false).open(dir.join(TIMES));
-        Runs { dir: Some(dir.to_owned()), times: times.ok(), unsaved: Mutex::default() }
+        let tabs = Mutex::new(read(dir, TABS).unwrap_or_default());
+        Runs { dir: Some(dir.to_owned()), times: times.ok(), unsaved: Mutex::default(), tabs }
+    }
+
+    pub(super) fn dir(&self) -> Option<&Path> {
+        self.dir.as_deref()
+    }
+
+    fn tabs(&self) -> MutexGuard<'_, Tabs> {
+        self.tabs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that the output of a chunk depends on the job's limits. The call precedes that of
@@ -178,7 +201,7 @@ pub impl Runs {
         read(self.dir.as_ref()?, BOUND)
     }
 
-    /// True if [`Runs::set_helped`] was called for the job. Reads the disk.
+    /// True if [`Runs::add_tab`] was called for the job. Reads the disk.
     fn is_helped(&self) -> bool {
         self.dir.as_ref().is_some_and(|dir| dir.join(HELPED).exists())
     }
@@ -188,9 +211,36 @@ pub impl Runs {
         self.write(BOUND, evidence);
     }
 
-    /// Records that the author's node takes outputs of browsers for its own. An error is only logged.
-    fn set_helped(&self) {
-        self.write(HELPED, &());
+    /// Records that the author's node takes the output of a chunk from a tab for its own.
+    fn add_tab(&self, chunk: u32, id: NodeId, name: impl FnOnce() -> String) {
+        let Tabs { names, of_chunk } = &mut *self.tabs();
+        if names.is_empty() {
+            self.write(HELPED, &());
+        }
+        let at = names.iter().position(|(other, _)| *other == id).unwrap_or(names.len());
+        names.extend((at == names.len()).then(|| (id, name())));
+        of_chunk.insert(chunk, at);
+    }
+
+    /// Returns the identifier and the name of the tab that has run a chunk, if one has.
+    fn tab(&self, chunk: u32) -> Option<(NodeId, String)> {
+        let tabs = self.tabs();
+        tabs.names.get(*tabs.of_chunk.get(&chunk)?).cloned()
+    }
+
+    /// Returns the number of chunks that tabs have run.
+    fn by_tabs(&self) -> u32 {
+        self.tabs().of_chunk.len() as u32
+    }
+
+    /// Stores which tabs have run which chunks. An error is only logged.
+    fn save_tabs(&self) {
+        Some(self.tabs()).filter(|it| !it.names.is_empty()).inspect(|it| self.write(TABS, &**it));
+    }
+
+    /// Returns the job whose chunks this one divides, or whose outputs it combines. Reads the disk.
+    fn serves(&self) -> Option<JobId> {
+        read(self.dir.as_ref()?, SERVES)
     }
 
     /// Records that the job has accepted outputs that could not be checked. Later jobs that check
@@ -218,7 +268,7 @@ pub impl Runs {
 }
 
 fn read<T: DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
-    let bytes = whole::read(dir.join(name), SHORT_BYTES).ok()?;
+    let bytes = whole::read(dir.join(name), TABLE_BYTES).ok()?;
     decode(&bytes, bytes.len()).ok()
 }
 

@@ -12,7 +12,7 @@ use essaim_base::blob::Blob;
 use essaim_base::description::is_command_line;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, TABLE_BYTES};
-use essaim_jobs::{ChunkIndex, ChunkSet, JobId, Manifest, Signed};
+use essaim_jobs::{ChunkIndex, ChunkSet, IntervalSet, JobId, Manifest, Signed};
 use essaim_os::file::remove_folder;
 
 use super::error::unless_full;
@@ -24,6 +24,12 @@ use super::{CacheKey, Home, HomeError, Outputs, Store, StoreError, cache_lookup,
 
 /// Prefix of the folder name of a job that is still being prepared.
 pub(super) const DRAFT: &str = ".draft-";
+
+/// True if the job with the folder `dir` only serves another one. Older versions have left that to the
+/// manifest, which does not always show it.
+pub(super) fn is_auxiliary(row: &JobRow, dir: &Path) -> bool {
+    row.manifest.body.is_auxiliary() || dir.join(super::runs::SERVES).exists()
+}
 
 /// A job stored on disk.
 #[derive(Debug)]
@@ -175,7 +181,8 @@ impl SavedJob {
     /// Returns an error if the database cannot be read.
     pub fn collected(&self) -> Result<(u64, u64), StoreError> {
         let (sealed, failed) = self.read_batches()?;
-        Ok((sealed.len(), failed))
+        let divided = if failed > 0 { self.divided().len() } else { 0 };
+        Ok((sealed.len(), failed.saturating_sub(divided)))
     }
 
     /// Returns the chunks whose outputs or final failures are safely on disk.
@@ -278,6 +285,16 @@ pub impl SavedJob {
     /// Returns the share of wrong results that the job's user has asked it to stay below.
     fn wrong_below(&self) -> Option<f64> {
         super::runs::wrong_below(&self.dir)
+    }
+
+    /// Returns the chunks that were completed in parts.
+    fn divided(&self) -> IntervalSet {
+        super::parts::divided(&self.dir)
+    }
+
+    /// True if the job only serves another one.
+    fn is_auxiliary(&self) -> bool {
+        is_auxiliary(&self.row, &self.dir)
     }
 
     /// True if a command line has submitted the job.

@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 
 use essaim_node::Progress;
 use essaim_store::Draft;
+use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
 
 use super::options::Options;
 use super::{Error, Event, Program, Shared, SwarmRef, inputs, job, read};
@@ -59,32 +59,25 @@ impl Series {
     ///
     /// # Errors
     /// Returns the first error of a job. The other jobs then end when the stream is dropped.
-    pub async fn run(self, first: Draft, mut inputs: mpsc::Receiver<Vec<u8>>) -> Result<(), Error> {
-        let (mut jobs, mut arrived, mut is_open) = (JoinSet::new(), Vec::new(), true);
-        let (mut draft, mut count) = (Some(first), 0_u32);
-        loop {
-            if let Some(draft) = draft.take().filter(|draft| draft.chunks() > 0) {
-                let first_chunk = count;
-                count = count.checked_add(draft.chunks() as u32).ok_or(Error::Failed)?;
-                jobs.spawn(self.job(draft, first_chunk)?);
-            }
-            tokio::select! {
-                Some(ended) = jobs.join_next() => {
-                    if let Err(error) = ended.unwrap_or(Err(Error::Gone)) {
-                        // A job whose task is aborted would not be cancelled.
-                        jobs.detach_all();
-                        return Err(error);
-                    }
-                }
-                new = inputs.recv_many(&mut arrived, WAITING), if is_open && jobs.len() < JOBS => {
-                    is_open = new > 0;
-                    let (shared, arrived) = (self.node()?, std::mem::take(&mut arrived));
-                    let write = move || inputs::write(&shared.node, arrived.into_iter().map(Ok));
-                    draft = Some(tokio::task::spawn_blocking(write).await.map_err(|_| Error::Gone)??);
-                }
-                else => return Ok(()),
-            }
-        }
+    pub async fn run(self, first: Draft, inputs: mpsc::Receiver<Vec<u8>>) -> Result<(), Error> {
+        let later = stream::unfold(inputs, |mut inputs| async {
+            let mut arrived = Vec::new();
+            let is_open = inputs.recv_many(&mut arrived, WAITING).await > 0;
+            is_open.then_some((arrived, inputs))
+        });
+        let later = later.then(|arrived| async {
+            let shared = self.node()?;
+            let write = move || inputs::write(&shared.node, arrived.into_iter().map(Ok));
+            tokio::task::spawn_blocking(write).await.map_err(|_| Error::Gone)?
+        });
+        let (first, mut count) = (Some(first).filter(|draft| draft.chunks() > 0), 0_u32);
+        let start = |draft: Draft| {
+            let next = count.checked_add(draft.chunks() as u32).ok_or(Error::Failed);
+            let job = next.and_then(|next| self.job(draft, std::mem::replace(&mut count, next)));
+            // A job whose future is dropped would not be cancelled.
+            async { tokio::spawn(job?).await.unwrap_or(Err(Error::Gone)) }
+        };
+        stream::iter(first.map(Ok)).chain(later).try_for_each_concurrent(JOBS, start).await
     }
 
     fn node(&self) -> Result<Arc<Shared>, Error> {

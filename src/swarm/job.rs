@@ -1,14 +1,14 @@
 //! One job of a host program, with its typed results and errors. The job is cancelled if the
 //! program stops reading the results.
 
-use std::sync::Arc;
-
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureKind, FailureNote};
-use essaim_node::{NewJob, NodeSubmitExt, OutputsBound, Progress, Segment, doubt, record_fold};
-use essaim_run::{self as run, EndedExt, OutputError, Reader};
+use essaim_node::{NewJob, NodeSubmitExt, Progress, doubt, record_fold};
+use essaim_run::JobEnd;
+use essaim_service::report::Error as RunError;
 use essaim_service::{ServiceExt, check_cores};
-use essaim_store::DraftExt;
+use essaim_store::{DraftExt, SavedJob};
+use essaim_worker::{ProgramSpec, StopFlag};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::read::{Read, Reading};
@@ -27,54 +27,60 @@ pub async fn run<T: Send + 'static>(
     results: mpsc::Sender<T>,
     progress: watch::Sender<Progress>,
 ) -> Result<(), Error> {
-    check_cores(work.draft.demands().wrong_below, swarm.shared.service.cores())?;
-    let job = swarm.shared.node.submit_new(work).await?;
-    let outputs = Arc::clone(&job.outputs);
-    let (id, spec, segment, mut changes) =
-        (job.id, job.spec(), Segment::of(&job), job.progress.clone());
-    let (to, (done, mut reading)) = (results.clone(), oneshot::channel());
-    let reader: Reader = Box::new(move |_, stop| {
-        let read = read(Reading { program, spec, segment, stop: stop.clone() }, &to);
-        let failed = read.as_ref().err().map(|error| error.diagnostic().into());
-        // The receiver is dropped if the job's result no longer matters.
-        let _ = done.send(read);
-        failed.map_or(Ok(()), |error| Err(OutputError::Failed(error)))
-    });
-    let job = swarm.shared.service.adopt(job).ok_or(Error::Gone)?;
-    let (mut run, mut given_up) = (run::follow(&swarm.shared.service, job, Some(reader)), false);
-    let mut ended = loop {
-        tokio::select! {
-            ended = run.ended() => break ended,
-            Ok(()) = changes.changed() => {
-                progress.send_replace(changes.borrow_and_update().clone());
-                continue;
-            }
-            () = results.closed(), if !given_up => {}
-            () = swarm.leaving(), if !given_up => {}
-        }
-        given_up = true;
-        run.orders().abandon();
+    let (step, mut spec) = (swarm.shared.step.clone(), ProgramSpec::default());
+    check_cores(work.draft.demands().wrong_below, step.service.cores())?;
+    let open = async {
+        let job = swarm.shared.node.submit_or_attach(work, None::<fn(&SavedJob) -> bool>).await?;
+        spec = job.spec();
+        step.service.adopt(job).ok_or(Error::Gone)
     };
-    progress.send_replace(changes.borrow().clone());
-    if let Some(warning) = doubt(&outputs.bound()) {
+    let (job, ending) = step.add(false, open).await?.ok_or(Error::Gone)?;
+    let (id, mut changes, stop) = (job.id, job.progress.clone(), StopFlag::default());
+    let outputs = Reading { program, spec, segment: job.segment.clone(), stop: stop.clone() };
+    let (to, (done, reading)) = (results.clone(), oneshot::channel());
+    // The receiver is dropped if the job's result no longer matters.
+    let reader = move || drop(done.send(read(outputs, &to)));
+    let thread = std::thread::Builder::new().name("results".into()).spawn(reader);
+    let read = async {
+        let read = async {
+            thread.map_err(RunError::no_thread)?;
+            reading.await.unwrap_or(Err(Error::Gone))
+        };
+        let read = tokio::select! {
+            biased;
+            read = read => read,
+            () = results.closed() => Err(Error::Gone),
+            () = swarm.leaving() => Err(Error::Gone),
+        };
+        if read.is_err() || results.is_closed() {
+            stop.stop();
+            step.service.cancel(id).await;
+        }
+        read
+    };
+    let report = async {
+        while changes.changed().await.is_ok() {
+            progress.send_replace(changes.borrow_and_update().clone());
+        }
+    };
+    let (ended, read, ()) = tokio::join!(ending, read, report);
+    let JobEnd { end, fatal, bounds } = ended.map_err(|_| Error::Gone)?;
+    if let Some(warning) = doubt(&bounds.0) {
         tracing::warn!("{warning}");
     }
-    drop(outputs);
-    match (ended.end.reason, ended.end.trouble.clone()) {
-        (None, Some(message)) => return Err(Error::Full { job: id, message }),
-        (None, None) if ended.has_lost_node() => return Err(Error::Gone),
-        (None, None) => return Err(Error::Elsewhere(id)),
-        (Some(_), _) => swarm.shared.node.forget(id)?,
-    }
-    let read = reading.try_recv().unwrap_or(Err(Error::Gone));
+    let Some(reason) = end.reason else {
+        return Err(end
+            .trouble
+            .map_or(Error::Elsewhere(id), |message| Error::Full { job: id, message }));
+    };
+    step.release(job).await.await.map_err(|_| Error::Gone)??;
     if let Err(Error::Reduce { message, hint }) = &read {
         let note = FailureNote::new(FailureKind::Worker, message, hint);
         record_fold(swarm.shared.node.home(), id, Some(&note));
     }
-    read.and_then(|()| match ended.end.reason {
-        Some(Reason::Done) => Ok(()),
-        Some(Reason::Cancelled) if given_up => Err(Error::Gone),
-        Some(Reason::Cancelled) => Err(Error::Cancelled),
-        _ => Err(ended.take_fatal().and_then(Error::of_notice).unwrap_or(Error::Failed)),
+    read.and_then(|()| match reason {
+        Reason::Done => Ok(()),
+        Reason::Cancelled => Err(Error::Cancelled),
+        Reason::Failed => Err(fatal.and_then(Error::of_notice).unwrap_or(Error::Failed)),
     })
 }

@@ -58,7 +58,7 @@ use std::sync::Arc;
 
 use essaim_net::SwarmName;
 use essaim_node::{Node, StartError};
-use essaim_run::{self as run, Choices, Given, JobSpec, Run, Settings, SettingsExt};
+use essaim_run::{self as run, Choices, Given, JobSpec, Jobs, Run, Settings, SettingsExt, Step};
 use essaim_service::Service;
 use essaim_service::remote::Ssh;
 use essaim_service::report::{self, Observer, Reporter};
@@ -67,6 +67,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 pub use config::Config;
 pub use error::Error;
@@ -93,13 +94,16 @@ pub struct Swarm {
     /// WebAssembly engine that checks programs and reduces their outputs.
     engine: Engine,
     runtime: Handle,
+    /// Task of the run of [`Shared::step`].
+    run: JoinHandle<()>,
 }
 
 /// State shared by a node and the jobs of its host program.
 #[derive(Debug)]
 struct Shared {
     node: Node,
-    service: Service,
+    /// Step of the run that all maps and feeds of the host program belong to.
+    step: Step,
     swarm: SwarmName,
     /// The user's settings, as they were when the node started.
     settings: Settings,
@@ -156,10 +160,11 @@ impl Swarm {
         let (settings, swarm) = (Settings::read()?, config.swarm.clone());
         let defaults = settings.choose(JobSpec::default(), Given::default(), &swarm)?;
         let node = config.start().await?;
-        let (service, leaving) =
-            (Service::start(node.clone(), &swarm, None)?, watch::Sender::default());
-        let shared = Arc::new(Shared { node, service, swarm, settings, defaults, leaving });
-        Ok(Swarm { shared, engine, runtime: Handle::current() })
+        let service = Service::start(node.clone(), &swarm, None)?;
+        let ((step, run), leaving) =
+            (Jobs::start(&service, Reporter(Arc::new(Log))), watch::Sender::default());
+        let shared = Arc::new(Shared { node, step, swarm, settings, defaults, leaving });
+        Ok(Swarm { shared, engine, runtime: Handle::current(), run })
     }
 
     /// Joins a swarm like [`Swarm::join`], and starts a worker on each of `hosts` by ssh, as `essaim
@@ -188,7 +193,7 @@ impl Swarm {
         }
         let (swarm, mut ssh) = (Swarm::join(config).await?, Ssh::default());
         (ssh.logins, ssh.command) = (logins, command);
-        swarm.shared.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;
+        swarm.shared.step.service.add_hosts(ssh, Reporter(Arc::new(Log))).await?;
         Ok(swarm)
     }
 
@@ -232,7 +237,7 @@ impl Swarm {
     pub async fn run(&self, spec: JobSpec) -> Result<Run, run::Error> {
         let options = self.shared.settings.choose(spec, Given::default(), &self.shared.swarm)?;
         let mut swarm = SwarmRef::new(Arc::clone(&self.shared));
-        let run = run::start_chosen(&self.shared.service, options).await?;
+        let run = run::start_chosen(&self.shared.step.service, options).await?;
         let orders = run.orders().clone();
         self.runtime.spawn(async move {
             tokio::select! {
@@ -265,7 +270,9 @@ impl Swarm {
         self.shared.leaving.closed().await;
         // A job that starts at this moment still holds a reference; the job sees `leaving`, and
         // drops the node.
-        if let Some(Shared { service, .. }) = Arc::into_inner(self.shared) {
+        if let Some(service) = Arc::into_inner(self.shared).map(|shared| shared.step.service) {
+            // The run has no job left, so its task ends without an error.
+            let _ = self.run.await;
             service.shutdown().await;
         }
     }

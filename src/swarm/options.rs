@@ -39,7 +39,7 @@ impl Options {
             .iter()
             .map(|(name, path)| mount(name, path, &mut draft))
             .collect::<Result<_, _>>()?;
-        draft.set_demands(Demands { wrong_below: self.wrong_below, is_fresh: false });
+        draft.set_demands(Demands { wrong_below: self.wrong_below, ..Demands::default() });
         let description = Description {
             name: program.name.clone(),
             argv: self.argv,

@@ -9,7 +9,7 @@ use essaim_guest::codec;
 use essaim_node::{Fold, Ordered, Progress, Segment};
 use essaim_run::Finished;
 use essaim_store::{SealedOutput, StoreError};
-use essaim_worker::{JobSpec, StopFlag};
+use essaim_worker::{ProgramSpec, StopFlag};
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 
@@ -27,7 +27,7 @@ pub enum Event {
 /// A job whose outputs are being read by the host program.
 pub struct Reading {
     pub program: Program,
-    pub spec: JobSpec,
+    pub spec: ProgramSpec,
     pub segment: Segment,
     /// Flag that stops the program's reduce function when the result is no longer wanted.
     pub stop: StopFlag,

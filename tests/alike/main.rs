@@ -14,7 +14,8 @@ use std::sync::mpsc::sync_channel;
 use bytes::Bytes;
 use essaim_test_support::{PATIENCE, example};
 use essaim_worker::{
-    Chunk, Engine, EngineConfig, JobSpec, Mode, ProgramId, Report, Request, Role, Sandbox, Workers,
+    Chunk, Engine, EngineConfig, Mode, ProgramId, ProgramSpec, Report, Request, Role, Sandbox,
+    Workers,
 };
 use sandbox::sandbox_processes;
 
@@ -52,12 +53,12 @@ fn run(sandbox: Sandbox, program: &[u8], mode: Mode, chunks: u32) -> Vec<Gave> {
     let workers = workers.unwrap();
     let id = ProgramId { hash: [7; 32], mode };
     let env = vec![("NAME".to_owned(), "value".to_owned())];
-    let mut spec = JobSpec {
+    let mut spec = ProgramSpec {
         argv: vec!["one".to_owned()],
         env,
         out_files: vec!["/".to_owned()],
         seed: id.hash,
-        ..JobSpec::default()
+        ..ProgramSpec::default()
     };
     spec.limits.fuel = mode.metered.then_some(1 << 40);
     workers.submit(Request::Load { program: id, bytes: Bytes::copy_from_slice(program).into() });

@@ -14,7 +14,7 @@ INNER = [f"essaim_{name}" for name in LAYERS]
 MOVED = {
     "essaim_wasi::data::DataFile": "essaim_worker::sandbox::data::DataFile",
     "essaim_wasi::limits::StopFlag": "essaim_worker::limits::StopFlag",
-    "essaim_wasi::spec::JobSpec": "essaim_worker::sandbox::JobSpec",
+    "essaim_wasi::spec::ProgramSpec": "essaim_worker::sandbox::JobSpec",
     "essaim::node::lending::hours::Moment": "essaim::node::hours::Moment",
     "coordinator_free::io::Checks": "coordinator_free::verification::Checks",
 }
@@ -36,6 +36,7 @@ class Library:
         subprocess.run(document, cwd=checkout, env=env, check=True)
         self.docs = checkout / env.get("CARGO_TARGET_DIR", "target") / "doc"
         self.outer = self.listing("essaim")
+        self.shared = [item for crate in SHARED for item in self.listing(crate)]
         self.names = MOVED | dict(self.aliases())
         # Items of the inner crates that a program can name. It cannot name their traits, or call the methods of these.
         self.inner = []
@@ -93,7 +94,7 @@ class Library:
         return fact if fact.startswith("pub use") else re.sub(PATH, rename, fact)
 
     def facts(self):
-        items = [*map(self.unalias, [*self.outer, *(item for crate in SHARED for item in self.listing(crate))]), *self.inner]
+        items = [*map(self.unalias, [*self.outer, *self.shared]), *self.inner]
         # Of the automatic traits, programs rely on `Send` and `Sync`.
         yield from (item for item in items if not re.search(r"^impl.* (!|core::(panic|marker::(Freeze|Un)))", item))
         # A program can build a struct from its fields, and match all variants of an enum.
@@ -114,7 +115,7 @@ class Library:
         """Compiles a program that uses each name in the records `released` that needs no further types."""
         items = [(*item.groups(), fact[item.end() :]) for fact in released if (item := re.match(ITEM, fact))]
         of_traits, is_of_trait = set(), False
-        for item in [*map(self.unalias, self.outer), *self.inner, *(item for crate in SHARED for item in self.listing(crate))]:
+        for item in [*map(self.unalias, self.outer), *self.inner, *self.shared]:
             is_of_trait = " for " in item or "trait" in item if re.match("impl|pub trait", item) else is_of_trait
             of_traits.update([found[2]] if is_of_trait and (found := re.match(ITEM, item)) else [])
         generic = {path for kind, path, rest in items if kind in ["struct", "enum"] and rest.startswith("<")}

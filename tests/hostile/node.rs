@@ -7,7 +7,7 @@ use essaim_jobs::Limits;
 use essaim_test_support::{PATIENCE, process};
 use essaim_worker::process::{ProcessConfig, Processes};
 use essaim_worker::{
-    Author, Chunk, DataFile, Failure, Input, JobSpec, ProgramError, ProgramId, Report, Request,
+    Author, Chunk, DataFile, Failure, Input, ProgramError, ProgramId, ProgramSpec, Report, Request,
     Role,
 };
 use tempfile::TempDir;
@@ -63,7 +63,7 @@ impl Node {
     pub fn job_of(&mut self, job: u64, data: Vec<DataFile>) -> u64 {
         // The lowest byte is the number of the program.
         let other = job + 1_024;
-        let spec = JobSpec { data: data.into(), ..JobSpec::default() };
+        let spec = ProgramSpec { data: data.into(), ..ProgramSpec::default() };
         self.processes.submit(Request::Job { job: other, program: id_of(job as u8), spec });
         other
     }
@@ -77,7 +77,12 @@ impl Node {
     ) -> Result<u64, ProgramError> {
         self.programs += 1;
         let (id, job) = (id_of(self.programs), u64::from(self.programs));
-        let spec = JobSpec { limits, data: data.into(), author: self.author, ..JobSpec::default() };
+        let spec = ProgramSpec {
+            limits,
+            data: data.into(),
+            author: self.author,
+            ..ProgramSpec::default()
+        };
         self.processes.submit(Request::Load { program: id, bytes: program.into() });
         self.processes.submit(Request::Job { job, program: id, spec });
         loop {

@@ -54,7 +54,7 @@ fn begun(world: &World, engine: &str, chunks: u32, wrong_below: Option<f64>) -> 
     for input in ["a", "b"] {
         draft.push_inline(input.as_bytes()).unwrap();
     }
-    draft.set_demands(Demands { wrong_below, is_fresh: false });
+    draft.set_demands(Demands { wrong_below, ..Demands::default() });
     let own = home.keypair("node").unwrap().public();
     let manifest =
         Manifest { author: AuthorId(author.public()), ..model.row().manifest.body.clone() };

@@ -210,6 +210,16 @@ def test_a_run_uses_the_link_of_a_running_node_and_credits_its_browsers(lent):
     assert lent.link in messages and "by browsers" in messages
 
 
+def test_the_page_of_a_job_credits_a_browser_by_name(lent, screen):
+    job = lent.server.submit(GUESTS / "slow.wat", range="0..8", options=["--block", "1", "--no-cache"])
+    screen.open(lent.server, f"jobs/{job}")
+    expect(screen.card("Worth")).to_contain_text("Other machines ran")
+    expect(screen.page.get_by_text("Ada").first).to_be_visible()
+    ada = next(peer for peer in lent.server.api("GET", f"/jobs/{job}/activity")["peers"] if peer["tab"])
+    chunks = lent.server.api("GET", f"/jobs/{job}/chunks?peer={ada['peer']}")["chunks"]
+    assert ada["name"].startswith("Ada") and {chunk["name"] for chunk in chunks} == {ada["name"]}
+
+
 def test_a_run_says_why_it_gets_no_browsers(world):
     node = Inviter(world, "--cpus", "1")
     messages = node.start("--strict", GUESTS / "echo.wat", *VALUES).communicate()[1].decode()

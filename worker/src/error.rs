@@ -1,7 +1,6 @@
 //! Errors of the WebAssembly engine, of programs and of chunks. All are serializable and bounded:
 //! [`TEXT_BYTES`] per message, [`STDERR_BYTES`] of stderr.
 
-pub use essaim_jobs::output::STDERR_BYTES;
 use essaim_jobs::{FailureKind, FailureNote, Limit, Resource, bounds};
 use essaim_wasi::ChunkError;
 use serde::{Deserialize, Serialize};
@@ -9,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::feature::Feature;
 use crate::imports;
 use crate::rust_panic::split_panic;
+
+pub use essaim_jobs::output::STDERR_BYTES;
 
 /// Maximum length of an error message, in bytes. The end of stderr is not included.
 pub const TEXT_BYTES: usize = 1024;
@@ -194,7 +195,7 @@ pub enum Failure {
         stderr: String,
     },
     /// The program ended with a status that does not count as success. See
-    /// [`JobSpec::ok`](crate::JobSpec::ok).
+    /// [`ProgramSpec::ok`](crate::ProgramSpec::ok).
     #[error("the program ended with exit status {code}")]
     Exit {
         /// Exit status of the program.
@@ -253,7 +254,7 @@ pub enum Failure {
         stderr: String,
     },
     /// An output file of the chunk is missing, or cannot be kept. See
-    /// [`JobSpec::out_files`](crate::JobSpec::out_files).
+    /// [`ProgramSpec::out_files`](crate::ProgramSpec::out_files).
     #[error("{message}")]
     OutFile {
         /// Description of the problem, which names the file.

@@ -33,8 +33,10 @@ pub use browser::{BrowserError, for_browsers};
 pub use engine::{Engine, EngineConfig, Interrupt, Mode, TURN, kind, tag};
 pub use error::{EngineError, Failure, ProgramError, STDERR_BYTES, TEXT_BYTES};
 pub use essaim_jobs::Role;
+#[doc(hidden)]
+pub use essaim_wasi::ProgramSpec as JobSpec;
 pub use essaim_wasi::{
-    Author, Chunk, ChunkSpec, Data, DataFile, Handle, Input, JobSpec, StopFlag, Stretch,
+    Author, Chunk, ChunkSpec, Data, DataFile, Handle, Input, ProgramSpec, StopFlag, Stretch,
 };
 pub use feature::Feature;
 pub use inspect::{ProgramInfo, makes_links};

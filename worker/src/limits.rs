@@ -109,7 +109,7 @@ impl Watch {
 #[cfg(test)]
 mod tests {
 
-    use essaim_wasi::{ChunkSpec, Input, JobSpec, Progress, Sink, Stdio};
+    use essaim_wasi::{ChunkSpec, Input, ProgramSpec, Progress, Sink, Stdio};
 
     use super::*;
 
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn a_rule_of_webassembly_is_no_fault_of_the_system() {
         let stdio = Stdio::new(Input::from("").into(), Sink::Buffer { bytes: Vec::new(), most: 0 });
-        let (job, chunk) = (JobSpec::default(), ChunkSpec::map(0));
+        let (job, chunk) = (ProgramSpec::default(), ChunkSpec::map(0));
         let mut limit = Hosted(Guest::new(&job, chunk, stdio, 100, Progress::default()));
         assert!(
             limit.memory_grow_failed(wasmtime::Error::msg("beyond the declared maximum")).is_ok()

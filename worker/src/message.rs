@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use essaim_jobs::Role;
-use essaim_wasi::{Chunk, Input, JobSpec};
+use essaim_wasi::{Chunk, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Mode;
@@ -52,7 +52,7 @@ pub enum Request {
         /// Program of the job. It may be loaded before or after this request.
         program: ProgramId,
         /// Data shared by all chunks of the job.
-        spec: JobSpec,
+        spec: ProgramSpec,
     },
     /// Request to run chunks of a job. Each chunk is answered by exactly one `Finished` or
     /// `Failed`.

@@ -6,7 +6,7 @@
 //! with the reports that wait.
 
 use essaim_jobs::Role;
-use essaim_wasi::{Chunk, Input, JobSpec, Output, Progress, StopFlag, with_values};
+use essaim_wasi::{Chunk, Input, Output, ProgramSpec, Progress, StopFlag, with_values};
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -60,7 +60,7 @@ struct Queue {
     /// Number of chunks waiting for the compilation of their program.
     held: usize,
     programs: HashMap<ProgramId, Loading>,
-    jobs: HashMap<u64, (ProgramId, Arc<JobSpec>)>,
+    jobs: HashMap<u64, (ProgramId, Arc<ProgramSpec>)>,
     /// Ticket number and memory limit of each thread's running chunk.
     running: Vec<Option<(u64, u64)>>,
     /// Number of threads that run chunks or are about to start one.
@@ -105,7 +105,7 @@ struct Loading {
 
 /// Chunks waiting for the compilation of their program.
 struct Held {
-    spec: Arc<JobSpec>,
+    spec: Arc<ProgramSpec>,
     role: Role,
     chunks: Vec<Chunk>,
 }
@@ -118,7 +118,7 @@ struct Item {
 
 struct Work {
     program: Program,
-    spec: Arc<JobSpec>,
+    spec: Arc<ProgramSpec>,
     role: Role,
 }
 

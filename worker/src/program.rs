@@ -9,7 +9,7 @@ use std::{fmt, iter};
 use bytes::Bytes;
 use essaim_jobs::{Role, Roles};
 use essaim_wasi::{
-    Breach, Chunk, ChunkSpec, Guest, Input, JobSpec, Output, Progress, Sink, Source, Stdio,
+    Breach, Chunk, ChunkSpec, Guest, Input, Output, ProgramSpec, Progress, Sink, Source, Stdio,
     StopFlag,
 };
 use wasmtime::{
@@ -115,7 +115,7 @@ impl Program {
     }
 
     /// Checks that the program exports the function that should run its chunks. `invoke` is the
-    /// function of [`JobSpec::invoke`].
+    /// function of [`ProgramSpec::invoke`].
     ///
     /// # Errors
     /// Returns [`ProgramError::NoFunction`] otherwise.
@@ -141,7 +141,7 @@ impl Program {
     /// Returns the failure and the CPU time in microseconds.
     pub fn run(
         &self,
-        job: &JobSpec,
+        job: &ProgramSpec,
         chunk: ChunkSpec,
         stdin: impl Into<Input>,
         stop: &StopFlag,
@@ -156,7 +156,7 @@ impl Program {
     /// each tick of the epoch; `progress` receives the progress that the program reports.
     pub(crate) fn execute(
         &self,
-        job: &JobSpec,
+        job: &ProgramSpec,
         role: Role,
         chunk: Chunk,
         stop: &StopFlag,
@@ -182,7 +182,7 @@ impl Program {
     /// stays.
     pub fn run_streaming(
         &self,
-        job: &JobSpec,
+        job: &ProgramSpec,
         chunk: ChunkSpec,
         stdin: impl Iterator<Item = Bytes> + Send + 'static,
         stdout: impl Write + Send + 'static,
@@ -199,7 +199,7 @@ impl Program {
     /// this crate or of the engine, and must not end the worker.
     fn guarded(
         &self,
-        job: &JobSpec,
+        job: &ProgramSpec,
         chunk: ChunkSpec,
         file: Option<(String, Input)>,
         stdio: Stdio,
@@ -216,7 +216,7 @@ impl Program {
     /// Runs a chunk in a new sandbox. `file` is the chunk's input as a file, with the file's name.
     fn instantiate_and_call(
         &self,
-        job: &JobSpec,
+        job: &ProgramSpec,
         chunk: ChunkSpec,
         file: Option<(String, Input)>,
         stdio: Stdio,
@@ -286,7 +286,7 @@ impl Program {
         &self,
         store: &mut Store<Hosted>,
         instance: Instance,
-        job: &JobSpec,
+        job: &ProgramSpec,
     ) -> wasmtime::Result<()> {
         match (&job.invoke, &self.start) {
             (None, Some(start)) => {
@@ -343,7 +343,7 @@ fn invoke(store: &mut Store<Hosted>, instance: Instance, name: &str) -> wasmtime
 fn failure(
     error: &wasmtime::Error,
     guest: &Guest,
-    job: &JobSpec,
+    job: &ProgramSpec,
     host_memory_bytes: u64,
 ) -> Option<Failure> {
     let stderr = guest.stdio.stderr();
@@ -376,7 +376,7 @@ fn failure(
 fn of_trap(
     error: &wasmtime::Error,
     guest: &Guest,
-    job: &JobSpec,
+    job: &ProgramSpec,
     host_memory_bytes: u64,
 ) -> Failure {
     let (stderr, limits) = (guest.stdio.stderr(), &job.limits);

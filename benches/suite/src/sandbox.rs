@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use essaim_worker::{
-    ChunkSpec, Engine, EngineConfig, Interrupt, JobSpec, Program, StopFlag, thread_cpu,
+    ChunkSpec, Engine, EngineConfig, Interrupt, Program, ProgramSpec, StopFlag, thread_cpu,
 };
 
 use crate::Error;
@@ -40,7 +40,8 @@ impl Guest {
     /// Returns an error if a run fails, which would be a bug.
     pub fn slowdown(&self, workload: &Workload, input: &Input) -> Result<f64, Error> {
         let piece = pieces(input, 1).swap_remove(0);
-        let mut spec = JobSpec { argv: vec![workload.kernel.to_owned()], ..JobSpec::default() };
+        let mut spec =
+            ProgramSpec { argv: vec![workload.kernel.to_owned()], ..ProgramSpec::default() };
         spec.limits.millis = LIMIT_MS;
         let mut ratios = Vec::new();
         for _ in 0..TRIES {

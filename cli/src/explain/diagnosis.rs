@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use essaim_node::{BROWSERS, Cause, Finding};
+use essaim_jobs::NodeId;
+use essaim_node::{Cause, Finding, Worker};
 
 use crate::format::{self, coarse_duration, count, size};
 use crate::jobs::remedy;
@@ -46,7 +47,12 @@ pub fn sentence(found: &Finding) -> String {
         },
         Cause::DiskFull => format!("the disk of {who} is full"),
         Cause::OtherVersion => format!("{who} runs another version of essaim"),
-        Cause::Refuses if found.peers == [BROWSERS.to_string()] => {
+        Cause::Refuses
+            if found
+                .peers
+                .iter()
+                .any(|it| NodeId::parse(it).map(Worker::from) == Some(Worker::Tabs)) =>
+        {
             "invited browsers do not take part in the job".to_owned()
         }
         Cause::Refuses => format!("{who} does not take part in the job"),

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use essaim_jobs::{Diagnostic, JobId, NodeId, printable_line};
 use essaim_node::{Cause, ChunkLabels, Finding, JobOutcome, Segment};
 use essaim_service::control;
-use essaim_store::{Home, HomeExt, SavedJob, free_bytes};
+use essaim_store::{Home, HomeExt, OutputParts, SavedJob, free_bytes};
 use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
@@ -19,7 +19,8 @@ use super::console::{Console, print};
 use super::fail::Fail;
 use super::format::{counts, short};
 use super::homes::{Reached, reach};
-use super::jobs::{HomeJobs, KnownJob, ending, job_prefix, over, remedy, result};
+use super::jobs::catalog::{Catalog, JobRecord, State};
+use super::jobs::{ending, job_prefix, remedy, result};
 use super::node::NodeOptions;
 
 pub use diagnosis::{hint, sentence};
@@ -54,15 +55,11 @@ struct Report {
     job: String,
     /// Name of the job, derived from the file name of its program.
     name: String,
-    /// State of the job: `ended`, or that of an unfinished job.
-    state: &'static str,
+    state: State,
     /// Result of an ended job: `done`, `cancelled` or `failed`.
     result: Option<&'static str>,
     /// Description of the job's progress or end for people.
     progress: String,
-    /// Time at which the job ended, in milliseconds since the Unix epoch. For an unfinished job,
-    /// this is the time of its submission.
-    at_ms: u64,
     /// Reasons why the job is waiting or has failed, starting with the most direct one.
     findings: Vec<Finding>,
 }
@@ -78,23 +75,18 @@ pub async fn explain(
     wanted: &Explain,
 ) -> Result<(), Fail> {
     let prefix = wanted.job.as_deref().map(job_prefix).transpose()?;
-    let is_wanted = |job: &str| prefix.as_ref().is_none_or(|prefix| job.starts_with(prefix));
-    let (mut reports, mut ended) = (Vec::new(), Vec::new());
-    for home in options.homes()? {
-        let HomeJobs { unfinished: jobs, outcomes, silence } = HomeJobs::read(&home).await?;
-        silence.iter().for_each(|silence| console.warn(silence, "no-answer"));
-        for job in jobs.iter().filter(|job| is_wanted(&job.id.to_string())) {
-            reports.push(of_unfinished(&home, job, &outcomes, wanted.chunk).await?);
-        }
-        let over = over(&outcomes, &jobs).filter(|outcome| is_wanted(&outcome.job));
-        ended.extend(over.map(|outcome| (home.clone(), outcome.clone())));
+    let Catalog { jobs, silences } =
+        Catalog::read(&options.homes()?, &prefix.unwrap_or_default()).await?;
+    silences.iter().for_each(|silence| console.warn(silence, "no-answer"));
+    let mut reports = Vec::new();
+    for job in jobs.iter().filter(|job| job.is_stored) {
+        reports.push(of_unfinished(job, wanted.chunk).await?);
     }
     if reports.is_empty() {
-        let last = ended.iter().max_by_key(|(_, outcome)| outcome.ended_ms);
+        let last = jobs.first().and_then(|job| Some((&job.home, job.end()?)));
         let (home, last) = last.ok_or_else(|| nothing_known(wanted.job.as_deref()))?;
         reports.push(of_ended(home, last, wanted.chunk)?);
     }
-    reports.sort_by_key(|report| report.at_ms);
     for report in &reports {
         let texts = if console.is_json() { report.as_json() } else { vec![report.as_text()] };
         texts.into_iter().try_for_each(print)?;
@@ -134,17 +126,11 @@ pub fn check_chunk(job: &str, chunk: Option<u32>, first: u32, chunks: u64) -> Re
 }
 
 impl Report {
-    fn unfinished(job: &KnownJob, state: &'static str, findings: Vec<Finding>) -> Report {
-        let progress = counts(job.chunks, job.sealed, job.failed, "here");
-        Report {
-            job: job.id.to_string(),
-            name: job.name.clone(),
-            state,
-            result: None,
-            progress: format!("{progress}, {state}"),
-            at_ms: job.created_ms,
-            findings,
-        }
+    fn unfinished(record: &JobRecord, findings: Vec<Finding>) -> Report {
+        let (job, state) = (&record.summary, record.state());
+        let progress = counts(job.chunks.into(), job.sealed.into(), job.failed.into(), "here");
+        let (name, progress) = (printable_line(&job.name), format!("{progress}, {}", state.name()));
+        Report { job: job.job.to_string(), name, state, result: None, progress, findings }
     }
 
     /// Formats the report as several lines of text. A hint for several findings follows the first.
@@ -171,7 +157,7 @@ impl Report {
             let mut fields = json!(Explanation::new(finding.clone(), short(&self.job)));
             fields["job"] = self.job.as_str().into();
             fields["name"] = self.name.as_str().into();
-            fields["state"] = self.state.into();
+            fields["state"] = self.state.name().into();
             fields["result"] = self.result.into();
             fields.to_string()
         });
@@ -204,10 +190,9 @@ fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Rep
     Ok(Report {
         job: outcome.job.clone(),
         name: outcome.name.clone(),
-        state: "ended",
+        state: State::Ended,
         result: Some(result(outcome)),
         progress: ending(outcome),
-        at_ms: outcome.ended_ms,
         findings: findings.into_iter().map(complete).collect(),
     })
 }
@@ -220,44 +205,30 @@ fn seconds_since(outcome: &JobOutcome) -> Option<u64> {
 
 /// Returns the report on an unfinished job. The process that follows the job knows the reasons.
 /// Without such a process, the disk is searched for them.
-async fn of_unfinished(
-    home: &Path,
-    job: &KnownJob,
-    outcomes: &[JobOutcome],
-    chunk: Option<u32>,
-) -> Result<Report, Fail> {
-    check_chunk(&job.id.short(), chunk, job.first_chunk, job.chunks)?;
-    let (state, findings) = if job.followed {
-        let ask = async || control::explain(home, job.id, chunk).await.map(Some);
-        let Reached::Node(Some(findings)) = reach(home, Home::check_free, ask).await? else {
-            return of_closed(home, job, chunk).await;
-        };
-        ("followed", findings)
-    } else {
-        let finding = match chunk.and_then(|chunk| of_stored(home, job.id, chunk)) {
-            Some(finding) => finding,
-            None => Finding { chunk, ..of_detached(home, job, outcomes) },
-        };
-        (job.state(outcomes), vec![finding])
-    };
-    Ok(Report::unfinished(job, state, findings))
-}
-
-/// Returns the report on a job that was followed a moment ago, but is not open at its node: it has
-/// just ended or been left, or is about to begin.
-async fn of_closed(home: &Path, job: &KnownJob, chunk: Option<u32>) -> Result<Report, Fail> {
-    let HomeJobs { outcomes, .. } = HomeJobs::read(home).await?;
-    match outcomes.iter().find(|outcome| job.is(outcome) && outcome.is_over()) {
+async fn of_unfinished(record: &JobRecord, chunk: Option<u32>) -> Result<Report, Fail> {
+    let JobRecord { summary: job, home, .. } = record;
+    check_chunk(&job.job.short(), chunk, job.first_chunk, job.chunks.into())?;
+    if !job.followed {
+        let stored = chunk.and_then(|chunk| of_stored(home, job.job, chunk));
+        let finding = stored.unwrap_or_else(|| Finding { chunk, ..of_detached(record) });
+        return Ok(Report::unfinished(record, vec![finding]));
+    }
+    let ask = async || control::explain(home, job.job, chunk).await.map(Some);
+    if let Reached::Node(Some(findings)) = reach(home, Home::check_free, ask).await? {
+        return Ok(Report::unfinished(record, findings));
+    }
+    // The job has just ended or been left, or is about to begin.
+    let now = Catalog::read(std::slice::from_ref(home), &job.job.to_string()).await?;
+    match now.jobs.first().and_then(JobRecord::end) {
         Some(outcome) => of_ended(home, outcome, chunk),
-        None => Ok(Report::unfinished(job, "followed", Vec::new())),
+        None => Ok(Report::unfinished(record, Vec::new())),
     }
 }
 
 /// Finds the reason why a detached job makes no progress.
-fn of_detached(home: &Path, job: &KnownJob, outcomes: &[JobOutcome]) -> Finding {
-    let missing = job.chunks.saturating_sub(job.sealed);
-    let detached = Finding { number: Some(missing), ..Finding::of(Cause::Detached) };
-    let outcome = outcomes.iter().find(|outcome| job.is(outcome));
+fn of_detached(JobRecord { summary: job, home, outcome, .. }: &JobRecord) -> Finding {
+    let (missing, outcome) = (job.chunks.saturating_sub(job.sealed), outcome.as_ref());
+    let detached = Finding { number: Some(missing.into()), ..Finding::of(Cause::Detached) };
     let last = outcome.and_then(|outcome| outcome.findings.first());
     // A job whose outputs are all here may be over, but its output has not been printed.
     let mut found = match last {
@@ -282,7 +253,7 @@ fn of_stored(home: &Path, job: JobId, chunk: u32) -> Option<Finding> {
     let (manifest, inputs, outputs) =
         (Arc::new(row.manifest.body), Arc::new(inputs), Arc::new(outputs));
     let chunk = chunk.checked_sub(manifest.first_chunk)?;
-    let output = outputs.get(chunk)?;
+    let output = outputs.standing_for(chunk, outputs.get(chunk)?).pop()?;
     let mut found = [Finding::of_output(chunk, &output, me)];
     ChunkLabels::new(Segment { manifest, inputs, outputs }).complete(&mut found, me);
     let [found] = found;

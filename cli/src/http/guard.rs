@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use essaim_jobs::BlobId;
+use tracing::{Instrument, debug_span};
 
 use super::problem::Problem;
 use crate::web::connections::Connection;
@@ -159,7 +160,11 @@ pub async fn guard(
     next: Next,
 ) -> Response {
     let mut response = match guard.check(&request, &connection) {
-        Ok(()) => next.run(request).await,
+        Ok(()) => {
+            let span =
+                debug_span!("request", method = %request.method(), path = request.uri().path());
+            next.run(request).instrument(span).await
+        }
         Err(problem) => problem.into_response(),
     };
     let required = match response.status() {

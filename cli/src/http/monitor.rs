@@ -16,7 +16,7 @@ use essaim_node::{
 };
 use essaim_service::Service;
 use essaim_service::control::{JobSummary, NodeStatus};
-use essaim_store::SavedJob;
+use essaim_store::{InputsExt, OutputParts, SavedJob};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard, watch};
 
 use super::elsewhere::Elsewhere;
@@ -85,16 +85,19 @@ impl Record {
         let Tally { sealed, given_up, .. } = self.tally;
         let (rate, left) = (&self.tally.rate, self.manifest.chunks - sealed);
         let machines = working(self.snapshot.as_ref()?).count() as u32;
+        let divided =
+            self.segment.as_ref().filter(|_| given_up > 0).map(|it| it.outputs.divided().len());
+        let given_up = given_up.saturating_sub(divided.unwrap_or(0) as u32);
         let progress = Progress { sealed, given_up, ..Progress::default() };
         Some(JobInfo {
-            warnings: Vec::new(),
-            summary: JobSummary::new(job, &self.manifest, &progress, true),
-            state: JobState::Running,
-            ended_ms: None,
             rate: rate.per_second().unwrap_or(0.0),
-            eta_seconds: rate.seconds_for(left),
+            eta_seconds: rate.seconds_for(left.into()),
             machines,
-            stored: true,
+            ..JobInfo::new(
+                JobSummary::new(job, &self.manifest, &progress, true),
+                JobState::Running,
+                true,
+            )
         })
     }
 }
@@ -255,7 +258,11 @@ impl Monitor {
     /// Returns an error if the job has ended, and its files are gone.
     pub async fn segment(&self, job: JobId) -> Result<Segment, Problem> {
         let mut record = self.record(job).await?;
-        let segment = record.segment.take().map_or_else(|| self.read(job), Ok)?;
+        // The parts of a divided chunk move with the job's folder.
+        let has_moved = record.snapshot.is_none() && record.tally.given_up > 0;
+        let segment =
+            record.segment.take().filter(|it| !has_moved || it.inputs.cutting().is_none());
+        let segment = segment.map_or_else(|| self.read(job), Ok)?;
         Ok(record.segment.insert(segment).clone())
     }
 
@@ -308,7 +315,7 @@ impl Jobs {
     /// Describes all jobs, the newest first.
     fn list(&self) -> Vec<JobInfo> {
         let mut all: HashMap<JobId, JobInfo> =
-            self.stored.jobs().map(|job| (job.summary.job, job.clone())).collect();
+            self.stored.jobs().map(|job| (job.summary.job, job)).collect();
         all.extend(self.elsewhere.jobs().map(|job| (job.summary.job, job)));
         for (job, record) in &self.records {
             all.extend(record.info(*job).map(|info| (*job, info)));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::NodeId;
 use essaim_node::{JobSnapshot, MemberSnapshot};
-use essaim_store::{Outputs, SealedChunk};
+use essaim_store::{Outputs, RunsExt, SealedChunk};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -48,9 +48,12 @@ pub struct Range {
 }
 
 /// Finished work of one machine.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Worker {
+    /// Identifier of the node, or of the browser's tab.
     pub node: NodeId,
+    /// Name of a tab; `None` for a node.
+    pub tab: Option<String>,
     /// Number of chunks with a final result.
     pub sealed: u32,
     /// Processor time of these chunks, in microseconds.
@@ -102,11 +105,18 @@ impl Tally {
 
     /// Counts the chunks that have become final since the last call with the same outputs.
     pub fn count(&mut self, outputs: &Outputs) {
-        outputs.for_each_after(self.sealed as usize, |sealed| self.add(sealed));
+        let counted = self.sealed as usize;
+        let add = |sealed: SealedChunk<'_>| self.add(sealed, outputs.runs().tab(sealed.chunk));
+        outputs.for_each_after(counted, add);
     }
 
-    fn add(&mut self, SealedChunk { chunk, worker, failed, cpu_micros }: SealedChunk<'_>) {
-        let worker = worker.filter(|_| !failed).and_then(|node| self.index(node));
+    fn add(
+        &mut self,
+        SealedChunk { chunk, worker, failed, cpu_micros }: SealedChunk<'_>,
+        tab: Option<(NodeId, String)>,
+    ) {
+        let (tab, name) = tab.unzip();
+        let worker = tab.as_ref().or(worker).filter(|_| !failed).and_then(|node| self.index(node));
         let range = &mut self.ranges[(chunk / self.width) as usize];
         range.sealed += 1;
         range.given_up += u32::from(failed);
@@ -114,6 +124,7 @@ impl Tally {
         self.given_up += u32::from(failed);
         self.cpu_micros += u64::from(cpu_micros);
         let Some(at) = worker else { return };
+        self.workers[at].tab = name;
         self.workers[at].sealed += 1;
         self.workers[at].cpu_micros += u64::from(cpu_micros);
         if range.lead == 0 {
@@ -127,7 +138,7 @@ impl Tally {
         let known = self.workers.iter().position(|worker| worker.node == *node);
         known.or_else(|| {
             let at = Some(self.workers.len()).filter(|at| *at < WORKERS)?;
-            self.workers.push(Worker { node: *node, sealed: 0, cpu_micros: 0 });
+            self.workers.push(Worker { node: *node, tab: None, sealed: 0, cpu_micros: 0 });
             Some(at)
         })
     }
@@ -143,7 +154,7 @@ impl Tally {
             NodeId::parse(&member.peer).map(|node| self.index(&node));
         }
         self.seconds = seconds;
-        self.rate.observe(now, self.sealed);
+        self.rate.observe(now - began, self.sealed.into());
         if snapshot.is_some()
             && self.samples.last().is_some_and(|last| seconds < last.seconds + self.step)
         {
@@ -169,7 +180,7 @@ mod tests {
 
     fn add(tally: &mut Tally, chunk: u32, worker: u8, failed: bool) {
         let worker = Some(&NodeId([worker; 32]));
-        tally.add(SealedChunk { chunk, worker, failed, cpu_micros: 10 });
+        tally.add(SealedChunk { chunk, worker, failed, cpu_micros: 10 }, None);
     }
 
     #[test]

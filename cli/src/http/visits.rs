@@ -7,16 +7,13 @@ use essaim_service::Service;
 use essaim_service::control::{self, Connection};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::task::JoinSet;
 
 use super::{Listener, Owner, Page, Server};
 use crate::args::http::HttpArgs;
 use crate::fail::Fail;
 use crate::node::NodeOptions;
-
-/// Maximum length of the node's answer, in bytes.
-const ANSWER_BYTES: u64 = 64 << 10;
 
 /// Page that a command asks for.
 #[derive(Serialize, Deserialize)]
@@ -33,13 +30,10 @@ struct Wish {
 /// Returns an error if the node has ended, or cannot serve the page as `args` say.
 pub async fn visit(service: &Service, args: &HttpArgs) -> Result<(Page, Connection), Fail> {
     let wish = Wish { address: args.address, hosts: args.hosts.clone(), cores: service.cores() };
-    let exchange = async {
-        let mut node = control::connect(service.home().dir(), &json!({ "page": wish })).await?;
-        let mut line = String::new();
-        (&mut node).take(ANSWER_BYTES).read_line(&mut line).await?;
-        std::io::Result::Ok((serde_json::from_str::<Result<Page, Fail>>(&line)?, node))
-    };
-    let (page, node) = exchange.await.map_err(|_| Fail::new("the node has ended", "start it"))?;
+    let answer =
+        control::exchange::<Result<Page, Fail>>(service.home().dir(), &json!({ "page": wish }))
+            .await;
+    let (page, node) = answer.map_err(|_| Fail::new("the node has ended", "start it"))?;
     Ok((page?, node))
 }
 
@@ -68,7 +62,7 @@ impl Visits {
         let page = self.page(service, options, wish).await;
         self.open.spawn(async move {
             // The command may end at any time.
-            let _ = command.write_all(format!("{}\n", json!(page)).as_bytes()).await;
+            let _ = control::respond(&mut command, &page).await;
             let _ = command.read_u8().await;
         });
     }

@@ -5,9 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use essaim_net::{self as net, MachineName, PeerAddr, shared_address};
 use essaim_node::TabPort;
-use essaim_service::Service;
+use essaim_service::{Service, control};
 use serde_json::json;
-use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -56,8 +55,7 @@ pub fn start(console: Console, service: &Service) {
                         Err(error) => Err(Fail::of(&error, "use the node's version of essaim")),
                     };
                     // The client may have gone.
-                    let line = format!("{}\n", json!(answer));
-                    let _ = timeout(LOOK_EVERY, client.write_all(line.as_bytes())).await;
+                    let _ = timeout(LOOK_EVERY, control::respond(&mut client, &answer)).await;
                 }
                 () = tokio::time::sleep(LOOK_EVERY), if inviter.open.is_some() => {}
             }

@@ -17,7 +17,6 @@ use essaim_jobs::Diagnostic;
 use essaim_node::TabReport;
 use essaim_service::{Service, control};
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 
 use crate::console::{Console, print};
 use crate::fail::Fail;
@@ -26,8 +25,7 @@ use crate::format::{coarse_duration, count};
 pub use self::inviter::start;
 pub use self::link::{Invitation, Link, Place, Terms, Wish};
 
-/// Maximum length of a node's answer, in bytes, and maximum time until it arrives.
-const ANSWER_BYTES: u64 = 1 << 20;
+/// Maximum time until a node's answer arrives.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends a request to the node in a home. Returns `None` if no node there can invite browsers.
@@ -35,13 +33,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// Returns an error if the node cannot make the link.
 pub async fn ask(home: &Path, wish: &Wish) -> Result<Option<Invitation>, Fail> {
-    let exchange = async {
-        let node = control::connect(home, &json!({ "invite": wish })).await.ok()?;
-        let mut line = String::new();
-        node.take(ANSWER_BYTES).read_line(&mut line).await.ok()?;
-        serde_json::from_str::<Result<Invitation, Fail>>(&line).ok()
-    };
-    tokio::time::timeout(ANSWER_TIMEOUT, exchange).await.ok().flatten().transpose()
+    let line = json!({ "invite": wish });
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, control::exchange(home, &line)).await;
+    answer.ok().and_then(Result::ok).map(|(invitation, _)| invitation).transpose()
 }
 
 /// Makes a link to a node if there are `terms` for one, and shows it. Returns true if the link

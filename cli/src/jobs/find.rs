@@ -1,145 +1,21 @@
-//! Finds the jobs of this user. They are read from the home folders on the disk, or requested from
-//! the nodes that run in these folders.
+//! Finds the stored job that a command names.
 
 use std::path::{Path, PathBuf};
 
 use essaim_base::saved::whole::{self, SHORT_BYTES};
-use essaim_jobs::{ChunkSet, Diagnostic, JobId, printable_line};
-use essaim_node::{JobOutcome, saved_progress};
+use essaim_jobs::JobId;
 use essaim_service::Storage;
-use essaim_service::control::{self, JobSummary};
-use essaim_store::{Home, HomeExt, JobFiles, SavedJob, StoreError};
+use essaim_service::control::JobSummary;
+use essaim_store::{JobFiles, SavedJob};
 
+use super::catalog::{Catalog, JobRecord};
 use super::ended::{EndedJob, is_over};
 use crate::fail::Fail;
-use crate::homes::{Access, Reached, access, in_use, reach};
+use crate::homes::{Access, access, in_use};
 use crate::node::NodeOptions;
 
 /// Minimum and maximum number of digits in a job identifier on the command line.
 const PREFIX_DIGITS: std::ops::RangeInclusive<usize> = 4..=64;
-
-/// Unfinished job of this user.
-pub struct KnownJob {
-    /// Identifier of the job.
-    pub id: JobId,
-    /// Name of the job, with special characters escaped for a terminal.
-    pub name: String,
-    /// Number of chunks in the job.
-    pub chunks: u64,
-    /// Number of the job's first chunk in the whole run, which may consist of several jobs.
-    pub first_chunk: u32,
-    /// Number of chunks whose outputs are stored on this machine.
-    pub sealed: u64,
-    /// These chunks. The set is empty if only their number is known.
-    pub here: ChunkSet,
-    /// Number of failed chunks that will not run again. They are included in `sealed`.
-    pub failed: u64,
-    /// Time at which the job was submitted, in milliseconds since the Unix epoch.
-    pub created_ms: u64,
-    /// True if a running process is waiting for the job's results.
-    pub followed: bool,
-    /// Home folder of the node that stores the job.
-    pub home: PathBuf,
-}
-
-impl KnownJob {
-    /// True if `outcome` is an earlier outcome of this job.
-    pub fn is(&self, outcome: &JobOutcome) -> bool {
-        self.id.to_string() == outcome.job
-    }
-
-    /// Returns the state of the job: `followed` if a command waits for its results, `detached` if
-    /// peers continue it, `uncollected` if it has ended but is still stored, and otherwise
-    /// `interrupted`. `outcomes` are those in the job's home.
-    pub fn state(&self, outcomes: &[JobOutcome]) -> &'static str {
-        let is_handed_over = |outcome: &JobOutcome| outcome.is_handed_over && self.is(outcome);
-        if self.followed {
-            "followed"
-        } else if outcomes.iter().any(is_handed_over) {
-            "detached"
-        } else if self.sealed == self.chunks
-            || outcomes.iter().any(|end| self.is(end) && end.is_over())
-        {
-            "uncollected"
-        } else {
-            "interrupted"
-        }
-    }
-}
-
-/// Jobs that were submitted from one home, at one moment.
-#[derive(Default)]
-pub struct HomeJobs {
-    pub unfinished: Vec<KnownJob>,
-    /// Outcomes of the latest jobs, the latest first. Some may have been continued since.
-    pub outcomes: Vec<JobOutcome>,
-    /// Warning that the jobs are unknown, because the process that has the home does not answer.
-    pub silence: Option<Diagnostic>,
-}
-
-impl HomeJobs {
-    /// Reads the jobs in a home, or requests them from its node.
-    ///
-    /// # Errors
-    /// Returns an error if the home cannot be read, or the answer of its node is broken.
-    pub async fn read(dir: &Path) -> Result<HomeJobs, Fail> {
-        let ask = async || Ok(control::jobs(dir).await?.zip(control::outcomes(dir).await?));
-        let (unfinished, outcomes) = match reach(dir, Home::visit, ask).await? {
-            Reached::Free(home) => {
-                let read = || {
-                    let saved = SavedJob::all(&home)?;
-                    let jobs = saved.iter().map(|saved| detached(saved, dir));
-                    Ok((jobs.collect::<Result<_, _>>()?, essaim_node::outcomes(&home)?))
-                };
-                read().map_err(|error: StoreError| Fail::of(&error, error.hint()))?
-            }
-            Reached::Node((jobs, outcomes)) => {
-                (jobs.into_iter().map(|job| known(job, dir)).collect(), outcomes)
-            }
-            Reached::Busy => {
-                let message = format!(
-                    "the jobs in {} are unknown: the process that uses this home does not answer",
-                    dir.display()
-                );
-                let silence = Diagnostic::new(message, "try again when that process has ended");
-                return Ok(HomeJobs { silence: Some(silence), ..HomeJobs::default() });
-            }
-        };
-        Ok(HomeJobs { unfinished, outcomes, silence: None })
-    }
-}
-
-/// Returns the outcomes of the jobs that are over, and have not been continued since. `unfinished`
-/// are the unfinished jobs in the same home.
-pub fn over<'a>(
-    outcomes: &'a [JobOutcome],
-    unfinished: &'a [KnownJob],
-) -> impl Iterator<Item = &'a JobOutcome> {
-    let is_unfinished = move |outcome: &JobOutcome| unfinished.iter().any(|job| job.is(outcome));
-    outcomes.iter().filter(move |outcome| outcome.is_over() && !is_unfinished(outcome))
-}
-
-/// Describes an unfinished job that was read from the disk.
-fn detached(saved: &SavedJob, home: &Path) -> Result<KnownJob, StoreError> {
-    let progress = saved_progress(saved)?;
-    let summary = JobSummary::new(saved.id(), &saved.row().manifest.body, &progress, false);
-    Ok(KnownJob { here: saved.sealed()?, ..known(summary, home) })
-}
-
-fn known(job: JobSummary, home: &Path) -> KnownJob {
-    KnownJob {
-        id: job.job,
-        name: printable_line(&job.name),
-        chunks: job.chunks.into(),
-        first_chunk: job.first_chunk,
-        sealed: job.sealed.into(),
-        here: ChunkSet::new(),
-        failed: job.failed.into(),
-        created_ms: job.created_ms,
-        followed: job.followed,
-        home: home.to_owned(),
-    }
-}
 
 /// Checks that `text` is a valid prefix of a job identifier, and converts it to lower case.
 ///
@@ -209,21 +85,22 @@ impl From<Unavailable> for Fail {
 /// # Errors
 /// Returns the errors of [`read`], and an error if a process that accepts no clients uses the home.
 pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFiles), Unavailable> {
-    let job = unfinished(options, prefix).await?;
-    let Some(access) = access(&job.home).await? else {
-        return Err(match job.followed {
-            true => Unavailable::Followed { home: job.home, id: job.id },
-            false => Unavailable::HomeInUse(in_use(&job.id.short(), &job.home)),
+    let JobRecord { summary: JobSummary { job: id, followed, .. }, home, .. } =
+        unfinished(options, prefix).await?;
+    let Some(access) = access(&home).await? else {
+        return Err(match followed {
+            true => Unavailable::Followed { home, id },
+            false => Unavailable::HomeInUse(in_use(&id.short(), &home)),
         });
     };
     let files = match &access {
         Access::Free(home) => {
-            let saved = SavedJob::find(home, job.id).map_err(|e| Fail::of(&e, e.hint()))?;
+            let saved = SavedJob::find(home, id).map_err(|e| Fail::of(&e, e.hint()))?;
             saved.map(|saved| saved.files())
         }
-        Access::Node(service) => service.home().job(job.id)?,
+        Access::Node(service) => service.home().job(id)?,
     };
-    Ok((access, files.ok_or_else(|| finished(job.id))?))
+    Ok((access, files.ok_or_else(|| finished(id))?))
 }
 
 /// Returns the stored job whose identifier begins with `prefix`, and its home. Nothing is locked.
@@ -232,7 +109,8 @@ pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFil
 /// Returns an error if there is no such job, if the job is over, if several jobs match, or if a home
 /// cannot be read.
 pub async fn read(options: &NodeOptions, prefix: &str) -> Result<(Storage, JobFiles), Unavailable> {
-    let KnownJob { id, home, .. } = unfinished(options, prefix).await?;
+    let JobRecord { summary: JobSummary { job: id, .. }, home, .. } =
+        unfinished(options, prefix).await?;
     let home = Storage::InUse(home);
     let files = home.job(id)?.ok_or_else(|| finished(id))?;
     Ok((home, files))
@@ -245,34 +123,26 @@ pub fn finished(job: JobId) -> Fail {
 }
 
 /// Finds the unfinished job whose identifier begins with `prefix`.
-async fn unfinished(options: &NodeOptions, prefix: &str) -> Result<KnownJob, Unavailable> {
+async fn unfinished(options: &NodeOptions, prefix: &str) -> Result<JobRecord, Unavailable> {
     let prefix = job_prefix(prefix)?;
-    let (mut matching, mut ended, mut silence) = (Vec::new(), Vec::new(), None);
-    for home in options.homes()? {
-        let jobs = HomeJobs::read(&home).await?;
-        matching.extend(
-            jobs.unfinished.into_iter().filter(|it| it.id.to_string().starts_with(&prefix)),
-        );
-        let over =
-            jobs.outcomes.into_iter().filter(|end| end.is_over() && end.job.starts_with(&prefix));
-        ended.extend(over.map(|outcome| EndedJob { home: home.clone(), outcome }));
-        silence = silence.or(jobs.silence);
-    }
-    if matching.len() > 1 {
+    let Catalog { jobs, silences } = Catalog::read(&options.homes()?, &prefix).await?;
+    if jobs.get(1).is_some_and(|job| job.is_stored) {
         return Err(
             Fail::new(format!("several jobs begin with {prefix}"), "give more digits").into()
         );
     }
-    let latest = ended.into_iter().max_by_key(|ended| ended.outcome.ended_ms);
-    matching.pop().ok_or_else(|| match (latest, silence) {
-        (Some(ended), _) => Unavailable::Ended(Box::new(ended)),
-        (None, Some(silence)) => Unavailable::HomeInUse(silence.into()),
+    match (jobs.into_iter().next(), silences.into_iter().next()) {
+        (Some(JobRecord { is_stored: false, outcome: Some(outcome), home, .. }), _) => {
+            Err(Unavailable::Ended(Box::new(EndedJob { home, outcome })))
+        }
+        (Some(job), _) => Ok(job),
+        (None, Some(silence)) => Err(Unavailable::HomeInUse(silence.into())),
         (None, None) => {
             let hint = "`essaim jobs` lists the jobs of this user; with --home DIR, the jobs in \
                         that folder";
-            Unavailable::Unknown(Fail::new(format!("there is no job {prefix}"), hint))
+            Err(Unavailable::Unknown(Fail::new(format!("there is no job {prefix}"), hint)))
         }
-    })
+    }
 }
 
 /// Reads an author's secret key from a file.

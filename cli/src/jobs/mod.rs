@@ -2,6 +2,7 @@
 
 mod attach;
 mod cancel;
+pub mod catalog;
 mod ended;
 mod find;
 mod list;
@@ -10,6 +11,6 @@ mod results;
 pub use attach::attach;
 pub use cancel::cancel;
 pub use ended::{ending, remedy, result};
-pub use find::{HomeJobs, KnownJob, job_prefix, over};
+pub use find::job_prefix;
 pub use list::list;
 pub use results::results;

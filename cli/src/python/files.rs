@@ -52,7 +52,7 @@ impl KnownFiles {
             Fail::of(&error, error.hint())
         };
         let mut draft = home.draft().map_err(unwritten)?;
-        draft.set_demands(Demands { wrong_below: job.wrong_below, is_fresh: false });
+        draft.set_demands(Demands { wrong_below: job.wrong_below, ..Demands::default() });
         inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
         let (mut files, mut env) = (job.data, Vec::new());
         let native = job.native.as_ref().map(NativeRequest::described);

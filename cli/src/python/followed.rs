@@ -1,112 +1,56 @@
 //! Job of a client. Its results are sent to the client as they become final.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
-
-use essaim_jobs::{Diagnostic, JobId};
-use essaim_node::{Bound, End, OutputsBound, Reason};
-use essaim_run::{self as run, Finished, Orders, Reader};
-use essaim_service::report::{Event, Observer, Reporter};
-use essaim_service::{Opened, Service};
+use essaim_jobs::Diagnostic;
+use essaim_node::{Bound, End, OutputsBound, Reason, Segment, bound_fields, doubt};
+use essaim_run::{Finished, JobEnd};
+use essaim_service::report::{Event, Observer};
 use essaim_store::Outputs;
 use serde_json::json;
 use tokio::sync::oneshot;
-use tokio::task::block_in_place;
 
 use super::frames::Client;
 use crate::fail::Fail;
+use crate::format::count;
 use crate::peer_label::peer_label;
 
-/// Job whose results are sent to the client. It stays on the disk until it is released.
-#[derive(Debug)]
-pub struct Followed {
-    pub id: JobId,
-    orders: Orders,
-    outputs: Arc<Outputs>,
-    chunks: u32,
-    /// True if the job is to outlive the client.
-    is_kept: bool,
-    release: oneshot::Sender<()>,
-}
-
-impl Followed {
-    /// Starts to send the results of `job`, which belongs to the request `tag`. The future ends
-    /// when the job is deleted or left.
-    pub fn start(
-        service: &Service,
-        job: Opened,
-        (tag, is_kept): (u64, bool),
-        client: Client,
-    ) -> (Followed, impl Future<Output = ()> + use<>) {
-        let (id, outputs, chunks) = (job.id, Arc::clone(&job.outputs), job.manifest.chunks);
-        let (sent, to) = (Arc::clone(&outputs), client.clone());
-        let reader: Reader = Box::new(move |_, _| {
-            send_all(&sent, chunks, tag, &to).unwrap_or_else(|fail| to.refuse(tag, &fail));
-            Ok(())
-        });
-        let reporter = Reporter(Arc::new(Watcher { tag, client: client.clone() }));
-        let (mut run, home) =
-            (run::follow_with(service, job, Some(reader), reporter), service.home());
-        let (orders, (release, released)) = (run.orders().clone(), oneshot::channel());
-        let followed = Followed { id, orders, outputs, chunks, is_kept, release };
-        let outputs = Arc::clone(&followed.outputs);
-        let task = async move {
-            let ended = run.ended().await;
-            if outputs.sealed().len() < chunks.into() {
-                block_in_place(|| client.refuse(tag, &early_end(&ended.end, &outputs)));
-            }
-            if released.await.is_ok()
-                && let Err(error) = home.forget(id)
-            {
-                tracing::warn!(%error, "a job remains on the disk");
-            }
-        };
-        (followed, task)
-    }
-
-    /// Deletes the job. It is cancelled first, unless it is about to end by itself.
-    pub fn release(self) {
-        if self.outputs.sealed().len() < self.chunks.into() {
-            self.orders.cancel();
-        }
-        // The task lives until it gets this message.
-        let _ = self.release.send(());
-    }
-
-    /// Leaves the job if it is to outlive the client, and releases it otherwise.
-    pub fn leave(self) {
-        if self.is_kept { self.orders.leave(Duration::ZERO) } else { self.release() }
+impl Observer for Client {
+    /// Passes the warning on that a liar has returned results in other jobs.
+    fn event(&self, Event { fields, .. }: Event) {
+        let message = format!(
+            "earlier results may be wrong: a machine that was caught with a wrong result had returned {} of calls",
+            count(fields["results"].as_u64().unwrap_or_default(), "other group")
+        );
+        let hint = "run these calls again, with wrong_below=0.01 or trust=\"quorum\"";
+        self.send("warning", 0, json!(Diagnostic::new(message, hint)), &[]);
     }
 }
 
-/// Observer of the job of the request `tag`, which notes the peers that return wrong results.
-struct Watcher {
+/// Sends the result of each chunk to the client, until the job or the client ends. Blocks.
+///
+/// # Errors
+/// Returns an error if a result is missing.
+pub fn send_all(
+    job: &Segment,
+    ended: oneshot::Receiver<JobEnd>,
     tag: u64,
-    client: Client,
-}
-
-impl Observer for Watcher {
-    fn event(&self, event: Event) {
-        let peers = event.fields["peers"].as_array().filter(|_| event.name == "outvoted");
-        for peer in peers.into_iter().flatten().filter_map(|peer| peer.as_str()) {
-            self.client.tell_evidence(self.tag, |evidence| evidence.add_liar(self.tag, peer));
-        }
-    }
-}
-
-/// Sends the result of each chunk to the client, until the job or the client ends.
-fn send_all(outputs: &Outputs, chunks: u32, tag: u64, client: &Client) -> Result<(), Fail> {
-    let mut by = BTreeMap::<String, u64>::new();
-    for (sent, (chunk, output)) in
-        (1..).zip((0..chunks as usize).map_while(|it| outputs.wait_nth(it)))
-    {
-        *by.entry(output.worker.to_string()).or_default() += 1;
+    client: &Client,
+) -> Result<(), Fail> {
+    let (outputs, chunks, mut ended) = (&job.outputs, job.manifest.chunks as usize, Some(ended));
+    let mut end = || ended.take()?.blocking_recv().ok();
+    for nth in 0..chunks {
+        let (chunk, output) =
+            outputs.wait_nth(nth).ok_or_else(|| early_end(end().map(|it| it.end), outputs))?;
         // A client that has all results knows their bound.
-        if let Some(bound) =
-            (sent == chunks).then(|| outputs.bound()).filter(|it| *it != Bound::default())
+        if nth + 1 == chunks
+            && outputs.bound() != Bound::default()
+            && let Some(JobEnd { bounds: (own, all), .. }) = end()
         {
-            client.tell_evidence(tag, |evidence| evidence.add_job(tag, &bound, &by));
+            client.send(
+                "bound",
+                tag,
+                json!({ "bound": bound_fields(&all), "warning": doubt(&own) }),
+                &[],
+            );
         }
         let Finished { input, peer, cpu, result } = Finished::read(chunk as usize, &output)
             .map_err(|error| {
@@ -134,8 +78,8 @@ fn send_all(outputs: &Outputs, chunks: u32, tag: u64, client: &Client) -> Result
 }
 
 /// Describes the end of a job for a client that still waits for results.
-fn early_end(end: &End, outputs: &Outputs) -> Fail {
-    match (end.reason, &end.trouble) {
+fn early_end(end: Option<End>, outputs: &Outputs) -> Fail {
+    match end.map_or((None, None), |end| (end.reason, end.trouble)) {
         (Some(Reason::Failed), None) if let Some(fatal) = outputs.runs().fatal() => {
             let (peer, Diagnostic { message, hint }) =
                 (peer_label(&fatal.worker), fatal.note.diagnostic());

@@ -9,11 +9,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use essaim_jobs::native::{Native, Origin};
-use essaim_jobs::{Diagnostic, Trust, bounds};
+use essaim_jobs::{Trust, bounds};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::evidence::Evidence;
 use crate::console::event;
 use crate::fail::Fail;
 use crate::stdio::StdWriter;
@@ -137,14 +136,11 @@ fn read_frame(from: &mut impl Read) -> io::Result<Frame> {
 
 /// Stream of events to the client. Threads can share it.
 #[derive(Clone, Debug)]
-pub struct Client {
-    to: Arc<Mutex<StdWriter>>,
-    evidence: Arc<Mutex<Evidence>>,
-}
+pub struct Client(Arc<Mutex<StdWriter>>);
 
 impl Client {
     pub fn new(to: StdWriter) -> Client {
-        Client { to: Arc::new(Mutex::new(to)), evidence: Arc::default() }
+        Client(Arc::new(Mutex::new(to)))
     }
 
     /// Sends the event `name` for the request `tag`, followed by `bytes`. Returns false if the
@@ -153,21 +149,8 @@ impl Client {
         (fields["tag"], fields["len"]) = (json!(tag), json!(bytes.len()));
         let object = event(name, fields).to_string();
         let head = [&(object.len() as u32).to_le_bytes(), object.as_bytes()].concat();
-        let mut to = self.to.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut to = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         to.write_all(&head).and_then(|()| to.write_all(bytes)).is_ok()
-    }
-
-    /// Changes the evidence about the strangers' results, and sends it with the warning that `change`
-    /// returns.
-    pub fn tell_evidence(
-        &self,
-        tag: u64,
-        change: impl FnOnce(&mut Evidence) -> Option<Diagnostic>,
-    ) {
-        let mut evidence = self.evidence.lock().unwrap_or_else(PoisonError::into_inner);
-        let warning =
-            change(&mut evidence).map(|it| json!({ "message": it.message, "hint": it.hint }));
-        self.send("bound", tag, json!({ "bound": evidence.fields(), "warning": warning }), &[]);
     }
 
     /// Reports that the request `tag` has failed. No further event follows for it.

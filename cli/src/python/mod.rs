@@ -4,26 +4,27 @@
 //! on at the peers or in the user's running node, and a later client can attach to them.
 
 mod cores;
-mod evidence;
 mod files;
 mod followed;
 mod frames;
 mod install;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use essaim_jobs::JobId;
 use essaim_net::SwarmName;
-use essaim_run::{Given, JobSpec, Settings, SettingsExt};
-use essaim_service::control::{self, Connection};
+use essaim_run::{Given, Held, JobSpec, Jobs, Settings, SettingsExt, Step};
+use essaim_service::control::Connection;
+use essaim_service::report::Reporter;
 use essaim_service::{Continuing, Opened, Service, ServiceExt};
 use serde_json::{Map, Value, json};
 use tokio::sync::mpsc;
-use tokio::task::{JoinSet, block_in_place};
+use tokio::task::block_in_place;
+use tracing::{Instrument, debug_span};
 
 use self::cores::PeerCores;
 use self::files::KnownFiles;
-use self::followed::Followed;
 use self::frames::{Client, Frame, JobRequest, Request};
 use crate::args::Serve;
 use crate::args::http::HttpArgs;
@@ -76,6 +77,7 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         "options": settings,
     });
     client.send("ready", 0, ready, &[]);
+    let (step, run) = Jobs::start(&service, Reporter(Arc::new(client.clone())));
     let mut server = Server {
         cores: PeerCores::start(service.clone()),
         service,
@@ -86,13 +88,14 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
         page,
         visit: None,
         jobs: BTreeMap::new(),
-        tasks: JoinSet::new(),
+        step,
     };
     let served = server.serve(&mut requests, &mut interrupts).await;
     server.service.dismiss_hosts().await;
-    server.jobs.into_values().for_each(Followed::leave);
+    // The jobs are left, or cancelled if they are not to outlive the client.
+    drop((server.jobs, server.step));
     tokio::select! {
-        _ = server.tasks.join_all() => {}
+        _ = run => {}
         () = interrupts.insisted() => return served,
     }
     drop((server.cores, server.page));
@@ -152,8 +155,9 @@ struct Server {
     /// Connection that keeps the page of the user's running node open.
     visit: Option<Connection>,
     /// Jobs by the tag of the request that has submitted or attached them.
-    jobs: BTreeMap<u64, Followed>,
-    tasks: JoinSet<()>,
+    jobs: BTreeMap<u64, Held>,
+    /// Step of the run that these jobs belong to.
+    step: Step,
 }
 
 impl Server {
@@ -166,36 +170,47 @@ impl Server {
         loop {
             tokio::select! {
                 frame = requests.recv() => match frame {
-                    Some(frame) => self.answer(frame?).await,
+                    Some(frame) => self.answer(frame?).instrument(debug_span!("request")).await,
                     None => return Ok(()),
                 },
-                Some(_) = self.tasks.join_next() => {}
                 _ = interrupts.next() => return Ok(()),
             }
         }
     }
 
     async fn answer(&mut self, (request, inputs): Frame) {
-        let (tag, is_kept, job) = match request {
-            Request::Submit { tag, job } => (tag, job.keep, self.submit(*job, inputs).await),
-            Request::Attach { tag, job } => (tag, true, self.attach(&job).await),
+        let step = self.step.clone();
+        let (tag, job) = match request {
+            Request::Submit { tag, job } => {
+                (tag, step.add(!job.keep, self.submit(*job, inputs)).await)
+            }
+            Request::Attach { tag, job } => (tag, step.add(false, self.attach(&job)).await),
             Request::Release { tag } => {
-                return self.jobs.remove(&tag).map_or((), Followed::release);
+                let Some(job) = self.jobs.remove(&tag) else { return };
+                return drop(step.release(job).await);
             }
             Request::Explain { tag, job } => return self.explain(tag, job).await,
             Request::Peers { tag } => return self.list_peers(tag),
             Request::Page { tag } => return self.show_page(tag).await,
         };
-        let job = match job {
+        let gone = || Fail::new("the node has ended", "create a new Swarm");
+        let (job, ended) = match job.and_then(|job| job.ok_or_else(gone)) {
             Ok(job) => job,
             Err(fail) => return self.client.refuse(tag, &fail),
         };
         let started = json!({ "job": job.id.to_string(), "cores": self.cores.known() });
         self.client.send("started", tag, started, &[]);
-        let (followed, task) =
-            Followed::start(&self.service, job, (tag, is_kept), self.client.clone());
-        self.jobs.insert(tag, followed);
-        self.tasks.spawn(task);
+        let (segment, client) = (job.segment.clone(), self.client.clone());
+        self.jobs.insert(tag, job);
+        let send = move || {
+            followed::send_all(&segment, ended, tag, &client)
+                .unwrap_or_else(|it| client.refuse(tag, &it));
+            // The run waits for this thread.
+            drop(step);
+        };
+        if let Err(error) = std::thread::Builder::new().name("results".into()).spawn(send) {
+            self.client.refuse(tag, &Fail::no_thread(error));
+        }
     }
 
     async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {
@@ -222,8 +237,7 @@ impl Server {
     async fn explain(&self, tag: u64, job: u64) {
         let mut described = Vec::new();
         if let Some(id) = self.jobs.get(&job).map(|followed| followed.id) {
-            let findings = control::explain(self.service.home().dir(), id, None).await;
-            for found in findings.ok().flatten().unwrap_or_default() {
+            for found in self.service.explain(id).await {
                 let (message, hint) = (sentence(&found), hint(&found, &id.short()));
                 described.push(json!({ "cause": found.cause, "message": message, "hint": hint }));
             }

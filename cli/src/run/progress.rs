@@ -105,7 +105,7 @@ impl ProgressView {
         }
         self.bar.set_length(u64::from(state.chunks));
         self.bar.set_position(u64::from(state.sealed));
-        self.rate.observe(Instant::now(), state.sealed.max(self.earlier));
+        self.rate.observe(self.began.elapsed(), state.sealed.max(self.earlier).into());
         self.bar.set_prefix(self.speed(state).unwrap_or_default());
         let workers = self.describe_workers(state);
         let combined = state
@@ -129,7 +129,7 @@ impl ProgressView {
 
     /// Formats the speed in chunks per second and the remaining time, once they are known.
     fn speed(&self, state: &JobView) -> Option<String> {
-        let left = self.rate.seconds_for(state.chunks.saturating_sub(state.sealed));
+        let left = self.rate.seconds_for(state.chunks.saturating_sub(state.sealed).into());
         let left = duration(Duration::from_secs(left.filter(|seconds| *seconds > 0)?));
         Some(format!(" · {}/s · {left} left", rate(self.rate.per_second()?)))
     }

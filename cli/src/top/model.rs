@@ -8,10 +8,10 @@ use std::time::Duration;
 use essaim_node::{JobSnapshot, Snapshot};
 use serde::{Serialize, Serializer};
 
-/// Maximum number of observations stored per job. They cover the last minute.
+use crate::rate::Rate;
+
+/// Maximum length of the history of a job's rate. They cover the last minute.
 const OBSERVATIONS: usize = 120;
-/// Period over which rates are averaged.
-const RATE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Response of a node to a request for its state.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub struct Job {
     /// State of the job.
     #[serde(flatten)]
     pub snapshot: JobSnapshot,
-    /// Number of chunks finished per second, averaged over five seconds, or a minute if they are
+    /// Number of chunks finished per second, averaged over five seconds, or longer if they are
     /// few. Zero while too few have been seen to end.
     pub rate: f64,
     /// Network traffic of the job at one node, in bytes per second.
@@ -73,32 +73,25 @@ fn paths<S: Serializer>(paths: &[PathBuf], to: S) -> Result<S::Ok, S::Error> {
     to.collect_seq(paths.iter().map(|path| path.to_string_lossy()))
 }
 
-/// State of a job at one moment.
-#[derive(Clone, Debug)]
-struct Point {
-    /// Time at which the state of the job was observed.
-    at: Duration,
-    /// Number of finished chunks.
-    sealed: u32,
-    /// Number of message bytes sent and received for the job.
-    bytes: u64,
-    /// Number of finished chunks per peer, if known.
-    by: BTreeMap<String, u32>,
-}
-
-impl Point {
-    fn new(at: Duration, job: &JobSnapshot) -> Point {
-        let by =
-            job.members.iter().filter_map(|member| Some((member.peer.clone(), member.sealed?)));
-        let bytes = job.traffic.bytes_in + job.traffic.bytes_out;
-        Point { at, sealed: job.sealed, bytes, by: by.collect() }
-    }
+/// Meters of one job.
+#[derive(Debug, Default)]
+struct Meters {
+    chunks: Rate,
+    /// Meter of the message bytes sent and received for the job.
+    bytes: Rate,
+    /// Meters of the chunks of each peer.
+    by: BTreeMap<String, Rate>,
+    /// Number of finished chunks at the first observation.
+    first: Option<u32>,
+    /// Time of the latest observation, and the number of finished chunks then.
+    latest: Option<(Duration, u32)>,
+    history: VecDeque<f64>,
 }
 
 /// Earlier observations of each job, for computing rates.
 #[derive(Debug, Default)]
 pub struct History {
-    points: BTreeMap<String, VecDeque<Point>>,
+    meters: BTreeMap<String, Meters>,
 }
 
 impl History {
@@ -134,7 +127,7 @@ impl History {
                 member.delay.clone_from(&me.delay);
             }
         }
-        self.points.retain(|job, _| jobs.contains_key(job));
+        self.meters.retain(|job, _| jobs.contains_key(job));
         model.jobs = jobs.into_values().map(|job| self.add(at, job)).collect();
         model.jobs.sort_by_key(|job| !job.snapshot.own);
         model
@@ -142,42 +135,32 @@ impl History {
 
     /// Adds an observation of a job, and returns the job with its rates.
     fn add(&mut self, at: Duration, mut snapshot: JobSnapshot) -> Job {
-        let points = self.points.entry(snapshot.job.clone()).or_default();
-        if points.len() == OBSERVATIONS {
-            points.pop_front();
+        let Meters { chunks, bytes, by, first, latest, history } =
+            self.meters.entry(snapshot.job.clone()).or_default();
+        let (sealed, traffic) = (snapshot.sealed, snapshot.traffic);
+        chunks.observe(at, sealed.into());
+        bytes.observe(at, traffic.bytes_in + traffic.bytes_out);
+        if let Some((then, before)) = latest.replace((at, sealed)).filter(|(then, _)| *then < at) {
+            history.push_back(f64::from(sealed.saturating_sub(before)) / (at - then).as_secs_f64());
+            history.drain(..history.len().saturating_sub(OBSERVATIONS));
         }
-        points.push_back(Point::new(at, &snapshot));
-        let since = |now: u32, then: u32| u64::from(now.saturating_sub(then));
-        let rates = points.iter().zip(points.iter().skip(1));
-        let rates = rates.map(|(a, b)| per_second(since(b.sealed, a.sealed), a.at, b.at)).collect();
-        let recent = points.iter().find(|point| at.saturating_sub(point.at) <= RATE_PERIOD);
-        let bytes = recent.zip(points.back());
-        let bytes_rate =
-            bytes.map_or(0.0, |(a, b)| per_second(b.bytes.saturating_sub(a.bytes), a.at, at));
         // One chunk per core may have begun at any time before.
-        let cores: u64 = snapshot.members.iter().map(|member| u64::from(member.cores)).sum();
-        let is_enough = |point: &&Point| since(snapshot.sealed, point.sealed) > 2 * cores;
-        let Some(before) = recent.into_iter().chain(points.front()).find(is_enough) else {
-            return Job { snapshot, bytes_rate, rates, ..Job::default() };
-        };
-        let rate_of = |n: u64| per_second(n, before.at, at);
+        let cores: u32 = snapshot.members.iter().map(|member| u32::from(member.cores)).sum();
+        let is_known = sealed.saturating_sub(*first.get_or_insert(sealed)) > 2 * cores;
+        by.retain(|peer, _| snapshot.members.iter().any(|member| member.peer == *peer));
         for member in &mut snapshot.members {
-            if let Some((now, then)) = member.sealed.zip(before.by.get(&member.peer)) {
-                // The measured rate replaces the rate that the member reports.
-                member.rate = rate_of(since(now, *then));
-            }
+            let Some(sealed) = member.sealed else { continue };
+            let meter = by.entry(member.peer.clone()).or_default();
+            meter.observe(at, sealed.into());
+            // The measured rate replaces the rate that the member reports.
+            member.rate = if is_known { meter.per_second().unwrap_or(0.0) } else { member.rate };
         }
-        let rate = rate_of(since(snapshot.sealed, before.sealed));
-        let left = f64::from(snapshot.chunks.saturating_sub(snapshot.sealed));
-        let eta_seconds = (rate > 0.0).then(|| (left / rate).ceil() as u64);
+        let rate = chunks.per_second().filter(|_| is_known).unwrap_or(0.0);
+        let eta_seconds =
+            chunks.seconds_for(snapshot.chunks.saturating_sub(sealed).into()).filter(|_| is_known);
+        let (bytes_rate, rates) = (bytes.per_second().unwrap_or(0.0), history.clone().into());
         Job { snapshot, rate, bytes_rate, eta_seconds, rates }
     }
-}
-
-/// Returns the number of events per second, given `n` events between two times.
-fn per_second(n: u64, from: Duration, to: Duration) -> f64 {
-    let seconds = to.saturating_sub(from).as_secs_f64();
-    if seconds > 0.0 { n as f64 / seconds } else { 0.0 }
 }
 
 #[cfg(test)]
@@ -265,9 +248,8 @@ mod tests {
         let first = at(0, 40);
         assert_eq!((first.rate, first.eta_seconds), (0.0, None));
         assert_eq!((at(2, 60).rate, at(4, 60).rate), (10.0, 5.0));
-        // The first two observations are too old.
         let last = at(8, 68);
-        assert_eq!((last.rate, last.eta_seconds), (2.0, Some(16)));
+        assert_eq!((last.rate, last.eta_seconds), (3.5, Some(10)));
         assert_eq!(last.rates, [10.0, 0.0, 2.0]);
     }
 }

@@ -6,7 +6,8 @@ use std::io::Write;
 use bytes::Bytes;
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::Role;
-use essaim_worker::{ChunkSpec, Failure, JobSpec, Program, StopFlag};
+use essaim_store::{OutputParts, SealedOutput};
+use essaim_worker::{ChunkSpec, Failure, Program, ProgramSpec, StopFlag};
 
 use crate::segment::Segment;
 
@@ -16,7 +17,7 @@ pub struct Fold {
     /// WebAssembly program that can combine outputs.
     pub program: Program,
     /// Arguments, environment and data of the program.
-    pub spec: JobSpec,
+    pub spec: ProgramSpec,
 }
 
 impl Fold {
@@ -55,12 +56,14 @@ pub struct Ordered<L> {
     segments: L,
     /// Job whose outputs are being read, and the index of the next chunk.
     segment: Option<(Segment, u32)>,
+    /// Outputs that stand for the chunk before, and have not been returned.
+    parts: std::vec::IntoIter<SealedOutput>,
 }
 
 impl<L: Iterator<Item = Segment>> Ordered<L> {
     /// Creates an iterator over the outputs of all jobs of one run.
     pub fn new(segments: L) -> Ordered<L> {
-        Ordered { segments, segment: None }
+        Ordered { segments, segment: None, parts: Default::default() }
     }
 }
 
@@ -69,6 +72,9 @@ impl<L: Iterator<Item = Segment>> Iterator for Ordered<L> {
 
     fn next(&mut self) -> Option<Result<Blob, Lost>> {
         loop {
+            if let Some(sealed) = self.parts.find(|it| !it.failed) {
+                return Some(sealed.printed().map_err(|_| Lost));
+            }
             let Some((segment, chunk)) =
                 self.segment.take_if(|(segment, next)| *next < segment.manifest.chunks)
             else {
@@ -78,10 +84,8 @@ impl<L: Iterator<Item = Segment>> Iterator for Ordered<L> {
                 continue;
             };
             let Some(sealed) = segment.outputs.wait(chunk) else { return Some(Err(Lost)) };
+            self.parts = segment.outputs.standing_for(chunk, sealed).into_iter();
             self.segment = Some((segment, chunk + 1));
-            if !sealed.failed {
-                return Some(sealed.printed().map_err(|_| Lost));
-            }
         }
     }
 }

@@ -9,7 +9,7 @@ use coordinator_free::{Checks, MemberView};
 use easy_ext::ext;
 use essaim_jobs::{JobId, Manifest, NodeId};
 use essaim_store::{Inputs, Outputs};
-use essaim_worker::{DataFile, JobSpec};
+use essaim_worker::{DataFile, ProgramSpec};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -51,7 +51,7 @@ pub struct Job {
 impl Job {
     /// Returns the arguments, environment and data files of the program.
     #[must_use]
-    pub fn spec(&self) -> JobSpec {
+    pub fn spec(&self) -> ProgramSpec {
         assets::spec(&self.manifest, Arc::clone(&self.data))
     }
 }
@@ -60,12 +60,13 @@ impl Job {
 pub impl Job {
     /// Returns the handle of a new job without earlier results, whose node reports on `channels`.
     fn on_channels(
+        id: JobId,
         Segment { manifest, inputs, outputs }: Segment,
         data: Arc<[DataFile]>,
         channels: (mpsc::Receiver<Notice>, watch::Receiver<Progress>, oneshot::Receiver<End>),
     ) -> Job {
         let (notices, progress, ended) = channels;
-        let (id, distrusted, again, reused) = (manifest.id(), 0, false, 0);
+        let (distrusted, again, reused) = (0, false, 0);
         Job {
             id,
             manifest,
@@ -136,6 +137,12 @@ pub struct Progress {
 
 #[ext(ProgressExt)]
 pub impl Progress {
+    /// Returns the number of cores with which this node's browsers work on the job.
+    fn browser_cores(&self) -> u16 {
+        let mut members = self.view.iter().flat_map(|view| &view.members);
+        members.find(|member| member.node == BROWSERS).map_or(0, |tabs| tabs.load.threads)
+    }
+
     /// Returns the peers that take part in the job and respond. `me` is this node.
     fn live_peers(&self, me: NodeId) -> impl Iterator<Item = &MemberView> {
         let members = self.view.iter().flat_map(|view| &view.members);

@@ -14,7 +14,7 @@ use essaim_jobs::{BlobId, Limits};
 use essaim_os::confine::IS_CONFINED;
 use essaim_os::process::this_executable;
 use essaim_worker::process::{Launch, ProcessConfig, Protection, sandbox};
-use essaim_worker::{Chunk, JobSpec, ProgramId, Report, Request, Role, Sandbox, Workers};
+use essaim_worker::{Chunk, ProgramId, ProgramSpec, Report, Request, Role, Sandbox, Workers};
 
 use super::{StartError, Unconfined};
 
@@ -110,7 +110,7 @@ fn run_probe(config: &ProcessConfig) -> io::Result<()> {
     workers.submit(Request::Job {
         job: 0,
         program,
-        spec: JobSpec { limits, ..JobSpec::default() },
+        spec: ProgramSpec { limits, ..ProgramSpec::default() },
     });
     let chunks = vec![Chunk::new(0, 0, Bytes::new())];
     workers.submit(Request::Run { job: 0, role: Role::Map, chunks });

@@ -75,13 +75,13 @@ impl EventLoop {
         if reason.is_some() {
             self.ends.remember_end(job, statement, keep_time(&state.manifest.options));
         }
-        let segment = state.segment();
+        let segment = state.segment().filter(|_| state.is_of_user());
         let JobState { author, member, manifest, traffic, .. } = state;
         if let Some(mut author) = author {
             // Reputation and work are recorded at once, because the next job may begin at once.
             self.accounts.record_end(&self.ctx, &mut author, &member).await;
             // The outcome of a combine job is a part of the outcome of its run.
-            if let Some(segment) = segment.filter(|_| !manifest.is_auxiliary()) {
+            if let Some(segment) = segment {
                 fellows::remember_helpers(&self.ctx, &author).await;
                 author.evidence.bottleneck = author.bottleneck(&member, self.cores.own(&self.ctx));
                 self.diagnoses.on_end(job, author.evidence.bottleneck);
@@ -93,6 +93,7 @@ impl EventLoop {
             if member.view().checks.unchecked + member.bound().doubted() > 0 {
                 author.outputs.runs().set_unchecked();
             }
+            author.outputs.runs().save_tabs();
             self.ctx.node.blobs.stop_serving(&job);
             if reason == Some(Reason::Failed) && matches!(manifest.options.halt, Halt::Soon(_)) {
                 author.outputs.skip_missing();

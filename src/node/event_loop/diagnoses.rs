@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::context::Context;
 use super::cores::Cores;
+use crate::job::JobState;
 use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::observing::diagnosis::{Cause, Diagnosis, Finding};
@@ -57,7 +58,11 @@ impl Diagnoses {
         chunk: Option<u32>,
         connected: &[PeerInfo],
     ) -> Option<(Vec<Finding>, Segment)> {
-        let state = ctx.jobs.get(&job)?;
+        // The run of a job that has ended waits for its later steps.
+        let serves =
+            |state: &&JobState| state.author.as_ref().is_some_and(|it| it.serves == Some(job));
+        let later = || ctx.jobs.states().find(serves).filter(|_| chunk.is_none());
+        let state = ctx.jobs.get(&job).or_else(later)?;
         let author = state.author.as_ref()?;
         let view = state.member.view();
         let half_heard: Vec<_> = state.member.half_heard(MAX_CHUNKS);

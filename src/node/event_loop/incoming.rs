@@ -16,7 +16,6 @@ use super::{
 use crate::authoring::handover::{Answer, CustodyReply};
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::running::assets::program_of;
 use crate::running::prefetch::LostInput;
 use crate::running::reports::PoolEvent;
 use crate::running::source::Lack;
@@ -135,7 +134,7 @@ impl EventLoop {
         match event {
             PoolEvent::Loaded { program } => {
                 for state in self.ctx.jobs.states_mut() {
-                    state.ready |= program_of(&state.manifest) == program;
+                    state.ready |= state.program == program;
                 }
                 self.cores.share_threads(&mut self.ctx, &self.accounts);
                 self.standby.send_all(&mut self.ctx);
@@ -183,7 +182,7 @@ impl EventLoop {
         warn!(%error, "a job's program was refused");
         let text = Diagnostic::new(error, error.hint());
         let notice = StandbyNotice::new(Cause::ProgramRefused, text);
-        let states = self.ctx.jobs.states().filter(|state| program_of(&state.manifest) == program);
+        let states = self.ctx.jobs.states().filter(|state| state.program == program);
         for job in states.map(|state| state.location.job).collect::<Vec<_>>() {
             self.refuse(job, &notice);
         }

@@ -63,8 +63,12 @@ impl EventLoop {
         }
         let manifest = announcement.manifest();
         // The author learns at once which of its machines lack something.
-        let native =
-            native_refusal(self.ctx.node.native.as_deref(), manifest, self.ctx.node.cpus, false);
+        let native = native_refusal(
+            self.ctx.node.native.as_deref(),
+            manifest.native().as_ref(),
+            self.ctx.node.cpus,
+            false,
+        );
         if native.is_none() && !is_invited(&self.ctx, &announcement).await {
             return;
         }
@@ -209,7 +213,7 @@ async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool 
         let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().contains(**blob);
         let all = manifest.data.iter().map(|mount| &mount.blob).chain([&manifest.program]);
         joining_time(0, all.filter(|blob| !is_here(blob)).map(|blob| blob.len).sum())
-    } else if ctx.node.pool.is_compiled(program_of(manifest)) {
+    } else if ctx.node.pool.is_compiled(program_of(manifest, None)) {
         // The earlier job has probably had the same data.
         joining_time(0, 0)
     } else {

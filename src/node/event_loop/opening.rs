@@ -8,6 +8,7 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tuning};
 use essaim_base::description::Description;
+use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, NodeId, Signed};
 use essaim_store::{BlobsExt, InputsExt, KeptJob, RunsExt};
 use essaim_worker::Author;
@@ -25,7 +26,7 @@ use crate::lending::safekeeping::Safekeeping;
 use crate::lending::weights::Place;
 use crate::observing::outcome;
 use crate::observing::snapshot::Traffic;
-use crate::running::assets::{Assets, spec};
+use crate::running::assets::{Assets, program_of, spec_of};
 use crate::running::postponed::Postponed;
 use crate::running::prefetch::{Prefetch, PrefetchConfig};
 use crate::running::source::{Holders, Source};
@@ -142,18 +143,27 @@ impl EventLoop {
         let safekeeping =
             author.is_none().then(|| safekeeping(&self.ctx, &manifest, &assets, dormant.as_ref()));
         let cores = self.cores.own(&self.ctx).max(self.ctx.node.cpus);
+        let description = Description::of(&manifest);
+        let native = description.native.as_ref();
         let refusal =
-            native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
+            native_refusal(self.ctx.node.native.as_deref(), native, cores, author.is_some());
         let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
-        let mut spec = spec(&manifest, assets.data);
+        let mut spec = spec_of(&manifest, description.clone(), assets.data);
         if author.is_some() {
             spec.author = Author::Own;
         }
         let keep = self.ctx.node.admission.keep(&manifest.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
         let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
-        let member =
-            new_member(&self.ctx, &manifest, node, keep, author.as_ref(), copies, will_run);
+        let member = new_member(
+            &self.ctx,
+            (&manifest, native),
+            node,
+            keep,
+            author.as_ref(),
+            copies,
+            will_run,
+        );
         let author_node =
             Some(location.node).filter(|node| *node != self.ctx.node.me || author.is_some());
         let (holders, watching) = watch::channel(Holders {
@@ -166,7 +176,8 @@ impl EventLoop {
         let prefetch = start_prefetch(&self.ctx, number, &manifest, watching, payer);
         let mut state = JobState {
             number,
-            description: Description::of(&manifest),
+            program: program_of(&manifest, native),
+            description,
             manifest,
             member,
             prefetch,
@@ -234,7 +245,7 @@ fn safekeeping(
 /// Creates the state machine of a job. `copies` are results of an earlier run of this node.
 fn new_member(
     ctx: &Context,
-    manifest: &Manifest,
+    (manifest, native): (&Manifest, Option<&Native>),
     author_node: NodeId,
     author_silence: Duration,
     author: Option<&AuthorSide>,
@@ -247,7 +258,7 @@ fn new_member(
     // and get less than one message per millisecond from it.
     let uptime_ms = ctx.node.now().as_millis().min(u32::MAX.into()) as u64;
     let mut tuning = Tuning { author_silence, longest_chunk, ..Tuning::default() };
-    if let Some(native) = manifest.native() {
+    if let Some(native) = native {
         tuning.is_reproducible = false;
         tuning.duplicators *= u8::from(native.speculates);
     }

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_base::blob::Pieces;
 use essaim_jobs::BlobRef;
-use essaim_worker::{Input, JobSpec, ProgramId, Request};
+use essaim_worker::{Input, ProgramId, ProgramSpec, Request};
 use tokio::time::Instant;
 
 use super::context::Context;
 use crate::job::JobState;
-use crate::running::assets::program_of;
 use crate::tuning::TUNING;
 
 /// Maximum number of unused compiled programs in the cache.
@@ -49,11 +48,17 @@ impl Programs {
     }
 
     /// Gives a job and its program to the worker pool, unless the pool has the job already.
-    pub(super) fn load(&mut self, ctx: &Context, state: &JobState, bytes: &Input, spec: &JobSpec) {
+    pub(super) fn load(
+        &mut self,
+        ctx: &Context,
+        state: &JobState,
+        bytes: &Input,
+        spec: &ProgramSpec,
+    ) {
         if !self.loaded.insert(state.number) {
             return;
         }
-        let (job, program) = (state.number.into(), program_of(&state.manifest));
+        let (job, program) = (state.number.into(), state.program);
         let verified = state.held.iter().filter(|_| state.description.native.is_some());
         self.idle.remove(program);
         self.verified.insert(program, verified.map(|blob| blob.pieces()).collect());
@@ -65,8 +70,8 @@ impl Programs {
     /// Marks the program of a closed job as idle if no other job uses the program.
     pub(super) fn release(&mut self, ctx: &Context, state: &JobState) {
         self.loaded.remove(&state.number);
-        let program = program_of(&state.manifest);
-        let is_used = ctx.jobs.states().any(|other| program_of(&other.manifest) == program);
+        let program = state.program;
+        let is_used = ctx.jobs.states().any(|other| other.program == program);
         if self.verified.contains_key(&program)
             && !is_used
             && let Some(program) = self.idle.add(program, Instant::now())

@@ -16,7 +16,6 @@ use crate::lending::governor::Lent;
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::{self, SentNotices, StandbyNotice};
 use crate::observing::status::LendingLimit;
-use crate::running::assets::program_of;
 use crate::tuning::TUNING;
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
@@ -79,7 +78,7 @@ impl Standby {
     /// slowly.
     pub(super) fn delay(&self, ctx: &Context, state: &JobState) -> Option<StandbyNotice> {
         let is_crowded = self.is_crowded.load(Ordering::Relaxed);
-        let program = program_of(&state.manifest);
+        let program = state.program;
         if !state.ready
             && state.opened.elapsed() >= TUNING.preparing_after
             && let Some(compilation) = ctx.node.pool.compilation(program)

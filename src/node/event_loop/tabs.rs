@@ -9,7 +9,7 @@ use bytes::Bytes;
 use coordinator_free::io::Input;
 use essaim_jobs::{ChunkIndex, Diagnostic, Leaf};
 use essaim_store::RunsExt;
-use essaim_worker::{Chunk, JobSpec, Report, Request};
+use essaim_worker::{Chunk, ProgramSpec, Report, Request};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -34,7 +34,7 @@ const JOBS: usize = 8;
 /// Job that tabs may see, with the files that they need.
 struct Candidate {
     program: essaim_worker::Input,
-    spec: JobSpec,
+    spec: ProgramSpec,
     /// Reason why tabs cannot run the job.
     obstacle: Option<Diagnostic>,
 }
@@ -70,7 +70,7 @@ impl Tabs {
         ctx: &Context,
         state: &JobState,
         program: essaim_worker::Input,
-        spec: JobSpec,
+        spec: ProgramSpec,
     ) {
         let manifest = &state.manifest;
         let is_own = state.author.is_some() || manifest.author == ctx.node.owner();
@@ -108,9 +108,9 @@ impl Tabs {
         for (chunk, leaf) in results {
             let Some(Some((_, dispatch))) = self.chosen.get_mut(&number) else { return };
             // The job must hear of a tab's result before it hears of this node's.
-            carry_out(ctx, number, dispatch, &self.reporter);
+            carry_out(ctx, number, dispatch, (&self.reporter, &self.roster));
             let liar = dispatch.on_finished((*chunk, leaf, cpu), &mut self.roster);
-            credit(ctx, number, dispatch);
+            carry_out(ctx, number, dispatch, (&self.reporter, &self.roster));
             if let Some(liar) = liar {
                 let all = self.chosen.values_mut().flatten();
                 all.for_each(|(_, dispatch)| dispatch.distrust(liar, &self.roster));
@@ -225,8 +225,7 @@ impl Tabs {
             if state.member.load().threads - threads != helpers {
                 ctx.input(id, Input::Helpers(helpers));
             }
-            credit(ctx, *number, dispatch);
-            carry_out(ctx, *number, dispatch, &self.reporter);
+            carry_out(ctx, *number, dispatch, (&self.reporter, &self.roster));
         }
         !self.chosen.is_empty()
     }
@@ -333,18 +332,13 @@ fn may_check(ctx: &Context, state: &JobState) -> bool {
     state.may_run() && (state.member.own_threads() > 0 || ctx.node.cpus == 0)
 }
 
-/// Notes the part of the tabs in a job of this node's user.
-fn credit(ctx: &mut Context, number: u32, dispatch: &Dispatch) {
-    if let Some(author) = ctx.jobs.by_number(number).and_then(|job| ctx.jobs.author_mut(&job))
-        && std::mem::replace(&mut author.by_tabs, dispatch.accepted) == 0
-        && dispatch.accepted > 0
-    {
-        author.outputs.runs().set_helped();
-    }
-}
-
 /// Carries out the actions of a job's dispatch.
-fn carry_out(ctx: &mut Context, number: u32, dispatch: &mut Dispatch, reporter: &Arc<Reporter>) {
+fn carry_out(
+    ctx: &mut Context,
+    number: u32,
+    dispatch: &mut Dispatch,
+    (reporter, roster): (&Arc<Reporter>, &Roster),
+) {
     let Some(job) = ctx.jobs.by_number(number) else { return };
     let (mut chunks, mut fetched, mut accepted) = (Vec::new(), Vec::new(), Vec::new());
     for action in dispatch.actions.drain(..) {
@@ -357,6 +351,11 @@ fn carry_out(ctx: &mut Context, number: u32, dispatch: &mut Dispatch, reporter: 
                 ctx.input(job, Input::Helped { helper, chunk, digest });
             }
             Action::Caught(helper) => ctx.input(job, Input::Caught(helper)),
+            Action::Credit(tab, chunk) => {
+                if let Some((author, tab)) = ctx.jobs.author_mut(&job).zip(roster.tabs.get(&tab)) {
+                    author.outputs.runs().add_tab(chunk.0, tab.id, || tab.report().label());
+                }
+            }
             Action::Accept(chunk, answer) => {
                 ctx.input(job, Input::Accepted { helper: answer.tab, chunk });
                 accepted.push((chunk, answer));

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, Diagnostic, JobOptions, Manifest, ability};
 use essaim_worker::native::Host;
 
@@ -81,11 +82,11 @@ impl Admission {
 /// `is_own` is true for a job of the node's user.
 pub(crate) fn native_refusal(
     host: Option<&Host>,
-    manifest: &Manifest,
+    native: Option<&Native>,
     cores: u16,
     is_own: bool,
 ) -> Option<StandbyNotice> {
-    let native = manifest.native()?;
+    let native = native?;
     let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
         let hint = "its owner can allow native programs with `essaim join --native`";
         return Some(StandbyNotice::new(
@@ -93,7 +94,7 @@ pub(crate) fn native_refusal(
             Diagnostic::new("it runs no native programs", hint),
         ));
     };
-    host.refusal(&native, cores).map(|text| StandbyNotice::new(Cause::Refuses, text))
+    host.refusal(native, cores).map(|text| StandbyNotice::new(Cause::Refuses, text))
 }
 
 /// Returns the reason why a node refuses a job that needs an ability of a later version.

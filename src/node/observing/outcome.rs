@@ -5,7 +5,10 @@ use std::sync::Arc;
 use coordinator_free::message::Reason;
 use essaim_jobs::{FailureNote, IntervalSet, JobId, NodeId};
 use essaim_net::PeerNames;
-use essaim_store::{Home, OUTCOME_BYTES, Store, StoreError, StoredOutcome};
+use essaim_store::{
+    Home, OUTCOME_BYTES, OutputParts, Outputs, SavedJob, SavedJobExt, Store, StoreError,
+    StoredOutcome,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -57,9 +60,11 @@ impl JobOutcome {
     fn now(segment: Segment, end: &LocalEnd, me: NodeId) -> JobOutcome {
         let LocalEnd { reason, evidence, is_handed_over } = end;
         let (manifest, command) = (Arc::clone(&segment.manifest), segment.inputs.command());
-        let (sealed, failed) = (segment.outputs.sealed(), segment.outputs.given_up());
+        let (sealed, failed) = (segment.outputs.sealed(), segment.outputs.failed());
         let unfinished = IntervalSet::from(0..manifest.chunks).difference(&sealed);
         let mut findings = evidence.of_end(*reason, &failed, me, Instant::now());
+        let divided = segment.outputs.divided();
+        findings.retain(|it| !it.passed || it.chunk.is_none_or(|it| !divided.contains(it)));
         findings.splice(1..1, failed.iter().take(FINDINGS).map(Finding::of_given_up));
         findings.truncate(FINDINGS);
         ChunkLabels::new(segment).complete(&mut findings, me);
@@ -92,14 +97,25 @@ impl JobOutcome {
     /// Returns the outcome after a fold of the job's outputs; `None` if it stays the same.
     fn after_fold(mut self, failure: Option<&FailureNote>) -> Option<JobOutcome> {
         let first = self.findings.first_mut()?;
-        let found = match (failure, self.failed) {
-            (Some(note), _) => Finding::of_failure(note),
-            (None, _) if !first.is_of_fold() => return None,
-            (None, 0) => Finding::of(Cause::Done),
-            (None, some) => Finding { number: Some(some.into()), ..Finding::of(Cause::SomeFailed) },
+        let found = match failure {
+            Some(note) => Finding::of_failure(note),
+            None if first.is_of_fold() => of_success(self.failed.into()),
+            None => return None,
         };
         let is_new = std::mem::replace(first, found.clone()) != found;
         is_new.then(|| JobOutcome { ended_ms: since_1970().as_millis() as u64, ..self })
+    }
+
+    /// Returns the outcome after some chunks were completed in parts; `None` if it stays the same.
+    fn after_parts(mut self, outputs: &Outputs) -> Option<JobOutcome> {
+        let (failed, divided) = (outputs.failed(), outputs.divided());
+        let count = Some(failed.len()).filter(|count| *count != u64::from(self.failed))?;
+        let is_divided = |chunk: u32| divided.contains(chunk.wrapping_sub(self.first_chunk));
+        self.findings.retain(|found| !(found.given_up && found.chunk.is_some_and(is_divided)));
+        let end = self.findings.first_mut().filter(|it| it.cause == Cause::SomeFailed);
+        end.into_iter().for_each(|end| *end = of_success(count));
+        (self.failed, self.failed_chunks) = (count as u32, Some(failed).filter(is_short));
+        Some(self)
     }
 
     /// Adds the names of the peers that the findings mention.
@@ -150,6 +166,12 @@ impl JobOutcome {
     }
 }
 
+/// Returns the finding about a job that has run to its end, in which `failed` chunks have failed.
+fn of_success(failed: u64) -> Finding {
+    let some = Finding { number: Some(failed), ..Finding::of(Cause::SomeFailed) };
+    if failed == 0 { Finding::of(Cause::Done) } else { some }
+}
+
 fn is_short(chunks: &IntervalSet) -> bool {
     chunks.spans().len() <= INTERVALS
 }
@@ -185,14 +207,26 @@ pub(crate) async fn record(
 /// Records in the outcome of an ended job how its outputs were folded: with `failure`, or with
 /// success. A job whose fold has failed has failed. An error is only logged. Blocks.
 pub fn record_fold(home: &Home, job: JobId, failure: Option<&FailureNote>) {
-    let amend = || {
-        let is_it = |outcome: &JobOutcome| outcome.job == job.to_string() && outcome.is_over();
-        let Some(outcome) = outcomes(home)?.into_iter().find(is_it) else { return Ok(()) };
-        let Some(outcome) = outcome.after_fold(failure) else { return Ok(()) };
+    amend(home, job, |outcome| outcome.after_fold(failure));
+}
+
+/// Records in the outcome of an ended job which chunks were completed in parts after its end. An error
+/// is only logged. Blocks.
+pub fn record_parts(home: &Home, job: JobId) {
+    let saved = SavedJob::find(home, job).ok().flatten().filter(|it| !it.divided().is_empty());
+    if let Some(Ok((_, _, outputs))) = saved.map(SavedJob::read) {
+        amend(home, job, |outcome| outcome.after_parts(&outputs));
+    }
+}
+
+fn amend(home: &Home, job: JobId, change: impl FnOnce(JobOutcome) -> Option<JobOutcome>) {
+    let is_it = |outcome: &JobOutcome| outcome.job == job.to_string() && outcome.is_over();
+    let amended = outcomes(home).and_then(|all| {
+        let Some(outcome) = all.into_iter().find(is_it).and_then(change) else { return Ok(()) };
         home.store().put_outcome(&StoredOutcome { job, payload: outcome.encode() })
-    };
-    if let Err(error) = amend() {
-        tracing::warn!(%error, "the end of a fold was not recorded");
+    });
+    if let Err(error) = amended {
+        tracing::warn!(%error, "the end of a run was not recorded");
     }
 }
 

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
-use essaim_jobs::native::layer_of;
+use essaim_jobs::native::{Native, layer_of};
 use essaim_jobs::{BlobId, BlobRef, Manifest, bounds, encode};
 use essaim_store::CachedBlob;
 use essaim_worker::native::Layer;
-use essaim_worker::{Author, DataFile, Input, JobSpec, Mode, PROGRAM_BYTES, ProgramId, Stretch};
+use essaim_worker::{
+    Author, DataFile, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
+};
 
 use super::source::{Lack, Source};
 
@@ -75,10 +77,10 @@ impl Assets {
 }
 
 /// Returns the identifier of a job's program in the worker pool.
-pub fn program_of(manifest: &Manifest) -> ProgramId {
+pub fn program_of(manifest: &Manifest, native: Option<&Native>) -> ProgramId {
     let mode =
         Mode { metered: manifest.options.limits.fuel.is_some(), strict: manifest.options.strict };
-    let Some(native) = manifest.native() else {
+    let Some(native) = native else {
         return ProgramId { hash: manifest.program.id.0, mode };
     };
     let parts: Vec<_> =
@@ -106,8 +108,17 @@ fn environment(manifest: &Manifest, data: &[DataFile]) -> Arc<[Layer]> {
 }
 
 /// Returns the part of a job's manifest needed by the worker pool. The author counts as a stranger.
-pub fn spec(manifest: &Manifest, data: Arc<[DataFile]>) -> JobSpec {
-    let Description { name, native, argv, values, invoke, env, .. } = Description::of(manifest);
+pub fn spec(manifest: &Manifest, data: Arc<[DataFile]>) -> ProgramSpec {
+    spec_of(manifest, Description::of(manifest), data)
+}
+
+/// Works as [`spec`] does, with the decoded description of the job.
+pub fn spec_of(
+    manifest: &Manifest,
+    description: Description,
+    data: Arc<[DataFile]>,
+) -> ProgramSpec {
+    let Description { name, native, argv, values, invoke, env, .. } = description;
     let (environment, data) = match native {
         Some(_) => {
             let others = data.iter().filter(|file| layer_of(&file.name).is_none());
@@ -115,7 +126,7 @@ pub fn spec(manifest: &Manifest, data: Arc<[DataFile]>) -> JobSpec {
         }
         None => (Arc::default(), data),
     };
-    JobSpec {
+    ProgramSpec {
         native,
         environment,
         name,

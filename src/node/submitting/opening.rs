@@ -50,7 +50,7 @@ impl Node {
     pub async fn saved_jobs(&self) -> Result<Vec<(Manifest, Progress)>, StoreError> {
         let saved = SavedJob::all(&self.home)?;
         let describe = move || -> Result<Vec<_>, StoreError> {
-            let saved = saved.iter().filter(|job| !job.row().manifest.body.is_auxiliary());
+            let saved = saved.iter().filter(|job| !job.is_auxiliary());
             saved.map(|job| Ok((job.row().manifest.body.clone(), saved_progress(job)?))).collect()
         };
         let described = tokio::task::spawn_blocking(describe).await;
@@ -183,9 +183,13 @@ impl Node {
 
 #[ext(NodeSubmitExt)]
 pub impl Node {
-    /// Submits a job, even if a saved one does the same work.
-    async fn submit_new(&self, work: NewJob) -> Result<Job, SubmitError> {
-        match self.submit_or_find(work, None::<fn(&SavedJob) -> bool>).await? {
+    /// Submits a job, or continues a saved one as [`Node::submit_or_find`] finds it.
+    async fn submit_or_attach(
+        &self,
+        work: NewJob,
+        is_wanted: Option<impl Fn(&SavedJob) -> bool>,
+    ) -> Result<Job, SubmitError> {
+        match self.submit_or_find(work, is_wanted).await? {
             Either::Left(job) => Ok(job),
             Either::Right(saved) => self.attach(saved).await,
         }
@@ -222,7 +226,7 @@ pub impl Node {
         if bytes > bounds::MANIFEST_BYTES {
             return Err(SubmitError::TooLarge(bytes));
         }
-        let Demands { is_fresh, wrong_below: asked } = draft.demands();
+        let Demands { is_fresh, wrong_below: asked, .. } = draft.demands();
         if let Some(is_wanted) = is_wanted
             && let Some(saved) =
                 self.same_job(&manifest, |it| it.wrong_below() == asked && is_wanted(it))?

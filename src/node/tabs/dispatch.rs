@@ -53,6 +53,8 @@ pub enum Action {
     Caught(u32),
     /// The output of a tab counts as this node's own.
     Accept(ChunkIndex, Answer),
+    /// The tab with the given number has returned the result that counts for a chunk.
+    Credit(u32, ChunkIndex),
 }
 
 /// State of the job at this node, as far as the dispatch depends on it.
@@ -127,8 +129,6 @@ pub struct Dispatch {
     here: usize,
     /// Mean CPU time of a chunk on this node's own cores, if one has run.
     pub chunk_time: Option<Duration>,
-    /// Number of the results of all tabs that were accepted.
-    pub accepted: u32,
     pub actions: Vec<Action>,
 }
 
@@ -144,7 +144,6 @@ impl Dispatch {
             parts: BTreeMap::new(),
             here: 0,
             chunk_time: None,
-            accepted: 0,
             actions: Vec::new(),
         }
     }
@@ -254,6 +253,7 @@ impl Dispatch {
         let tab = roster.tabs.get_mut(&answer.tab)?;
         tab.standing.count(is_right);
         if is_right {
+            self.actions.push(Action::Credit(answer.tab, index));
             self.count_accepted(answer.tab, 1, roster);
         } else if tab.standing.is_banned() {
             tab.dismiss(Farewell::Banned);
@@ -290,6 +290,9 @@ impl Dispatch {
         let helpers = tabs.iter().map(|(_, cores)| cores).sum();
         // There are fewer chunks than all cores could take in advance, so their queues grow evenly.
         for depth in (0..=WINDOW.ilog2()).map(|doublings| 1 << doublings) {
+            if self.waiting.is_empty() {
+                break;
+            }
             let own = self.window(threads).min(depth * usize::from(threads));
             while (self.here < own || helpers == 0)
                 && let Some(index) = self.waiting.pop_first()
@@ -394,9 +397,6 @@ impl Dispatch {
         now: Instant,
         roster: &mut Roster,
     ) {
-        if self.waiting.is_empty() {
-            return;
-        }
         let room = self.room(number, cores).min(most);
         let part = self.parts.get_mut(&number);
         let Some(part) = part.filter(|it| it.queue.len() < room && roster.has_room(number)) else {
@@ -458,7 +458,8 @@ impl Dispatch {
                     };
                     *accepted.entry(answer.tab).or_default() += 1;
                     self.storing.insert(index);
-                    self.actions.push(Action::Accept(index, answer));
+                    self.actions
+                        .extend([Action::Credit(answer.tab, index), Action::Accept(index, answer)]);
                 }
             }
         }
@@ -466,7 +467,6 @@ impl Dispatch {
     }
 
     fn count_accepted(&mut self, tab: u32, count: u32, roster: &mut Roster) {
-        self.accepted += count;
         self.parts
             .entry(tab)
             .and_modify(|it| (it.accepted, it.failures) = (it.accepted + count, 0));

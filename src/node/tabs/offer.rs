@@ -3,14 +3,28 @@
 use bytes::Bytes;
 use essaim_base::description::Description;
 use essaim_jobs::{BlobId, Diagnostic, Manifest, NodeId, encode};
-use essaim_worker::{Input, JobSpec, Stretch, for_browsers};
+use essaim_worker::{Input, ProgramSpec, Stretch, for_browsers};
 
 use super::messages::Order;
 
-/// Identifier that stands for all tabs of a node where a peer is named. No node has it.
+/// Identifier that stands for all tabs of a node in the released types. No node has it.
 pub const BROWSERS: NodeId = NodeId([0; 32]);
 /// Maximum memory limit of a job for tabs, and maximum length of its data files, in bytes.
 const MEMORY_BYTES: u64 = 1 << 30;
+
+/// Worker that the progress of a job, or a finding, names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Worker {
+    /// All tabs of the author's node.
+    Tabs,
+    Node(NodeId),
+}
+
+impl From<NodeId> for Worker {
+    fn from(id: NodeId) -> Worker {
+        if id == BROWSERS { Worker::Tabs } else { Worker::Node(id) }
+    }
+}
 
 /// Returns the reason why the options of a job keep it away from tabs, if there is one.
 pub fn obstacle(job: &Description) -> Option<Diagnostic> {
@@ -67,7 +81,7 @@ pub struct Offer {
 
 impl Offer {
     /// Describes the job with the number `job` in the worker pool.
-    pub fn new(job: u32, manifest: &Manifest, spec: &JobSpec, program: Prepared) -> Offer {
+    pub fn new(job: u32, manifest: &Manifest, spec: &ProgramSpec, program: Prepared) -> Offer {
         let names = manifest.data.iter().map(|mount| mount.blob.id);
         let data = spec.data.files().iter().map(|it| Stretch::of(it.file.clone(), it.len));
         let mut files: Vec<_> = names.zip(data.map(Input::File)).collect();

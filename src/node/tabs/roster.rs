@@ -73,7 +73,7 @@ pub struct Seat {
 /// Tab that is connected, or was.
 #[derive(Debug)]
 pub struct Tab {
-    id: NodeId,
+    pub id: NodeId,
     hello: TabHello,
     address: IpAddr,
     seat: Option<Seat>,

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
 use std::sync::{Arc, mpsc as threads};
 
 use essaim_base::blob::Blob;
@@ -10,10 +9,8 @@ use essaim_jobs::bounds;
 use essaim_node::{FRAME_BYTES, Frames, Lost};
 use essaim_os::file::AtOffset;
 use essaim_store::{Draft, FileNumber, Outputs};
-use tokio::sync::mpsc;
 
-use super::{Estimate, Part, Request};
-use crate::files::not_stored;
+use super::{Estimate, Part, Swarm};
 
 /// Maximum number of outputs combined into one by a single chunk.
 pub const GROUP: usize = 32;
@@ -67,8 +64,7 @@ pub struct Level {
     rank: u8,
     estimate: Option<Estimate>,
     max_bytes: u64,
-    home: PathBuf,
-    requests: mpsc::Sender<Request>,
+    swarm: Arc<dyn Swarm>,
     sender: threads::SyncSender<Item>,
     /// Outputs to combine in the next chunk.
     group: Vec<Part>,
@@ -90,16 +86,14 @@ impl Level {
         rank: u8,
         estimate: Option<Estimate>,
         max_bytes: u64,
-        home: PathBuf,
-        requests: mpsc::Sender<Request>,
+        swarm: Arc<dyn Swarm>,
         sender: threads::SyncSender<Item>,
     ) -> Level {
         Level {
             rank,
             estimate,
             max_bytes,
-            home,
-            requests,
+            swarm,
             sender,
             group: Vec::with_capacity(GROUP),
             group_bytes: 0,
@@ -115,9 +109,7 @@ impl Level {
         // After a failure no `Item::End` is sent, so that the reader does not take the parts for
         // complete.
         if let Err(Stop::Disk(error)) = self.combine(parts) {
-            // The follower may have gone.
-            let failed = Request::Failed(not_stored(&self.home, &error));
-            let _ = self.requests.blocking_send(failed);
+            self.swarm.fail(&error);
         }
     }
 
@@ -155,7 +147,7 @@ impl Level {
         }
         let Preparation { draft, number, file, end } = match &mut self.job {
             Some(job) => job,
-            none => none.insert(prepare(&self.requests)?),
+            none => none.insert(prepare(self.swarm.draft()?)?),
         };
         let offset = *end;
         for piece in Frames::new(self.group.drain(..).map(|part| Ok(part.blob))) {
@@ -192,12 +184,12 @@ impl Level {
     /// Submits the prepared job for combining outputs, if there is one.
     fn submit(&mut self) -> Result<(), Stop> {
         let Some(Preparation { draft, file, .. }) = self.job.take() else { return Ok(()) };
-        // The follower of the jobs then need not wait for the disk.
+        // The node then need not wait for the disk.
         file.sync_data()?;
         let chunks = draft.chunks() as u32;
         let first = self.next_chunk;
         self.next_chunk = first + chunks;
-        let outputs = request(&self.requests, |reply| Request::Run(Box::new(draft), first, reply))?;
+        let outputs = self.swarm.submit(draft, first)?;
         self.last = Some((Arc::clone(&outputs), chunks as usize));
         let mut next = 0..chunks;
         for part in std::mem::take(&mut self.queued) {
@@ -216,18 +208,7 @@ impl Level {
 }
 
 /// Prepares a new job for combining outputs.
-fn prepare(requests: &mpsc::Sender<Request>) -> Result<Preparation, Stop> {
-    let mut draft = request(requests, Request::Draft)?;
+fn prepare(mut draft: Draft) -> io::Result<Preparation> {
     let (number, file) = draft.scratch()?;
     Ok(Preparation { draft, number, file, end: 0 })
-}
-
-/// Sends a request to the task that controls the run, and waits for the response.
-fn request<T>(
-    requests: &mpsc::Sender<Request>,
-    request: impl FnOnce(threads::SyncSender<T>) -> Request,
-) -> Result<T, Stop> {
-    let (reply, response) = threads::sync_channel(1);
-    requests.blocking_send(request(reply)).map_err(|_| Stop::Lost)?;
-    response.recv().map_err(|_| Stop::Lost)
 }

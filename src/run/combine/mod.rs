@@ -3,20 +3,19 @@
 //!
 //! One thread per level reads outputs in order as they are sealed, and makes each group of
 //! consecutive outputs the input of one combine chunk. These chunks run in jobs of their own while
-//! more outputs arrive. The order of the outputs is kept. The follower of the run submits the
-//! combine jobs ([`CombineJobs`]) on request of the threads.
+//! more outputs arrive. The order of the outputs is kept. The combine jobs are a step of
+//! the run.
 //!
 //! Combining is associative, so any output may be passed on unchanged: a single one, one that is
 //! too long to share a chunk, and all outputs of a run that is too small for combining to be worth
 //! its cost.
 
-mod jobs;
 mod level;
+mod step;
 #[cfg(test)]
 mod tests;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, mpsc as threads};
@@ -24,14 +23,12 @@ use std::sync::{Arc, mpsc as threads};
 use essaim_base::blob::Blob;
 use essaim_jobs::bounds;
 use essaim_node::{Lost, Segment};
-use essaim_service::report::Error;
 use essaim_store::{Draft, Outputs};
-use tokio::sync::mpsc;
 
 use self::level::{GROUP, Item, Level, QUEUED_ITEMS};
 use crate::divide::Divider;
 
-pub use self::jobs::{CombineEvent, CombineJobs, failed_at};
+pub use self::step::{CombineStep, failed, failed_at, failure};
 
 /// Maximum number of combined outputs before they are combined again.
 const FEW_OUTPUTS: u64 = (GROUP * GROUP) as u64;
@@ -58,42 +55,33 @@ pub struct Part {
     rank: u8,
 }
 
-/// Request from a thread that combines outputs, for example to submit a job.
-pub enum Request {
-    /// Request for a new, empty job for combining outputs.
-    Draft(threads::SyncSender<Draft>),
-    /// Request to submit a prepared job for combining outputs. The number is that of the job's
-    /// first chunk.
-    Run(Box<Draft>, u32, threads::SyncSender<Arc<Outputs>>),
-    /// Error that stopped the combining of outputs.
-    Failed(Error),
+/// Place at which the jobs run that combine outputs. All methods block. After an error, the run knows
+/// the reason.
+pub trait Swarm: Send + Sync {
+    /// Returns a new job without chunks.
+    fn draft(&self) -> io::Result<Draft>;
+    /// Submits a job whose first chunk has the number `first`, and returns its future outputs.
+    fn submit(&self, draft: Draft, first: u32) -> Result<Arc<Outputs>, Lost>;
+    /// Reports that a job could not be written to the disk.
+    fn fail(&self, error: &io::Error);
 }
 
 /// Combiner that merges the many outputs of a run into a few longer ones.
-#[derive(Debug)]
 pub struct Combiner {
     levels: u8,
     policy: CombinePolicy,
     /// Maximum length of a chunk's input, in bytes. It is that of an output, so that hardly any
     /// combination is too long.
     max_bytes: u64,
-    /// Home folder of the node, for use in error messages.
-    home: PathBuf,
-    requests: mpsc::Sender<Request>,
+    swarm: Arc<dyn Swarm>,
 }
 
 impl Combiner {
     /// Creates the combiner for the outputs of a run. `chunks` is the number of chunks in the run,
     /// if known.
-    fn new(
-        chunks: Option<u32>,
-        policy: CombinePolicy,
-        max_bytes: u64,
-        home: PathBuf,
-        requests: mpsc::Sender<Request>,
-    ) -> Combiner {
-        let max_bytes = max_bytes.min(bounds::BLOB_BYTES);
-        Combiner { levels: levels(chunks), policy, max_bytes, home, requests }
+    pub fn new(chunks: Option<u32>, policy: CombinePolicy, step: CombineStep) -> Combiner {
+        let max_bytes = step.template.options.limits.output_bytes.min(bounds::BLOB_BYTES);
+        Combiner { levels: levels(chunks), policy, max_bytes, swarm: Arc::new(step) }
     }
 
     /// Combines the outputs of a run in the order of the chunks. Returns at once, and the returned
@@ -140,8 +128,7 @@ impl Combiner {
         parts: impl Iterator<Item = Result<Part, Lost>> + Send + 'static,
     ) -> io::Result<Combined> {
         let (sender, items) = threads::sync_channel(QUEUED_ITEMS);
-        let (home, requests) = (self.home.clone(), self.requests.clone());
-        let level = Level::new(rank, estimate, self.max_bytes, home, requests, sender);
+        let level = Level::new(rank, estimate, self.max_bytes, Arc::clone(&self.swarm), sender);
         std::thread::Builder::new().name("combine".into()).spawn(move || level.run(parts))?;
         Ok(Combined { items, rank: rank + 1, is_over: false })
     }

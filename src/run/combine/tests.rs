@@ -2,17 +2,41 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use bytes::Bytes;
-use essaim_jobs::manifest::VERSION;
+use essaim_base::description::{Description, Purpose};
 use essaim_jobs::{
-    AuthorId, BlobRef, ChunkInput, JobOptions, Keypair, Manifest, NodeId, Page, Role, Signed,
-    decode,
+    AuthorId, BlobRef, ChunkInput, Keypair, Manifest, NodeId, Page, Role, Signed, decode,
 };
 use essaim_node::Ordered;
 use essaim_store::{Home, Inputs, JobRow, Output};
 use tempfile::TempDir;
+use tokio::sync::mpsc;
 
 use super::level::MAX_CHUNKS;
 use super::*;
+
+/// Request of a thread to the simulated swarm.
+enum Request {
+    Draft(threads::SyncSender<Draft>),
+    Run(Box<Draft>, u32, threads::SyncSender<Arc<Outputs>>),
+}
+
+impl super::Swarm for mpsc::Sender<Request> {
+    fn draft(&self) -> io::Result<Draft> {
+        let (reply, draft) = threads::sync_channel(1);
+        self.blocking_send(Request::Draft(reply)).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(draft.recv().unwrap())
+    }
+
+    fn submit(&self, draft: Draft, first: u32) -> Result<Arc<Outputs>, Lost> {
+        let (reply, outputs) = threads::sync_channel(1);
+        self.blocking_send(Request::Run(Box::new(draft), first, reply)).unwrap();
+        outputs.recv().map_err(|_| Lost)
+    }
+
+    fn fail(&self, error: &io::Error) {
+        assert!(self.is_closed(), "{error}");
+    }
+}
 
 /// Maximum length of a group of outputs, in bytes, chosen so that no test reaches it.
 const ROOM: u64 = 1 << 20;
@@ -32,32 +56,11 @@ struct Swarm {
 fn job(home: &Home, mut draft: Draft, role: Role) -> (Arc<Manifest>, Arc<Inputs>, Arc<Outputs>) {
     let author = Keypair::from_seed(&[7; 32]);
     let chunks = draft.chunks() as u32;
-    let manifest = Manifest {
-        version: VERSION,
-        name: "test".to_owned().try_into().unwrap(),
-        program: BlobRef::of(b"program"),
-        role,
-        argv: Vec::new(),
-        values: 0,
-        invoke: None,
-        env: Vec::new(),
-        data: Vec::new(),
-        out_files: Vec::new(),
-        chunks,
-        first_chunk: 0,
-        pages: draft.pages().unwrap(),
-        options: JobOptions {
-            retries: 0,
-            halt: essaim_jobs::Halt::Never,
-            reduces: true,
-            keep_seconds: 0,
-            ..JobOptions::default()
-        },
-        author: AuthorId(author.public()),
-        swarm: [0; 32],
-        created_ms: 0,
-        nonce: rand::random(),
-    };
+    let purpose = if role == Role::Combine { Purpose::Combine } else { Purpose::User };
+    let job = Description { name: "test".into(), purpose, ..Description::default() };
+    let (pages, nonce) = (draft.pages().unwrap(), rand::random());
+    let manifest = job.manifest(BlobRef::of(b"program"), &[]).unwrap();
+    let manifest = Manifest { chunks, pages, author: AuthorId(author.public()), nonce, ..manifest };
     let saved =
         draft.save(home, JobRow::new(Signed::sign(manifest, &author)), "program", None).unwrap();
     let (row, inputs, outputs) = saved.open().unwrap();
@@ -123,7 +126,6 @@ impl Swarm {
                 // The level may have stopped.
                 let _ = reply.send(outputs);
             }
-            Request::Failed(fail) => panic!("{fail}"),
         }
     }
 
@@ -140,8 +142,7 @@ impl Swarm {
             levels,
             policy: CombinePolicy::Always,
             max_bytes,
-            home: self.dir.path().to_owned(),
-            requests,
+            swarm: Arc::new(requests),
         };
         let outputs =
             outputs.into_iter().map(|output| output.map(|bytes| Blob::Memory(Bytes::from(bytes))));
@@ -279,8 +280,7 @@ fn incomplete_outputs_are_an_error() {
         levels: 1,
         policy: CombinePolicy::Always,
         max_bytes: ROOM,
-        home: PathBuf::new(),
-        requests,
+        swarm: Arc::new(requests),
     };
     drop(requested);
     let blobs =

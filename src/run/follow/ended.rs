@@ -4,16 +4,15 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use coordinator_free::io::Notice;
-use easy_ext::ext;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
 use essaim_node::{End, doubt};
+use essaim_service::Opened;
 use essaim_service::report::{Error, Reporter};
 use serde_json::json;
 
 use super::summary::Summary;
 use super::{Stop, outcome};
-use crate::segments::Segments;
+use crate::failures::Failures;
 use crate::view::JobView;
 
 /// Run that has ended. A job that stays on the disk counts as followed while this value lives.
@@ -22,19 +21,19 @@ pub struct Ended {
     pub end: End,
     /// True if somebody has cancelled the run. Its time limit does not count.
     pub is_cancelled: bool,
-    pub(super) fatal: Option<Notice>,
     pub(super) result: Result<(), Stop>,
     pub(super) summary: Summary,
     /// Reason why a finished job is still on the disk.
     pub(super) remains: Option<Error>,
-    /// Job that was to be detached, with the path of its author's key.
+    /// Job that was detached, with the path of its author's key.
     pub(super) detached: Option<(JobId, PathBuf)>,
     pub(super) view: JobView,
     /// Beginning of the run, and the time from the submission to the end.
     pub(super) times: (Instant, Duration),
     pub(super) me: NodeId,
     pub(super) reporter: Reporter,
-    pub(super) segments: Segments,
+    pub(super) failures: Failures,
+    pub(super) _kept: Vec<Opened>,
 }
 
 impl fmt::Debug for Ended {
@@ -56,11 +55,11 @@ impl Ended {
     /// Returns an error if the job is incomplete, or if its output could not be written.
     pub fn report(self) -> Result<JobView, Error> {
         let Ended { end, result, summary, me, reporter, view, times: (began, job_took), .. } = self;
-        if let Some((job, key)) = self.detached.filter(|_| self.segments.have_ended()) {
+        if let Some((job, key)) = self.detached {
             outcome::report_detached(&reporter, job, &end, &key);
             return Ok(view);
         }
-        let failures = self.segments.failures().error(result.is_ok());
+        let failures = self.failures.error(result.is_ok());
         if let (Err(Stop::Over(_) | Stop::NotFolded(..)), Some(failures)) = (&result, &failures) {
             let fields = json!({ "message": failures.to_string() });
             reporter.report(format!("essaim: {failures}"), "failures", fields);
@@ -80,18 +79,5 @@ impl Ended {
         let fields = summary.fields(&end, me, took, job_took);
         reporter.report(summary.text(&end, me, took), "done", fields);
         failures.map_or(Ok(view), Err)
-    }
-}
-
-#[ext(EndedExt)]
-pub impl Ended {
-    /// Takes the notice of the failure that has ended the run.
-    fn take_fatal(&mut self) -> Option<Notice> {
-        self.fatal.take()
-    }
-
-    /// True if the node has stopped without ending or leaving the jobs.
-    fn has_lost_node(&self) -> bool {
-        !self.segments.have_ended()
     }
 }

@@ -1,9 +1,12 @@
 //! Follows a run to its end, whichever door has started it: counts its progress, reports its
 //! events, lets a thread read its outputs, and deletes its jobs.
 
+mod course;
 mod ended;
 mod notices;
 mod outcome;
+mod sizing;
+mod stream;
 mod summary;
 mod time_limit;
 
@@ -11,25 +14,29 @@ use std::time::{Duration, Instant};
 
 use coordinator_free::io::Notice;
 use coordinator_free::message::Reason;
-use essaim_jobs::{FailureNote, JobId};
+use essaim_jobs::{FailureKind, FailureNote, JobId};
 use essaim_node::{OutputsBound, Progress, Segment};
 use essaim_service::report::{Error, Reporter};
-use essaim_service::{Opened, Service, StorageExt};
+use essaim_service::{Opened, OpenedExt, Service, StorageExt};
 use essaim_store::RunsExt;
 use essaim_worker::StopFlag;
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
+use tracing::{Instrument, debug_span};
 
+use self::course::{Course, Event};
 use self::notices::NoticeLog;
 use self::summary::Summary;
-use super::combine::{CombineEvent, CombineJobs};
+use super::combine;
 use super::divide::Divider;
+use super::failures::Failures;
 use super::output::{OutputError, note_of};
-use super::segments::{Event, Segments, StreamInput};
+use super::steps::{Job, Jobs, News, Source};
 use super::view::JobView;
 
-pub use self::ended::{Ended, EndedExt};
+pub use self::ended::Ended;
+pub use self::stream::Stream;
 pub use self::time_limit::TimeLimit;
 pub use super::output::Reader;
 
@@ -44,6 +51,8 @@ const ORDERS: usize = 8;
 pub struct Followed {
     /// The job. If the input is a stream, it is the first of several jobs.
     pub job: Opened,
+    /// Jobs of the run. The first one is not among them yet.
+    pub jobs: Jobs,
     /// Reader of the outputs; `None` if they only stay on the disk.
     pub reader: Option<Reader>,
     pub reporter: Reporter,
@@ -54,9 +63,9 @@ pub struct Followed {
     /// Limit on the time of the run, if any.
     pub time_limit: Option<TimeLimit>,
     /// Rest of standard input that has not been read yet, if any.
-    pub stream: Option<StreamInput>,
-    /// Jobs that combine outputs in the swarm; `None` if outputs are not combined.
-    pub combine: Option<CombineJobs>,
+    pub stream: Option<Stream>,
+    /// True if the swarm may combine the outputs.
+    pub combines: bool,
     /// Divider that the reader uses for chunks that exceed a limit.
     pub divider: Divider,
     /// True if the job stays on the disk after its end.
@@ -67,16 +76,17 @@ pub struct Followed {
 
 impl Followed {
     /// Describes a single job without a time limit, which is deleted after its end.
-    pub fn new(job: Opened, reader: Option<Reader>, reporter: Reporter) -> Followed {
+    pub fn new(job: Opened, jobs: Jobs, reader: Option<Reader>, reporter: Reporter) -> Followed {
         Followed {
             job,
+            jobs,
             reader,
             reporter,
             began: Instant::now(),
             folds: false,
             time_limit: None,
             stream: None,
-            combine: None,
+            combines: false,
             divider: Divider::default(),
             keeps: false,
             detaches: false,
@@ -150,8 +160,9 @@ impl Follower {
             (followed.job.manifest.chunks, followed.job.progress.borrow().sealed);
         let view = watch::Sender::new(JobView { chunks, sealed, ..JobView::default() });
         let shown = view.clone();
+        let follow = async move { follow(followed, service, &mut ordered, shown).await };
         let task =
-            tokio::spawn(async move { follow(followed, service, &mut ordered, shown).await });
+            tokio::spawn(follow.instrument(debug_span!(parent: None, "run", id = %job.short())));
         Follower { job, again, kept, orders: Orders(orders), view, task }
     }
 
@@ -184,7 +195,7 @@ async fn follow(
     orders: &mut mpsc::Receiver<Order>,
     view: watch::Sender<JobView>,
 ) -> Ended {
-    let Followed { job, reader, reporter, stream, combine, divider, detaches, .. } = followed;
+    let Followed { job, reader, reporter, jobs, stream, divider, detaches, .. } = followed;
     let (id, opened, me) = (job.id, Instant::now(), service.me());
     let earlier = if job.again { view.borrow().sealed } else { 0 };
     let (is_native, earlier_bound) = (job.manifest.is_native(), job.outputs.earlier_bound());
@@ -192,7 +203,7 @@ async fn follow(
     if let Some(node) = service.node().filter(|_| detaches) {
         node.will_detach(id).await;
     }
-    let (segments, queue) = Segments::new(job, stream, combine, divider, me);
+    let (course, queue) = Course::new(jobs, job, stream);
     let (stop, (done, reading)) = (StopFlag::default(), oneshot::channel());
     let stopped = stop.clone();
     let thread = reader.map(|reader| {
@@ -204,7 +215,11 @@ async fn follow(
     let told = if detaches { Reporter::default() } else { reporter.clone() };
     let mut state = State {
         service: &service,
-        segments,
+        course,
+        divider,
+        dividing: 0,
+        failures: Failures::default(),
+        combines: followed.combines,
         notices: NoticeLog::new(told, me),
         stop,
         written: None,
@@ -216,34 +231,40 @@ async fn follow(
         peer_deadline: detaches.then(|| opened + PEER_TIMEOUT),
     };
     match thread {
-        None => state.record_written(Ok(())).await,
-        Some(Err(error)) => {
-            state.record_written(Err(OutputError::Failed(Error::no_thread(error)))).await;
-        }
+        None => state.record_written(Ok(())),
+        Some(Err(error)) => state.record_written(Err(OutputError::Failed(Error::no_thread(error)))),
         Some(Ok(_)) => {}
     }
     let result = state.run(orders, reading, &view).await;
-    let State { mut segments, notices, stop, is_out_of_time, .. } = state;
+    let State { course, divider, mut failures, notices, stop, is_out_of_time, .. } = state;
     let (job_took, home) = (opened.elapsed(), service.home());
     stop.stop();
-    segments.end_dividing();
-    if let Err(Stop::NotFolded(_, note)) = &result {
-        segments.latest_jobs().into_iter().for_each(|job| home.record_fold(job, Some(note)));
+    let (divided, mut end, (latest, _)) = (divider.take_divided(), course.total(), course.latest);
+    failures.extend(divided.failures);
+    for worker in &divided.workers {
+        end.progress.given_up = end.progress.given_up.saturating_sub(1);
+        *end.progress.by.entry(*worker).or_default() += 1;
     }
-    view.send_replace(segments.view(me));
-    let (end, combined, bound) = (segments.total(), segments.combined(), segments.bound());
-    let bottleneck = service.bottleneck(segments.latest()).await;
+    if let Err(Stop::NotFolded(_, note)) = &result {
+        let others = course.opened().map(|job| job.id).filter(|job| *job != latest);
+        others.chain([latest]).for_each(|job| home.record_fold(job, Some(note)));
+    }
+    let mut last = course.view(me);
+    last.failed = last.failed.saturating_sub(divided.workers.len() as u32);
+    view.send_replace(last.clone());
+    let (combined, bound) = (last.combined.unwrap_or_default().0, last.bound);
+    let (bottleneck, is_handed) =
+        (service.bottleneck(latest).await, detaches && course.has_ended());
     let is_left = followed.keeps || matches!(result, Err(Stop::Left(_) | Stop::Now(_)));
-    let remains = segments.forget(&home, is_left).err();
+    let (kept, remains) = course.end(&home, is_left);
     let has_promised = is_out_of_time && followed.time_limit.is_some_and(|it| it.keeps_results);
     if has_promised && end.progress.sealed > 0 && matches!(home.job(id), Ok(None)) {
         reporter.warn(&time_limit::not_kept(), "not-kept");
     }
-    let summary = notices.summary.without(segments.failures().chunks());
+    let summary = notices.summary.without(failures.chunks());
     Ended {
-        detached: detaches.then(|| (id, outcome::key_file(&service, id))),
+        detached: is_handed.then(|| (id, outcome::key_file(&service, id))),
         is_cancelled: end.reason == Some(Reason::Cancelled) && !is_out_of_time,
-        fatal: notices.fatal,
         end,
         result,
         summary: Summary {
@@ -257,18 +278,25 @@ async fn follow(
             ..summary
         },
         remains,
-        view: view.borrow().clone(),
+        view: last,
         times: (followed.began, job_took),
         me,
         reporter,
-        segments,
+        failures,
+        _kept: kept,
     }
 }
 
 /// State of a follower that is waiting for its jobs to end.
 struct State<'a> {
     service: &'a Service,
-    segments: Segments,
+    course: Course,
+    divider: Divider,
+    /// Number of chunks that the jobs count as failed, but that are run in parts.
+    dividing: u32,
+    /// Failed chunks of the finished jobs.
+    failures: Failures,
+    combines: bool,
     notices: NoticeLog,
     /// Flag for stopping the program that folds the outputs.
     stop: StopFlag,
@@ -297,24 +325,35 @@ impl State<'_> {
     ) -> Result<(), Stop> {
         let mut tick = tokio::time::interval(TICK);
         loop {
-            if let Some(written) = self.written.take_if(|_| self.segments.are_over()) {
+            self.course.act().await;
+            let is_over = self.course.has_ended() && self.course.steps().is_idle();
+            if let Some(written) = self.written.take_if(|_| is_over) {
                 self.notices.report_hidden();
                 return self.result(written);
             }
             tokio::select! {
                 _ = tick.tick() => {
-                    self.tick().await?;
+                    self.tick()?;
                     if !view.is_closed() {
-                        view.send_replace(self.segments.view(self.service.me()));
+                        let now = self.course.view(self.service.me());
+                        view.send_replace(JobView { failed: now.failed.saturating_sub(self.dividing), ..now });
                     }
                 }
-                event = self.segments.next() => self.handle(event).await?,
+                event = self.course.next() => match event {
+                    Event::Job(news) => self.handle(news)?,
+                    Event::Read(filled) => {
+                        // The bar shows new segments to a person.
+                        if let Some(fields) = self.course.open(self.service, filled).await {
+                            self.notices.reporter.record("submitted", fields);
+                        }
+                    }
+                },
                 done = &mut reading, if self.written.is_none() => {
                     let hint = "please report it";
                     let lost = |_| Stop::Left(Error::new("the reader of the outputs stopped", hint));
-                    self.record_written(done.map_err(lost)?).await;
+                    self.record_written(done.map_err(lost)?);
                 }
-                Some(order) = orders.recv() => self.obey(order).await?,
+                Some(order) = orders.recv() => self.obey(order)?,
             }
         }
     }
@@ -322,9 +361,9 @@ impl State<'_> {
     /// Returns the result of a run whose jobs have ended.
     fn result(&mut self, written: Result<(), OutputError>) -> Result<(), Stop> {
         let failure = self.notices.failure.take();
-        let done = outcome::check(&mut self.segments, written, failure, self.service);
+        let done = outcome::check(&mut self.course, written, failure, self.service);
         let limit = self.time_limit.filter(|_| self.is_out_of_time);
-        let progress = self.segments.total().progress;
+        let progress = self.course.total().progress;
         let is_fold_cut = limit.is_some() && self.folds && progress.sealed == progress.chunks;
         done.map_err(|stop| match limit.map_or(stop, |limit| Stop::Over(limit.error(&progress))) {
             Stop::Over(error) if is_fold_cut || self.has_combining_failed => {
@@ -335,47 +374,51 @@ impl State<'_> {
         })
     }
 
-    async fn record_written(&mut self, written: Result<(), OutputError>) {
+    fn record_written(&mut self, written: Result<(), OutputError>) {
         match written {
             Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed) => {}
             Err(OutputError::Failed(_) | OutputError::NotFolded(_)) => {
-                self.segments.cancel(self.service).await;
+                self.course.jobs.steps.cancel();
             }
             // The outputs can be written later.
-            Err(_) => self.segments.leave(self.service, Duration::ZERO).await,
+            Err(_) => self.course.jobs.steps.leave(Duration::ZERO),
         }
         self.written = Some(written);
     }
 
-    async fn tick(&mut self) -> Result<(), Stop> {
+    fn tick(&mut self) -> Result<(), Stop> {
         let service = self.service;
         // Jobs that were left, for example after Ctrl-C, continue without a time limit.
         let is_over = self.time_limit.is_some_and(|limit| limit.is_over());
-        if is_over && !self.is_out_of_time && !self.segments.are_left() {
+        if is_over && !self.is_out_of_time && !self.course.steps().is_left() {
             self.is_out_of_time = true;
-            self.segments.jobs().for_each(|job| job.outputs.runs().set_stopped());
+            self.course.opened().for_each(|job| job.outputs.runs().set_stopped());
             // A running fold cannot be cancelled otherwise.
             self.stop.stop();
-            self.segments.cancel(service).await;
+            self.course.jobs.steps.cancel();
         }
-        if self.segments.is_cancelled() && self.segments.stop_combining(service).await {
-            self.notices.failure.get_or_insert_with(|| outcome::ended_early(Reason::Cancelled));
+        if self.course.opened().any(OpenedExt::is_cancelled) {
+            self.course.jobs.steps.cancel_transient();
+            if self.combines {
+                self.notices.failure.get_or_insert_with(|| outcome::ended_early(Reason::Cancelled));
+            }
         }
-        self.segments.tick(&service.home());
+        self.course.tick(&service.home());
         // A person knows from the message `leaving`.
-        if !self.is_handed_over && self.segments.are_handed_over() {
+        let is_handed = |job: &Opened| job.progress.borrow().is_handed_over;
+        if !self.is_handed_over && self.course.running().map(is_handed).min() == Some(true) {
             self.is_handed_over = true;
-            let jobs: Vec<_> = self.segments.jobs().map(|job| job.id.to_string()).collect();
+            let jobs: Vec<_> = self.course.opened().map(|job| job.id.to_string()).collect();
             self.notices.reporter.record("handed-over", json!({ "jobs": jobs }));
         }
         let Some(deadline) = self.peer_deadline.as_mut() else { return Ok(()) };
-        if self.segments.have_peers(service.me()) {
+        if self.course.has_peers(service.me()) {
             self.peer_deadline = None;
-            self.segments.leave(service, Duration::ZERO).await;
+            self.course.jobs.steps.leave(Duration::ZERO);
         } else if *deadline < Instant::now() {
-            let delays = self.segments.view(service.me()).delays;
+            let delays = self.course.view(service.me()).delays;
             if delays.preparing() == 0 {
-                return Err(Stop::Left(outcome::no_worker(self.segments.latest(), &delays)));
+                return Err(Stop::Left(outcome::no_worker(self.course.latest.0, &delays)));
             }
             // A large program or data file takes its time.
             *deadline += PEER_TIMEOUT;
@@ -383,101 +426,75 @@ impl State<'_> {
         Ok(())
     }
 
-    async fn obey(&mut self, order: Order) -> Result<(), Stop> {
+    fn obey(&mut self, order: Order) -> Result<(), Stop> {
         match order {
-            Order::Cancel => self.segments.cancel(self.service).await,
+            Order::Cancel => self.course.jobs.steps.cancel(),
             Order::Abandon => {
                 self.stop.stop();
                 self.written.get_or_insert(Err(OutputError::JobEnded));
                 // The user who has left a job still wants it.
-                if !self.segments.are_left() {
-                    self.segments.cancel(self.service).await;
+                if !self.course.steps().is_left() {
+                    self.course.jobs.steps.cancel();
                 }
             }
-            Order::Abort => return Err(Stop::Now(outcome::cut_short(&self.segments))),
+            Order::Abort => return Err(Stop::Now(outcome::cut_short(&self.course))),
             Order::Leave(grace) => {
-                if self.segments.is_partial() {
+                if self.course.is_partial() {
                     // A fold must not take the input read so far for complete.
                     self.stop.stop();
                 }
-                let (text, fields) = outcome::leaving(&self.segments, self.service);
+                let (text, fields) = outcome::leaving(&self.course, self.service);
                 match text {
                     Some(text) => self.notices.reporter.report(text, "leaving", fields),
                     None => self.notices.reporter.record("leaving", fields),
                 }
-                self.segments.leave(self.service, grace).await;
+                self.course.jobs.steps.leave(grace);
             }
         }
         Ok(())
     }
 
-    async fn handle(&mut self, event: Event) -> Result<(), Stop> {
-        match event {
-            Event::Notice(at, notice) => self.record(at, notice),
-            Event::Ended(at, end) => {
-                while let Some(notice) = self.segments.remaining_notice(at) {
-                    self.record(at, notice);
+    fn handle(&mut self, news: News) -> Result<(), Stop> {
+        let (me, has_ended) = (self.service.me(), self.course.has_ended());
+        let failure = match news {
+            News::NodeEnded => return Err(Stop::Left(outcome::node_ended(&self.course))),
+            News::Notice(id, notice) => self.course.jobs.steps.entry(id).and_then(|entry| {
+                let Job { opened, labels, .. } = &mut entry.job;
+                let divides = |note: &FailureNote| {
+                    note.kind == FailureKind::Limit && self.divider.divides(&Segment::of(opened))
+                };
+                match (entry.source, notice) {
+                    (Source::Input, Notice::GivenUp { note, .. }) if divides(&note) => {
+                        self.dividing += 1;
+                    }
+                    (Source::Input, notice) => self.notices.record(Some(labels), notice),
+                    // While other jobs run, their notices report a lost peer.
+                    (_, Notice::Lost { .. }) if !has_ended => {}
+                    (Source::Combine, notice) => return self.notices.record_combine(notice),
+                    _ => {}
                 }
-                let end = end.ok_or_else(|| Stop::Left(outcome::node_ended(&self.segments)))?;
-                self.segments.record_end(self.service, at, end).await;
-            }
-            Event::Combine(CombineEvent::Ended(_, None)) => {
-                return Err(Stop::Left(outcome::node_ended(&self.segments)));
-            }
-            Event::Combine(event) => {
-                if let Some(error) = self.handle_combine(event).await {
-                    self.has_combining_failed |= self.notices.failure.is_none();
-                    self.notices.failure.get_or_insert(error);
-                    self.segments.cancel(self.service).await;
+                None
+            }),
+            News::Ended(id) => self.course.jobs.steps.entry(id).and_then(|entry| {
+                if entry.source == Source::Input {
+                    let segment = Segment::of(&entry.job.opened);
+                    self.failures.add(&segment, me, self.divider.divides(&segment));
                 }
+                combine::failure(entry.end.as_ref().filter(|_| entry.source == Source::Combine)?)
+            }),
+            News::Failed(Source::Combine, error) => Some(combine::failed(&error)),
+            News::Failed(_, error) => {
+                self.course.on_remaining(error);
+                None
             }
-            Event::Read(filled) => {
-                // The bar shows new segments to a person.
-                if let Some(fields) = self.segments.open(self.service, filled).await {
-                    self.notices.reporter.record("submitted", fields);
-                }
-            }
+            News::Nothing => None,
+        };
+        // A run that has stopped has another reason.
+        if let Some(error) = failure.filter(|_| !self.course.steps().is_stopped()) {
+            self.has_combining_failed |= self.notices.failure.is_none();
+            self.notices.failure.get_or_insert(error);
+            self.course.jobs.steps.cancel();
         }
         Ok(())
-    }
-
-    /// Records a notice about a job. `at` is the index of the job.
-    fn record(&mut self, at: usize, notice: Notice) {
-        if let Notice::Outvoted { workers, .. } = &notice {
-            workers.iter().for_each(|it| self.notices.doubt(*it, self.segments.done_by(it)));
-        }
-        if !matches!(&notice, Notice::GivenUp { note, .. } if self.segments.divides(at, note)) {
-            self.notices.record(Some(self.segments.labels(at)), notice);
-        }
-    }
-
-    /// Handles an event from the jobs that combine outputs. Returns an error if combining failed.
-    async fn handle_combine(&mut self, event: CombineEvent) -> Option<Error> {
-        let have_ended = self.segments.have_ended();
-        let combine = self.segments.combine()?;
-        let notices = &mut self.notices;
-        let mut failure = None;
-        let mut record = |notice| match notice {
-            // While other jobs run, their notices report a lost peer.
-            Notice::Lost { .. } if !have_ended => {}
-            notice => {
-                let failed = notices.record_combine(notice);
-                failure = failure.take().or(failed);
-            }
-        };
-        let done = match event {
-            CombineEvent::Notice(notice) => {
-                record(notice);
-                Ok(())
-            }
-            CombineEvent::Requested(request) => combine.fulfil(self.service, request).await,
-            CombineEvent::Ended(at, end) => {
-                while let Some(notice) = combine.remaining_notice(at) {
-                    record(notice);
-                }
-                combine.finish(&self.service.home(), at, &*end?)
-            }
-        };
-        failure.or(done.err())
     }
 }

@@ -19,8 +19,6 @@ const MAX_SHOWN: usize = 5;
 /// Log of events reported by the node during a run, such as failed chunks.
 pub struct NoticeLog {
     pub reporter: Reporter,
-    /// First notice of a failure that ends the job.
-    pub fatal: Option<Notice>,
     /// Statistics for the summary at the end of the run.
     pub summary: Summary,
     /// Error that ended the job, if any.
@@ -30,8 +28,6 @@ pub struct NoticeLog {
     shown: Vec<String>,
     /// Number of errors that were not shown, because equal or too many errors had been shown.
     hidden: u64,
-    /// Peers whose results in earlier jobs of the run are reported as doubtful.
-    doubted: Vec<NodeId>,
 }
 
 /// Number of a chunk in the whole run, and a description of its input.
@@ -66,24 +62,12 @@ impl ChunkName {
 impl NoticeLog {
     /// Creates an empty log. `me` is this machine's node.
     pub fn new(reporter: Reporter, me: NodeId) -> NoticeLog {
-        let (shown, hidden) = (Vec::new(), 0);
-        NoticeLog {
-            reporter,
-            fatal: None,
-            summary: Summary::default(),
-            failure: None,
-            me,
-            shown,
-            hidden,
-            doubted: Vec::new(),
-        }
+        let (shown, summary) = Default::default();
+        NoticeLog { reporter, summary, failure: None, me, shown, hidden: 0 }
     }
 
     /// Records an event reported by the node about a job. `labels` describe the chunks of the job.
     pub fn record(&mut self, mut labels: Option<&mut ChunkLabels>, notice: Notice) {
-        if matches!(notice, Notice::Failed { retried: false, .. } | Notice::Disagreement { .. }) {
-            self.fatal.get_or_insert_with(|| notice.clone());
-        }
         match notice {
             Notice::Sealed { .. } => {}
             Notice::Failed { chunk, worker, note, retried: false }
@@ -149,22 +133,6 @@ impl NoticeLog {
                 self.reporter.report(message, "banned", json!({ "peer": peer.to_string() }));
             }
             Notice::Lost { peer, held, rerun } => self.record_lost(LostPeer { peer, held, rerun }),
-        }
-    }
-
-    /// Warns, once per peer, that a peer with a wrong result has returned `results` results in earlier
-    /// jobs of the run. Their inputs are gone, so they cannot run again.
-    pub fn doubt(&mut self, peer: NodeId, results: u32) {
-        if results > 0 && !self.doubted.contains(&peer) {
-            self.doubted.push(peer);
-            let message = format!(
-                "the output so far may be wrong: peer {} has returned a wrong result, and {} in \
-                 earlier parts of the input",
-                peer_label(&peer),
-                count(results.into(), "other one")
-            );
-            let hint = "give the input again, with --trust quorum or --wrong-below";
-            self.reporter.warn(&Diagnostic::new(message, hint), "doubted");
         }
     }
 

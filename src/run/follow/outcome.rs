@@ -5,43 +5,43 @@ use std::path::{Path, PathBuf};
 use coordinator_free::message::Reason;
 use essaim_jobs::{Diagnostic, JobId};
 use essaim_node::End;
-use essaim_service::Service;
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, ErrorKind, Reporter};
+use essaim_service::{OpenedExt, Service};
 use serde_json::{Value, json};
 
 use super::Stop;
+use super::course::Course;
 use crate::delays::Delays;
 use crate::output::{OutputError, not_folded};
-use crate::segments::Segments;
 
 /// Checks that all jobs of a run have succeeded, and that the output has been written.
 ///
 /// # Errors
 /// Returns an error if a job is incomplete, or if its output could not be written.
 pub fn check(
-    segments: &mut Segments,
+    course: &mut Course,
     written: Result<(), OutputError>,
     failure: Option<Error>,
     service: &Service,
 ) -> Result<(), Stop> {
-    match (segments.reason(), written) {
+    match (course.reason(), written) {
         // The list of the failed chunks is the error of a run without any output.
         (Some(Reason::Done), Ok(()) | Err(OutputError::AllFailed)) => {
-            segments.take_trouble().map_or(Ok(()), |trouble| Err(Stop::Over(trouble)))
+            course.trouble.take().map_or(Ok(()), |trouble| Err(Stop::Over(trouble)))
         }
         (_, Err(OutputError::Failed(fail))) => Err(Stop::Over(fail)),
         (_, Err(OutputError::NotFolded(note))) => {
             Err(Stop::NotFolded(not_folded(&note), note.into()))
         }
-        (_, Err(OutputError::Lost(_))) => Err(Stop::Left(left(segments, service))),
-        (_, Err(OutputError::Refused(fail))) => Err(Stop::Left(to_be_written(fail, segments))),
-        (_, Err(OutputError::Full(message))) => Err(Stop::Left(needs_space(message, segments))),
-        (None, _) => Err(Stop::Left(left(segments, service))),
+        (_, Err(OutputError::Lost(_))) => Err(Stop::Left(left(course, service))),
+        (_, Err(OutputError::Refused(fail))) => Err(Stop::Left(to_be_written(fail, course))),
+        (_, Err(OutputError::Full(message))) => Err(Stop::Left(needs_space(message, course))),
+        (None, _) => Err(Stop::Left(left(course, service))),
         (Some(Reason::Done), Err(OutputError::JobEnded))
-            if failure.is_none() && segments.are_left() =>
+            if failure.is_none() && course.steps().is_left() =>
         {
-            Err(Stop::Left(left(segments, service)))
+            Err(Stop::Left(left(course, service)))
         }
         (Some(Reason::Done), Err(OutputError::JobEnded)) => {
             Err(Stop::Over(failure.unwrap_or_else(|| ended_early(Reason::Failed))))
@@ -64,58 +64,58 @@ pub fn ended_early(reason: Reason) -> Error {
 
 /// Returns the message printed after the first Ctrl-C, as text and as JSON fields. If nobody
 /// goes on with the jobs, there is no text: the command ends at once, and its error says all.
-pub fn leaving(segments: &Segments, service: &Service) -> (Option<String>, Value) {
-    let jobs: Vec<String> = segments.jobs().map(|job| job.id.to_string()).collect();
+pub fn leaving(course: &Course, service: &Service) -> (Option<String>, Value) {
+    let jobs: Vec<String> = course.opened().map(|job| job.id.to_string()).collect();
     let message = match &jobs[..] {
         [] => Some("essaim: nothing more is read; a second Ctrl-C ends it at once".to_owned()),
         _ if service.node().is_none() => Some(format!(
             "essaim: leaving {} to your running node; until this command ends, a second Ctrl-C \
              cancels it",
-            names(segments)
+            names(course)
         )),
-        _ if !segments.have_peers(service.me()) => None,
+        _ if !course.has_peers(service.me()) => None,
         _ => Some(format!(
             "essaim: leaving {} to its peers, with all that they need; until this command ends, a \
              second Ctrl-C cancels it",
-            names(segments)
+            names(course)
         )),
     };
     let fields = match &jobs[..] {
-        [job] if !segments.is_streamed() => json!({ "job": job }),
+        [job] if !course.is_streamed => json!({ "job": job }),
         _ => json!({ "jobs": jobs }),
     };
     (message, fields)
 }
 
 /// Lists the identifiers of the unfinished jobs, such as `job a` or `jobs a and b`.
-fn names(segments: &Segments) -> String {
-    let names: Vec<String> = segments.jobs().map(|job| job.id.short()).collect();
+fn names(course: &Course) -> String {
+    let names: Vec<String> = course.opened().map(|job| job.id.short()).collect();
     format!("job{} {}", if names.len() == 1 { "" } else { "s" }, names.join(" and "))
 }
 
 /// Lists the `essaim attach` commands that continue the unfinished jobs. They are in the order of
 /// the input.
-fn attach_commands(segments: &Segments) -> String {
-    let commands = segments.jobs().map(|job| format!("`essaim attach {}`", job.id.short()));
+fn attach_commands(course: &Course) -> String {
+    let commands = course.opened().map(|job| format!("`essaim attach {}`", job.id.short()));
     commands.collect::<Vec<_>>().join(", then ")
 }
 
 /// Returns the error to report if this node leaves unfinished jobs behind.
-fn left(segments: &Segments, service: &Service) -> Error {
-    let total = segments.open_total();
+fn left(course: &Course, service: &Service) -> Error {
+    let total = course.open_total();
     if let Some(trouble) = total.trouble {
-        return needs_space(trouble, segments);
+        return needs_space(trouble, course);
     }
-    let unread = if segments.is_partial() { "the rest of the input was not read" } else { "" };
-    let Some(first) = segments.jobs().next() else {
+    let unread = if course.is_partial() { "the rest of the input was not read" } else { "" };
+    let Some(first) = course.opened().next() else {
         let message = format!("stopped: {unread}");
         return Error::new(message, "what was read is done").of_kind(ErrorKind::Interrupted);
     };
     let (sealed, chunks) = (total.progress.sealed, total.progress.chunks);
     let of = count(u64::from(chunks), "chunk");
-    let attach = attach_commands(segments);
-    if segments.have_ended() && total.handed.is_none() && sealed == chunks {
-        let names = names(segments);
+    let attach = attach_commands(course);
+    if course.has_ended() && total.handed.is_none() && sealed == chunks {
+        let names = names(course);
         let (message, rest) = match first.manifest.options.reduces {
             true => (
                 format!("stopped: all {of} of {names} are here, and not folded yet"),
@@ -126,13 +126,14 @@ fn left(segments: &Segments, service: &Service) -> Error {
         return Error::new(message, format!("{attach} {rest}")).of_kind(ErrorKind::Interrupted);
     }
     let cancel: Vec<String> =
-        segments.jobs().map(|job| format!("`essaim cancel {}`", job.id.short())).collect();
+        course.opened().map(|job| format!("`essaim cancel {}`", job.id.short())).collect();
     let cancel = cancel.join(", ");
     let unread = if unread.is_empty() { String::new() } else { format!("; {unread}") };
-    let is_stopped = service.node().is_none() && !segments.are_released();
+    let is_released = course.opened().any(OpenedExt::is_released);
+    let is_stopped = service.node().is_none() && !is_released;
     let cause = if is_stopped { ", because your node was stopped" } else { "" };
-    let here = format!("{}{cause}: {sealed} of {of} are here", names(segments));
-    let (message, hint) = if segments.are_released() {
+    let here = format!("{}{cause}: {sealed} of {of} are here", names(course));
+    let (message, hint) = if is_released {
         (
             format!("detached from {here}; your running node goes on{unread}"),
             format!("{attach} gets the rest, {cancel} ends it"),
@@ -153,17 +154,17 @@ fn left(segments: &Segments, service: &Service) -> Error {
 }
 
 /// Returns the error for a command that ends before its jobs were handed over to their peers.
-pub fn cut_short(segments: &Segments) -> Error {
-    let attach = segments.jobs().map(|job| format!("`essaim attach {}` goes on", job.id.short()));
+pub fn cut_short(course: &Course) -> Error {
+    let attach = course.opened().map(|job| format!("`essaim attach {}` goes on", job.id.short()));
     let hint = attach.collect::<Vec<_>>().join("\n");
     let message = "stopped at once: the peers may not have all that they need";
     Error::new(message, hint).of_kind(ErrorKind::Interrupted)
 }
 
 /// Returns the error for a node that has ended without leaving its jobs.
-pub fn node_ended(segments: &Segments) -> Error {
-    let hint = format!("{} goes on: {}", attach_commands(segments), loss(segments));
-    Error::new(format!("the node of {} has ended", names(segments)), hint)
+pub fn node_ended(course: &Course) -> Error {
+    let hint = format!("{} goes on: {}", attach_commands(course), loss(course));
+    Error::new(format!("the node of {} has ended", names(course)), hint)
 }
 
 /// Returns the error for a job that is to be detached, but on which no peer works.
@@ -223,18 +224,18 @@ fn elsewhere(end: &End, key: &Path) -> String {
 }
 
 /// Returns the error for a file that cannot be written to its place. `reason` names the file.
-fn to_be_written(reason: Error, segments: &Segments) -> Error {
-    if segments.jobs().next().is_none() {
+fn to_be_written(reason: Error, course: &Course) -> Error {
+    if course.opened().next().is_none() {
         return reason;
     }
     let (message, hint) = reason.parts();
-    let attach = attach_commands(segments);
+    let attach = attach_commands(course);
     Error::new(message, format!("{hint}; then {attach} goes on: nothing is lost"))
 }
 
 /// Says what the user loses if a run stops now.
-fn loss(segments: &Segments) -> &'static str {
-    if segments.is_partial() {
+fn loss(course: &Course) -> &'static str {
+    if course.is_partial() {
         "the part of the input that was not read is to be given again"
     } else {
         "nothing is lost"
@@ -242,10 +243,10 @@ fn loss(segments: &Segments) -> &'static str {
 }
 
 /// Returns the error for a full disk.
-fn needs_space(message: String, segments: &Segments) -> Error {
-    let lost = loss(segments);
-    let hint = match segments.jobs().next() {
-        Some(_) => format!("make room, then {} goes on: {lost}", attach_commands(segments)),
+fn needs_space(message: String, course: &Course) -> Error {
+    let lost = loss(course);
+    let hint = match course.opened().next() {
+        Some(_) => format!("make room, then {} goes on: {lost}", attach_commands(course)),
         None => "make room, and give the input again: what was folded is lost".to_owned(),
     };
     Error::new(message, hint)

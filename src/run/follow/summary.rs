@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coordinator_free::Checks;
 use essaim_jobs::{IntervalSet, NodeId};
-use essaim_node::{BROWSERS, Bottleneck, Bound, End, bound_fields, bound_lines};
+use essaim_node::{Bottleneck, Bound, End, Worker, bound_fields, bound_lines};
 use essaim_service::report::format::count;
 use essaim_service::report::labels::peer_label;
 use serde_json::{Map, Value, json};
@@ -88,7 +88,8 @@ impl Summary {
         text.extend(
             bound_lines(&self.bound, &self.earlier_bound).map(|line| format!("\n  {line}")),
         );
-        if self.trusts_all && end.progress.by.keys().any(|node| ![me, BROWSERS].contains(node)) {
+        let is_peer = |id: &NodeId| matches!(Worker::from(*id), Worker::Node(node) if node != me);
+        if self.trusts_all && end.progress.by.keys().any(is_peer) {
             text.push_str("\n  results of other machines were not checked (--trust own)");
         }
         for LostPeer { peer, held, rerun } in &self.lost {
@@ -189,7 +190,7 @@ fn workers(end: &End, me: NodeId) -> String {
     }
     let own = end.progress.by.get(&me).copied().unwrap_or(0);
     let reused = reused(end);
-    let has_browsers = end.progress.by.contains_key(&BROWSERS);
+    let has_browsers = others.iter().any(|(id, _)| Worker::from(**id) == Worker::Tabs);
     let who = match (others.len() as u64, has_browsers) {
         (1, true) => "browsers".to_owned(),
         (all, true) => format!("{}, browsers", count(all - 1, "peer")),

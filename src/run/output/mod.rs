@@ -28,7 +28,7 @@ use essaim_node::{Fold, Lost, Segment};
 use essaim_os::error::is_device_lost;
 use essaim_service::report::{self, Error, Reporter};
 use essaim_store::{JobRow, SealedOutput};
-use essaim_worker::{JobSpec, Program, StopFlag};
+use essaim_worker::{Program, ProgramSpec, StopFlag};
 
 use self::arrivals::{Arrivals, in_step, no_thread};
 use self::copier::Copier;
@@ -39,7 +39,7 @@ use self::remarks::Remarks;
 use self::sink::Sink;
 use super::combine::Combiner;
 use super::divide::Divider;
-use super::segments::SegmentQueue;
+use super::queue::SegmentQueue;
 use crate::options::{OutputOptions, is_dash};
 use crate::used_files::{UsedFiles, full_path};
 
@@ -174,7 +174,7 @@ impl Destination {
     pub fn writer(
         self,
         compile: Option<impl FnOnce() -> Result<Program, Error> + Send + 'static>,
-        spec: JobSpec,
+        spec: ProgramSpec,
         combiner: Option<Combiner>,
     ) -> Reader {
         Box::new(move |queue, stop| {

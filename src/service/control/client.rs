@@ -9,6 +9,7 @@ use essaim_jobs::JobId;
 use essaim_node::{Finding, JobOutcome, Snapshot};
 use essaim_os::socket;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use super::{
@@ -117,17 +118,27 @@ pub async fn connect(home: &Path, request: &impl Serialize) -> io::Result<Connec
 /// Sends `request` to the node whose home folder is `home`, and returns the response. Returns
 /// `None` if no node runs in that home.
 pub(super) async fn ask(home: &Path, request: Request) -> io::Result<Option<Response>> {
-    let connection = match connect(home, &request).await {
+    match exchange(home, &request).await {
         Err(error)
             if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
         {
-            return Ok(None);
+            Ok(None)
         }
-        other => other?,
-    };
-    let mut line = String::new();
-    if connection.take(RESPONSE_BYTES).read_line(&mut line).await? == 0 {
+        other => Ok(Some(other?.0)),
+    }
+}
+
+/// Sends a line of JSON to the node in a home folder, and returns the line that it answers.
+///
+/// # Errors
+/// Returns an error if no node runs in that home, or if it gives no such answer.
+pub async fn exchange<T: DeserializeOwned>(
+    home: &Path,
+    request: &impl Serialize,
+) -> io::Result<(T, Connection)> {
+    let (mut node, mut line) = (connect(home, request).await?, String::new());
+    if (&mut node).take(RESPONSE_BYTES).read_line(&mut line).await? == 0 {
         return Err(io::Error::new(ErrorKind::UnexpectedEof, "the node is leaving"));
     }
-    Ok(Some(serde_json::from_str(&line)?))
+    Ok((serde_json::from_str(&line)?, node))
 }

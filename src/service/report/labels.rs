@@ -5,7 +5,7 @@ use std::sync::{LazyLock, OnceLock};
 
 use essaim_jobs::NodeId;
 use essaim_net::{Handle, PeerNames, PeerNamesExt};
-use essaim_node::{BROWSERS, Node};
+use essaim_node::{Node, Worker};
 
 use crate::report::format::short;
 
@@ -36,10 +36,10 @@ pub(crate) fn learn(peer: NodeId, name: &str) {
 /// Returns the label of a peer, such as `1a2b3c4d@lab-3`. Without a name, the label is only the
 /// identifier.
 pub fn peer_label(peer: &NodeId) -> String {
-    if *peer == BROWSERS {
-        return "browsers".to_owned();
+    match Worker::from(*peer) {
+        Worker::Tabs => "browsers".to_owned(),
+        Worker::Node(_) => label_of(&peer.to_string(), &peer_name(peer).unwrap_or_default()),
     }
-    peer_name(peer).map_or_else(|| peer.short(), |name| format!("{}@{name}", peer.short()))
 }
 
 /// Names the place where a chunk was run: `on this machine`, or `at peer` with the peer's label.

@@ -33,6 +33,28 @@ fn a_chunk_that_meets_a_limit_runs_in_parts_and_the_output_is_whole() {
 }
 
 #[test]
+fn a_run_that_was_completed_in_parts_is_done_for_every_command() {
+    // The first part of the first chunk has the number of a user's job.
+    let early = format!("{}{}", "x\n".repeat(100), "1\n".repeat(300_000));
+    for text in [uneven("", "end\n"), early] {
+        let (person, home) = (Person::new(), |person: &Person| person.0.dir.path().join("home"));
+        person.save("text", &text);
+        let ran = person.run(&format!("--json {FUEL} @uneven text"), "").well();
+        assert!(ran.stderr.contains(r#""divided""#), "{}", ran.stderr);
+        let job = ran.event("submitted")["job"].as_str().unwrap().to_owned();
+        let says = |verb, words: &[&str]| {
+            run(person.0.at(&home(&person), verb).args(words), b"").well().stdout
+        };
+        let listed: serde_json::Value = serde_json::from_slice(&says("jobs", &["--json"])).unwrap();
+        assert_eq!((&listed["failed"], &listed["cause"]), (&0.into(), &"done".into()), "{listed}");
+        let explained = String::from_utf8(says("explain", &[&job])).unwrap();
+        assert!(!explained.contains("fail"), "{explained}");
+        assert!(says("results", &[&job]) == text.as_bytes());
+        assert!(says("attach", &[&job]) == text.as_bytes());
+    }
+}
+
+#[test]
 fn a_peer_runs_the_parts_with_the_job_s_data_and_no_retry_is_awaited() {
     let person = Person::new();
     let text = uneven("", "").replace('x', &"x".repeat(20));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::native::Origin;
 use essaim_os::channel::{FILES, ToChild};
-use essaim_wasi::JobSpec;
+use essaim_wasi::ProgramSpec;
 
 use super::child;
 use super::frame::{self, Reader};
@@ -34,7 +34,7 @@ pub(super) struct Process {
     pub(super) service: Service,
     pub(super) node: Reader<ToChild>,
     /// Jobs that the process has, by number. A later job may take the number of an earlier one.
-    jobs: HashMap<u64, Weak<JobSpec>>,
+    jobs: HashMap<u64, Weak<ProgramSpec>>,
     /// Job with data files, which is then the only one of `jobs`. The process has the files open,
     /// and their names in memory.
     pub(super) data_job: Option<u64>,

@@ -73,7 +73,7 @@ mod tests {
     use std::fs;
     use std::path::PathBuf;
 
-    use essaim_wasi::{ChunkSpec, JobSpec, StopFlag};
+    use essaim_wasi::{ChunkSpec, ProgramSpec, StopFlag};
 
     use super::*;
     use crate::engine::{EngineConfig, Mode};
@@ -98,7 +98,7 @@ mod tests {
         let compiles = |engine: &Engine| {
             let compiled = Cell::new(false);
             let loaded = load(engine, dir.path(), &program, || compiled.set(true)).unwrap();
-            let spec = JobSpec::default();
+            let spec = ProgramSpec::default();
             let ran = loaded.run(&spec, ChunkSpec::map(0), Bytes::new(), &StopFlag::default());
             assert!(ran.is_ok(), "{ran:?}");
             compiled.get()

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Role;
-use essaim_wasi::{Author, Chunk, Input, JobSpec};
+use essaim_wasi::{Author, Chunk, Input, ProgramSpec};
 
 use super::compile::Cancel;
 use super::handle::Handle;
@@ -22,6 +22,7 @@ use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
 use crate::message::ProgramId;
 use compiling::Compiling;
+
 pub(super) use cores::Core;
 
 /// CPU time that an author may use while another one finds no memory or no process for any chunk.
@@ -51,7 +52,7 @@ pub(super) struct Queue {
     pub(super) uncompiled: Vec<Uncompiled>,
     /// Programs that are being compiled.
     pub(super) compiling: Vec<Compiling>,
-    pub(super) jobs: HashMap<u64, (ProgramId, Arc<JobSpec>)>,
+    pub(super) jobs: HashMap<u64, (ProgramId, Arc<ProgramSpec>)>,
     /// Chunks that are ready to run, grouped by author, program and memory limit.
     pub(super) ready: Lanes<Service, Item>,
     pub(super) shares: Shares,
@@ -92,14 +93,14 @@ pub(super) struct Uncompiled {
     pub(super) bytes: Input,
     pub(super) cancel: Cancel,
     /// Job of a native program, whose environment is unpacked instead.
-    pub(super) native: Option<Arc<JobSpec>>,
+    pub(super) native: Option<Arc<ProgramSpec>>,
 }
 
 /// Chunk with all data that a sandbox process needs to run it.
 #[derive(Clone)]
 pub(super) struct Item {
     pub(super) job: u64,
-    pub(super) spec: Arc<JobSpec>,
+    pub(super) spec: Arc<ProgramSpec>,
     pub(super) role: Role,
     pub(super) chunk: Chunk,
     /// True if the chunk must be sent to a sandbox process in a separate batch. An earlier process
@@ -174,7 +175,7 @@ pub(super) struct Batch {
     pub(super) service: Service,
     pub(super) compiled: Arc<File>,
     pub(super) job: u64,
-    pub(super) spec: Arc<JobSpec>,
+    pub(super) spec: Arc<ProgramSpec>,
     pub(super) role: Role,
     pub(super) chunks: Vec<Chunk>,
 }

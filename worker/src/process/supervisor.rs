@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 use essaim_jobs::AuthorId;
-use essaim_wasi::{Input, JobSpec};
+use essaim_wasi::{Input, ProgramSpec};
 
 use super::cache::{Cache, is_compiled};
 use super::compile::Cancel;
@@ -177,7 +177,7 @@ impl Processes {
                 };
                 queue.programs.insert(program, loading);
                 let is_native =
-                    |(of, job): &&(_, Arc<JobSpec>)| *of == program && job.native.is_some();
+                    |(of, job): &&(_, Arc<ProgramSpec>)| *of == program && job.native.is_some();
                 let native = queue.jobs.values().find(is_native).map(|(_, job)| Arc::clone(job));
                 queue.uncompiled.push(Uncompiled { program, bytes, cancel, native });
                 drop(queue);

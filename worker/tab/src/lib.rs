@@ -15,8 +15,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_jobs::{Role, decode};
 use essaim_wasi::{
-    Breach, Chunk, ChunkSpec, DataFile, Guest, Handle, Input, JobSpec, Memory, Output, Progress,
-    Sink, Stdio, calls, with_values,
+    Breach, Chunk, ChunkSpec, DataFile, Guest, Handle, Input, Memory, Output, ProgramSpec,
+    Progress, Sink, Stdio, calls, with_values,
 };
 
 use self::host::{Data, ProgramMemory};
@@ -32,7 +32,7 @@ const PIECE_BYTES: u32 = 1 << 20;
 /// Chunk whose program is running.
 struct Running {
     /// Job with the values of the chunk in its arguments.
-    job: JobSpec,
+    job: ProgramSpec,
     role: Role,
     guest: Guest,
     memory: ProgramMemory,
@@ -41,7 +41,7 @@ struct Running {
 }
 
 thread_local! {
-    static JOB: RefCell<Option<(JobSpec, Role)>> = const { RefCell::new(None) };
+    static JOB: RefCell<Option<(ProgramSpec, Role)>> = const { RefCell::new(None) };
     static RUNNING: RefCell<Option<Running>> = const { RefCell::new(None) };
 }
 
@@ -117,13 +117,13 @@ extern "C" fn wasi_proc_exit(status: i32) -> i32 {
 #[unsafe(no_mangle)]
 extern "C" fn open_job(len: u32) -> bool {
     let open = || {
-        let (job, role): (JobSpec, Role) = decode(&host::message(len), len as usize).ok()?;
+        let (job, role): (ProgramSpec, Role) = decode(&host::message(len), len as usize).ok()?;
         let with_content = |(number, file): (u32, &DataFile)| {
             let content = Data { number, len: file.len };
             DataFile { file: Handle::new(Arc::new(content)), ..file.clone() }
         };
         let files: Vec<DataFile> = (0..).zip(job.data.files()).map(with_content).collect();
-        let job = JobSpec { data: files.into(), ..job };
+        let job = ProgramSpec { data: files.into(), ..job };
         job.data.load(job.limits.memory_bytes).ok()?;
         Some((job, role))
     };
@@ -137,7 +137,7 @@ extern "C" fn open_job(len: u32) -> bool {
 /// input file, followed by its input. Returns false on failure.
 #[unsafe(no_mangle)]
 extern "C" fn begin_chunk(len: u32, head_len: u32) -> bool {
-    let begin = |job: &JobSpec, role| {
+    let begin = |job: &ProgramSpec, role| {
         let mut input = Bytes::from(host::message(len));
         let head = input.split_to(head_len.min(len) as usize);
         let (chunk, file): (u32, Option<String>) = decode(&head, head.len()).ok()?;

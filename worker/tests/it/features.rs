@@ -2,7 +2,7 @@
 //! calls, deep recursion, and libraries.
 
 use essaim_jobs::ExitStatuses;
-use essaim_worker::{Engine, EngineConfig, Failure, Feature, JobSpec, ProgramError};
+use essaim_worker::{Engine, EngineConfig, Failure, Feature, ProgramError, ProgramSpec};
 
 use crate::guests::{command, engine, job, limits, load, run, start};
 
@@ -101,7 +101,7 @@ fn a_function_of_a_library_runs_after_its_initialization() {
     );
     let call = |name: &str, ok: &[u8]| {
         let ok = ok.iter().copied().collect();
-        let job = JobSpec { invoke: Some(name.to_owned()), ok, ..job() };
+        let job = ProgramSpec { invoke: Some(name.to_owned()), ok, ..job() };
         run(&load(&library), &job, "")
     };
     assert_eq!(call("tell", &[]), Ok(vec![7]));
@@ -139,7 +139,7 @@ fn a_listed_exit_status_is_a_success_with_output() {
     assert!(failure.hint().contains("--ok 0,1"), "{}", failure.hint());
     let with = |statuses: &[u8]| {
         let ok: ExitStatuses = statuses.iter().copied().collect();
-        run(&program, &JobSpec { ok, ..job() }, "")
+        run(&program, &ProgramSpec { ok, ..job() }, "")
     };
     assert_eq!(with(&[0, 1]), Ok(vec![55]));
     assert_eq!(with(&[2]), Err(failure));

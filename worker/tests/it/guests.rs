@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use essaim_jobs::Limits;
 use essaim_worker::{
-    ChunkSpec, Engine, EngineConfig, Failure, JobSpec, Program, ProgramError, StopFlag,
+    ChunkSpec, Engine, EngineConfig, Failure, Program, ProgramError, ProgramSpec, StopFlag,
 };
 
 pub fn engine() -> &'static Engine {
@@ -24,17 +24,21 @@ pub fn no_start() -> ProgramError {
     ProgramError::NoFunction { name: "_start".to_owned(), functions: Vec::new() }
 }
 
-pub fn job() -> JobSpec {
-    JobSpec::default()
+pub fn job() -> ProgramSpec {
+    ProgramSpec::default()
 }
 
-pub fn limits(change: impl FnOnce(&mut Limits)) -> JobSpec {
+pub fn limits(change: impl FnOnce(&mut Limits)) -> ProgramSpec {
     let mut job = job();
     change(&mut job.limits);
     job
 }
 
-pub fn run(program: &Program, job: &JobSpec, stdin: impl Into<Bytes>) -> Result<Vec<u8>, Failure> {
+pub fn run(
+    program: &Program,
+    job: &ProgramSpec,
+    stdin: impl Into<Bytes>,
+) -> Result<Vec<u8>, Failure> {
     let outcome = program.run(job, ChunkSpec::map(0), stdin.into(), &StopFlag::default());
     outcome.map(|outcome| outcome.output.to_vec()).map_err(|(failure, _)| failure)
 }

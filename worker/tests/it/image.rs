@@ -4,7 +4,7 @@ use essaim_os::file::AtOffset;
 use std::fs::File;
 use std::sync::Arc;
 
-use essaim_worker::{DataFile, Failure, JobSpec, ProgramError};
+use essaim_worker::{DataFile, Failure, ProgramError, ProgramSpec};
 
 use crate::guests::{engine, job, limits, load, run, start};
 
@@ -23,13 +23,13 @@ fn program() -> String {
 }
 
 /// Returns an image of two pages and five bytes, and `job` with this image.
-fn with_image(job: JobSpec) -> (Arc<File>, JobSpec) {
+fn with_image(job: ProgramSpec) -> (Arc<File>, ProgramSpec) {
     let file = Arc::new(tempfile::tempfile().unwrap());
     file.write_all_at(b"first", 1_024).unwrap();
     file.write_all_at(b"other", PAGE).unwrap();
     file.write_all_at(b"third", 2 * PAGE).unwrap();
     let data = vec![DataFile::of("essaim/image".into(), Arc::clone(&file)).unwrap()].into();
-    (file, JobSpec { data, ..job })
+    (file, ProgramSpec { data, ..job })
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_worker::{
-    Chunk, Engine, EngineConfig, Failure, JobSpec, Pool, ProgramId, Report, Request, Role,
+    Chunk, Engine, EngineConfig, Failure, Pool, ProgramId, ProgramSpec, Report, Request, Role,
 };
 
 use crate::guests::{command, echo, empty, engine, job, limits, load, no_start, run, spin, start};
@@ -34,7 +34,7 @@ impl Harness {
     }
 
     /// Loads a program, and a job that runs it and has the same number.
-    fn load(&self, id: u8, wat: &str, spec: JobSpec) {
+    fn load(&self, id: u8, wat: &str, spec: ProgramSpec) {
         self.pool.submit(Request::Load { program: program(id), bytes: wat.to_owned().into() });
         self.pool.submit(Request::Job { job: u64::from(id), program: program(id), spec });
     }

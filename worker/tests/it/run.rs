@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_worker::{
-    ChunkSpec, Engine, EngineConfig, Failure, Input, JobSpec, Program, Role, STDERR_BYTES,
+    ChunkSpec, Engine, EngineConfig, Failure, Input, Program, ProgramSpec, Role, STDERR_BYTES,
     StopFlag, Stretch,
 };
 
 use crate::guests::{command, echo, empty, engine, job, limits, load, run, spin, start};
 
-fn output(program: &Program, job: &JobSpec, chunk: ChunkSpec) -> Vec<u8> {
+fn output(program: &Program, job: &ProgramSpec, chunk: ChunkSpec) -> Vec<u8> {
     program.run(job, chunk, Bytes::new(), &StopFlag::default()).unwrap().output.to_vec()
 }
 
@@ -78,12 +78,12 @@ fn exit_status_and_the_end_of_stderr() {
 fn a_program_that_fails_without_reading_its_input_may_expect_an_argument() {
     let read = "(i32.store (i32.const 16) (i32.const 64)) (i32.store (i32.const 20) (i32.const 8))
         (drop (call $fd_read (i32.const 0) (i32.const 16) (i32.const 1) (i32.const 24)))";
-    let hint = |body: &str, job: &JobSpec, input: &'static str| {
+    let hint = |body: &str, job: &ProgramSpec, input: &'static str| {
         let program = load(&start("1", &format!("{body} (call $proc_exit (i32.const 2))")));
         run(&program, job, input).unwrap_err().hint()
     };
     assert!(hint("", &job(), "bee.png").contains("add `-- {}`"));
-    let with_value = JobSpec { values: 1, ..job() };
+    let with_value = ProgramSpec { values: 1, ..job() };
     for other in
         [hint(read, &job(), "bee.png"), hint("", &job(), ""), hint("", &with_value, "bee.png")]
     {
@@ -287,7 +287,7 @@ fn clocks_and_randomness_are_the_same_in_each_run() {
 #[test]
 fn randomness_differs_between_chunks_roles_and_jobs() {
     let measure = measure();
-    let other = JobSpec { seed: [1; 32], ..job() };
+    let other = ProgramSpec { seed: [1; 32], ..job() };
     let all = BTreeSet::from([
         output(&measure, &job(), ChunkSpec::map(0)),
         output(&measure, &job(), ChunkSpec::map(1)),
@@ -332,7 +332,7 @@ fn arguments_and_environment() {
         (drop (call $env (i32.const 200) (i32.const 1000)))
         (call $print (i32.const 1) (i32.const 1000) (i32.load (i32.const 104)))",
     ));
-    let job = JobSpec {
+    let job = ProgramSpec {
         name: "bees".into(),
         argv: vec!["-n".into(), "naïve word".into()],
         env: vec![("A".into(), "1".into()), ("ESSAIM_ROLE".into(), "king".into())],

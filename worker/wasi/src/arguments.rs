@@ -8,7 +8,7 @@ use essaim_jobs::{Role, bounds};
 
 use crate::error::ChunkError;
 use crate::input::{Input, Stretch};
-use crate::spec::{Chunk, JobSpec};
+use crate::spec::{Chunk, ProgramSpec};
 
 /// Returns the data of a job with the values of one chunk in place of the placeholders, in the
 /// arguments and in the paths of output files. Only a map has such values.
@@ -16,10 +16,10 @@ use crate::spec::{Chunk, JobSpec};
 /// # Errors
 /// Returns an error if the values cannot be read, or cannot stand in an argument.
 pub fn with_values<'a>(
-    job: &'a JobSpec,
+    job: &'a ProgramSpec,
     role: Role,
     chunk: &Chunk,
-) -> Result<Cow<'a, JobSpec>, ChunkError> {
+) -> Result<Cow<'a, ProgramSpec>, ChunkError> {
     if role != Role::Map || job.values == 0 && job.out_files.is_empty() {
         return Ok(Cow::Borrowed(job));
     }
@@ -44,7 +44,7 @@ pub fn with_values<'a>(
         Ok::<_, PlaceholderError>((argv, out_files?))
     };
     let (argv, out_files) = replaced().map_err(|error| ChunkError::Arguments(error.to_string()))?;
-    Ok(Cow::Owned(JobSpec { argv, out_files, ..job.clone() }))
+    Ok(Cow::Owned(ProgramSpec { argv, out_files, ..job.clone() }))
 }
 
 /// Reads the values of a chunk from a file. Of values that are too long, it reads just enough for
@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn the_name_of_the_input_file_or_else_the_input_replaces_placeholders() {
         let argv = vec!["{#}".to_owned(), "{/.}".to_owned()];
-        let job = JobSpec { argv, values: 2, ..JobSpec::default() };
+        let job = ProgramSpec { argv, values: 2, ..ProgramSpec::default() };
         let argv = |role, chunk: &Chunk| with_values(&job, role, chunk).map(|job| job.argv.clone());
         let chunk = Chunk::new(0, 6, Bytes::from_static(b"a/b.c\td"));
         assert_eq!(argv(Role::Map, &chunk).unwrap(), ["7", "b", "d"]);
@@ -83,7 +83,7 @@ mod tests {
     fn the_paths_of_output_files_are_replaced_even_if_the_chunks_have_no_values() {
         let job = |values, path: &str| {
             let (argv, out_files) = (vec!["{}".to_owned()], vec![path.to_owned()]);
-            JobSpec { argv, out_files, values, ..JobSpec::default() }
+            ProgramSpec { argv, out_files, values, ..ProgramSpec::default() }
         };
         let chunk = Chunk::new(0, 6, Bytes::from(vec![b'x'; 1_000]));
         let text = with_values(&job(0, "/{#}.txt"), Role::Map, &chunk).unwrap().into_owned();

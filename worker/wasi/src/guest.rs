@@ -13,7 +13,7 @@ use crate::input::Input;
 use crate::limits::MemoryLimit;
 use crate::memory::Memory;
 use crate::progress::Progress;
-use crate::spec::{ChunkSpec, JobSpec};
+use crate::spec::{ChunkSpec, ProgramSpec};
 use crate::stdio::Stdio;
 
 /// State of one running WebAssembly program.
@@ -36,7 +36,7 @@ impl Guest {
     /// maximum memory of one instance on this machine. `progress` receives the program's reports.
     #[must_use]
     pub fn new(
-        job: &JobSpec,
+        job: &ProgramSpec,
         chunk: ChunkSpec,
         stdio: Stdio,
         host_memory_bytes: u64,

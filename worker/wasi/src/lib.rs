@@ -48,7 +48,7 @@ pub use limits::{MemoryLimit, StopFlag};
 pub use memory::{Memory, PAGE_BYTES};
 pub use out_files::{Output, with_archive};
 pub use progress::Progress;
-pub use spec::{Author, Chunk, ChunkSpec, JobSpec};
+pub use spec::{Author, Chunk, ChunkSpec, ProgramSpec};
 pub use stdio::{Sink, Source, Stdio, Tail};
 
 /// Name of the WebAssembly module with the functions available to programs.

@@ -11,7 +11,7 @@ use essaim_jobs::{Role, bounds};
 
 use crate::error::ChunkError;
 use crate::guest::Guest;
-use crate::spec::JobSpec;
+use crate::spec::ProgramSpec;
 use crate::tree::{Inode, Kind, ROOT, Tree};
 
 /// Maximum number of written files that the message about a missing one names.
@@ -39,7 +39,7 @@ impl Output {
     /// too long.
     pub fn of(
         guest: &mut Guest,
-        job: &JobSpec,
+        job: &ProgramSpec,
         role: Role,
         printed: Vec<u8>,
     ) -> Result<Output, ChunkError> {
@@ -219,14 +219,14 @@ mod tests {
     use crate::progress::Progress;
     use crate::{ChunkSpec, Sink, Source, Stdio};
 
-    fn job(out_files: &[&str]) -> JobSpec {
+    fn job(out_files: &[&str]) -> ProgramSpec {
         let out_files = out_files.iter().map(|path| (*path).to_owned()).collect();
-        JobSpec { out_files, ..JobSpec::default() }
+        ProgramSpec { out_files, ..ProgramSpec::default() }
     }
 
     /// Returns a program that has written files with the given paths and contents, and a text to
     /// standard error.
-    fn ended(job: &JobSpec, files: &[(&str, &str)], stderr: &str) -> Guest {
+    fn ended(job: &ProgramSpec, files: &[(&str, &str)], stderr: &str) -> Guest {
         let stdio = Stdio::new(
             Source::Bytes(Bytes::new()),
             Sink::Buffer { bytes: Vec::new(), most: u64::MAX },
@@ -266,7 +266,7 @@ mod tests {
         (printed, entries.into_iter().map(file).collect())
     }
 
-    fn of(guest: &mut Guest, job: &JobSpec, printed: &str) -> Result<Output, ChunkError> {
+    fn of(guest: &mut Guest, job: &ProgramSpec, printed: &str) -> Result<Output, ChunkError> {
         Output::of(guest, job, Role::Map, printed.into())
     }
 
@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn the_input_is_an_output_only_by_its_name_or_if_it_was_changed() {
-        let input = |job: &JobSpec| {
+        let input = |job: &ProgramSpec| {
             let mut guest = ended(job, &[], "");
             let bytes = Input::Bytes(Bytes::from_static(b"a photo"));
             guest.files.add_input("/home/bee.jpg", bytes).unwrap();

@@ -21,7 +21,7 @@ pub enum Author {
 
 /// Data shared by all chunks of a job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobSpec {
+pub struct ProgramSpec {
     /// Name of the program, which precedes its arguments (`argv[0]`).
     pub name: String,
     /// Command-line arguments of the program.

@@ -14,13 +14,15 @@ const sum = (peers, field) => peers.reduce((total, peer) => total + peer[field],
 
 function trust({ trust, copies, checks, bound, peers }) {
   const alone = sum(peers, "sealed") > 0 && peers.every((peer) => peer.here || peer.sealed === 0);
+  const hasTabs = peers.some((peer) => peer.tab && peer.sealed > 0);
   const liars = checks.wrong_peers;
   const wrong = liars ? `${count(liars, "machine")} returned wrong results` : "none found a wrong result";
   return [
     copies > 1 ? `A result counts only if ${number(copies)} machines agree on it.` : RULES[trust],
     alone && "All results so far come from this machine.",
     (checks.checked > 0 || liars > 0) && `${count(checks.checked, "check")} ran, and ${wrong}.`,
-    checks.checked === 0 && !alone && trust !== "own" && "This node has counted no checks; it never checks your own machines.",
+    hasTabs && "This machine checks a sample of the browsers' results.",
+    checks.checked === 0 && !alone && !hasTabs && trust !== "own" && "This node has counted no checks; it never checks your own machines.",
     checks.again > 0 && `${count(checks.again, "chunk")} ran again because of doubts.`,
     checks.held > 0 && `Checks are pending for ${count(checks.held, "result")}.`,
     checks.unchecked > 0 && `No machine was available to check ${count(checks.unchecked, "accepted result")}.`,

@@ -4,7 +4,8 @@
 use axum::Json;
 use axum::extract::{Path, State};
 use essaim_jobs::{NodeId, Trust};
-use essaim_node::{CellSnapshot, Checks, MemberSnapshot, bound_fields};
+use essaim_node::{CellSnapshot, Checks, MemberSnapshot, TabReport, bound_fields};
+use essaim_store::SavedJobExt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -32,15 +33,25 @@ pub struct ChunkMap {
 /// Identifier and name of a machine.
 #[derive(Serialize, ToSchema)]
 pub struct Machine {
-    /// Identifier of the machine's node, in hexadecimal.
+    /// Identifier of the machine's node, or of a browser's tab, in hexadecimal.
     peer: String,
     /// Name that the machine has given itself, or an empty text.
     name: String,
+    /// True for a browser's tab.
+    tab: bool,
 }
 
 impl Machine {
-    fn of(node: &NodeId) -> Machine {
-        Machine { peer: node.to_string(), name: peer_name(node).unwrap_or_default() }
+    /// Describes a worker. `tabs` are those that the node knows now.
+    fn of(Worker { node, tab, .. }: &Worker, tabs: &[TabReport]) -> Machine {
+        let peer = node.to_string();
+        let tab =
+            tab.clone().or_else(|| tabs.iter().find(|it| it.tab == peer).map(TabReport::label));
+        Machine {
+            peer,
+            tab: tab.is_some(),
+            name: tab.or_else(|| peer_name(node)).unwrap_or_default(),
+        }
     }
 }
 
@@ -163,6 +174,8 @@ pub async fn show_map(
         tally.workers.iter().position(|worker| worker.node == node)
     };
     let holders: Vec<_> = snapshot.iter().flat_map(|job| &job.members).map(index).collect();
+    let saved = (tally.given_up > 0).then(|| api.monitor.saved(job).ok()).flatten();
+    let divided = saved.map(|saved| saved.divided()).unwrap_or_default();
     let cell = |(at, range): (u32, &Range)| {
         let mut counts =
             snapshot.and_then(|job| job.cells.get(at as usize)).cloned().unwrap_or_default();
@@ -170,10 +183,14 @@ pub async fn show_map(
         counts.holder = counts.holder.and_then(|member| *holders.get(member)?);
         let is_here = |chunk: &&u32| chunk.saturating_sub(first_chunk) / width == at;
         counts.failed += fatal.iter().filter(is_here).count() as u32;
-        let given_up = Some(range.given_up).filter(|count| *count > 0);
+        let given_up = range
+            .given_up
+            .checked_sub(divided.iter().filter(|chunk| chunk / width == at).count() as u32);
+        let given_up = given_up.filter(|count| *count > 0);
         Cell { counts: with_sealed(counts, range.sealed), given_up, worker: range.worker }
     };
-    let peers = tally.workers.iter().map(|worker| Machine::of(&worker.node)).collect();
+    let tabs = api.monitor.node.tabs().status().tabs;
+    let peers = tally.workers.iter().map(|worker| Machine::of(worker, &tabs)).collect();
     let cells = (0..).zip(&tally.ranges).map(cell).collect();
     Ok(Json(ChunkMap { chunks, first_chunk, width, peers, cells }))
 }
@@ -204,8 +221,9 @@ pub async fn show_activity(
     let record = api.monitor.record(job).await?;
     let (tally, options, me) =
         (&record.tally, &record.manifest.options, api.monitor.node.net().node());
+    let tabs = api.monitor.node.tabs().status().tabs;
     let member = |worker: &Worker| {
-        let machine = Machine::of(&worker.node);
+        let machine = Machine::of(worker, &tabs);
         let now =
             record.snapshot.iter().flat_map(|job| &job.members).find(|it| it.peer == machine.peer);
         let MemberSnapshot { alive, cores, running, held, rate, delay, .. } =

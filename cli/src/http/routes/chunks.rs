@@ -5,7 +5,7 @@ use axum::extract::{Path, Query, State};
 use essaim_jobs::printable;
 use essaim_node::{Cause, ChunkLabels, Finding, Segment};
 use essaim_service::control::JobSummary;
-use essaim_store::{SealedOutput, Written};
+use essaim_store::{OutputParts, RunsExt, SealedOutput, Written};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -116,6 +116,17 @@ impl Chunks {
         Ok(Chunks { labels: ChunkLabels::new(segment.clone()), segment, fatal })
     }
 
+    /// Returns the output of a chunk, with the tab that has run it as its worker. That of a divided chunk
+    /// is the output of its last part.
+    fn output(&self, index: u32) -> Option<SealedOutput> {
+        let outputs = &self.segment.outputs;
+        let output = outputs.standing_for(index, outputs.get(index)?).pop()?;
+        Some(SealedOutput {
+            worker: outputs.runs().tab(index).map_or(output.worker, |(id, _)| id),
+            ..output
+        })
+    }
+
     fn state(&self, index: u32, output: Option<&SealedOutput>) -> ChunkState {
         match output {
             Some(output) if output.failed => ChunkState::Failed,
@@ -127,16 +138,18 @@ impl Chunks {
 
     /// Describes a chunk. Blocks.
     fn describe(&mut self, index: u32, output: Option<&SealedOutput>) -> Chunk {
+        let outputs = &self.segment.outputs;
+        let parts = outputs.get(index).map(|output| outputs.standing_for(index, output));
+        let len = |part: &SealedOutput| Some(part.printed().ok().filter(|_| !part.failed)?.len());
+        let tab = outputs.runs().tab(index).map(|(_, name)| name);
         Chunk {
             chunk: self.segment.number(index),
             state: self.state(index, output),
             input: self.labels.text(index),
             peer: output.map(|output| output.worker.to_string()),
-            name: output.and_then(|output| peer_name(&output.worker)),
+            name: output.and_then(|output| tab.or_else(|| peer_name(&output.worker))),
             cpu_seconds: output.and_then(|output| output.cpu).map(|cpu| cpu.as_secs_f64()),
-            bytes: output
-                .filter(|output| !output.failed)
-                .and_then(|output| Some(output.printed().ok()?.len())),
+            bytes: parts.and_then(|parts| parts.iter().map(len).sum()),
         }
     }
 
@@ -145,7 +158,7 @@ impl Chunks {
         let (first, count) = (self.segment.manifest.first_chunk, self.segment.manifest.chunks);
         let (mut chunks, mut matching) = (Vec::new(), std::collections::HashMap::new());
         for index in filter.from.unwrap_or(0).saturating_sub(first)..count {
-            let output = self.segment.outputs.get(index);
+            let output = self.output(index);
             let mut is_of = |peer: &String, output: &SealedOutput| {
                 *matching
                     .entry(output.worker)
@@ -205,7 +218,7 @@ pub async fn show_chunk(
     let findings = explain(&api, &job, Some(path.chunk)).await?;
     let mut chunks = Chunks::open(&api, &job.summary).await?;
     let story = move || {
-        let output = chunks.segment.outputs.get(index);
+        let output = chunks.output(index);
         let Written { files, stderr } =
             output.as_ref().and_then(|output| output.written().ok()).unwrap_or_default();
         let files =

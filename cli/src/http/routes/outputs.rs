@@ -2,6 +2,7 @@
 //! them. If an output is missing after the response has begun, the connection is cut, so that no
 //! client takes a part for the whole.
 
+use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::printable_line;
 use essaim_node::Segment;
-use essaim_store::Outputs;
+use essaim_store::{OutputParts, Outputs, SealedOutput};
 use futures::{Stream, StreamExt, stream};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -91,7 +92,8 @@ pub async fn read_output(
     check(&segment, from..to, is_partial)?;
     download(
         &name,
-        Reader { outputs: segment.outputs, chunks: from..to, rest: None, is_partial }.pieces(),
+        Reader { outputs: segment.outputs, chunks: from..to, rest: VecDeque::new(), is_partial }
+            .pieces(),
     )
     .await
 }
@@ -113,29 +115,32 @@ pub async fn read_chunk_output(
     let job = api.monitor.find(&path.job).await?.summary;
     let (index, chunk) = (index_of(&job, path.chunk)?, path.chunk);
     let outputs = api.monitor.segment(job.job).await?.outputs;
-    let output = outputs.get(index).filter(|output| !output.failed);
+    let output =
+        outputs.get(index).filter(|output| !output.failed || outputs.divided().contains(index));
     let output = output.ok_or_else(|| {
         Problem::conflict(format!("chunk {chunk} has no output"), "GET …/explain tells the reason")
     })?;
-    let blob = match &part.file {
-        None => output.printed().map_err(|error| unreadable(&error))?,
-        Some(file) => {
-            let files = output.written().map_err(|error| unreadable(&error))?.files;
-            let found = files.into_iter().find_map(|(path, blob)| (path == *file).then_some(blob));
-            let message = format!("chunk {chunk} has no file {}", printable_line(file));
-            found.ok_or_else(|| {
-                Problem::not_found(message, "the description of the chunk lists its files")
-            })?
-        }
+    let name = format!("{}-{chunk}.out", job.job.short());
+    let Some(file) = &part.file else {
+        let reader =
+            Reader { outputs, chunks: index..index + 1, rest: VecDeque::new(), is_partial: false };
+        return download(&name, reader.pieces()).await;
     };
-    download(&format!("{}-{chunk}.out", job.job.short()), Reader::of(outputs, blob).pieces()).await
+    let files = output.written().map_err(|error| unreadable(&error))?.files;
+    let found = files.into_iter().find_map(|(path, blob)| (path == *file).then_some(blob));
+    let message = format!("chunk {chunk} has no file {}", printable_line(file));
+    let found = found.ok_or_else(|| {
+        Problem::not_found(message, "the description of the chunk lists its files")
+    })?;
+    download(&name, Reader::of(outputs, found).pieces()).await
 }
 
 /// Checks that no chunk is known to stay without an output, unless the client accepts that.
 fn check(segment: &Segment, mut chunks: Range<u32>, is_partial: bool) -> Result<(), Problem> {
-    let is_closed = segment.outputs.is_closed();
-    let is_lost =
-        |chunk: &u32| segment.outputs.get(*chunk).map_or(is_closed, |output| output.failed);
+    let (is_closed, divided) = (segment.outputs.is_closed(), segment.outputs.divided());
+    let is_lost = |chunk: &u32| {
+        segment.outputs.get(*chunk).map_or(is_closed, |it| it.failed && !divided.contains(*chunk))
+    };
     match tokio::task::block_in_place(|| if is_partial { None } else { chunks.find(is_lost) }) {
         Some(chunk) => Err(no_output(segment.number(chunk))),
         None => Ok(()),
@@ -192,23 +197,23 @@ struct Reader {
     outputs: Arc<Outputs>,
     /// Indices of the chunks that have not been begun.
     chunks: Range<u32>,
-    /// Unread part of the current output.
-    rest: Option<Blob>,
+    /// Unread part of the current output. That of a divided chunk has several blobs.
+    rest: VecDeque<Blob>,
     is_partial: bool,
 }
 
 impl Reader {
     /// Creates a reader of nothing but `blob`.
     fn of(outputs: Arc<Outputs>, blob: Blob) -> Reader {
-        Reader { outputs, chunks: 0..0, rest: Some(blob), is_partial: false }
+        Reader { outputs, chunks: 0..0, rest: [blob].into(), is_partial: false }
     }
 
     fn pieces(self) -> impl Stream<Item = Result<Bytes, Problem>> {
         stream::try_unfold(self, async |mut reader| {
-            while reader.rest.is_some() || !reader.chunks.is_empty() {
+            while !reader.rest.is_empty() || !reader.chunks.is_empty() {
                 let Reader { outputs, chunks, rest, .. } = &reader;
                 wait_until(|| {
-                    rest.is_some() || outputs.is_closed() || outputs.get(chunks.start).is_some()
+                    !rest.is_empty() || outputs.is_closed() || outputs.get(chunks.start).is_some()
                 })
                 .await;
                 let piece;
@@ -226,19 +231,21 @@ impl Reader {
     fn read(&mut self) -> Result<Vec<u8>, Problem> {
         let (mut piece, is_closed) = (Vec::new(), self.outputs.is_closed());
         for _ in 0..CHUNKS_AT_ONCE {
-            if let Some(blob) = self.rest.take() {
+            if let Some(blob) = self.rest.pop_front() {
                 let read = blob.read(0, PIECE - piece.len()).map_err(|error| unreadable(&error))?;
                 let len = read.len() as u64;
                 piece.extend_from_slice(&read);
-                self.rest = (len < blob.len()).then(|| blob.part(len, blob.len() - len));
+                (len < blob.len()).then(|| self.rest.push_front(blob.part(len, blob.len() - len)));
             }
-            if self.rest.is_some() || self.chunks.is_empty() {
+            if !self.rest.is_empty() || self.chunks.is_empty() {
                 break;
             }
-            match self.outputs.get(self.chunks.start) {
+            let chunk = self.chunks.start;
+            match self.outputs.get(chunk).map(|output| self.outputs.standing_for(chunk, output)) {
                 None if !is_closed => break,
-                Some(output) if !output.failed => {
-                    self.rest = Some(output.printed().map_err(|error| unreadable(&error))?);
+                Some(parts) if !parts[0].failed => {
+                    let printed: io::Result<_> = parts.iter().map(SealedOutput::printed).collect();
+                    self.rest = printed.map_err(|error| unreadable(&error))?;
                 }
                 _ if self.is_partial => {}
                 // The client gets the outputs before the missing one.

@@ -1,15 +1,18 @@
-use essaim_jobs::AuthorId;
+use essaim_base::description::Description;
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
-use crate::sample::manifest;
 use crate::tabs::messages::{Device, TabHello};
 use crate::tabs::roster::Seat;
 
 /// Gives `chunks` short chunks to a node with one core and four tabs with one core each. Returns the
 /// numbers of chunks at the node and at each tab.
 fn shares(chunks: u32) -> (usize, Vec<usize>) {
-    let manifest = Arc::new(manifest(1_000, Vec::new(), AuthorId([0; 32]), 0));
+    let manifest = Arc::new(essaim_jobs::Manifest {
+        chunks: 1_000,
+        pages: Vec::new(),
+        ..Description::default().manifest(BlobRef::of(b"program"), &[]).unwrap()
+    });
     let (mut dispatch, mut roster) = (Dispatch::new(0, manifest, [0; 32]), Roster::default());
     let (orders, _queue) = mpsc::channel(100);
     for connection in 0..4_u64 {

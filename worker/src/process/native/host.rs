@@ -9,7 +9,7 @@ use bytes::Bytes;
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::{Native, Origin, platform};
 use essaim_os::native::{self as system, Support};
-use essaim_wasi::{Author, Input, JobSpec};
+use essaim_wasi::{Author, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
 use super::layers;
@@ -228,7 +228,7 @@ impl Host {
 
     /// Unpacks the environment of a job, and returns a file with the [`Order`] for its sandbox
     /// processes. `program` is the job's program.
-    pub(crate) fn prepare(&self, job: &JobSpec, program: &Input) -> Result<File, ProgramError> {
+    pub(crate) fn prepare(&self, job: &ProgramSpec, program: &Input) -> Result<File, ProgramError> {
         let prepare = || {
             let (host, _) = self.state.clone().map_err(|it| io::Error::other(it.message))?;
             let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;

@@ -16,7 +16,7 @@ use essaim_os::file::{AtOffset, try_lock};
 use essaim_os::native::{self as system, Confined, Rules, Running};
 use essaim_os::process::{Death, death, describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
-use essaim_wasi::{Chunk, ChunkError, Input, JobSpec, Output, with_archive, with_values};
+use essaim_wasi::{Chunk, ChunkError, Input, Output, ProgramSpec, with_archive, with_values};
 
 use super::host::{Order, Place};
 use super::scratch::{self, Scratch};
@@ -158,7 +158,7 @@ impl Runner {
     /// got SIGTERM meanwhile, as from Slurm: the program may then have ended early, with any status.
     fn attempt(
         &mut self,
-        job: &JobSpec,
+        job: &ProgramSpec,
         chunk: &Chunk,
     ) -> io::Result<Option<Result<Output, Failure>>> {
         let file = chunk.file.as_deref().map(archive_path);
@@ -185,7 +185,7 @@ impl Runner {
     }
 
     /// Runs a chunk, and reports its result.
-    fn answer(&mut self, job: &JobSpec, chunk: &Chunk) -> io::Result<()> {
+    fn answer(&mut self, job: &ProgramSpec, chunk: &Chunk) -> io::Result<()> {
         let (ticket, at, began) = (chunk.ticket, Instant::now(), watch::cpu());
         let result = match self.attempt(job, chunk)? {
             Some(result) => result,
@@ -216,7 +216,7 @@ impl Runner {
     /// Runs a chunk whose input is the file `file`, if it has a name.
     fn run(
         &mut self,
-        job: &JobSpec,
+        job: &ProgramSpec,
         chunk: &Chunk,
         file: Option<&str>,
         began: Duration,
@@ -280,7 +280,7 @@ impl Runner {
     }
 
     /// Prepares the working folder for a chunk.
-    fn fill(&mut self, job: &JobSpec, input: Option<(&str, &Input)>) -> Result<(), Failure> {
+    fn fill(&mut self, job: &ProgramSpec, input: Option<(&str, &Input)>) -> Result<(), Failure> {
         let folder = |path: &String| archive_path(path.rsplit_once('/').unwrap_or_default().0);
         let folders: Vec<String> =
             job.out_files.iter().map(folder).filter(|it| !it.is_empty()).collect();
@@ -296,7 +296,7 @@ impl Runner {
     }
 
     /// Returns the command for a chunk, whose values are among the arguments of `job`.
-    fn command(&self, job: &JobSpec) -> Result<Command, Failure> {
+    fn command(&self, job: &ProgramSpec) -> Result<Command, Failure> {
         let Native { origin, command, cores, .. } = &self.native;
         let file = match origin {
             Origin::Worker => self.host.find(command),
@@ -358,7 +358,7 @@ impl Runner {
     /// `unfinished` are the files that were open for writing when its last processes were killed.
     fn output(
         &self,
-        job: &JobSpec,
+        job: &ProgramSpec,
         mut streams: Streams,
         unfinished: &[PathBuf],
     ) -> Result<Output, Failure> {
@@ -418,7 +418,7 @@ fn terminated() -> Failure {
 }
 
 /// True if an argument of a job is a placeholder for a whole value, such as `{}` or `{2}`.
-fn has_value_argument(job: &JobSpec) -> bool {
+fn has_value_argument(job: &ProgramSpec) -> bool {
     let inside = job.argv.iter().filter_map(|word| word.strip_prefix('{')?.strip_suffix('}'));
     job.values > 0 && { inside }.any(|number| number.bytes().all(|byte| byte.is_ascii_digit()))
 }

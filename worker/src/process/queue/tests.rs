@@ -93,7 +93,7 @@ impl Machine {
         memory_bytes: u64,
     ) -> usize {
         let limits = Limits { memory_bytes, ..Limits::default() };
-        let spec = Arc::new(JobSpec { limits, author, ..JobSpec::default() });
+        let spec = Arc::new(ProgramSpec { limits, author, ..ProgramSpec::default() });
         for _ in 0..count {
             let ticket = self.chunks.len() as u64;
             let chunk = Chunk::new(ticket, 0, String::new());
@@ -440,7 +440,7 @@ fn a_kill_that_comes_too_late_does_not_protect_the_next_process() {
 /// Adds a program that a job of `author` needs. Returns the handle of its compilation.
 fn load(queue: &mut Queue, number: u8, author: Author) -> Cancel {
     let program = ProgramId::plain([number; 32]);
-    let spec = Arc::new(JobSpec { author, ..JobSpec::default() });
+    let spec = Arc::new(ProgramSpec { author, ..ProgramSpec::default() });
     queue.jobs.insert(number.into(), (program, spec));
     let (bytes, cancel) = (String::new().into(), Cancel::default());
     queue.uncompiled.push(Uncompiled { program, bytes, cancel: cancel.clone(), native: None });

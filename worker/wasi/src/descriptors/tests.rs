@@ -21,7 +21,7 @@ use super::super::metadata::*;
 use super::super::paths::*;
 use super::*;
 use crate::progress::Progress;
-use crate::{ChunkSpec, Data, DataFile, JobSpec, Sink, Source, Stdio};
+use crate::{ChunkSpec, Data, DataFile, ProgramSpec, Sink, Source, Stdio};
 
 const SEEDS: u64 = 100;
 /// Number of operations per seed. All seeds together have 100,000 operations.
@@ -146,7 +146,7 @@ impl World {
         archive.write_all(&Index(entries).to_end()).unwrap();
         let data = Data::from(vec![DataFile::of(String::new(), Arc::new(archive)).unwrap()]);
         data.load(u64::MAX).unwrap();
-        let job = JobSpec { data, ..JobSpec::default() };
+        let job = ProgramSpec { data, ..ProgramSpec::default() };
         let output = Sink::Buffer { bytes: Vec::new(), most: 0 };
         let stdio = Stdio::new(Source::Bytes(Bytes::new()), output);
         let guest = Guest::new(&job, ChunkSpec::map(0), stdio, u64::MAX, Progress::default());

@@ -1,8 +1,10 @@
 //! Queue of jobs for the thread that writes their outputs. Each job processes one segment of the
 //! input. The queue also counts the jobs whose outputs have been written.
 
+use std::collections::VecDeque;
 use std::sync::mpsc as threads;
 
+use essaim_jobs::JobId;
 use essaim_node::Segment;
 use tokio::sync::watch;
 
@@ -11,6 +13,8 @@ pub struct SegmentSender {
     /// Channel to the thread that writes the outputs; `None` after the last job.
     sender: Option<threads::SyncSender<Segment>>,
     written: watch::Receiver<u64>,
+    /// Jobs that were sent and are not known to be written, and the number of those before them.
+    sent: (VecDeque<JobId>, u64),
 }
 
 /// Receiving end of the queue of jobs for the thread that writes their outputs.
@@ -25,13 +29,15 @@ pub struct SegmentQueue {
 pub fn channel(capacity: usize) -> (SegmentSender, SegmentQueue) {
     let (sender, segments) = threads::sync_channel(capacity);
     let (written, receiver) = watch::channel(0);
-    let sender = SegmentSender { sender: Some(sender), written: receiver };
+    let sender =
+        SegmentSender { sender: Some(sender), written: receiver, sent: Default::default() };
     (sender, SegmentQueue { segments, taken: 0, written })
 }
 
 impl SegmentSender {
     /// Sends a job to the thread that writes its outputs.
-    pub fn send(&self, segment: Segment) {
+    pub fn send(&mut self, job: JobId, segment: Segment) {
+        self.sent.0.push_back(job);
         // The queue has room for all open segments, and a writer that has stopped needs none.
         let _ = self.sender.as_ref().map(|sender| sender.try_send(segment));
     }
@@ -41,9 +47,10 @@ impl SegmentSender {
         self.sender = None;
     }
 
-    /// Returns the number of jobs whose outputs have been written.
-    pub fn written(&self) -> u64 {
-        *self.written.borrow()
+    /// Returns the next job whose outputs have been written.
+    pub fn next_written(&mut self) -> Option<JobId> {
+        let (jobs, count) = &mut self.sent;
+        jobs.pop_front_if(|_| *count < *self.written.borrow()).inspect(|_| *count += 1)
     }
 }
 

@@ -1,0 +1,269 @@
+//! Course of a run that has an input: its steps, the rest of the input, and the queue of the jobs whose
+//! outputs are to be read.
+
+use std::collections::BTreeSet;
+use std::task::Poll;
+
+use coordinator_free::message::Reason;
+use essaim_jobs::{JobId, NodeId};
+use essaim_node::{End, Handed, ProgressExt, Segment};
+use essaim_service::report::Error;
+use essaim_service::{Continuing, Opened, Service, ServiceExt, Storage};
+use serde_json::{Value, json};
+
+use super::stream::Stream;
+use crate::input::FilledDraft;
+use crate::queue::{self, SegmentQueue, SegmentSender};
+use crate::steps::{Hold, Job, Jobs, News, Source, Steps, sum};
+use crate::view::JobView;
+
+/// Next thing that happens in a run.
+pub enum Event {
+    Job(News),
+    /// Next segment of standard input; `None` if the reader has stopped.
+    Read(Option<Box<FilledDraft>>),
+}
+
+/// Course of a run.
+pub struct Course {
+    pub jobs: Jobs,
+    stream: Option<Stream>,
+    queue: SegmentSender,
+    /// Job that was submitted last, and the number of the chunk behind its last one.
+    pub latest: (JobId, u32),
+    /// Error that occurred while reading the input.
+    pub trouble: Option<Error>,
+    /// Reason why a finished job has remained on the disk after the end of the input.
+    remains: Option<Error>,
+    /// True if the input is divided into several jobs while it is read.
+    pub is_streamed: bool,
+    is_cut_short: bool,
+}
+
+impl Course {
+    /// Begins a run with its first job. `stream` is the unread rest of the input. The queue gives the
+    /// jobs of the input to the reader of the outputs.
+    pub fn new(jobs: Jobs, job: Opened, stream: Option<Stream>) -> (Course, SegmentQueue) {
+        let ((queue, segments), latest) = (queue::channel(Source::Input.room()), (job.id, 0));
+        let (is_streamed, bytes) = (stream.is_some(), stream.as_ref().map_or(0, |it| it.bytes));
+        let (trouble, remains) = (None, None);
+        let mut course = Course {
+            jobs,
+            stream,
+            queue,
+            latest,
+            trouble,
+            remains,
+            is_streamed,
+            is_cut_short: false,
+        };
+        course.push(job, bytes);
+        (course, segments)
+    }
+
+    fn push(&mut self, job: Opened, bytes: u64) {
+        self.queue.send(job.id, Segment::of(&job));
+        self.latest = (job.id, job.manifest.first_chunk + job.manifest.chunks);
+        self.jobs.add(Source::Input, job, false).into_iter().for_each(|job| job.bytes = bytes);
+        self.stream.iter_mut().for_each(|stream| stream.measure(&self.jobs.steps));
+    }
+
+    pub fn steps(&self) -> &Steps<Job> {
+        &self.jobs.steps
+    }
+
+    /// Waits for the next event. No event is lost if the future is dropped.
+    pub async fn next(&mut self) -> Event {
+        let mut stream = self.stream.as_mut().filter(|it| it.may_open(&self.jobs.steps));
+        let read = std::future::poll_fn(|it| {
+            stream.as_mut().map_or(Poll::Pending, |stream| stream.source.poll_next(it))
+        });
+        tokio::select! {
+            news = self.jobs.next() => Event::Job(news),
+            filled = read => Event::Read(filled.map(Box::new)),
+        }
+    }
+
+    /// Carries out the actions of the steps. A run that has stopped reads no more input.
+    pub async fn act(&mut self) {
+        self.is_cut_short |= self.stream.take_if(|_| self.jobs.steps.is_stopped()).is_some();
+        if self.stream.is_none() {
+            self.queue.close();
+        }
+        self.jobs.act().await;
+    }
+
+    /// Submits a job for the newly read segment of the input, and requests the next segment.
+    /// Returns the fields of the event for a program, if the segment has any chunk.
+    pub async fn open(
+        &mut self,
+        service: &Service,
+        filled: Option<Box<FilledDraft>>,
+    ) -> Option<Value> {
+        let Some(FilledDraft { draft, is_last, trouble }) = filled.map(|it| *it) else {
+            let message = "the thread that reads standard input has stopped";
+            self.end_input(Error::new(message, "please report it"));
+            return None;
+        };
+        let (stream, chunks, bytes) = (self.stream.as_mut()?, draft.chunks(), draft.bytes());
+        let rule =
+            if stream.template.options.resume { Continuing::Always } else { Continuing::Never };
+        let work = (chunks > 0).then(|| stream.template.submission(draft, self.latest.1));
+        stream.bytes += bytes;
+        self.stream.take_if(|_| is_last);
+        trouble.into_iter().for_each(|trouble| self.end_input(trouble));
+        self.order(&service.home());
+        let job = service.open(work?, rule).await.map_err(|error| self.end_input(error)).ok()?;
+        let (id, name) = (job.id.to_string(), job.manifest.program_name());
+        let fields = json!({ "job": id, "name": name, "chunks": chunks, "bytes": bytes });
+        self.push(job, bytes);
+        Some(fields)
+    }
+
+    fn order(&mut self, home: &Storage) {
+        if let Some(Err(error)) = self.stream.as_mut().map(|it| it.order(&self.jobs.steps, home)) {
+            self.end_input(error);
+        }
+    }
+
+    /// Stops reading standard input because of an error. The part that was read is still run and
+    /// written.
+    fn end_input(&mut self, trouble: Error) {
+        self.trouble.get_or_insert(trouble);
+        self.stream = None;
+    }
+
+    /// Records that a job of the input could not be deleted.
+    pub fn on_remaining(&mut self, error: Error) {
+        if self.stream.is_some() { self.end_input(error) } else { self.remains = Some(error) }
+    }
+
+    /// Releases the segments whose outputs have been written, and requests more input.
+    pub fn tick(&mut self, home: &Storage) {
+        self.release_written();
+        self.stream.iter_mut().for_each(|stream| stream.measure(&self.jobs.steps));
+        self.order(home);
+        if let Some(stream) = &self.stream {
+            stream.source.inform(stream.may_open(self.steps()), self.steps().count(Source::Input));
+        }
+    }
+
+    fn release_written(&mut self) {
+        // A single job is kept: a fold has read all outputs before it prints anything.
+        while let Some(job) = self.queue.next_written().filter(|_| self.is_streamed) {
+            self.jobs.steps.on_let_go(job, Hold::Released);
+        }
+    }
+
+    /// Deletes the jobs of the run from the disk. If they are `kept`, only the transient ones are deleted,
+    /// and those whose outputs are written. Returns the others, and the reason why one remains unasked.
+    pub fn end(mut self, home: &Storage, are_kept: bool) -> (Vec<Opened>, Option<Error>) {
+        self.release_written();
+        let mut kept = Vec::new();
+        for entry in self.jobs.steps.take_all() {
+            let is_kept = are_kept && !entry.is_transient && !entry.is_spent();
+            let job = entry.job.opened;
+            job.outputs.close();
+            if is_kept {
+                kept.push(job);
+            } else if let Err(error) = home.forget(job.id) {
+                self.remains = Some(error);
+            }
+        }
+        (kept, self.remains)
+    }
+
+    /// True if all jobs of the input are finished. No other segment follows then.
+    pub fn has_ended(&self) -> bool {
+        self.stream.is_none() && self.running().next().is_none()
+    }
+
+    /// True if standard input has not been read to its end.
+    pub fn is_partial(&self) -> bool {
+        self.stream.is_some() || self.is_cut_short
+    }
+
+    /// Returns the jobs of the input that are still running, or whose outputs have not been written yet.
+    pub fn opened(&self) -> impl Iterator<Item = &Opened> {
+        self.steps().of(Source::Input).map(|entry| &entry.job.opened)
+    }
+
+    /// Returns those of [`Course::opened`] that have not ended for this node.
+    pub fn running(&self) -> impl Iterator<Item = &Opened> {
+        self.steps().running(Source::Input).map(|job| &job.opened)
+    }
+
+    /// True if a peer works on one of the unfinished jobs. `me` is this node.
+    pub fn has_peers(&self, me: NodeId) -> bool {
+        self.running().any(|job| job.progress.borrow().live_peers(me).next().is_some())
+    }
+
+    /// Returns the reason why the run has ended; `None` if jobs go on elsewhere, or if a part of the
+    /// input was not read.
+    pub fn reason(&self) -> Option<Reason> {
+        let ends =
+            || self.steps().of(Source::Input).map(|it| it.end.as_ref().and_then(|end| end.reason));
+        let early = [Reason::Failed, Reason::Cancelled];
+        let early = early.into_iter().find(|reason| ends().any(|end| end == Some(*reason)));
+        early.or((!self.is_cut_short && ends().all(|end| end.is_some())).then_some(Reason::Done))
+    }
+
+    /// Returns the total chunk counts of the input's finished jobs, and the traffic of all.
+    pub fn total(&self) -> End {
+        let open = self.open_total();
+        let End { progress, mut traffic, .. } = sum([&open, self.steps().gone(Source::Input)]);
+        traffic.add(&self.steps().gone(Source::Combine).traffic);
+        End { reason: self.reason(), progress, traffic, ..open }
+    }
+
+    /// Returns the total chunk counts and network traffic of the finished jobs still on the disk.
+    pub fn open_total(&self) -> End {
+        let ends = || self.steps().of(Source::Input).filter_map(|entry| entry.end.as_ref());
+        let handed =
+            ends().filter(|end| end.reason.is_none()).map(|end| end.handed).reduce(|one, two| {
+                let (one, two) = (one?, two?);
+                let (blobs, bytes) = (one.blobs + two.blobs, one.bytes + two.bytes);
+                Some(Handed { blobs, bytes, lonely: one.lonely + two.lonely, collected: None })
+            });
+        End {
+            trouble: ends().find_map(|end| end.trouble.clone()),
+            handed: handed.flatten(),
+            ..sum(ends())
+        }
+    }
+
+    /// Returns the progress of the run. `me` is this node.
+    pub fn view(&self, me: NodeId) -> JobView {
+        let steps = self.steps();
+        let (gone, combined) =
+            (&steps.gone(Source::Input).progress, &steps.gone(Source::Combine).progress);
+        let read = self.stream.as_ref().map(|stream| stream.source.bytes());
+        let mut state = JobView { read, bound: steps.bound, ..JobView::default() };
+        (state.sealed, state.failed, state.chunks) = (gone.sealed, gone.given_up, gone.chunks);
+        let (mut workers, mut combined) = (BTreeSet::new(), (combined.sealed, combined.chunks));
+        for entry in steps.of(Source::Input).chain(steps.of(Source::Combine)) {
+            let progress = entry.progress();
+            let working = progress.live_peers(me).filter(|member| member.load.threads > 0);
+            workers.extend(working.map(|member| member.node));
+            if entry.source == Source::Combine {
+                combined = (combined.0 + progress.sealed, combined.1 + progress.chunks);
+                continue;
+            }
+            state.sealed += progress.sealed;
+            state.failed += progress.given_up;
+            state.chunks += progress.chunks;
+            state.held_back += progress.checks.held;
+            state.is_unchecked |= progress.checks.unchecked > 0;
+            state.connected = progress.connected;
+            if entry.end.is_none() {
+                state.browser_cores = state.browser_cores.max(progress.browser_cores());
+                state.delays.add(progress, me);
+            }
+        }
+        JobView {
+            combined: Some(combined).filter(|(_, chunks)| *chunks > 0),
+            workers: workers.len(),
+            ..state
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Jobs of a run at the node: passes their events to [`Steps`], and carries out its actions.
+
+use std::pin::Pin;
+use std::task::Poll;
+
+use coordinator_free::io::Notice;
+use essaim_jobs::{Diagnostic, JobId};
+use essaim_node::{ChunkLabels, End, OutputsBound, Progress, Segment};
+use essaim_service::report::format::count;
+use essaim_service::report::labels::peer_label;
+use essaim_service::report::{Error, Reporter};
+use essaim_service::{Opened, Service};
+use futures::stream::{self, BoxStream, SelectAll};
+use futures::{FutureExt, StreamExt};
+use serde_json::json;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+use tracing::{Instrument, Span, debug, debug_span};
+
+use super::step::{Added, Deleted, JobEnd, Request, Step};
+use super::{Action, Doubt, Entry, Hold, Source, Steps};
+
+/// Maximum number of queued requests of the sources.
+const REQUESTS: usize = 16;
+
+/// Job of a run that is running, or still on the disk.
+#[derive(Debug)]
+pub struct Job {
+    pub opened: Opened,
+    pub labels: ChunkLabels,
+    /// Length of the job's input, in bytes, if that is a segment of a stream.
+    pub bytes: u64,
+    fatal: Option<Notice>,
+    ended: Option<oneshot::Sender<JobEnd>>,
+    deleted: Option<Deleted>,
+    span: Span,
+}
+
+impl Entry<Job> {
+    /// Returns the latest progress of the job.
+    pub fn progress(&self) -> Progress {
+        let of_end = self.end.as_ref().map(|end| end.progress.clone());
+        of_end.unwrap_or_else(|| self.job.opened.progress.borrow().clone())
+    }
+}
+
+enum Event {
+    Request(Request),
+    /// A source has opened a job, or has failed to.
+    Opened(Source, Option<Box<Added>>),
+    Notice(JobId, Notice),
+    /// A job has ended, or its node has.
+    Ended(JobId, Option<Box<End>>),
+    /// The holder of a job wants it deleted, or has gone.
+    LetGo(JobId, Option<Deleted>),
+    Deleted(Source, Option<Error>),
+}
+
+/// Event that the follower of a run may want to know of. Its job is still among the steps.
+#[derive(Debug)]
+pub enum News {
+    Notice(JobId, Notice),
+    Ended(JobId),
+    /// The node has ended without leaving a job.
+    NodeEnded,
+    /// A step cannot go on, or one of its jobs remains on the disk.
+    Failed(Source, Error),
+    /// Only the steps have changed.
+    Nothing,
+}
+
+/// Jobs of a run.
+pub struct Jobs {
+    pub steps: Steps<Job>,
+    service: Service,
+    reporter: Reporter,
+    events: SelectAll<BoxStream<'static, Event>>,
+    /// Sources that wait for the permission to open a job, the earliest first.
+    asking: Vec<(Source, oneshot::Sender<oneshot::Sender<Added>>)>,
+}
+
+impl Jobs {
+    /// Creates a run without jobs, and the entrance of its step for pushed inputs.
+    pub fn new(service: &Service, reporter: Reporter) -> (Jobs, Step) {
+        let (requests, mut requested) = mpsc::channel(REQUESTS);
+        let events = stream::poll_fn(move |it| requested.poll_recv(it)).map(Event::Request);
+        let (service, events) = (service.clone(), stream::select_all([events.boxed()]));
+        let step = Step {
+            service: service.clone(),
+            source: Source::Pushed,
+            requests,
+            runtime: Handle::current(),
+        };
+        (Jobs { steps: Steps::default(), service, reporter, events, asking: Vec::new() }, step)
+    }
+
+    /// Starts a run that consists of pushed jobs alone. Its task ends when the entrance is dropped, and
+    /// all jobs are deleted or left. The reporter gets the warnings that concern several jobs.
+    pub fn start(service: &Service, reporter: Reporter) -> (Step, JoinHandle<()>) {
+        let (mut jobs, step) = Jobs::new(service, reporter);
+        let run = async move {
+            while !jobs.events.is_empty() {
+                if let News::Failed(_, error) = jobs.next().await {
+                    tracing::warn!(%error, "a job remains on the disk");
+                }
+                jobs.act().await;
+            }
+        };
+        (step, tokio::spawn(run.instrument(debug_span!(parent: None, "run"))))
+    }
+
+    /// Adds a job that the node has opened.
+    pub fn add(
+        &mut self,
+        source: Source,
+        mut opened: Opened,
+        is_transient: bool,
+    ) -> Option<&mut Job> {
+        let (id, span) = (opened.id, debug_span!("step", ?source, job = %opened.id.short()));
+        debug!(parent: &span, "job added");
+        let mut notices = std::mem::replace(&mut opened.notices, mpsc::channel(1).1);
+        let mut ended = Some(std::mem::replace(&mut opened.ended, oneshot::channel().1));
+        let mut end = None;
+        let events = stream::poll_fn(move |context| {
+            if let Some(Poll::Ready(last)) = ended.as_mut().map(|it| Pin::new(it).poll(context)) {
+                (ended, end) = (None, Some(Event::Ended(id, last.ok().map(Box::new))));
+                notices.close();
+            }
+            // All notices come before the end.
+            match std::task::ready!(notices.poll_recv(context)) {
+                Some(notice) => Poll::Ready(Some(Event::Notice(id, notice))),
+                None if ended.is_some() => Poll::Pending,
+                None => Poll::Ready(end.take()),
+            }
+        });
+        self.events.push(events.boxed());
+        let labels = ChunkLabels::new(Segment::of(&opened));
+        let job = Job { opened, labels, bytes: 0, fatal: None, ended: None, deleted: None, span };
+        self.steps.on_open(id, source, is_transient, job);
+        self.steps.entry(id).map(|entry| &mut entry.job)
+    }
+
+    /// Waits for the next event, and tells the steps. [`Jobs::act`] must follow. No event is lost if the
+    /// future is dropped.
+    pub async fn next(&mut self) -> News {
+        if self.events.is_empty() {
+            std::future::pending::<()>().await;
+        }
+        self.events.next().await.and_then(|event| self.handle(event)).unwrap_or(News::Nothing)
+    }
+
+    fn handle(&mut self, event: Event) -> Option<News> {
+        match event {
+            Event::Request(Request::Failed(error)) => {
+                return Some(News::Failed(Source::Combine, error));
+            }
+            Event::Request(Request::Ask(source, answer)) => {
+                self.steps.on_ask(source);
+                self.asking.push((source, answer));
+            }
+            Event::Opened(source, added) => {
+                self.steps.on_settled(source);
+                let Added { job, is_transient, ended, released } = *added?;
+                let id = job.id;
+                self.add(source, job, is_transient)?.ended = Some(ended);
+                if source == Source::Pushed {
+                    self.expect(released.map(move |deleted| Event::LetGo(id, deleted.ok())));
+                }
+            }
+            Event::Notice(id, notice) => {
+                if let Notice::Outvoted { workers, .. } = &notice {
+                    let doubts = workers.iter().filter_map(|peer| self.steps.on_caught(id, *peer));
+                    doubts.for_each(|doubt| report_doubt(&self.reporter, doubt));
+                } else if matches!(
+                    notice,
+                    Notice::Failed { retried: false, .. } | Notice::Disagreement { .. }
+                ) {
+                    self.steps.entry(id)?.job.fatal.get_or_insert_with(|| notice.clone());
+                }
+                return Some(News::Notice(id, notice));
+            }
+            Event::Ended(id, None) => {
+                let job = &mut self.steps.entry(id)?.job;
+                job.opened.outputs.close();
+                job.ended = None;
+                return Some(News::NodeEnded);
+            }
+            Event::Ended(id, Some(end)) => {
+                let own = self.steps.entry(id)?.job.opened.outputs.bound();
+                let doubts = self.steps.on_end(id, End::clone(&end), &own);
+                doubts.into_iter().for_each(|doubt| report_doubt(&self.reporter, doubt));
+                let (bounds, job) = ((own, self.steps.bound), &mut self.steps.entry(id)?.job);
+                let end = JobEnd { end: *end, fatal: job.fatal.take(), bounds };
+                // The holder may have gone.
+                job.ended.take().map(|to| to.send(end).ok());
+                return Some(News::Ended(id));
+            }
+            Event::LetGo(id, deleted) => {
+                self.steps
+                    .on_let_go(id, if deleted.is_some() { Hold::Released } else { Hold::Dropped });
+                self.steps.entry(id)?.job.deleted = deleted;
+            }
+            Event::Deleted(source, error) => {
+                self.steps.on_settled(source);
+                return Some(News::Failed(source, error?));
+            }
+        }
+        None
+    }
+
+    /// Carries out the actions of the steps.
+    pub async fn act(&mut self) {
+        while let Some(action) = self.steps.poll() {
+            match action {
+                Action::Answer(source, is_permitted) => {
+                    let answer = self.asking.extract_if(.., |(of, _)| *of == source).next();
+                    if let Some((_, answer)) = answer.filter(|_| is_permitted) {
+                        let (place, added) = oneshot::channel();
+                        // A source that has gone drops the place.
+                        let _ = answer.send(place);
+                        self.expect(
+                            added.map(move |it| Event::Opened(source, it.ok().map(Box::new))),
+                        );
+                    }
+                }
+                Action::Cancel(id) => self.service.cancel(id).await,
+                Action::Leave(id, grace) => {
+                    if let Some(entry) = self.steps.entry(id) {
+                        self.service.leave(&mut entry.job.opened, grace).await;
+                    }
+                }
+                Action::Delete(entry) => {
+                    let Entry { id, source, job: Job { deleted, span, .. }, .. } = *entry;
+                    let home = self.service.home();
+                    let delete = tokio::task::spawn_blocking(move || {
+                        let result = home.forget(id);
+                        debug!(parent: &span, "job deleted");
+                        let unheard = match deleted {
+                            Some(to) => to.send(result).err(),
+                            None => Some(result),
+                        };
+                        unheard?.err()
+                    });
+                    self.expect(delete.map(move |it| Event::Deleted(source, it.ok().flatten())));
+                }
+            }
+        }
+    }
+
+    fn expect(&mut self, event: impl Future<Output = Event> + Send + 'static) {
+        self.events.push(stream::once(event).boxed());
+    }
+}
+
+impl std::fmt::Debug for Jobs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.steps.fmt(f)
+    }
+}
+
+impl Drop for Jobs {
+    /// Wakes the readers of the outputs, also while the runtime ends.
+    fn drop(&mut self) {
+        self.steps.take_all().iter().for_each(|entry| entry.job.opened.outputs.close());
+    }
+}
+
+/// Warns that a peer with a wrong result has returned `results` results in other jobs of the run.
+fn report_doubt(reporter: &Reporter, (peer, results): Doubt) {
+    let message = format!(
+        "the output so far may be wrong: peer {} has returned a wrong result, and {} in earlier \
+         parts of the input",
+        peer_label(&peer),
+        count(results.into(), "other one")
+    );
+    let warning =
+        Diagnostic::new(message, "give the input again, with --trust quorum or --wrong-below");
+    let fields = json!({ "message": warning.message, "hint": warning.hint, "results": results });
+    reporter.report(format!("essaim: {warning}"), "doubted", fields);
+}

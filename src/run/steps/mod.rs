@@ -1,0 +1,306 @@
+//! A run is a list of steps. A step is a source of chunks, with the jobs that are open for them.
+//!
+//! [`Steps`] decides when a source may open a job, and which jobs are cancelled, left or deleted. It
+//! also adds up their results. Like the core, it does no input or output: [`Jobs`] connects it to the
+//! node, and a source reaches it through a [`Step`], from any thread or task.
+
+mod jobs;
+mod step;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coordinator_free::message::Reason;
+use essaim_jobs::{JobId, NodeId};
+use essaim_node::{Bound, End, Progress, Traffic};
+
+pub use self::jobs::{Job, Jobs, News};
+pub use self::step::{Held, JobEnd, Step};
+
+/// Source of the chunks of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// The input of the run: a complete one, or the segments of a stream. If one of these jobs is
+    /// incomplete, the run stops.
+    Input,
+    /// The parts of a chunk that has exceeded a limit.
+    Parts,
+    /// Groups of outputs that are combined.
+    Combine,
+    /// Inputs that programs push while the run goes on. Each job ends by itself.
+    Pushed,
+}
+
+impl Source {
+    /// Returns the maximum number of the step's jobs on the disk. Programs limit their own jobs.
+    pub const fn room(self) -> usize {
+        if matches!(self, Source::Pushed) { usize::MAX } else { 3 }
+    }
+}
+
+/// Interest of a job's reader in the job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// The job stays on the disk.
+    Held,
+    /// The job is deleted after its end.
+    Released,
+    /// The reader has gone. The job is left to its peers, and stays on the disk.
+    Dropped,
+}
+
+/// Order that the node has got for a job. A later one overrules an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd)]
+enum Order {
+    Run,
+    Leave,
+    Cancel,
+}
+
+/// Job of a step that is running, or still on the disk. `job` is all that only the caller knows of it.
+#[derive(Debug)]
+pub struct Entry<J> {
+    pub id: JobId,
+    pub source: Source,
+    /// True if the job is of no use without this run. It is cancelled instead of left, and never kept.
+    pub is_transient: bool,
+    pub end: Option<End>,
+    pub job: J,
+    hold: Hold,
+    order: Order,
+    /// Peers that this job has caught with a wrong result. It runs their other results again.
+    caught: Vec<NodeId>,
+    /// Peers that another job has caught while this one ran.
+    doubted: Vec<NodeId>,
+}
+
+impl<J> Entry<J> {
+    /// True if the job has ended, and is needed no longer. An incomplete part of the input still is.
+    pub fn is_spent(&self) -> bool {
+        let is_needed =
+            |end: &End| self.source == Source::Input && end.reason != Some(Reason::Done);
+        self.hold != Hold::Held && self.end.as_ref().is_some_and(|end| !is_needed(end))
+    }
+}
+
+/// Peer with a wrong result, and the number of its results in other jobs, which cannot run again.
+pub type Doubt = (NodeId, u32);
+
+/// Action that [`Steps`] asks for.
+#[derive(Debug)]
+pub enum Action<J> {
+    /// The first source of this kind that has asked may open a job, or may not (`false`).
+    Answer(Source, bool),
+    Cancel(JobId),
+    /// A job is to be left. For the given time, it can still be cancelled.
+    Leave(JobId, Duration),
+    /// A job is to be deleted. [`Steps::on_settled`] follows.
+    Delete(Box<Entry<J>>),
+}
+
+/// State of one step, beside its jobs.
+#[derive(Debug)]
+struct State {
+    /// Number of requests to open a job that have no answer.
+    asking: usize,
+    /// Number of jobs that are being opened or deleted.
+    unsettled: usize,
+    /// Total counts and traffic of the jobs that are gone.
+    gone: End,
+}
+
+/// Steps of one run.
+#[derive(Debug)]
+pub struct Steps<J> {
+    /// State of each step, by its source.
+    steps: [State; 4],
+    jobs: Vec<Entry<J>>,
+    /// Order for the transient jobs, and for the others.
+    orders: (Order, Order),
+    /// Time for which a job that is left can still be cancelled; `None` unless the run is left.
+    grace: Option<Duration>,
+    /// Evidence about the ended jobs' results from strangers.
+    pub bound: Bound,
+    /// Number of each peer's results in ended jobs that no warning covers.
+    results: BTreeMap<NodeId, u32>,
+}
+
+impl<J> Default for Steps<J> {
+    fn default() -> Steps<J> {
+        let steps = std::array::from_fn(|_| State { asking: 0, unsettled: 0, gone: sum([]) });
+        let (jobs, grace, bound, results) = Default::default();
+        Steps { steps, jobs, orders: (Order::Run, Order::Run), grace, bound, results }
+    }
+}
+
+impl<J> Steps<J> {
+    /// Notes that a source wants to open a job. [`Steps::on_settled`] follows a permission.
+    pub fn on_ask(&mut self, source: Source) {
+        self.steps[source as usize].asking += 1;
+    }
+
+    /// Notes that the attempt to open or to delete a job is over.
+    pub fn on_settled(&mut self, source: Source) {
+        self.steps[source as usize].unsettled -= 1;
+    }
+
+    /// Adds a job that the node has opened.
+    pub fn on_open(&mut self, id: JobId, source: Source, is_transient: bool, job: J) {
+        // The outputs of a deleted job can still be read.
+        let is_held = matches!(source, Source::Input | Source::Pushed);
+        let hold = if is_held { Hold::Held } else { Hold::Released };
+        let (end, order, caught, doubted) = (None, Order::Run, Vec::new(), Vec::new());
+        self.jobs.push(Entry { id, source, is_transient, end, job, hold, order, caught, doubted });
+    }
+
+    /// Notes that the reader of a job needs it no longer.
+    pub fn on_let_go(&mut self, id: JobId, hold: Hold) {
+        self.entry(id).into_iter().for_each(|entry| entry.hold = hold);
+    }
+
+    /// Notes that the job `id` has caught a peer with a wrong result.
+    pub fn on_caught(&mut self, id: JobId, peer: NodeId) -> Option<Doubt> {
+        for entry in self.jobs.iter_mut().filter(|entry| entry.end.is_none()) {
+            let peers = if entry.id == id { &mut entry.caught } else { &mut entry.doubted };
+            peers.extend((!peers.contains(&peer)).then_some(peer));
+        }
+        self.results.remove_entry(&peer).filter(|(_, count)| *count > 0)
+    }
+
+    /// Records the end of a job, with the evidence that it has earned.
+    pub fn on_end(&mut self, id: JobId, end: End, bound: &Bound) -> Vec<Doubt> {
+        let mut doubts = Vec::new();
+        let Some(entry) = self.jobs.iter_mut().find(|entry| entry.id == id) else { return doubts };
+        self.bound.add(bound);
+        for (peer, count) in end.progress.by.iter().filter(|(it, _)| !entry.caught.contains(it)) {
+            match entry.doubted.contains(peer) {
+                true => doubts.push((*peer, *count)),
+                false => *self.results.entry(*peer).or_default() += count,
+            }
+        }
+        match (entry.source, entry.end.insert(end).reason) {
+            (Source::Input, None) => self.leave(Duration::ZERO),
+            (Source::Input, Some(Reason::Failed | Reason::Cancelled)) => self.cancel(),
+            _ => {}
+        }
+        doubts
+    }
+
+    /// Cancels the transient jobs, and permits no new ones.
+    pub fn cancel_transient(&mut self) {
+        self.orders.0 = Order::Cancel;
+    }
+
+    /// Cancels all jobs.
+    pub fn cancel(&mut self) {
+        self.orders = (Order::Cancel, Order::Cancel);
+    }
+
+    /// Leaves all jobs to their peers. For the time `grace`, they can still be cancelled.
+    pub fn leave(&mut self, grace: Duration) {
+        self.grace.get_or_insert(grace);
+        self.orders = (Order::Cancel, if self.is_stopped() { self.orders.1 } else { Order::Leave });
+    }
+
+    /// Returns the next action.
+    pub fn poll(&mut self) -> Option<Action<J>> {
+        while let Some(entry) = self.jobs.extract_if(.., |entry| entry.is_spent()).next() {
+            let step = &mut self.steps[entry.source as usize];
+            step.gone = sum(entry.end.iter().chain([&step.gone]));
+            if entry.hold == Hold::Released || entry.is_transient {
+                step.unsettled += 1;
+                return Some(Action::Delete(Box::new(entry)));
+            }
+        }
+        for entry in self.jobs.iter_mut().filter(|entry| entry.end.is_none()) {
+            let order = match (entry.hold, entry.is_transient) {
+                (Hold::Dropped, true) => Order::Cancel,
+                (Hold::Dropped, false) => Order::Leave,
+                (_, true) => self.orders.0,
+                (_, false) => self.orders.1,
+            };
+            if order > entry.order {
+                entry.order = order;
+                let leave = Action::Leave(entry.id, self.grace.unwrap_or_default());
+                return Some(if order == Order::Cancel { Action::Cancel(entry.id) } else { leave });
+            }
+        }
+        let is_open = self.orders.0 == Order::Run;
+        let is_due =
+            |it: &Source| self.steps[*it as usize].asking > 0 && (!is_open || self.has_room(*it));
+        let source = [Source::Parts, Source::Combine, Source::Pushed].into_iter().find(is_due)?;
+        self.steps[source as usize].asking -= 1;
+        self.steps[source as usize].unsettled += usize::from(is_open);
+        Some(Action::Answer(source, is_open))
+    }
+
+    /// Removes all jobs, at the end of the run.
+    pub fn take_all(&mut self) -> Vec<Entry<J>> {
+        std::mem::take(&mut self.jobs)
+    }
+
+    /// Returns a job that is running, or still on the disk.
+    pub fn entry(&mut self, id: JobId) -> Option<&mut Entry<J>> {
+        self.jobs.iter_mut().find(|entry| entry.id == id)
+    }
+
+    /// Returns the jobs of a step that are running or still on the disk, the oldest first.
+    pub fn of(&self, source: Source) -> impl Iterator<Item = &Entry<J>> {
+        self.jobs.iter().filter(move |entry| entry.source == source)
+    }
+
+    /// Returns the running jobs of a step.
+    pub fn running(&self, source: Source) -> impl Iterator<Item = &J> {
+        self.of(source).filter(|entry| entry.end.is_none()).map(|entry| &entry.job)
+    }
+
+    /// Returns the number of a step's jobs on the disk.
+    pub fn count(&self, source: Source) -> usize {
+        self.of(source).count() + self.steps[source as usize].unsettled
+    }
+
+    /// True if a step may have another job.
+    pub fn has_room(&self, source: Source) -> bool {
+        self.count(source) < source.room()
+    }
+
+    /// Returns the total counts and traffic of a step's jobs that are gone.
+    pub fn gone(&self, source: Source) -> &End {
+        &self.steps[source as usize].gone
+    }
+
+    /// True if the run was cancelled or left.
+    pub fn is_stopped(&self) -> bool {
+        self.orders.1 != Order::Run
+    }
+
+    /// True if the run was left.
+    pub fn is_left(&self) -> bool {
+        self.grace.is_some()
+    }
+
+    /// True if no job is running, or being opened or deleted.
+    pub fn is_idle(&self) -> bool {
+        self.jobs.iter().all(|entry| entry.end.is_some())
+            && self.steps.iter().all(|it| it.unsettled == 0)
+    }
+}
+
+/// Adds up the chunk counts and the network traffic of ended jobs.
+pub fn sum<'a>(ends: impl IntoIterator<Item = &'a End>) -> End {
+    let (mut all, mut traffic) = (Progress::default(), Traffic::default());
+    for End { progress: one, traffic: more, .. } in ends {
+        all.sealed = all.sealed.saturating_add(one.sealed);
+        all.chunks = all.chunks.saturating_add(one.chunks);
+        all.given_up += one.given_up;
+        all.lost_files |= one.lost_files;
+        for (node, chunks) in &one.by {
+            *all.by.entry(*node).or_default() += chunks;
+        }
+        all.checks.add(&one.checks);
+        traffic.add(more);
+    }
+    End { reason: Some(Reason::Done), trouble: None, handed: None, progress: all, traffic }
+}

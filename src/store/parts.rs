@@ -1,0 +1,102 @@
+//! Outputs of the parts of a divided chunk. They stand for that of the chunk, which has exceeded a
+//! limit.
+//!
+//! Each such chunk has a file in its job's folder. For each part, the file has the worker, the length
+//! of the output in four bytes (little-endian), and the output. It gets its name when it is whole.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use easy_ext::ext;
+use essaim_base::blob::{Blob, PIECE};
+use essaim_base::private_files;
+use essaim_jobs::{IntervalSet, NodeId};
+use essaim_os::file::{AtOffset, rename};
+
+use super::{Outputs, SealedOutput};
+
+/// Beginning of the name of a file. The index of the chunk follows.
+const PREFIX: &str = "parts-";
+/// Length of what precedes an output, in bytes.
+const HEAD_BYTES: usize = 32 + 4;
+
+pub(super) fn name(chunk: u32) -> String {
+    format!("{PREFIX}{chunk}")
+}
+
+/// Returns the chunks whose parts are in the folder of a job.
+pub(super) fn divided(dir: &Path) -> IntervalSet {
+    let chunk =
+        |entry: fs::DirEntry| entry.file_name().to_str()?.strip_prefix(PREFIX)?.parse().ok();
+    fs::read_dir(dir).into_iter().flatten().flatten().filter_map(chunk).collect()
+}
+
+fn read(file: Arc<File>) -> io::Result<Vec<SealedOutput>> {
+    let (mut outputs, mut offset, end) = (Vec::new(), 0, file.metadata()?.len());
+    while offset < end || outputs.is_empty() {
+        let (mut worker, mut len) = ([0; 32], [0; 4]);
+        file.read_exact_at(&mut worker, offset)?;
+        file.read_exact_at(&mut len, offset + 32)?;
+        let (start, len) = (offset + HEAD_BYTES as u64, u32::from_le_bytes(len).into());
+        offset = start + len;
+        let bytes = Blob::File { file: Arc::clone(&file), offset: start, len };
+        outputs.push(SealedOutput { bytes, worker: NodeId(worker), failed: false, cpu: None });
+    }
+    if offset == end { Ok(outputs) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+}
+
+/// Unfinished file with the outputs of one chunk's parts. All methods block, and fail if the disk is full.
+#[derive(Debug)]
+pub struct Parts {
+    file: Arc<File>,
+    path: PathBuf,
+}
+
+impl Parts {
+    /// Appends the output of the next part.
+    pub fn push(&mut self, SealedOutput { bytes, worker, .. }: &SealedOutput) -> io::Result<()> {
+        self.file.write_all(&[&worker.0[..], &(bytes.len() as u32).to_le_bytes()].concat())?;
+        let mut offsets = (0..bytes.len()).step_by(PIECE);
+        offsets.try_for_each(|at| self.file.write_all(&bytes.read(at, PIECE)?))
+    }
+
+    /// Returns the outputs. If they are those of all parts (`is_whole`), the job keeps them.
+    pub fn finish(self, is_whole: bool) -> io::Result<Vec<SealedOutput>> {
+        if is_whole {
+            self.file.sync_data()?;
+            rename(&self.path, &self.path.with_extension(""))?;
+        }
+        if self.file.metadata()?.len() == 0 { Ok(Vec::new()) } else { read(self.file) }
+    }
+}
+
+#[ext(OutputParts)]
+pub impl Outputs {
+    /// Begins the file for the parts of a chunk.
+    fn begin_parts(&self, chunk: u32) -> io::Result<Parts> {
+        let dir = self.runs().dir().ok_or(io::ErrorKind::NotFound)?;
+        let path = dir.join(name(chunk)).with_extension("new");
+        let file = private_files::options().create(true).truncate(true).open(&path)?;
+        Ok(Parts { file: Arc::new(file), path })
+    }
+
+    /// Returns the outputs that stand for the `output` of a chunk: those of its parts if it was divided,
+    /// and otherwise the output itself. There is at least one.
+    fn standing_for(&self, chunk: u32, output: SealedOutput) -> Vec<SealedOutput> {
+        let open = |dir: &Path| File::open(dir.join(name(chunk))).map(Arc::new).and_then(read).ok();
+        self.runs().dir().filter(|_| output.failed).and_then(open).unwrap_or_else(|| vec![output])
+    }
+
+    /// Returns the chunks that were completed in parts. Reads the disk.
+    fn divided(&self) -> IntervalSet {
+        self.runs().dir().map(divided).unwrap_or_default()
+    }
+
+    /// Returns the chunks that have failed, and were not completed in parts either. Reads the disk.
+    fn failed(&self) -> IntervalSet {
+        let failed = self.given_up();
+        if failed.is_empty() { failed } else { failed.difference(&self.divided()) }
+    }
+}
