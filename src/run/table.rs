@@ -255,7 +255,7 @@ pub static TABLE: &[Row] = rows! {
     /// 'small/{/}=/out.png'`. PATH can contain placeholders, too. With --results, leave out
     /// `FILE=`. If the program does not write the file, the chunk fails. The option can be
     /// repeated.
-    "out-file": Texts "[FILE=]PATH" [after: "results"], out_file => |run, it| run.out_files.push(it);
+    "out-file": Texts "[FILE=]PATH" [after: "joblog"], out_file => |run, it| run.out_files.push(it);
     /// Save all files that the program writes to the folder PATH in the folder DIR on this machine
     ///
     /// DIR and PATH are as for --out-file. There may be no files.
