@@ -55,11 +55,12 @@ impl Author {
         let copy = self.0.dir.path().join("copy");
         fs::copy(self.log(), &copy).unwrap();
         let mut parallel = Command::new("parallel");
-        parallel.env("HOME", self.0.dir.path()).args(["-k", option, "--joblog"]).arg(copy);
+        parallel.env("HOME", self.0.dir.path()).args([option, "--joblog"]).arg(copy);
         let ran = run(parallel.args(["echo {#}", ":::"]).args(values.split(' ')), b"").well();
-        Some(
-            String::from_utf8(ran.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" "),
-        )
+        // With -k, GNU parallel loses the outputs of resumed jobs that end before earlier ones.
+        let mut numbers: Vec<_> = str::from_utf8(&ran.stdout).unwrap().lines().collect();
+        numbers.sort_unstable();
+        Some(numbers.join(" "))
     }
 }
 
