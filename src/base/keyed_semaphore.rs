@@ -3,9 +3,11 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use tokio::sync::Semaphore;
+
+use crate::locking::Locking;
 
 /// One semaphore per key, all with the same number of permits.
 #[derive(Debug)]
@@ -23,7 +25,7 @@ impl<K: Eq + Hash> KeyedSemaphore<K> {
 
     /// Returns the semaphore of `key`. The semaphore is forgotten once nobody uses it.
     pub fn of(&self, key: K) -> Arc<Semaphore> {
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = self.used.locked();
         if let Some(semaphore) = used.get(&key).and_then(Weak::upgrade) {
             return semaphore;
         }

@@ -6,6 +6,7 @@
 pub mod blob;
 pub mod description;
 pub mod keyed_semaphore;
+pub mod locking;
 pub mod machine;
 pub mod private_files;
 pub mod saved;

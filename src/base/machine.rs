@@ -2,13 +2,14 @@
 //! nodes of one user share.
 
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::{io, thread};
 
 use essaim_os::file::try_lock_shared;
 use essaim_os::place::{self, Kind};
 use sysinfo::{MemoryRefreshKind, ProcessRefreshKind, ProcessesToUpdate, RefreshKind, System};
 
+use crate::locking::Locking;
 use crate::private_files;
 
 /// Minimum memory that a node can be configured to lend, in bytes. With less, hardly any program
@@ -73,7 +74,7 @@ pub fn check_threads(count: usize) -> io::Result<()> {
     let end = &Mutex::new(());
     thread::scope(|scope| {
         // All threads exist at the same time, because they wait for this lock.
-        let wait = end.lock().unwrap_or_else(PoisonError::into_inner);
+        let wait = end.locked();
         let started = (0..count).try_for_each(|_| {
             let thread = thread::Builder::new().spawn_scoped(scope, move || drop(end.lock()));
             thread.map(drop)

@@ -9,10 +9,11 @@ use std::io;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::SystemTime;
 
 use essaim_base::blob::Pieces;
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{AuthorId, BlobRef};
 use essaim_os::file::bytes_on_disk;
@@ -176,7 +177,7 @@ impl BlobCache {
         payer: Option<AuthorId>,
         name: BlobRef,
     ) -> io::Result<Arc<CachedBlob>> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if let Some(cached) = state.in_use.get(&name).and_then(Weak::upgrade) {
             return Ok(cached);
         }
@@ -240,7 +241,7 @@ impl BlobCache {
     /// Evicts blobs if the `bytes` bytes that were just reserved for `file` need their space.
     fn make_room<T>(&self, payer: Option<AuthorId>, bytes: u64, file: &Arc<T>) -> io::Result<()> {
         if self.stored_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > self.max_bytes() {
-            let made_room = self.evict(&mut self.lock(), payer, None);
+            let made_room = self.evict(&mut self.state.locked(), payer, None);
             made_room.inspect_err(|_| self.budget.give_back(bytes, file))?;
         }
         Ok(())
@@ -256,7 +257,7 @@ impl BlobCache {
     /// blob may be evicted while the returned reference exists.
     #[must_use]
     pub fn find(&self, name: BlobRef) -> Option<Arc<PartialBlob>> {
-        let mut state = self.lock();
+        let mut state = self.state.locked();
         if !self.contains(name) {
             return None;
         }
@@ -324,9 +325,5 @@ impl BlobCache {
             idle.paths.push(path);
         }
         Ok(found.into_values().collect())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,11 +10,12 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use easy_ext::ext;
 use essaim_base::blob::{Blob, PIECE, Pieces};
+use essaim_base::locking::Locking;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId};
 use essaim_os::file::AtOffset;
 
@@ -116,7 +117,7 @@ impl Blobs {
     /// Returns the blob with the hash `id`, if it is stored completely.
     #[must_use]
     pub fn find(&self, id: &BlobId) -> Option<Blob> {
-        let state = self.state();
+        let state = self.state.locked();
         if let Some(stored) = state.known.get(id) {
             return Some(stored.blob.clone());
         }
@@ -132,7 +133,7 @@ impl Blobs {
     /// offset in it. Returns `None` if the blob with the hash `id` is no such input.
     #[must_use]
     pub fn place(&self, id: &BlobId) -> Option<(PathBuf, u64)> {
-        let jobs: Vec<Arc<Inputs>> = self.state().jobs.values().cloned().collect();
+        let jobs: Vec<Arc<Inputs>> = self.state.locked().jobs.values().cloned().collect();
         jobs.iter().find_map(|inputs| inputs.place(id))
     }
 
@@ -140,7 +141,7 @@ impl Blobs {
     /// `None` if the blob with the hash `id` is no such input. Reads the blob once.
     #[must_use]
     pub fn fault(&self, id: &BlobId) -> Option<String> {
-        let jobs: Vec<Arc<Inputs>> = self.state().jobs.values().cloned().collect();
+        let jobs: Vec<Arc<Inputs>> = self.state.locked().jobs.values().cloned().collect();
         jobs.iter().find_map(|inputs| inputs.fault(id))
     }
 
@@ -160,12 +161,12 @@ impl Blobs {
     /// if the author's share is used up.
     pub fn put_for(&self, payer: Option<AuthorId>, bytes: &Bytes) -> io::Result<BlobRef> {
         let name = BlobRef::of(bytes);
-        if let Some(stored) = self.state().known.get_mut(&name.id) {
+        if let Some(stored) = self.state.locked().known.get_mut(&name.id) {
             stored.uses += 1;
             return Ok(name);
         }
         let in_memory = bytes.len() <= IN_MEMORY_BYTES
-            && self.state().in_memory + bytes.len() <= ALL_IN_MEMORY_BYTES;
+            && self.state.locked().in_memory + bytes.len() <= ALL_IN_MEMORY_BYTES;
         let blob = if in_memory {
             Blob::Memory(bytes.clone())
         } else {
@@ -246,18 +247,18 @@ impl Blobs {
 
     /// Serves the inputs of `job` to other nodes, until [`Blobs::stop_serving`] is called.
     pub fn serve(&self, job: JobId, inputs: Arc<Inputs>) {
-        self.state().jobs.insert(job, inputs);
+        self.state.locked().jobs.insert(job, inputs);
     }
 
     /// Stops serving the inputs of `job`.
     pub fn stop_serving(&self, job: &JobId) {
-        self.state().jobs.remove(job);
+        self.state.locked().jobs.remove(job);
     }
 
     /// Subtracts one from a blob's reference count, and deletes the blob at zero. Each call undoes
     /// one call of [`Blobs::put`].
     pub fn forget(&self, id: &BlobId) {
-        let mut state = self.state();
+        let mut state = self.state.locked();
         if let Some(stored) = state.known.get_mut(id) {
             stored.uses -= 1;
             if stored.uses == 0
@@ -270,7 +271,7 @@ impl Blobs {
 
     /// Reserves `len` bytes for a blob in a temporary file. Returns the file and the blob's offset.
     fn reserve(&self, payer: Option<AuthorId>, len: u64) -> io::Result<(Arc<File>, u64)> {
-        let mut segments = self.segments();
+        let mut segments = self.segments.locked();
         // A file is deleted once no blob in it is left.
         segments.retain(|_, (file, _)| file.strong_count() > 0);
         let full = payer.map_or(SEGMENT_BYTES, |_| segment_bytes(self.cache.max_bytes()));
@@ -291,7 +292,7 @@ impl Blobs {
     /// Releases the space reserved for a blob in a temporary file. The next blob takes the space,
     /// unless another blob was reserved behind it.
     fn release(&self, file: &Arc<File>, offset: u64, len: u64) {
-        let mut segments = self.segments();
+        let mut segments = self.segments.locked();
         let is_last = |(segment, end): &&mut (Weak<File>, u64)| {
             segment.as_ptr() == Arc::as_ptr(file) && *end == offset + len
         };
@@ -305,7 +306,7 @@ impl Blobs {
 
     /// Adds one to a blob's reference count, and returns the count. Keeps `blob` only if it is new.
     fn add_use(&self, id: BlobId, blob: Blob) -> u32 {
-        let mut state = self.state();
+        let mut state = self.state.locked();
         let in_memory = if let Blob::Memory(bytes) = &blob { bytes.len() } else { 0 };
         let stored = state.known.entry(id).or_insert(StoredBlob { blob, uses: 0 });
         stored.uses += 1;
@@ -315,15 +316,6 @@ impl Blobs {
         }
         uses
     }
-
-    fn segments(&self) -> MutexGuard<'_, Segments> {
-        self.segments.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        // The state is consistent between any two changes, so a poisoned lock can be used.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[ext(BlobsExt)]
@@ -331,7 +323,7 @@ pub impl Blobs {
     /// Serves the blobs in the files of another person's job to other nodes, as long as `files`
     /// exists.
     fn serve_kept(&self, files: &Arc<KeptJob>) {
-        let kept = &mut self.state().kept;
+        let kept = &mut self.state.locked().kept;
         kept.retain(|other| other.strong_count() > 0);
         kept.push(Arc::downgrade(files));
     }

@@ -4,8 +4,9 @@
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_os::file::{free_bytes, sync_open};
 use redb::backends::{FileBackend, InMemoryBackend};
@@ -86,7 +87,7 @@ impl DatabaseFile {
 
     /// Returns the database. After a failure, it is opened again if `is_worth` is true of its path.
     fn database(&self, is_worth: fn(&Path) -> bool) -> Result<Arc<Database>, DatabaseError> {
-        let mut state = self.state();
+        let mut state = self.state.locked();
         if let Some(path) = self.path.as_ref().filter(|path| state.has_failed && is_worth(path)) {
             // The old database has locked the file.
             state.database = None;
@@ -105,7 +106,7 @@ impl DatabaseFile {
     /// Notes a failed transaction. Returns its error, which names the folder if its disk is full.
     pub(super) fn on_failure(&self, error: StoreError) -> StoreError {
         if error.io().is_some() || error.is_of_earlier_failure() {
-            self.state().has_failed = true;
+            self.state.locked().has_failed = true;
         }
         match self.path.as_deref().and_then(Path::parent) {
             Some(dir) if error.is_of_earlier_failure() && !has_room(dir) => {
@@ -114,10 +115,6 @@ impl DatabaseFile {
             Some(dir) => error.at(dir),
             None => error,
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -131,7 +128,7 @@ mod tests {
             let database = in_memory().unwrap();
             let file = DatabaseFile { path: Some(dir.join("file")), ..DatabaseFile::new(database) };
             let error = file.on_failure(redb::StorageError::PreviousIo.into());
-            assert!(file.state().has_failed);
+            assert!(file.state.locked().has_failed);
             error.to_string()
         };
         // This file system has no free blocks.

@@ -8,8 +8,9 @@
 use std::any::Any;
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
+use essaim_base::locking::Locking;
 use essaim_jobs::AuthorId;
 
 /// Part of an author's share below which the author's free space counts as used up. Chunks that are
@@ -168,8 +169,7 @@ impl DiskBudget {
 
     /// Locks the list of files, and removes those that were deleted.
     fn live(&self) -> MutexGuard<'_, Vec<Use>> {
-        // The list is consistent between any two changes, so a poisoned lock can be used.
-        let mut uses = self.uses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut uses = self.uses.locked();
         uses.retain(|used| used.file.strong_count() > 0);
         uses
     }

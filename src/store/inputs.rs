@@ -5,10 +5,11 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use easy_ext::ext;
 use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{BlobId, BlobRef, ChunkInput, Manifest, Page, decode};
@@ -243,7 +244,7 @@ impl Inputs {
             });
         }
         let location = self.location(id).ok()??;
-        let file = self.files().get(location.file).ok()?;
+        let file = self.files.locked().get(location.file).ok()?;
         Some(Blob::File { file, offset: location.offset, len: location.blob.len })
     }
 
@@ -252,7 +253,7 @@ impl Inputs {
     #[must_use]
     pub fn place(&self, id: &BlobId) -> Option<(PathBuf, u64)> {
         let BlobLocation { file, offset, .. } = self.location(id).ok()??;
-        Some((self.files().path(file)?, offset))
+        Some((self.files.locked().path(file)?, offset))
     }
 
     /// Describes why the blob with the hash `id` can no longer be read from its input file. Returns
@@ -260,7 +261,7 @@ impl Inputs {
     #[must_use]
     pub fn fault(&self, id: &BlobId) -> Option<String> {
         let BlobLocation { blob, file, offset } = self.location(id).ok()??;
-        let path = self.files().path(file)?;
+        let path = self.files.locked().path(file)?;
         let read = File::open(&path)
             .and_then(|file| Blob::File { file: Arc::new(file), offset, len: blob.len }.name());
         let shown = path.display();
@@ -283,15 +284,10 @@ impl Inputs {
         let (number, offset) = bytes.split_first_chunk::<4>()?;
         let number = FileNumber(u32::from_be_bytes(*number));
         let offset = u64::from_be_bytes(offset.try_into().ok()?);
-        let mut files = self.files();
+        let mut files = self.files.locked();
         // Only copies have relative paths.
         let path = files.paths.get(number.0 as usize).filter(|path| path.is_absolute()).cloned();
         Some(TextPart { number, path, file: files.get(number).ok()?, offset })
-    }
-
-    fn files(&self) -> MutexGuard<'_, Files> {
-        // The files are consistent between any two changes, so a poisoned lock can be used.
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the names of the job's chunks, in the order of the chunks. Returns nothing unless

@@ -7,10 +7,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, JobId, Leaf};
 use essaim_os::file::{remove_folder, sync};
@@ -103,7 +104,7 @@ impl KeptJob {
             let (payer, header) = content.split_first_chunk()?;
             let mut kept = KeptJob::at(dir, cache, job, AuthorId(*payer));
             *kept.is_stored.get_mut() = true;
-            kept.writer().header_bytes = checked_file::frame(VERSION, &content).len() as u64;
+            kept.writer.locked().header_bytes = checked_file::frame(VERSION, &content).len() as u64;
             Some((kept, header.to_vec()))
         };
         let entries = fs::read_dir(home.join(KEPT)).into_iter().flatten().flatten();
@@ -126,13 +127,13 @@ impl KeptJob {
         }
         let mut results = BTreeMap::<ChunkIndex, KeptResult>::new();
         for (number, path) in paths {
-            self.writer().next_log = u64::from(number) + 1;
+            self.writer.locked().next_log = u64::from(number) + 1;
             let (log, found) = Log::read(&path, self.job)?;
-            if found.is_empty() && log.index().blobs.is_empty() {
+            if found.is_empty() && log.index.locked().blobs.is_empty() {
                 fs::remove_file(path)?;
                 continue;
             }
-            let is_same_engine = log.index().engine.as_deref() == Some(engine);
+            let is_same_engine = log.index.locked().engine.as_deref() == Some(engine);
             for mut result in found {
                 result.run = result.run.filter(|_| is_same_engine);
                 let has_run = results.get(&result.chunk).is_some_and(|known| known.run.is_some());
@@ -140,7 +141,7 @@ impl KeptJob {
                     results.insert(result.chunk, result);
                 }
             }
-            self.logs().push(Arc::new(log));
+            self.logs.locked().push(Arc::new(log));
         }
         Ok(results.into_values().collect())
     }
@@ -150,22 +151,23 @@ impl KeptJob {
     /// # Errors
     /// Returns [`io::ErrorKind::StorageFull`] if the budget has too little space.
     pub fn occupy(&self) -> io::Result<()> {
-        let writer = self.writer();
+        let writer = self.writer.locked();
         self.cache.occupy(self.payer, writer.header_bytes, &writer.header_space)?;
-        let logs = self.logs().clone();
-        logs.iter().try_for_each(|log| self.cache.occupy(self.payer, log.index().end, &log.file))
+        let logs = self.logs.locked().clone();
+        logs.iter()
+            .try_for_each(|log| self.cache.occupy(self.payer, log.index.locked().end, &log.file))
     }
 
     /// Returns the blob with the hash `id`, if it is kept for the job.
     pub fn find(&self, id: &BlobId) -> Option<Blob> {
-        self.logs().iter().find_map(|log| log.find(id))
+        self.logs.locked().iter().find_map(|log| log.find(id))
     }
 
     /// Returns the blobs in custody.
     pub fn custody(&self) -> Vec<BlobRef> {
         let mut names = Vec::new();
-        for log in self.logs().iter() {
-            let index = log.index();
+        for log in self.logs.locked().iter() {
+            let index = log.index.locked();
             let blobs = index.blobs.iter().filter(|_| index.engine.is_none());
             names.extend(blobs.map(|(id, (_, len))| BlobRef { id: *id, len: *len }));
         }
@@ -175,10 +177,10 @@ impl KeptJob {
     /// Returns the number of blobs with outputs.
     pub fn outputs(&self) -> usize {
         let count = |log: &Arc<Log>| {
-            let index = log.index();
+            let index = log.index.locked();
             if index.engine.is_some() { index.blobs.len() } else { 0 }
         };
-        self.logs().iter().map(count).sum()
+        self.logs.locked().iter().map(count).sum()
     }
 
     /// Replaces the description of the job.
@@ -198,11 +200,11 @@ impl KeptJob {
     /// Takes the blob `name` into custody until the job ends.
     pub fn put_blob(&self, name: BlobRef, blob: &Blob) -> io::Result<()> {
         let has_it = |log: &Arc<Log>| {
-            let index = log.index();
+            let index = log.index.locked();
             index.engine.is_none() && index.blobs.contains_key(&name.id)
         };
         self.write(|writer| {
-            if self.logs().iter().any(has_it) {
+            if self.logs.locked().iter().any(has_it) {
                 return Ok(());
             }
             let log = match writer.custody.clone() {
@@ -223,7 +225,7 @@ impl KeptJob {
     ) -> io::Result<()> {
         let full = segment_bytes(self.cache.max_bytes());
         self.write(|writer| {
-            let log = match writer.results.clone().filter(|log| log.index().end < full) {
+            let log = match writer.results.clone().filter(|log| log.index.locked().end < full) {
                 Some(log) => log,
                 None => self.add_log(writer, Some(engine))?,
             };
@@ -256,14 +258,14 @@ impl KeptJob {
 
     /// True if [`KeptJob::release`] would delete a log.
     pub fn can_release(&self, sealed: &ChunkSet) -> bool {
-        self.logs().iter().any(|log| is_collected(log, sealed))
+        self.logs.locked().iter().any(|log| is_collected(log, sealed))
     }
 
     /// Deletes the logs that contain only results of the chunks `sealed`.
     pub fn release(&self, sealed: &ChunkSet) {
-        let mut writer = self.writer();
+        let mut writer = self.writer.locked();
         let collected: Vec<_> =
-            self.logs().extract_if(.., |log| is_collected(log, sealed)).collect();
+            self.logs.locked().extract_if(.., |log| is_collected(log, sealed)).collect();
         for log in collected {
             writer.results.take_if(|open| Arc::ptr_eq(open, &log));
             writer.unsynced.retain(|other| !Arc::ptr_eq(other, &log));
@@ -288,7 +290,7 @@ impl KeptJob {
 
     /// Runs a function that writes to the job's folder, which is created if necessary.
     fn write(&self, write: impl FnOnce(&mut Writer) -> io::Result<()>) -> io::Result<()> {
-        let mut writer = self.writer();
+        let mut writer = self.writer.locked();
         if !self.is_stored.swap(true, Ordering::SeqCst) {
             let created = private_files::new_folder(&self.dir);
             created.inspect_err(|_| self.is_stored.store(false, Ordering::SeqCst))?;
@@ -311,7 +313,7 @@ impl KeptJob {
             begun.inspect_err(|_| drop(fs::remove_file(&log.path)))?;
         }
         writer.has_new_names = true;
-        self.logs().push(Arc::clone(&log));
+        self.logs.locked().push(Arc::clone(&log));
         Ok(log)
     }
 
@@ -328,19 +330,11 @@ impl KeptJob {
         }
         Ok(())
     }
-
-    fn logs(&self) -> MutexGuard<'_, Vec<Arc<Log>>> {
-        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// True if a log contains results, and only those of the chunks `sealed`.
 fn is_collected(log: &Log, sealed: &ChunkSet) -> bool {
-    let index = log.index();
+    let index = log.index.locked();
     !index.chunks.is_empty() && index.chunks.difference(sealed).is_empty()
 }
 

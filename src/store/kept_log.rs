@@ -9,9 +9,10 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, JobId, Leaf, decode, encode};
 use essaim_os::file::AtOffset;
@@ -57,7 +58,7 @@ pub(super) struct Log {
     /// Open file, whose lifetime is that of its space in the disk budget.
     pub(super) file: Arc<File>,
     job: JobId,
-    index: Mutex<Index>,
+    pub(super) index: Mutex<Index>,
 }
 
 /// Index of the entries in a log.
@@ -139,7 +140,7 @@ impl Log {
         let body = encode(entry);
         let len = u16::try_from(body.len()).map_err(io::Error::other)?;
         let head = [&len.to_le_bytes()[..], &checksum(self.job, &body), &body].concat();
-        let start = self.index().end;
+        let start = self.index.locked().end;
         let bytes = head.len() as u64 + blob.map_or(0, Blob::len);
         cache.reserve(Some(payer), bytes, &self.file)?;
         let write = || {
@@ -151,7 +152,7 @@ impl Log {
         };
         let written: io::Result<()> = write();
         match written {
-            Ok(()) => self.index().add(entry, start + bytes),
+            Ok(()) => self.index.locked().add(entry, start + bytes),
             Err(_) => {
                 // If this fails, the next entry overwrites the rest.
                 let _ = self.file.set_len(start);
@@ -163,12 +164,8 @@ impl Log {
 
     /// Returns the blob with the hash `id`, if it is in the log.
     pub(super) fn find(&self, id: &BlobId) -> Option<Blob> {
-        let (offset, len) = *self.index().blobs.get(id)?;
+        let (offset, len) = *self.index.locked().blobs.get(id)?;
         Some(Blob::File { file: Arc::clone(&self.file), offset, len })
-    }
-
-    pub(super) fn index(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use easy_ext::ext;
 use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{IntervalSet, JobId, NodeId};
 use essaim_os::file::AtOffset;
@@ -105,7 +106,7 @@ impl Outputs {
     ) -> Result<Outputs, StoreError> {
         let outputs = Outputs::indexed(disk, file, store, job, chunks)?;
         // Bytes beyond the last recorded batch are remains of an unfinished write.
-        outputs.file.set_len(outputs.index().end)?;
+        outputs.file.set_len(outputs.index.locked().end)?;
         Ok(outputs)
     }
 
@@ -193,13 +194,14 @@ impl Outputs {
     /// Returns the chunks whose outputs are final (sealed).
     #[must_use]
     pub fn sealed(&self) -> IntervalSet {
-        self.index().all_sealed().map(|(chunk, _)| chunk).collect()
+        self.index.locked().all_sealed().map(|(chunk, _)| chunk).collect()
     }
 
     /// Returns the indices of the chunks that failed and will not run again.
     #[must_use]
     pub fn given_up(&self) -> IntervalSet {
-        self.index()
+        self.index
+            .locked()
             .all_sealed()
             .filter(|(_, entry)| entry.failed)
             .map(|(chunk, _)| chunk)
@@ -210,7 +212,7 @@ impl Outputs {
     /// failures do not count.
     #[must_use]
     pub fn counts_by_worker(&self) -> BTreeMap<NodeId, u32> {
-        let index = self.index();
+        let index = self.index.locked();
         let mut by = BTreeMap::new();
         for (_, entry) in index.all_sealed().filter(|(_, entry)| !entry.from_cache && !entry.failed)
         {
@@ -222,7 +224,7 @@ impl Outputs {
     /// Calls `each` for the chunks whose outputs became final after the first `skipped` ones, in
     /// this order. The outputs are locked meanwhile, so `each` must be quick.
     pub fn for_each_after(&self, skipped: usize, mut each: impl FnMut(SealedChunk<'_>)) {
-        let index = self.index();
+        let index = self.index.locked();
         for &chunk in index.order.get(skipped..).unwrap_or_default() {
             let OutputEntry { worker, cpu_micros, from_cache, failed, .. } =
                 index.entries[chunk as usize];
@@ -234,7 +236,7 @@ impl Outputs {
     /// Returns the output of `chunk`, if the output is final (sealed).
     #[must_use]
     pub fn get(&self, chunk: u32) -> Option<SealedOutput> {
-        self.found(&self.index(), chunk)
+        self.found(&self.index.locked(), chunk)
     }
 
     fn found(&self, index: &OutputIndex, chunk: u32) -> Option<SealedOutput> {
@@ -259,10 +261,10 @@ impl Outputs {
     /// Returns an error if the disk is full, or if the database cannot be used.
     pub fn take(&self, outputs: &[Output]) -> Result<(), StoreError> {
         let (offset, number) = {
-            let index = self.index();
+            let index = self.index.locked();
             (index.end, index.next)
         };
-        let known = |output: &&Output| (output.chunk as usize) < self.index().entries.len();
+        let known = |output: &&Output| (output.chunk as usize) < self.index.locked().entries.len();
         if let Some(output) = outputs.iter().find(|output| !known(output)) {
             return Err(StoreError::Io(io::Error::other(format!(
                 "there is no chunk {}",
@@ -275,7 +277,7 @@ impl Outputs {
     /// Queues an output to be written to disk. Returns at once; the thread in [`Outputs::keep`]
     /// reports the result.
     pub fn put(&self, output: Output) {
-        self.index().waiting.push(output);
+        self.index.locked().waiting.push(output);
         self.changed.notify_all();
     }
 
@@ -290,7 +292,7 @@ impl Outputs {
     /// `done` with each result. Blocks, so it needs a thread of its own.
     pub fn keep(&self, mut done: impl FnMut(WriteResult)) {
         loop {
-            let mut index = self.index();
+            let mut index = self.index.locked();
             while index.waiting.is_empty() && !index.closed {
                 index = self.changed.wait(index).unwrap_or_else(PoisonError::into_inner);
             }
@@ -369,7 +371,7 @@ impl Outputs {
             from_cache: false,
         });
         store.put_outputs(self.job, number, &batch, sum.as_ref())?;
-        let mut index = self.index();
+        let mut index = self.index.locked();
         let mut at = offset;
         for (output, (chunk, len, worker)) in outputs.iter().zip(batch.outputs) {
             let worker = index.workers.number(batch.workers[worker as usize]);
@@ -399,40 +401,40 @@ impl Outputs {
     /// Marks the output of `chunk` as final (sealed). The output then counts as part of the job's
     /// result.
     pub fn seal(&self, chunk: u32) {
-        self.index().seal(chunk);
+        self.index.locked().seal(chunk);
         self.changed.notify_all();
     }
 
     /// Ends the collection of a job's outputs. No further output is stored or becomes final, and
     /// waiting readers are woken.
     pub fn close(&self) {
-        self.index().closed = true;
+        self.index.locked().closed = true;
         self.changed.notify_all();
     }
 
     /// True if no further output becomes final.
     #[must_use]
     pub fn is_closed(&self) -> bool {
-        self.index().closed
+        self.index.locked().closed
     }
 
     /// Allows the job to end without the outputs of some chunks. Chunks missing at the close will
     /// never have outputs, and the others count without them.
     pub fn skip_missing(&self) {
-        self.index().skip_missing = true;
+        self.index.locked().skip_missing = true;
     }
 
     /// True if the job may end without the outputs of some chunks. See [`Outputs::skip_missing`].
     #[must_use]
     pub fn skips_missing(&self) -> bool {
-        self.index().skip_missing
+        self.index.locked().skip_missing
     }
 
     /// Waits until the output of `chunk` is final (sealed), and returns the output. Returns none if
     /// the output will never be sealed. Blocks.
     #[must_use]
     pub fn wait(&self, chunk: u32) -> Option<SealedOutput> {
-        let mut index = self.index();
+        let mut index = self.index.locked();
         loop {
             match index.entries.get(chunk as usize) {
                 Some(entry) if entry.state == OutputState::Sealed => {
@@ -450,7 +452,7 @@ impl Outputs {
     /// such output. Outputs sealed before a restart come first, by chunk. Blocks.
     #[must_use]
     pub fn wait_nth(&self, nth: usize) -> Option<(u32, SealedOutput)> {
-        let mut index = self.index();
+        let mut index = self.index.locked();
         loop {
             match index.order.get(nth) {
                 Some(&chunk) => return Some((chunk, self.found(&index, chunk)?)),
@@ -466,11 +468,7 @@ impl Outputs {
     /// once.
     #[must_use]
     pub fn has_nth(&self, nth: usize) -> bool {
-        self.index().order.len() > nth
-    }
-
-    fn index(&self) -> MutexGuard<'_, OutputIndex> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.index.locked().order.len() > nth
     }
 }
 
@@ -486,12 +484,12 @@ pub impl Outputs {
 
     /// Returns the outputs that became final after the first `skipped` ones.
     fn part_after(&self, skipped: usize) -> IndexPart {
-        self.index().part_after(skipped)
+        self.index.locked().part_after(skipped)
     }
 
     /// Adds outputs that another process has stored and sealed.
     fn add_part(&self, part: IndexPart) {
-        self.index().add_part(part);
+        self.index.locked().add_part(part);
         self.changed.notify_all();
     }
 }

@@ -12,7 +12,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use bao_tree::blake3::Hash;
 use bao_tree::io::sync::Outboard;
@@ -21,6 +21,7 @@ use blob_exchange::Layout;
 use bytes::Bytes;
 use easy_ext::ext;
 use essaim_base::blob::{Blob, PieceError, Pieces};
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{BlobRef, IntervalSet};
 use essaim_os::file::{AtOffset, allow_holes, sync};
@@ -69,7 +70,7 @@ impl PartialBlob {
 
     /// Reserves disk space for each piece that arrives from now on, as long as `space` exists.
     pub(super) fn occupy(&self, space: Weak<dyn Space>) {
-        *self.space.lock().unwrap_or_else(PoisonError::into_inner) = Some(space);
+        *self.space.locked() = Some(space);
     }
 
     /// Reads and verifies all stored bytes. Only the first call does so; others wait for its end.
@@ -125,7 +126,7 @@ impl PartialBlob {
 
     fn lock(&self) -> MutexGuard<'_, IntervalSet> {
         let have = self.have.get_or_init(|| Mutex::new(self.valid_pieces()));
-        have.lock().unwrap_or_else(PoisonError::into_inner)
+        have.locked()
     }
 }
 
@@ -181,7 +182,7 @@ impl Pieces for PartialBlob {
             if known { hash_tree::decode(self.name, &self.layout, piece, encoded) } else { None };
         let (bytes, pairs) = decoded.ok_or(PieceError::Wrong(piece))?;
         let disk = |error| PieceError::Disk(piece, error);
-        let space = self.space.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let space = self.space.locked().clone();
         let space = space.and_then(|space| space.upgrade());
         space.map_or(Ok(()), |space| space.grow(bytes.len() as u64)).map_err(disk)?;
         let (data, hashes) = self.files().map_err(disk)?;

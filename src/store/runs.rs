@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use easy_ext::ext;
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
 use essaim_jobs::{FailureKind, FailureNote, IntervalSet, JobId, NodeId, decode, encode};
@@ -114,14 +115,10 @@ impl Runs {
         self.dir.as_deref()
     }
 
-    fn tabs(&self) -> MutexGuard<'_, Tabs> {
-        self.tabs.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that the output of a chunk depends on the job's limits. The call precedes that of
     /// [`Outputs::put`](super::Outputs::put).
     pub fn add_limited(&self, chunk: u32) {
-        self.unsaved().add(chunk);
+        self.unsaved.locked().add(chunk);
     }
 
     /// Stores the facts about outputs that are about to be listed in the database. Only the chunks
@@ -129,9 +126,9 @@ impl Runs {
     pub(super) fn save(&self, outputs: &[Output]) -> io::Result<()> {
         let Some(dir) = &self.dir else { return Ok(()) };
         // The event loop must not wait for the disk.
-        let unsaved = self.unsaved().clone();
+        let unsaved = self.unsaved.locked().clone();
         add_limited(dir, &unsaved)?;
-        let mut left = self.unsaved();
+        let mut left = self.unsaved.locked();
         *left = left.difference(&unsaved);
         drop(left);
         let Some(times) = &self.times else { return Ok(()) };
@@ -182,10 +179,6 @@ impl Runs {
             tracing::warn!(%error, name, "a fact about a job was not recorded");
         }
     }
-
-    fn unsaved(&self) -> MutexGuard<'_, IntervalSet> {
-        self.unsaved.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[ext(RunsExt)]
@@ -213,7 +206,7 @@ pub impl Runs {
 
     /// Records that the author's node takes the output of a chunk from a tab for its own.
     fn add_tab(&self, chunk: u32, id: NodeId, name: impl FnOnce() -> String) {
-        let Tabs { names, of_chunk } = &mut *self.tabs();
+        let Tabs { names, of_chunk } = &mut *self.tabs.locked();
         if names.is_empty() {
             self.write(HELPED, &());
         }
@@ -224,18 +217,20 @@ pub impl Runs {
 
     /// Returns the identifier and the name of the tab that has run a chunk, if one has.
     fn tab(&self, chunk: u32) -> Option<(NodeId, String)> {
-        let tabs = self.tabs();
+        let tabs = self.tabs.locked();
         tabs.names.get(*tabs.of_chunk.get(&chunk)?).cloned()
     }
 
     /// Returns the number of chunks that tabs have run.
     fn by_tabs(&self) -> u32 {
-        self.tabs().of_chunk.len() as u32
+        self.tabs.locked().of_chunk.len() as u32
     }
 
     /// Stores which tabs have run which chunks. An error is only logged.
     fn save_tabs(&self) {
-        Some(self.tabs()).filter(|it| !it.names.is_empty()).inspect(|it| self.write(TABS, &**it));
+        Some(self.tabs.locked())
+            .filter(|it| !it.names.is_empty())
+            .inspect(|it| self.write(TABS, &**it));
     }
 
     /// Returns the job whose chunks this one divides, or whose outputs it combines. Reads the disk.

@@ -10,9 +10,10 @@
 use std::collections::HashSet;
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
+use essaim_base::locking::Locking;
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::PeerId;
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, SubstreamBox};
@@ -29,18 +30,14 @@ pub struct Heard(Arc<Mutex<HashSet<PeerId>>>);
 impl Heard {
     /// Returns the peers, and forgets them.
     pub fn take(&self) -> HashSet<PeerId> {
-        std::mem::take(&mut self.lock())
+        std::mem::take(&mut self.0.locked())
     }
 
     fn add(&self, peer: PeerId) {
-        let mut peers = self.lock();
+        let mut peers = self.0.locked();
         if peers.len() < limits::CONNECTIONS {
             peers.insert(peer);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashSet<PeerId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,9 +6,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use easy_ext::ext;
+use essaim_base::locking::Locking;
 use essaim_jobs::NodeId;
 
 use super::addr::AddrError;
@@ -89,7 +90,7 @@ impl PeerNames {
     /// Returns the name that a node has given itself. Returns `None` if it has told none.
     #[must_use]
     pub fn of(&self, node: &NodeId) -> Option<MachineName> {
-        self.lock().names.get(node).cloned()
+        self.0.locked().names.get(node).cloned()
     }
 
     /// Returns the short identifier of a node for messages, with the node's name if it has one,
@@ -107,17 +108,13 @@ impl PeerNames {
             self.insert(node, name);
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[ext(PeerNamesExt)]
 pub impl PeerNames {
     /// Remembers the name of a peer. Forgets the peer that was met first if there are too many.
     fn insert(&self, node: NodeId, name: MachineName) {
-        let known = &mut *self.lock();
+        let known = &mut *self.0.locked();
         if known.names.insert(node, name).is_none() {
             known.order.push_back(node);
         }
@@ -192,7 +189,7 @@ mod tests {
             names.insert(node(number), named("a"));
             names.insert(node(number), named("b"));
         }
-        assert_eq!(names.lock().names.len(), limits::NAMED_PEERS);
+        assert_eq!(names.0.locked().names.len(), limits::NAMED_PEERS);
         assert_eq!(names.of(&node(0)), None, "the first one is forgotten");
         assert_eq!(names.of(&node(1)), Some(named("b")));
     }

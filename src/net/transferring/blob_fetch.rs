@@ -11,11 +11,12 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::keyed_semaphore::KeyedSemaphore;
+use essaim_base::locking::Locking;
 use essaim_jobs::{BlobId, BlobRef, NodeId};
 use essaim_os::file::AtOffset;
 use futures::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, WriteHalf};
@@ -303,19 +304,15 @@ struct Waiting {
 }
 
 impl Idle {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Takes the most recently used idle stream to `node` from the pool.
     fn take(&self, node: NodeId) -> Option<Stream> {
-        let streams = &mut self.waiting().streams;
+        let streams = &mut self.0.locked().streams;
         let at = streams.iter().rposition(|(to, ..)| *to == node)?;
         streams.remove(at).map(|(_, stream, _)| stream)
     }
 
     fn keep(&self, node: NodeId, stream: Stream) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.0.locked();
         if waiting.streams.len() >= limits::IDLE_BLOBS {
             waiting.streams.pop_front();
         }
@@ -335,7 +332,7 @@ impl Idle {
     /// Closes expired streams, and returns the time at which the next stream expires. Returns none
     /// if no stream is left.
     fn close_old(&self) -> Option<Instant> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.0.locked();
         let now = Instant::now();
         while waiting.streams.front().is_some_and(|(.., until)| *until <= now) {
             waiting.streams.pop_front();
@@ -449,7 +446,7 @@ mod tests {
     }
 
     fn kept(fetcher: &Fetcher) -> usize {
-        fetcher.idle.waiting().streams.len()
+        fetcher.idle.0.locked().streams.len()
     }
 
     #[tokio::test]

@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use essaim_base::locking::Locking;
 use essaim_jobs::NodeId;
 use futures::io::{
     AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, ReadHalf, WriteHalf,
@@ -175,7 +176,7 @@ impl Outboxes {
     /// Continues the messages to a peer on the best connection to it. Intended for a peer with a
     /// new connection that is better than the previous ones.
     pub fn reopen(&self, to: NodeId) {
-        if let Some(outbox) = self.0.lock().boxes.get(&addr::peer_id(to)) {
+        if let Some(outbox) = self.0.state.locked().boxes.get(&addr::peer_id(to)) {
             outbox.moved.notify_one();
         }
     }
@@ -183,7 +184,7 @@ impl Outboxes {
     /// Closes all message queues, and waits up to `limit` for the queued messages to arrive.
     pub async fn close(&self, limit: Duration) {
         let ended = {
-            let mut state = self.0.lock();
+            let mut state = self.0.state.locked();
             state.boxes.clear();
             state.running = None;
             state.ended.take()
@@ -195,7 +196,7 @@ impl Outboxes {
 
     fn outbox(&self, to: NodeId) -> Result<Outbox, SendError> {
         let peer = addr::peer_id(to);
-        let mut state = self.0.lock();
+        let mut state = self.0.state.locked();
         let running = state.running.clone().ok_or(SendError::Closed)?;
         // A writer that was cancelled leaves a closed queue in the table.
         if let Some(outbox) = state.boxes.get(&peer).filter(|outbox| !outbox.queue.is_closed()) {
@@ -222,12 +223,6 @@ impl Outboxes {
 fn size(message: &Bytes) -> Result<u32, SendError> {
     let fits = u32::try_from(message.len()).ok().filter(|_| message.len() <= limits::DIRECT_BYTES);
     fits.ok_or(SendError::TooLarge(message.len()))
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Task that sends the queued messages to one peer.
@@ -304,7 +299,7 @@ impl Writer {
     /// Removes the peer's message queue from the table, and then closes the queue. Because of this
     /// order, a sender that finds the queue closed finds another.
     fn unlist(&mut self) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.locked();
         let ours = |outbox: &Outbox| outbox.stage.same_channel(&self.told.subscribe());
         if state.boxes.get(&self.peer).is_some_and(ours) {
             state.boxes.remove(&self.peer);
@@ -407,7 +402,7 @@ mod tests {
     #[tokio::test]
     async fn the_stream_for_an_answer_is_opened_before_the_question_is_read() {
         let (one, mut other) = Node::pair().await;
-        let streams = |node: &Node| node.net.outboxes.0.lock().boxes.len();
+        let streams = |node: &Node| node.net.outboxes.0.state.locked().boxes.len();
         assert_eq!((streams(&one), streams(&other)), (0, 0), "silent peers need none");
         assert_eq!(one.net.post(other.id(), Bytes::from_static(b"a question")), Ok(()));
         other.direct().await;

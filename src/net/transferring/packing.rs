@@ -5,10 +5,11 @@
 
 use std::collections::HashSet;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use bytes::Bytes;
+use essaim_base::locking::Locking;
 use essaim_jobs::{NodeId, ability};
 
 use crate::naming::versions;
@@ -34,14 +35,10 @@ struct State {
 }
 
 impl Packer {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes the version text of a connected peer.
     pub fn learn(&self, peer: NodeId, agent: &str) {
         if versions::has_ability(agent, ability::ZSTD) {
-            self.state().readers.insert(peer);
+            self.0.locked().readers.insert(peer);
         } else {
             self.forget(&peer);
         }
@@ -49,23 +46,23 @@ impl Packer {
 
     /// Forgets a peer whose last connection has closed.
     pub fn forget(&self, peer: &NodeId) {
-        self.state().readers.remove(peer);
+        self.0.locked().readers.remove(peer);
     }
 
     /// True if a peer can read compressed pieces.
     pub fn is_reader(&self, peer: &NodeId) -> bool {
-        self.state().readers.contains(peer)
+        self.0.locked().readers.contains(peer)
     }
 
     /// Returns the compressed piece, if there is time for it and it becomes shorter. Blocks the
     /// thread.
     pub fn pack(&self, piece: &[u8]) -> Option<Bytes> {
         let began = Instant::now();
-        if piece.len() < LEAST || self.state().used_until > Some(began + TRANSFERS.pack_ahead) {
+        if piece.len() < LEAST || self.0.locked().used_until > Some(began + TRANSFERS.pack_ahead) {
             return None;
         }
         let packed = zstd::bulk::compress(piece, LEVEL).ok();
-        let used_until = &mut self.state().used_until;
+        let used_until = &mut self.0.locked().used_until;
         *used_until = (*used_until).max(Some(began)).map(|at| at + began.elapsed() * PART);
         packed.filter(|packed| packed.len() < piece.len()).map(Bytes::from)
     }
@@ -96,7 +93,7 @@ mod tests {
     fn noise_stays_as_it_is_and_so_does_everything_once_the_time_is_used_up() {
         let packer = Packer::default();
         assert_eq!(packer.pack(&noise(100_000)), None);
-        packer.state().used_until = Some(Instant::now() + 1_000 * TRANSFERS.pack_ahead);
+        packer.0.locked().used_until = Some(Instant::now() + 1_000 * TRANSFERS.pack_ahead);
         assert_eq!(packer.pack(&[7; 100_000]), None);
     }
 

@@ -1,9 +1,10 @@
 //! Rate limit for sending blobs to all peers together.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use blob_exchange::TokenBucket;
+use essaim_base::locking::Locking;
 use tokio::time::{Instant, sleep};
 
 /// Rate limiter shared by all senders of blobs. Cheap to clone.
@@ -36,10 +37,7 @@ impl UploadLimit {
     /// Waits until `bytes` bytes may be uploaded without exceeding the rate limit. Callers are
     /// served in the order of their calls.
     pub async fn acquire(&self, bytes: usize) {
-        let wait = {
-            let mut bucket = self.bucket.lock().unwrap_or_else(PoisonError::into_inner);
-            bucket.reserve(self.start.elapsed(), bytes as u64)
-        };
+        let wait = self.bucket.locked().reserve(self.start.elapsed(), bytes as u64);
         if !wait.is_zero() {
             sleep(wait).await;
         }

@@ -7,11 +7,12 @@ mod session;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::{fmt, io};
 
 use blob_exchange::Layout;
 use essaim_base::blob::Pieces;
+use essaim_base::locking::Locking;
 use essaim_jobs::{BlobRef, NodeId};
 use exchange_task::{Parts, Task};
 use futures::channel::oneshot;
@@ -62,7 +63,9 @@ struct Shared {
 
 impl fmt::Debug for Exchanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Exchanges").field("running", &self.0.lock().len()).finish_non_exhaustive()
+        f.debug_struct("Exchanges")
+            .field("running", &self.0.running.locked().len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -113,7 +116,7 @@ impl Exchanges {
 
     /// Ends all blob exchanges, which makes their downloads fail.
     pub fn close(&self) {
-        self.0.lock().drain().for_each(|(_, exchange)| exchange.task.abort());
+        self.0.running.locked().drain().for_each(|(_, exchange)| exchange.task.abort());
     }
 
     /// Answers a peer's proposal to exchange a blob. Accepts if this node has the blob or is
@@ -125,7 +128,7 @@ impl Exchanges {
         share: OwnedSemaphorePermit,
     ) -> io::Result<()> {
         let name = session::proposed(&mut stream).await?;
-        let running = self.0.lock().get(&name).map(|exchange| exchange.inputs.clone());
+        let running = self.0.running.locked().get(&name).map(|exchange| exchange.inputs.clone());
         let inputs = match running {
             Some(inputs) => inputs,
             None => {
@@ -150,7 +153,7 @@ impl Exchanges {
         pieces: impl FnOnce() -> Option<Arc<dyn Pieces>>,
     ) -> Result<Option<Joined>, FetchError> {
         let layout = Layout::of(name.len).ok_or(FetchError::TooLarge(name.len))?;
-        let mut running = self.0.lock();
+        let mut running = self.0.running.locked();
         if let Some(exchange) = running.get(&name).filter(|exchange| !exchange.inputs.is_closed()) {
             return Ok(Some((exchange.inputs.clone(), Arc::clone(&exchange.downloads))));
         }
@@ -174,7 +177,7 @@ impl Exchanges {
         let ours = inputs.clone();
         let running_task = tokio::spawn(async move {
             task.run().await;
-            let mut running = shared.lock();
+            let mut running = shared.running.locked();
             if running.get(&name).is_some_and(|exchange| exchange.inputs.same_channel(&ours)) {
                 running.remove(&name);
             }
@@ -207,10 +210,4 @@ fn make_room(running: &mut Running, is_download: bool) -> bool {
         }
     }
     running.len() < before
-}
-
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Running> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
