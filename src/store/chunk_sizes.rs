@@ -2,9 +2,10 @@
 //! that the result cache applies.
 
 use essaim_jobs::{decode, encode};
-use redb::{ReadableTable, TableDefinition};
+use redb::TableDefinition;
 use serde::{Deserialize, Serialize};
 
+use super::database::{all_rows, keep_latest, open_if_any};
 use super::{Store, StoreError};
 
 /// Database table of the chunk sizes used by earlier jobs. Maps a [`ChunkSizeKey`] to an encoded
@@ -50,11 +51,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn chunk_size(&self, key: ChunkSizeKey) -> Result<Option<StoredChunkSize>, StoreError> {
-        let sizes = match self.read()?.open_table(SIZES) {
-            Ok(sizes) => sizes,
-            Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
+        let Some(sizes) = open_if_any(&self.read()?, SIZES)? else { return Ok(None) };
         let row: Option<Row> =
             sizes.get(key.0)?.map(|row| decode(row.value(), ROW_BYTES)).transpose()?;
         Ok(row.map(|(size, _)| size))
@@ -72,18 +69,10 @@ impl Store {
         self.change(|change| {
             let mut sizes = change.open_table(SIZES)?;
             sizes.remove(key.0)?;
-            let mut all = Vec::new();
-            for entry in sizes.iter()? {
-                let (key, row) = entry?;
-                all.push((decode::<Row>(row.value(), ROW_BYTES)?.1, key.value()));
-            }
-            all.sort_unstable();
-            let next = all.last().map_or(0, |(number, _)| number + 1);
-            for (_, key) in all.iter().take((all.len() + 1).saturating_sub(SIZES_KEPT)) {
-                sizes.remove(key)?;
-            }
+            let number = |_, row: &[u8]| Ok(decode::<Row>(row, ROW_BYTES)?.1);
+            let next = all_rows(&sizes, number)?.into_iter().max().map_or(0, |last| last + 1);
             sizes.insert(key.0, encode::<Row>(&(size, next)).as_slice())?;
-            Ok(())
+            keep_latest(&mut sizes, SIZES_KEPT, number)
         })
     }
 }

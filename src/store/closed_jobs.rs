@@ -2,7 +2,7 @@
 //! does not open such a job again after the node has restarted.
 
 use essaim_jobs::JobId;
-use redb::{ReadableTable, TableDefinition};
+use redb::TableDefinition;
 
 use super::database::keep_latest;
 use super::{Store, StoreError};
@@ -35,7 +35,7 @@ impl Store {
             for job in jobs {
                 closed.insert(job.job.0, (job.until_ms, job.statement.as_slice()))?;
             }
-            keep_latest(&mut closed, CLOSED_KEPT)
+            keep_latest(&mut closed, CLOSED_KEPT, |_, (until_ms, _)| Ok(until_ms))
         })
     }
 
@@ -56,21 +56,10 @@ impl Store {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn closed_jobs(&self, now_ms: u64) -> Result<Vec<ClosedJob>, StoreError> {
-        let closed = match self.read()?.open_table(CLOSED) {
-            Ok(closed) => closed,
-            Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-            Err(error) => return Err(error.into()),
-        };
-        let mut found = Vec::new();
-        for entry in closed.iter()? {
-            let (job, row) = entry?;
-            let (until_ms, statement) = row.value();
-            if now_ms <= until_ms {
-                let (job, statement) = (JobId(job.value()), statement.to_owned());
-                found.push(ClosedJob { job, until_ms, statement });
-            }
-        }
-        Ok(found)
+        let all = self.rows(CLOSED, |job, (until_ms, statement)| {
+            Ok(ClosedJob { job: JobId(job), until_ms, statement: statement.to_owned() })
+        })?;
+        Ok(all.into_iter().filter(|closed| now_ms <= closed.until_ms).collect())
     }
 }
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 use essaim_base::private_files;
 use essaim_jobs::{JobId, NodeId, decode, encode};
 use redb::{
-    Database, Durability, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata,
-    Table, TableDefinition, TableHandle, WriteTransaction,
+    Database, Durability, Key, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable,
+    ReadableTableMetadata, Table, TableDefinition, TableHandle, Value, WriteTransaction,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -29,32 +29,35 @@ use super::rows::{self, Batch, BatchDigest, CacheKey, CachedJob, JobRow};
 /// of its files.
 const ROW_BYTES: usize = 256 << 20;
 
+/// Key of a table with one row per job, node or hash.
+type Id = [u8; 32];
+
 const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
 /// Database table of the jobs submitted by this node's author. Maps a job to its encoded
 /// [`JobRow`].
-const JOBS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("jobs");
+const JOBS: TableDefinition<Id, &[u8]> = TableDefinition::new("jobs");
 /// Database table of the outputs that are safely on disk. Maps a job and a batch number to an
 /// encoded [`Batch`].
-const OUTPUTS: TableDefinition<([u8; 32], u32), &[u8]> = TableDefinition::new("outputs");
+const OUTPUTS: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("outputs");
 /// Database table of the chunks that failed and will not run again. Maps a job and a batch number
 /// to positions in the batch. Few batches have such chunks.
-const FAILURES: TableDefinition<([u8; 32], u32), &[u8]> = TableDefinition::new("failures");
+const FAILURES: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("failures");
 /// Database table of digests of reusable outputs. Maps a job and a batch number to a
 /// [`BatchDigest`].
-const DIGESTS: TableDefinition<([u8; 32], u32), &[u8]> = TableDefinition::new("sums");
+const DIGESTS: TableDefinition<(Id, u32), &[u8]> = TableDefinition::new("sums");
 /// Database table of result cache keys, which identify jobs with reusable outputs. Maps a job to
 /// its encoded [`CacheKey`]. Contains the jobs whose outputs later jobs may reuse, including cached
 /// jobs.
-pub(super) const CACHE_KEYS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("keys");
+pub(super) const CACHE_KEYS: TableDefinition<Id, &[u8]> = TableDefinition::new("keys");
 /// Database table of the finished jobs whose outputs are cached. Maps a job to its encoded
 /// [`CachedJob`].
-const CACHED_JOBS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("past");
+const CACHED_JOBS: TableDefinition<Id, &[u8]> = TableDefinition::new("past");
 
 /// Database table of other nodes' reputations. Maps a node to its encoded [`Reputation`]. Older
 /// homes lack this table.
-const PEERS: TableDefinition<[u8; 32], &[u8]> = TableDefinition::new("peers");
+const PEERS: TableDefinition<Id, &[u8]> = TableDefinition::new("peers");
 /// Database table of the user's own nodes on other machines. Older homes lack this table.
-const OWN: TableDefinition<[u8; 32], ()> = TableDefinition::new("own peers");
+const OWN: TableDefinition<Id, ()> = TableDefinition::new("own peers");
 /// Maximum number of nodes with a stored reputation. The least recently seen are forgotten first.
 pub const PEERS_KEPT: usize = 4_096;
 
@@ -180,35 +183,22 @@ impl Store {
     /// Returns the jobs of this node's author from the database. Jobs saved by a later version of
     /// essaim are left out, because this version cannot read them.
     pub(super) fn jobs(&self) -> Result<Vec<(JobId, JobRow)>, StoreError> {
-        let table = self.read()?.open_table(JOBS)?;
-        let mut jobs = Vec::new();
-        for entry in table.iter()? {
-            let (job, row) = entry?;
-            let job = JobId(job.value());
-            jobs.extend(job_row(job, row.value()).map(|row| (job, row)));
-        }
-        Ok(jobs)
+        let all = self.rows(JOBS, |job, row| Ok((JobId(job), job_row(JobId(job), row))))?;
+        Ok(all.into_iter().filter_map(|(job, row)| Some((job, row?))).collect())
     }
 
     /// Returns the identifiers of all saved jobs, including those of other versions of essaim.
     pub(super) fn job_ids(&self) -> Result<Vec<JobId>, StoreError> {
-        let table = self.read()?.open_table(JOBS)?;
-        table.iter()?.map(|entry| Ok(JobId(entry?.0.value()))).collect()
+        self.rows(JOBS, |job, _| Ok(JobId(job)))
     }
 
-    /// Returns all rows of a table with one row per job.
-    fn rows<T: DeserializeOwned>(
+    /// Works as [`all_rows`] does, on a snapshot. A table that an older home lacks has no rows.
+    pub(super) fn rows<V: Value, T>(
         &self,
-        table: TableDefinition<[u8; 32], &[u8]>,
-    ) -> Result<Vec<(JobId, T)>, StoreError> {
-        let table = self.read()?.open_table(table)?;
-        table
-            .iter()?
-            .map(|entry| {
-                let (job, row) = entry?;
-                Ok((JobId(job.value()), decode(row.value(), ROW_BYTES)?))
-            })
-            .collect()
+        table: TableDefinition<Id, V>,
+        of: impl Fn(Id, V::SelfType<'_>) -> Result<T, StoreError>,
+    ) -> Result<Vec<T>, StoreError> {
+        open_if_any(&self.read()?, table)?.map_or(Ok(Vec::new()), |table| all_rows(&table, of))
     }
 
     /// Returns the database row of a job, if there is one that this version of essaim can read.
@@ -245,8 +235,7 @@ impl Store {
 
     /// Returns the cache key of a job, if later jobs may reuse the job's outputs.
     pub(super) fn cache_key(&self, job: JobId) -> Result<Option<CacheKey>, StoreError> {
-        let keys = self.read()?.open_table(CACHE_KEYS)?;
-        Ok(keys.get(job.0)?.map(|key| decode(key.value(), ROW_BYTES)).transpose()?)
+        row(&self.read()?.open_table(CACHE_KEYS)?, job.0)
     }
 
     /// Returns the reputations of all known nodes.
@@ -254,16 +243,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn peers(&self) -> Result<Vec<(NodeId, Reputation)>, StoreError> {
-        let peers = match self.read()?.open_table(PEERS) {
-            Ok(peers) => peers,
-            Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-            Err(error) => return Err(error.into()),
-        };
-        let entries = peers.iter()?.map(|entry| {
-            let (node, repute) = entry?;
-            Ok((NodeId(node.value()), decode(repute.value(), ROW_BYTES)?))
-        });
-        entries.collect()
+        self.rows(PEERS, |node, repute| Ok((NodeId(node), decode(repute, ROW_BYTES)?)))
     }
 
     /// Adds newly observed results and bans to the stored reputations of nodes. Counts are summed,
@@ -275,15 +255,10 @@ impl Store {
     pub fn record_peers(&self, seen: &[(NodeId, Reputation)]) -> Result<(), StoreError> {
         self.change(|change| {
             let mut peers = change.open_table(PEERS)?;
-            let mut latest = 0;
-            for entry in peers.iter()? {
-                let known: Reputation = decode(entry?.1.value(), ROW_BYTES)?;
-                latest = latest.max(known.seen_ms);
-            }
+            let seen_ms = |_, repute: &[u8]| Ok(decode::<Reputation>(repute, ROW_BYTES)?.seen_ms);
+            let latest = all_rows(&peers, seen_ms)?.into_iter().max().unwrap_or(0);
             for (node, new) in seen {
-                let known: Option<Reputation> =
-                    peers.get(node.0)?.map(|known| decode(known.value(), ROW_BYTES)).transpose()?;
-                let known = known.unwrap_or_default();
+                let known: Reputation = row(&peers, node.0)?.unwrap_or_default();
                 let sum = Reputation {
                     agreed: known.agreed.saturating_add(new.agreed),
                     outvoted: known.outvoted.saturating_add(new.outvoted),
@@ -293,21 +268,7 @@ impl Store {
                 };
                 peers.insert(node.0, encode(&sum).as_slice())?;
             }
-            let mut all = Vec::new();
-            if peers.len()? > PEERS_KEPT as u64 {
-                for entry in peers.iter()? {
-                    let (node, repute) = entry?;
-                    all.push((
-                        decode::<Reputation>(repute.value(), ROW_BYTES)?.seen_ms,
-                        node.value(),
-                    ));
-                }
-            }
-            all.sort_unstable();
-            for (_, node) in all.iter().take(all.len().saturating_sub(PEERS_KEPT)) {
-                peers.remove(node)?;
-            }
-            Ok(())
+            keep_latest(&mut peers, PEERS_KEPT, seen_ms)
         })
     }
 
@@ -324,12 +285,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn own_peers(&self) -> Result<HashSet<NodeId>, StoreError> {
-        let own = match self.read()?.open_table(OWN) {
-            Ok(own) => own,
-            Err(redb::TableError::TableDoesNotExist(_)) => return Ok(HashSet::new()),
-            Err(error) => return Err(error.into()),
-        };
-        own.iter()?.map(|entry| Ok(NodeId(entry?.0.value()))).collect()
+        Ok(self.rows(OWN, |node, ()| Ok(NodeId(node)))?.into_iter().collect())
     }
 
     /// Marks a node as belonging to the user, or removes the mark.
@@ -373,7 +329,7 @@ impl Store {
 
     /// Returns the finished jobs whose outputs are cached.
     pub(super) fn cached_jobs(&self) -> Result<Vec<(JobId, CachedJob)>, StoreError> {
-        self.rows(CACHED_JOBS)
+        self.rows(CACHED_JOBS, |job, past| Ok((JobId(job), decode(past, ROW_BYTES)?)))
     }
 
     /// Removes the given cached jobs and their outputs from the database.
@@ -386,11 +342,7 @@ impl Store {
         self.change(|change| {
             let mut table = change.open_table(CACHED_JOBS)?;
             for job in jobs {
-                let past = table
-                    .get(job.0)?
-                    .map(|past| decode::<CachedJob>(past.value(), ROW_BYTES))
-                    .transpose()?;
-                if let Some(past) = past {
+                if let Some(past) = row(&table, job.0)? {
                     table.insert(job.0, encode(&CachedJob { used, ..past }).as_slice())?;
                 }
             }
@@ -408,14 +360,13 @@ impl Store {
         sum: Option<&BatchDigest>,
     ) -> Result<(), StoreError> {
         self.change(|change| {
-            change.open_table(OUTPUTS)?.insert((job.0, number), encode(batch).as_slice())?;
+            let key = (job.0, number);
+            change.open_table(OUTPUTS)?.insert(key, encode(batch).as_slice())?;
             if !batch.failed.is_empty() {
-                change
-                    .open_table(FAILURES)?
-                    .insert((job.0, number), encode(&batch.failed).as_slice())?;
+                change.open_table(FAILURES)?.insert(key, encode(&batch.failed).as_slice())?;
             }
             if let Some(sum) = sum {
-                change.open_table(DIGESTS)?.insert((job.0, number), encode(sum).as_slice())?;
+                change.open_table(DIGESTS)?.insert(key, encode(sum).as_slice())?;
             }
             Ok(())
         })?;
@@ -441,12 +392,7 @@ impl Store {
         let mut next = 0;
         for entry in outputs.range((job.0, 0)..=(job.0, u32::MAX))? {
             let (key, batch) = entry?;
-            let sum =
-                sums.get(key.value())?.map(|sum| decode(sum.value(), ROW_BYTES)).transpose()?;
-            let failed = failures
-                .get(key.value())?
-                .map(|failed| decode(failed.value(), ROW_BYTES))
-                .transpose()?;
+            let (sum, failed) = (row(&sums, key.value())?, row(&failures, key.value())?);
             let batch: Batch = decode(batch.value(), ROW_BYTES)?;
             each(Batch { failed: failed.unwrap_or_default(), ..batch }, sum);
             next = key.value().1 + 1;
@@ -464,25 +410,54 @@ impl Store {
         let (outputs, sums) = (read.open_table(OUTPUTS)?, read.open_table(DIGESTS)?);
         for entry in sums.range((job.0, 0)..=(job.0, u32::MAX))?.rev() {
             let (key, sum) = entry?;
-            if let Some(batch) = outputs.get(key.value())? {
-                each(decode(batch.value(), ROW_BYTES)?, decode(sum.value(), ROW_BYTES)?)?;
+            if let Some(batch) = row(&outputs, key.value())? {
+                each(batch, decode(sum.value(), ROW_BYTES)?)?;
             }
         }
         Ok(())
     }
 }
 
-/// Removes the rows with the earliest times from a table until at most `most` rows are left.
-pub(super) fn keep_latest(
-    table: &mut Table<'_, [u8; 32], (u64, &'static [u8])>,
+/// Opens a table for reading. Returns `None` if the database has no such table yet.
+pub(super) fn open_if_any<K: Key, V: Value>(
+    read: &ReadTransaction,
+    table: TableDefinition<K, V>,
+) -> Result<Option<ReadOnlyTable<K, V>>, StoreError> {
+    match read.open_table(table) {
+        Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
+        opened => Ok(Some(opened?)),
+    }
+}
+
+/// Returns the decoded row with the given key, if there is one.
+fn row<K: Key + 'static, T: DeserializeOwned>(
+    table: &impl ReadableTable<K, &'static [u8]>,
+    key: K::SelfType<'_>,
+) -> Result<Option<T>, StoreError> {
+    Ok(table.get(key)?.map(|row| decode(row.value(), ROW_BYTES)).transpose()?)
+}
+
+/// Returns what `of` makes of each key and row of a table, in the order of the keys.
+pub(super) fn all_rows<V: Value + 'static, T>(
+    table: &impl ReadableTable<Id, V>,
+    of: impl Fn(Id, V::SelfType<'_>) -> Result<T, StoreError>,
+) -> Result<Vec<T>, StoreError> {
+    let mut all = Vec::new();
+    for entry in table.iter()? {
+        let (key, row) = entry?;
+        all.push(of(key.value(), row.value())?);
+    }
+    Ok(all)
+}
+
+/// Removes the rows with the earliest `time` from a table until at most `most` rows are left.
+pub(super) fn keep_latest<V: Value>(
+    table: &mut Table<'_, Id, V>,
     most: usize,
+    time: impl Fn(Id, V::SelfType<'_>) -> Result<u64, StoreError>,
 ) -> Result<(), StoreError> {
     if table.len()? > most as u64 {
-        let mut all = Vec::new();
-        for entry in table.iter()? {
-            let (key, row) = entry?;
-            all.push((row.value().0, key.value()));
-        }
+        let mut all = all_rows(table, |key, row| Ok((time(key, row)?, key)))?;
         all.sort_unstable();
         for (_, key) in all.iter().rev().skip(most) {
             table.remove(key)?;
@@ -493,11 +468,8 @@ pub(super) fn keep_latest(
 
 /// Returns the version of a database's format. A new database has none.
 pub(super) fn version_of(read: &ReadTransaction) -> Result<Option<u64>, StoreError> {
-    match read.open_table(META) {
-        Ok(meta) => Ok(meta.get("version")?.map(|version| version.value())),
-        Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+    let Some(meta) = open_if_any(read, META)? else { return Ok(None) };
+    Ok(meta.get("version")?.map(|version| version.value()))
 }
 
 /// Decodes the database row of a job. Returns `None` if a later version of essaim has saved it.

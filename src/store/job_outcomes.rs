@@ -1,9 +1,9 @@
 //! Outcomes of an author's latest jobs, kept after the jobs are deleted.
 
 use essaim_jobs::JobId;
-use redb::{ReadableTable, TableDefinition};
+use redb::TableDefinition;
 
-use super::database::keep_latest;
+use super::database::{all_rows, keep_latest};
 use super::{Store, StoreError};
 
 /// Database table of job outcomes. Maps a job to a number that is higher for later outcomes, and to
@@ -37,12 +37,9 @@ impl Store {
         }
         self.change(|change| {
             let mut ends = change.open_table(OUTCOMES)?;
-            let mut latest = 0;
-            for entry in ends.iter()? {
-                latest = latest.max(entry?.1.value().0);
-            }
-            ends.insert(end.job.0, (latest + 1, end.payload.as_slice()))?;
-            keep_latest(&mut ends, KEPT)
+            let latest = all_rows(&ends, |_, (number, _)| Ok(number))?.into_iter().max();
+            ends.insert(end.job.0, (latest.unwrap_or(0) + 1, end.payload.as_slice()))?;
+            keep_latest(&mut ends, KEPT, |_, (number, _)| Ok(number))
         })
     }
 
@@ -63,18 +60,9 @@ impl Store {
     /// # Errors
     /// Returns an error if the database cannot be read.
     pub fn outcomes(&self) -> Result<Vec<StoredOutcome>, StoreError> {
-        let ends = match self.read()?.open_table(OUTCOMES) {
-            Ok(ends) => ends,
-            Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
-            Err(error) => return Err(error.into()),
-        };
-        let mut found = Vec::new();
-        for entry in ends.iter()? {
-            let (job, end) = entry?;
-            let (number, payload) = end.value();
-            let end = StoredOutcome { job: JobId(job.value()), payload: payload.to_owned() };
-            found.push((number, end));
-        }
+        let mut found = self.rows(OUTCOMES, |job, (number, payload)| {
+            Ok((number, StoredOutcome { job: JobId(job), payload: payload.to_owned() }))
+        })?;
         found.sort_by_key(|(number, _)| std::cmp::Reverse(*number));
         Ok(found.into_iter().map(|(_, end)| end).collect())
     }
