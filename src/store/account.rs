@@ -6,7 +6,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use essaim_base::saved::whole;
 use essaim_jobs::{AuthorId, decode, encode};
 
 use super::Home;
-use super::layout::ACCOUNT;
+use super::layout::{ACCOUNT, unless_missing};
 
 /// Maximum number of people in an account. Those who have given least are forgotten first.
 const PEOPLE: usize = 4_096;
@@ -82,11 +82,8 @@ impl Account {
 
 /// Reads the account in a file. It is empty if there is no such file.
 fn read(file: &Path) -> io::Result<Given> {
-    match whole::read(file, FILE_BYTES as u64) {
-        Ok(bytes) => decode(&bytes, FILE_BYTES).map_err(io::Error::other),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Given::new()),
-        Err(error) => Err(error),
-    }
+    let decoded = |bytes: Vec<u8>| decode(&bytes, FILE_BYTES).map_err(io::Error::other);
+    unless_missing(whole::read(file, FILE_BYTES as u64).and_then(decoded))
 }
 
 /// Reduces an account to its maximum sum and length.

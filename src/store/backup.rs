@@ -1,7 +1,7 @@
 //! Copy of an unfinished job's database rows, one per line, in a file in the job's folder. A line is
 //! added after its transaction, and is not synced: a lost line only means that some chunks run again.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use data_encoding::BASE64;
@@ -10,7 +10,8 @@ use essaim_base::saved::whole::{self, TABLE_BYTES};
 use essaim_jobs::{JobId, decode, encode};
 use serde::{Deserialize, Serialize};
 
-use super::layout::job_dir;
+use super::checked_file::{checksum, verified};
+use super::layout::{job_dir, unless_missing};
 use super::rows::{Batch, BatchDigest, CacheKey, JobRow};
 
 /// Name of the file with the copy of a job's database rows.
@@ -33,7 +34,7 @@ impl Backup {
     /// Appends the rows to the backup of the job `job` in the home folder `home`.
     pub(super) fn append(&self, home: &Path, job: JobId) {
         let bytes = encode(self);
-        let line = BASE64.encode(&[&hash(&bytes)[..], &bytes].concat());
+        let line = BASE64.encode(&[&checksum::<HASH_BYTES>(None, &bytes)[..], &bytes].concat());
         let file = private_files::options().create(true).append(true).open(path(home, job));
         // The line end comes first, because the last line may be incomplete.
         if let Err(error) = file.and_then(|mut file| file.write_all(format!("\n{line}").as_bytes()))
@@ -47,8 +48,7 @@ impl Backup {
         let text = unless_missing(whole::read(path(home, job), TABLE_BYTES))?;
         let intact = |line: &[u8]| {
             let line = BASE64.decode(line).ok()?;
-            let (_, bytes) =
-                line.split_first_chunk().filter(|(sum, bytes)| **sum == hash(bytes))?;
+            let bytes = verified::<HASH_BYTES>(None, &line)?;
             decode(bytes, bytes.len()).ok()
         };
         Ok(text.split(|byte| *byte == b'\n').filter_map(intact).collect())
@@ -57,17 +57,4 @@ impl Backup {
 
 pub(super) fn path(home: &Path, job: JobId) -> PathBuf {
     job_dir(home, job).join(BACKUP)
-}
-
-fn hash(bytes: &[u8]) -> [u8; HASH_BYTES] {
-    let hash = blake3::hash(bytes);
-    std::array::from_fn(|at| hash.as_bytes()[at])
-}
-
-/// Returns the default value instead of the error about a missing file.
-pub(super) fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(T::default()),
-        other => other,
-    }
 }

@@ -25,7 +25,7 @@ use essaim_os::file::AtOffset;
 use super::inputs::{PAGES, PROGRAM};
 use super::layout::OUTPUTS;
 use super::outputs::{Disk, PIECE};
-use super::result_cache::{CachedOutput, cache_dir, cached_outputs, files, find};
+use super::result_cache::{CachedOutput, cached_outputs, find};
 use super::rows::{Batch, BatchDigest, CachedJob};
 use super::runs::{self, Origin};
 use super::{Store, StoreError};
@@ -49,8 +49,9 @@ struct Table<'a> {
 }
 
 impl<'a> Table<'a> {
-    fn open(path: &Path, pages: &'a [BlobRef]) -> io::Result<Table<'a>> {
-        Ok(Table { file: File::open(path)?, pages })
+    /// Opens the table of the job with the folder `dir`.
+    fn open(dir: &Path, manifest: &'a Manifest) -> io::Result<Table<'a>> {
+        Ok(Table { file: File::open(dir.join(PAGES))?, pages: &manifest.pages })
     }
 
     /// Returns one page of the job's list of chunks (chunk table). The page `number` begins at
@@ -371,7 +372,7 @@ pub(super) fn look_up(
     }
     let path = dir.join(OUTPUTS);
     let file = Arc::new(private_files::options().create(true).truncate(true).open(path)?);
-    let table = Table::open(&dir.join(PAGES), &manifest.pages)?;
+    let table = Table::open(dir, manifest)?;
     let mut taking = CacheLookup::new(store, id, &file, manifest.chunks)?;
     let (may_move, mut origins) = (!uses_numbers(dir, manifest), Vec::new());
     for theirs in alike {
@@ -379,9 +380,9 @@ pub(super) fn look_up(
         if before == 0 {
             break;
         }
-        let [outputs, pages] = files(&cache_dir(home), job);
-        let opened = Table::open(&pages, &theirs.manifest.pages).and_then(|theirs| {
-            Ok((table.places(&theirs, manifest.chunks, may_move)?, File::open(&outputs)?))
+        let opened = Table::open(&theirs.dir, &theirs.manifest).and_then(|other| {
+            let places = table.places(&other, manifest.chunks, may_move)?;
+            Ok((places, File::open(theirs.dir.join(OUTPUTS))?))
         });
         let warn = |error: &io::Error| tracing::warn!(job = %job.short(), %error, "a cached job cannot be read");
         let Ok((mut places, outputs)) = opened.inspect_err(warn) else { continue };

@@ -3,10 +3,14 @@
 //!
 //! A file consists of a BLAKE3 hash, the version (`u16`, little-endian), and the content. The hash
 //! covers the other two. This frame is the same in all versions.
+//!
+//! The entries of logs and the installed programs begin with the same kind of [`checksum`].
 
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
+
+use super::layout::unless_missing;
 
 /// Maximum length of a file, in bytes.
 pub(super) const MAX_BYTES: usize = 16 << 20;
@@ -20,23 +24,35 @@ pub(super) enum Unusable {
     Unknown,
 }
 
+/// Returns the first `N` bytes of the BLAKE3 hash of `content`. The hash is keyed if there is a `key`.
+pub(super) fn checksum<const N: usize>(key: Option<&[u8; 32]>, content: &[u8]) -> [u8; N] {
+    let mut hasher = key.map_or_else(blake3::Hasher::new, blake3::Hasher::new_keyed);
+    let mut sum = [0; N];
+    hasher.update(content).finalize_xof().fill(&mut sum);
+    sum
+}
+
+/// Returns the content that follows a [`checksum`] of `N` bytes, if the two match.
+pub(super) fn verified<'a, const N: usize>(
+    key: Option<&[u8; 32]>,
+    bytes: &'a [u8],
+) -> Option<&'a [u8]> {
+    let (sum, content) = bytes.split_first_chunk::<N>()?;
+    (*sum == checksum(key, content)).then_some(content)
+}
+
 /// Returns the bytes of a file with the given content.
 pub(super) fn frame(version: u16, content: &[u8]) -> Vec<u8> {
     let checked = [&version.to_le_bytes()[..], content].concat();
-    [&blake3::hash(&checked).as_bytes()[..], &checked].concat()
+    [&checksum::<32>(None, &checked)[..], &checked].concat()
 }
 
 /// Returns the content of a file of the given version.
 pub(super) fn read(path: &Path, version: u16) -> Result<Vec<u8>, Unusable> {
     let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(MAX_BYTES as u64).read_to_end(&mut bytes)) {
-        Ok(_) => {}
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-        Err(_) => return Err(Unusable::Unknown),
-    }
-    let (sum, checked) = bytes.split_first_chunk::<32>().ok_or(Unusable::Damaged)?;
-    if blake3::hash(checked) != *sum {
-        return Err(Unusable::Damaged);
-    }
+    let read =
+        File::open(path).and_then(|file| file.take(MAX_BYTES as u64).read_to_end(&mut bytes));
+    unless_missing(read).map_err(|_| Unusable::Unknown)?;
+    let checked = verified::<32>(None, &bytes).ok_or(Unusable::Damaged)?;
     checked.strip_prefix(&version.to_le_bytes()).map(<[u8]>::to_vec).ok_or(Unusable::Unknown)
 }

@@ -12,7 +12,7 @@ use essaim_jobs::JobId;
 use essaim_os::file::{bytes_on_disk, try_lock};
 
 use super::http_files::UPLOADS;
-use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, PAST, STORE};
+use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, PAST, STORE, jobs_in};
 use super::{Home, HomeError, result_cache};
 use crate::HomeExt;
 
@@ -60,8 +60,7 @@ impl Cleaning {
     /// Returns the ended jobs whose outputs are in the home folder `dir`, which may be in use.
     #[must_use]
     pub fn ended_jobs(dir: &Path) -> Vec<JobId> {
-        let entries = fs::read_dir(dir.join(PAST)).into_iter().flatten().flatten();
-        entries.filter_map(|entry| JobId::parse(entry.file_name().to_str()?)).collect()
+        jobs_in(&dir.join(PAST))
     }
 
     /// Cleans the home folder `dir`. With `only`, deletes just the outputs of this ended job. A
@@ -142,10 +141,7 @@ impl Space {
         for (path, bytes) in files(folder) {
             // The file stays locked until it is deleted. NFS locks only files open for writing.
             let file = private_files::options().write(true).open(&path);
-            if file
-                .as_ref()
-                .is_ok_and(|file| matches!(try_lock(file), Err(TryLockError::WouldBlock)))
-            {
+            if matches!(file.as_ref().map(try_lock), Ok(Err(TryLockError::WouldBlock))) {
                 self.kept += bytes;
                 continue;
             }

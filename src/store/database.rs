@@ -6,7 +6,6 @@
 
 use std::collections::HashSet;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
@@ -22,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::StoreError;
 use super::backup::Backup;
 use super::database_file::{self, DatabaseFile};
-use super::layout::VERSION;
+use super::layout::{VERSION, unless_missing};
 use super::rows::{self, Batch, BatchDigest, CacheKey, CachedJob, JobRow};
 
 /// Maximum length of one database row, in bytes. The longest rows contain a manifest and the paths
@@ -102,10 +101,7 @@ impl Store {
         // A partly created database cannot be opened, so it is created under another name and
         // renamed.
         let new = path.with_extension("new");
-        match fs::remove_file(&new) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error.into()),
-            _ => {}
-        }
+        unless_missing(fs::remove_file(&new))?;
         let store = open(database_file::open(&new)?)?;
         private_files::restrict(&new);
         essaim_os::file::rename(&new, path)?;

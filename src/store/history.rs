@@ -1,7 +1,7 @@
 //! History of the work that a node has done while it lent its cores: chunks and CPU time by day,
 //! author and program.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::Path;
 
 use essaim_base::private_files;
@@ -9,7 +9,7 @@ use essaim_base::saved::whole;
 use essaim_jobs::{AuthorId, decode, encode};
 use serde::{Deserialize, Serialize};
 
-use super::layout::HISTORY;
+use super::layout::{HISTORY, unless_missing};
 
 /// Maximum number of days with work that a history lists. Earlier ones count only in its total.
 const DAYS: usize = 366;
@@ -57,11 +57,8 @@ pub struct History {
 impl History {
     /// Reads the history in a home folder. It is empty if there is none.
     pub fn read(home: &Path) -> io::Result<History> {
-        match whole::read(home.join(HISTORY), FILE_BYTES as u64) {
-            Ok(bytes) => decode(&bytes, FILE_BYTES).map_err(io::Error::other),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(History::default()),
-            Err(error) => Err(error),
-        }
+        let decoded = |bytes: Vec<u8>| decode(&bytes, FILE_BYTES).map_err(io::Error::other);
+        unless_missing(whole::read(home.join(HISTORY), FILE_BYTES as u64).and_then(decoded))
     }
 
     /// Replaces the history in a home folder. Blocks.

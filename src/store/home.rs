@@ -132,9 +132,9 @@ impl Home {
     pub fn repair(dir: &Path) -> Result<(Home, Repair), HomeError> {
         let lock = Home::lock(dir, Holder::Visitor)?;
         let lost = repair::set_aside_if_damaged(dir).map_err(|e| spoilt(dir, e))?;
-        let before = repair::job_folders(dir);
+        let before = layout::jobs_in(&dir.join(JOBS)).len();
         let home = Home::open_locked(dir, lock)?;
-        let unrestored = before.saturating_sub(repair::job_folders(dir));
+        let unrestored = before.saturating_sub(layout::jobs_in(&dir.join(JOBS)).len());
         let shortened = repair::forget_missing_outputs(dir, &home.store);
         Ok((home, Repair { lost, unrestored, shortened: shortened.map_err(|e| spoilt(dir, e))? }))
     }
@@ -407,7 +407,7 @@ pub impl Home {
 /// Works as [`Home::author_key_file`] does, for a home that may be in use.
 pub fn author_key_file(home: &Path, job: JobId) -> PathBuf {
     // A job that was submitted with another key has a file of its own.
-    let own = home.join(JOBS).join(job.to_string()).join(AUTHOR_KEY);
+    let own = layout::job_dir(home, job).join(AUTHOR_KEY);
     if own.exists() { own } else { home.join(AUTHOR_KEY) }
 }
 

@@ -8,7 +8,7 @@ use essaim_base::private_files;
 use essaim_jobs::{JobId, NodeId, decode, encode};
 
 use super::checked_file;
-use super::layout::JOBS;
+use super::layout::job_dir;
 
 /// Version of the file's format.
 const VERSION: u16 = 1;
@@ -17,7 +17,7 @@ const VERSION: u16 = 1;
 pub type Keepers = Vec<(NodeId, Vec<Vec<u8>>)>;
 
 fn path(home: &Path, job: JobId) -> PathBuf {
-    home.join(JOBS).join(job.to_string()).join("keepers")
+    job_dir(home, job).join("keepers")
 }
 
 /// Records the peers that work on a job. If `is_synced`, waits until the list is safe on the disk.

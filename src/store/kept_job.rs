@@ -21,7 +21,7 @@ use super::BlobCache;
 use super::checked_file::{self, Unusable};
 use super::disk_budget::segment_bytes;
 use super::kept_log::{Entry, KeptResult, Log};
-use super::layout::KEPT;
+use super::layout::{KEPT, unless_missing};
 
 /// Version of the format of a job's folder, including the logs and the node's description of the
 /// job. A folder of another version is left alone.
@@ -339,9 +339,7 @@ fn is_collected(log: &Log, sealed: &ChunkSet) -> bool {
 }
 
 fn remove(dir: &Path) {
-    if let Err(error) = remove_folder(dir)
-        && error.kind() != io::ErrorKind::NotFound
-    {
+    if let Err(error) = unless_missing(remove_folder(dir)) {
         warn!(%error, dir = %dir.display(), "the files of a job cannot be deleted");
     }
 }

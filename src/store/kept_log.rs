@@ -19,6 +19,7 @@ use essaim_os::file::AtOffset;
 use serde::{Deserialize, Serialize};
 
 use super::BlobCache;
+use super::checked_file::{checksum, verified};
 
 /// Length of an entry's checksum, in bytes.
 const SUM_BYTES: usize = 16;
@@ -139,7 +140,8 @@ impl Log {
     ) -> io::Result<()> {
         let body = encode(entry);
         let len = u16::try_from(body.len()).map_err(io::Error::other)?;
-        let head = [&len.to_le_bytes()[..], &checksum(self.job, &body), &body].concat();
+        let sum = checksum::<SUM_BYTES>(Some(&self.job.0), &body);
+        let head = [&len.to_le_bytes()[..], &sum, &body].concat();
         let start = self.index.locked().end;
         let bytes = head.len() as u64 + blob.map_or(0, Blob::len);
         cache.reserve(Some(payer), bytes, &self.file)?;
@@ -172,16 +174,10 @@ impl Log {
 /// Reads the next entry of a log, and returns it with its length in bytes. Returns `None` at the
 /// end of the log, and at a damaged entry.
 fn next_entry(reader: &mut impl Read, job: JobId) -> Option<(Entry, u64)> {
-    let (mut len, mut sum) = ([0; 2], [0; SUM_BYTES]);
-    reader.read_exact(&mut len).and_then(|()| reader.read_exact(&mut sum)).ok()?;
-    let mut body = vec![0; u16::from_le_bytes(len).into()];
-    reader.read_exact(&mut body).ok().filter(|()| checksum(job, &body) == sum)?;
-    let entry = decode(&body, body.len()).ok()?;
-    Some((entry, (len.len() + SUM_BYTES + body.len()) as u64))
-}
-
-fn checksum(job: JobId, body: &[u8]) -> [u8; SUM_BYTES] {
-    let mut sum = [0; SUM_BYTES];
-    blake3::Hasher::new_keyed(&job.0).update(body).finalize_xof().fill(&mut sum);
-    sum
+    let mut len = [0; 2];
+    reader.read_exact(&mut len).ok()?;
+    let mut rest = vec![0; SUM_BYTES + usize::from(u16::from_le_bytes(len))];
+    reader.read_exact(&mut rest).ok()?;
+    let body = verified::<SUM_BYTES>(Some(&job.0), &rest)?;
+    Some((decode(body, body.len()).ok()?, (len.len() + rest.len()) as u64))
 }

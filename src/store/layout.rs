@@ -1,6 +1,8 @@
-//! Names of the files and folders in a home, and the version of their format.
+//! Names of the files and folders in a home, and the version of their format. Most of them may be
+//! missing.
 
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use essaim_jobs::JobId;
 
@@ -73,4 +75,18 @@ pub(super) const AUTHOR_KEY: &str = "author.key";
 /// Returns the folder of one of the author's unfinished jobs in the home folder `home`.
 pub(super) fn job_dir(home: &Path, job: JobId) -> PathBuf {
     home.join(JOBS).join(job.to_string())
+}
+
+/// Returns the jobs that have a folder in `dir`.
+pub(super) fn jobs_in(dir: &Path) -> Vec<JobId> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.filter_map(|entry| JobId::parse(entry.file_name().to_str()?)).collect()
+}
+
+/// Returns the default value instead of the error about a missing file.
+pub(super) fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        other => other,
+    }
 }

@@ -20,8 +20,8 @@ use serde::Deserialize;
 
 use super::database::{CACHE_KEYS, version_of};
 use super::inputs::{LOCATIONS, PAGES, PROGRAM};
-use super::layout::{AUTHOR_KEY, FORMAT, OUTPUTS, STORE, VERSION, job_dir};
-use super::result_cache::{ROW, cache_dir};
+use super::layout::{AUTHOR_KEY, FORMAT, OUTPUTS, PAST, STORE, VERSION, job_dir};
+use super::result_cache::ROW;
 use super::{JobRow, Store, StoreError};
 
 /// Database table in which homes with manifests of version 2 have their cache keys.
@@ -53,7 +53,7 @@ pub(super) fn run(
     power: &mut dyn FnMut() -> io::Result<()>,
 ) -> Result<(), StoreError> {
     move_cache_keys(store)?;
-    let past = cache_dir(dir);
+    let past = dir.join(PAST);
     for (job, cached) in store.cached_jobs()? {
         let is_old = |name| past.join(format!("{job}.{name}")).is_file();
         if !past.join(job.to_string()).is_dir() && is_old(OUTPUTS) && is_old(PAGES) {

@@ -10,8 +10,8 @@ use std::str::FromStr;
 use bytes::Bytes;
 use essaim_base::private_files;
 use essaim_base::saved::whole;
-use essaim_jobs::BlobId;
 
+use super::checked_file::{checksum, verified};
 use super::layout::PROGRAMS;
 use super::{Home, HomeError, is_full};
 
@@ -175,16 +175,10 @@ impl Programs {
         program: &[u8],
         force: bool,
     ) -> Result<(), ProgramsError> {
-        let content = [MAGIC, &BlobId::of(program).0, program].concat();
-        let path = self.path(name);
-        let write = |()| {
-            if force {
-                private_files::replace(&path, &content)
-            } else {
-                private_files::create(&path, &content)
-            }
-        };
-        let written = private_files::new_folder(&self.dir).and_then(write);
+        let content = [MAGIC, &checksum::<32>(None, program), program].concat();
+        let write = if force { private_files::replace } else { private_files::create };
+        let written =
+            private_files::new_folder(&self.dir).and_then(|()| write(&self.path(name), &content));
         written.map_err(|error| self.failed(name, error))?;
         // Without `force`, an existing file is still there.
         if self.read(name)? == program { Ok(()) } else { Err(ProgramsError::Taken(name.clone())) }
@@ -218,10 +212,8 @@ impl Programs {
 /// Returns [`ProgramsError::Damaged`] if an installed program does not match its hash.
 pub fn verified_program(path: &Path, content: Bytes) -> Result<Bytes, ProgramsError> {
     let Some(rest) = content.strip_prefix(MAGIC) else { return Ok(content) };
-    match rest.split_first_chunk::<32>() {
-        Some((hash, program)) if BlobId::of(program).0 == *hash => Ok(content.slice_ref(program)),
-        _ => Err(ProgramsError::Damaged(path.to_owned())),
-    }
+    let program = verified::<32>(None, rest).map(|program| content.slice_ref(program));
+    program.ok_or_else(|| ProgramsError::Damaged(path.to_owned()))
 }
 
 #[cfg(test)]

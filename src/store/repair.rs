@@ -10,9 +10,9 @@ use essaim_base::private_files;
 use essaim_jobs::JobId;
 use essaim_os::file::{remove_folder, rename, sync};
 
-use super::backup::{Backup, path, unless_missing};
+use super::backup::{Backup, path};
 use super::error::unless_full;
-use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE, job_dir};
+use super::layout::{JOBS, LOST, OUTPUTS, PAST, STORE, job_dir, unless_missing};
 use super::rows::{Batch, JobRow};
 use super::saved_job::is_auxiliary;
 use super::{Store, StoreError, database_file, migration};
@@ -61,12 +61,6 @@ pub struct Repair {
     pub unrestored: usize,
     /// Number of jobs whose file of outputs was too short. The missing chunks run again.
     pub shortened: usize,
-}
-
-/// Returns the number of folders of unfinished jobs in a home.
-pub(super) fn job_folders(home: &Path) -> usize {
-    let entries = fs::read_dir(home.join(JOBS)).into_iter().flatten().flatten();
-    entries.filter_map(|entry| JobId::parse(entry.file_name().to_str()?)).count()
 }
 
 /// Moves the database of a home to the folder `lost`, if it is damaged. Returns that folder.

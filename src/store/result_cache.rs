@@ -11,17 +11,17 @@
 //! that this needs.
 
 use std::fs::{self};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, TABLE_BYTES};
-use essaim_jobs::{JobId, Limits, Manifest, decode, encode};
+use essaim_jobs::{JobId, Manifest, decode, encode};
 use essaim_os::file::{free_bytes, remove_folder, sync};
 
 use super::error::unless_full;
 use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
-use super::layout::{OUTPUTS, PAST, job_dir};
+use super::layout::{OUTPUTS, PAST, job_dir, unless_missing};
 use super::rows::{Batch, BatchDigest, CachedJob, JobRow};
 use super::{Store, StoreError, parts, runs};
 
@@ -36,29 +36,19 @@ const ROW_BYTES: u64 = 16;
 /// Name of the file with the encoded [`JobRow`] of a cached job.
 pub(super) const ROW: &str = "row";
 
-/// Returns the folder of a cached job. `past` is the folder of all cached jobs.
-fn folder(past: &Path, job: JobId) -> PathBuf {
-    past.join(job.to_string())
-}
-
-/// Returns the paths of a cached job's outputs and chunk table.
-pub(super) fn files(past: &Path, job: JobId) -> [PathBuf; 2] {
-    [OUTPUTS, PAGES].map(|name| folder(past, job).join(name))
+/// Returns the folder of a cached job in the home folder `home`.
+fn folder(home: &Path, job: JobId) -> PathBuf {
+    home.join(PAST).join(job.to_string())
 }
 
 /// Returns the folder and the row of a cached job. Returns `None` if the job is not cached, or if
 /// another version of essaim has cached it.
 pub(super) fn find(home: &Path, job: JobId) -> Option<(PathBuf, JobRow)> {
-    let dir = folder(&cache_dir(home), job);
+    let dir = folder(home, job);
     let bytes = whole::read(dir.join(ROW), TABLE_BYTES).ok()?;
     let row: JobRow = decode(&bytes, bytes.len()).ok()?;
     let is_readable = row.manifest.body.has_known_version() && dir.join(OUTPUTS).exists();
     is_readable.then_some((dir, row))
-}
-
-/// Returns the folder and the limits of a cached job.
-fn limits(home: &Path, job: JobId) -> Option<(PathBuf, Limits)> {
-    find(home, job).map(|(dir, row)| (dir, row.manifest.body.options.limits))
 }
 
 /// Moves the outputs of the finished `job` to the result cache, if there are any. Later jobs can
@@ -96,10 +86,9 @@ pub(super) fn keep(
     if !is_valid || !make_room(store, home, bytes)? {
         return Ok(false);
     }
-    let past = cache_dir(home);
-    if let Err(error) = link(&dir, &names, &folder(&past, job), &encoded) {
+    if let Err(error) = link(&dir, &names, &folder(home, job), &encoded) {
         tracing::debug!(%error, "the outputs of a job are not cached");
-        remove_files(&past, job);
+        remove_files(home, job);
         return Ok(false);
     }
     let all = store.cached_jobs()?;
@@ -109,8 +98,8 @@ pub(super) fn keep(
     let mut superseded = Vec::new();
     for (other, past) in &all {
         let is_alike = past.key == key && past.pages == manifest.pages && past.copies <= copies;
-        let is_same = |(_, limits): (PathBuf, Limits)| limits == manifest.options.limits;
-        if is_alike && limits(home, *other).is_some_and(is_same) {
+        let is_same = |row: JobRow| row.manifest.body.options.limits == manifest.options.limits;
+        if is_alike && find(home, *other).is_some_and(|(_, row)| is_same(row)) {
             let theirs = reusable(store, *other, manifest.chunks)?;
             if theirs.iter().zip(&ours).all(|(theirs, ours)| *ours || !*theirs) {
                 superseded.push(*other);
@@ -119,7 +108,7 @@ pub(super) fn keep(
     }
     let kept = CachedJob { key, copies, pages: manifest.pages.clone(), bytes, used };
     store.retire(job, &kept, &superseded)?;
-    superseded.iter().for_each(|job| remove_files(&past, *job));
+    superseded.iter().for_each(|job| remove_files(home, *job));
     Ok(true)
 }
 
@@ -164,19 +153,11 @@ fn link(from: &Path, names: &[String], to: &Path, row: &[u8]) -> io::Result<()> 
     to.parent().map_or(Ok(()), sync)
 }
 
-/// Returns the folder of cached jobs in the home folder `dir`.
-pub(super) fn cache_dir(dir: &Path) -> PathBuf {
-    dir.join(PAST)
-}
-
 /// Deletes the files of a cached job. A file that cannot be deleted now is deleted when the home is
 /// opened again.
-fn remove_files(past: &Path, job: JobId) {
-    match remove_folder(&folder(past, job)) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            tracing::warn!(%error, "the files of a cached job remain until the home is opened again");
-        }
-        _ => {}
+fn remove_files(home: &Path, job: JobId) {
+    if let Err(error) = unless_missing(remove_folder(&folder(home, job))) {
+        tracing::warn!(%error, "the files of a cached job remain until the home is opened again");
     }
 }
 
@@ -186,18 +167,18 @@ fn remove_files(past: &Path, job: JobId) {
 /// # Errors
 /// Returns an error if the database or the folder cannot be used.
 pub(super) fn sweep(store: &Store, home: &Path) -> Result<(), StoreError> {
-    let dir = cache_dir(home);
+    let dir = home.join(PAST);
     if !dir.is_dir() {
         return Ok(());
     }
     let jobs = store.cached_jobs()?.into_iter().map(|(job, _)| job);
-    let (here, gone): (Vec<JobId>, Vec<JobId>) = jobs.partition(|job| folder(&dir, *job).is_dir());
+    let (here, gone): (Vec<JobId>, Vec<JobId>) = jobs.partition(|job| folder(home, *job).is_dir());
     forget(store, home, &gone)?;
     for entry in fs::read_dir(&dir)? {
         let path = entry?.path();
         if !path.is_dir() {
             fs::remove_file(path)?;
-        } else if !here.iter().any(|job| path == folder(&dir, *job)) {
+        } else if !here.iter().any(|job| path == folder(home, *job)) {
             remove_folder(&path)?;
         }
     }
@@ -213,7 +194,7 @@ pub(super) fn trim(store: &Store, home: &Path) -> Result<(), StoreError> {
 /// the limits do not permit the new job.
 fn make_room(store: &Store, home: &Path, bytes: u64) -> Result<bool, StoreError> {
     let sum: u64 = store.cached_jobs()?.iter().map(|(_, past)| past.bytes).sum();
-    let most = MAX_BYTES.min((free(home) + sum) / FREE_DIVISOR);
+    let most = MAX_BYTES.min((free_bytes(home).unwrap_or(0) + sum) / FREE_DIVISOR);
     if bytes > most {
         return Ok(false);
     }
@@ -242,7 +223,7 @@ pub(super) fn shrink(store: &Store, home: &Path, most: u64, jobs: usize) -> Resu
 pub(super) fn forget(store: &Store, home: &Path, jobs: &[JobId]) -> Result<(), StoreError> {
     if !jobs.is_empty() {
         unless_full(store.remove_cached(jobs))?;
-        jobs.iter().for_each(|job| remove_files(&cache_dir(home), *job));
+        jobs.iter().for_each(|job| remove_files(home, *job));
     }
     Ok(())
 }
@@ -252,12 +233,6 @@ pub(super) fn forget_all(store: &Store, home: &Path) -> Result<bool, StoreError>
     let jobs: Vec<JobId> = store.cached_jobs()?.into_iter().map(|(job, _)| job).collect();
     forget(store, home, &jobs)?;
     Ok(!jobs.is_empty())
-}
-
-/// Returns the free space on the disk that contains `path`, in bytes. Returns zero if it is
-/// unknown.
-fn free(path: &Path) -> u64 {
-    free_bytes(path).unwrap_or(0)
 }
 
 /// An output that other jobs may reuse.

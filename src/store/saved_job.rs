@@ -1,8 +1,8 @@
 //! Jobs stored on disk by their author. Each has a row in the database and a folder. A row without
 //! a folder remains of a job that was deleted on a full disk.
 
-use std::fs::{self, File};
-use std::io::{self, ErrorKind};
+use std::fs::File;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -18,7 +18,7 @@ use essaim_os::file::remove_folder;
 use super::error::unless_full;
 use super::home::read_key;
 use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM, shortened};
-use super::layout::{AUTHOR_KEY, JOBS};
+use super::layout::{AUTHOR_KEY, JOBS, job_dir, jobs_in, unless_missing};
 use super::rows::JobRow;
 use super::{CacheKey, Home, HomeError, Outputs, Store, StoreError, cache_lookup, result_cache};
 
@@ -122,11 +122,9 @@ impl SavedJob {
     #[must_use]
     pub fn submitted_by(home: &Path, command: &str) -> Vec<JobId> {
         let command = shortened(command);
-        let job = |entry: fs::DirEntry| {
-            let job = JobId::parse(entry.file_name().to_str()?)?;
-            (whole::text(entry.path().join(COMMAND))? == command).then_some(job)
-        };
-        fs::read_dir(home.join(JOBS)).into_iter().flatten().flatten().filter_map(job).collect()
+        let is_same =
+            |job: &JobId| whole::text(job_dir(home, *job).join(COMMAND)).as_ref() == Some(&command);
+        jobs_in(&home.join(JOBS)).into_iter().filter(is_same).collect()
     }
 
     /// Returns the notes of [`Draft::set_notes`](super::Draft::set_notes), if the job has any.
@@ -253,11 +251,8 @@ impl SavedJob {
         if !is_kept {
             unless_full(home.store().remove_job(job))?;
         }
-        match remove_folder(&home.job_dir(job)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                tracing::warn!(%error, "the files of a job remain until the home is opened again");
-            }
-            _ => {}
+        if let Err(error) = unless_missing(remove_folder(&home.job_dir(job))) {
+            tracing::warn!(%error, "the files of a job remain until the home is opened again");
         }
         match home.store().job(job) {
             // The disk was full, and may have room now.
@@ -304,6 +299,6 @@ pub impl SavedJob {
 
     /// Replaces the notes of an unfinished job in a home that may be in use.
     fn replace_notes(home: &Path, job: JobId, notes: &[u8]) -> io::Result<()> {
-        private_files::replace(&home.join(JOBS).join(job.to_string()).join(NOTES), notes)
+        private_files::replace(&job_dir(home, job).join(NOTES), notes)
     }
 }
