@@ -80,6 +80,27 @@ pub struct Demands {
     pub serves: Option<JobId>,
 }
 
+/// What a draft knows about its job, and has not written to its folder yet. Clients send it to their
+/// node, so its encoding must not change.
+#[derive(Debug, Default, serde::Serialize, serde::Deserialize)]
+struct Contents {
+    page_refs: Vec<BlobRef>,
+    locations: Vec<BlobLocation>,
+    chunks: u64,
+    bytes: u64,
+    /// Encoded positions in texts at which the chunks begin.
+    positions: Vec<u8>,
+    /// Names of the chunks, each terminated by a zero byte.
+    names: Vec<u8>,
+    /// Command line that submits the job, if there is one.
+    command: Option<String>,
+    notes: Option<Vec<u8>>,
+    cutting: Option<Vec<u8>>,
+    /// True if the input of a chunk is too long for the chunk table, and no whole file.
+    has_blobs: bool,
+    demands: Demands,
+}
+
 /// A job that is still being prepared, and that no other node knows yet. Dropping the draft deletes
 /// its folder.
 #[derive(Debug)]
@@ -88,24 +109,10 @@ pub struct Draft {
     http: HttpFiles,
     pages: BufWriter<File>,
     page: Vec<ChunkInput>,
-    page_refs: Vec<BlobRef>,
-    locations: Vec<BlobLocation>,
-    /// Encoded positions in texts at which the chunks begin.
-    positions: Vec<u8>,
     files: Files,
     scratches: u32,
     copies: Option<Copies>,
-    /// Names of the chunks, each terminated by a zero byte.
-    names: Vec<u8>,
-    /// Command line that submits the job, if there is one.
-    command: Option<String>,
-    notes: Option<Vec<u8>>,
-    cutting: Option<Vec<u8>>,
-    demands: Demands,
-    /// True if the input of a chunk is too long for the chunk table, and no whole file.
-    has_blobs: bool,
-    chunks: u64,
-    bytes: u64,
+    contents: Contents,
     /// Folder of the draft. It comes last, so that its files are closed when it is deleted.
     dir: TempDir,
 }
@@ -129,36 +136,26 @@ impl Draft {
         let _ = try_lock(&pages);
         Ok(Draft {
             pages: BufWriter::new(pages),
-            files: Files::new(dir.path().to_owned()),
+            files: Files::of(dir.path().to_owned(), Vec::new()),
             dir,
             http: HttpFiles::of(home),
             page: Vec::new(),
-            page_refs: Vec::new(),
-            locations: Vec::new(),
-            positions: Vec::new(),
             scratches: 0,
             copies: None,
-            names: Vec::new(),
-            command: None,
-            notes: None,
-            cutting: None,
-            demands: Demands::default(),
-            has_blobs: false,
-            chunks: 0,
-            bytes: 0,
+            contents: Contents::default(),
         })
     }
 
     /// Returns the current number of chunks in the draft.
     #[must_use]
     pub fn chunks(&self) -> u64 {
-        self.chunks
+        self.contents.chunks
     }
 
     /// Returns the current total size of all chunk inputs, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.contents.bytes
     }
 
     /// Creates a file in the job's folder, for input that can be read only once, such as a pipe.
@@ -204,13 +201,13 @@ impl Draft {
     /// Stores the command line that submits the job, so that the user can repeat it later. No other
     /// machine receives it. The end of a long command line is replaced by `…`.
     pub fn set_command(&mut self, command: &str) {
-        self.command = Some(inputs::shortened(command));
+        self.contents.command = Some(inputs::shortened(command));
     }
 
     /// Stores notes with the job, such as the destination of its output. They mean nothing to the
     /// store, and no other machine receives them.
     pub fn set_notes(&mut self, notes: Vec<u8>) {
-        self.notes = Some(notes);
+        self.contents.notes = Some(notes);
     }
 
     /// Returns the files of the draft, in the form of [`JobRow::files`].
@@ -245,12 +242,12 @@ impl Draft {
 
     /// Adds a blob that every chunk of the job can read. The blob is the whole content of `file`.
     pub fn data(&mut self, blob: BlobRef, file: FileNumber) {
-        self.locations.push(BlobLocation { blob, file, offset: 0 });
+        self.contents.locations.push(BlobLocation { blob, file, offset: 0 });
     }
 
     /// Sets the name of the next chunk to be added. Either all chunks have names, or none.
     pub fn name(&mut self, name: &str) {
-        self.names.extend(name.bytes().filter(|byte| *byte != 0).chain([0]));
+        self.contents.names.extend(name.bytes().filter(|byte| *byte != 0).chain([0]));
     }
 
     /// Adds a chunk with the input `content`. The input stands at `offset` of `file`. A short input
@@ -293,7 +290,7 @@ impl Draft {
     /// # Errors
     /// Returns the system's error if the disk is full.
     pub fn push_text(&mut self, content: &[u8], text: FileNumber, offset: u64) -> io::Result<()> {
-        self.positions.extend(inputs::encode_position(text, offset));
+        self.contents.positions.extend(inputs::encode_position(text, offset));
         self.push(content, text, offset)
     }
 
@@ -303,8 +300,8 @@ impl Draft {
     /// # Errors
     /// Returns the system's error if the disk is full.
     pub fn push_blob(&mut self, blob: BlobRef, file: FileNumber, offset: u64) -> io::Result<()> {
-        self.locations.push(BlobLocation { blob, file, offset });
-        self.has_blobs = true;
+        self.contents.locations.push(BlobLocation { blob, file, offset });
+        self.contents.has_blobs = true;
         self.add(ChunkInput::Blob(blob))
     }
 
@@ -314,7 +311,7 @@ impl Draft {
     /// # Errors
     /// Returns the system's error if the disk is full.
     pub fn push_file(&mut self, name: FileName, blob: BlobRef, file: FileNumber) -> io::Result<()> {
-        self.locations.push(BlobLocation { blob, file, offset: 0 });
+        self.contents.locations.push(BlobLocation { blob, file, offset: 0 });
         self.add(ChunkInput::File { name, blob })
     }
 
@@ -329,15 +326,15 @@ impl Draft {
     }
 
     fn add(&mut self, input: ChunkInput) -> io::Result<()> {
-        self.chunks += 1;
-        self.bytes += input.bytes();
+        self.contents.chunks += 1;
+        self.contents.bytes += input.bytes();
         self.page.push(input);
         if self.page.len() == bounds::PAGE_CHUNKS { self.end_page() } else { Ok(()) }
     }
 
     fn end_page(&mut self) -> io::Result<()> {
         let page = encode(&Page(std::mem::take(&mut self.page)));
-        self.page_refs.push(BlobRef::of(&page));
+        self.contents.page_refs.push(BlobRef::of(&page));
         self.pages.write_all(&page)
     }
 
@@ -350,7 +347,7 @@ impl Draft {
         if !self.page.is_empty() {
             self.end_page()?;
         }
-        Ok(self.page_refs.clone())
+        Ok(self.contents.page_refs.clone())
     }
 
     /// Turns the draft into a stored job that runs the given program. Once this returns, the job
@@ -379,32 +376,27 @@ impl Draft {
     ) -> Result<SavedJob, StoreError> {
         let job = row.manifest.body.id();
         let row = JobRow { files: self.files.paths(), ..row };
-        program.write(&self.dir.path().join(inputs::PROGRAM))?;
-        self.locations.sort_unstable_by_key(|location| location.blob.id);
-        inputs::write_locations(&self.dir.path().join(inputs::LOCATIONS), &self.locations)?;
-        if !self.names.is_empty() {
-            private_files::write(&self.dir.path().join(inputs::NAMES), &self.names)?;
-        }
-        let share = (super::runs::WRONG_BELOW, &self.demands.wrong_below.as_ref().map(encode));
-        let serves = (super::runs::SERVES, &self.demands.serves.as_ref().map(encode));
-        for (name, content) in
-            [(inputs::NOTES, &self.notes), (inputs::CUTTING, &self.cutting), share, serves]
-        {
-            if let Some(content) = content {
-                private_files::write(&self.dir.path().join(name), content)?;
-            }
-        }
+        let Contents { mut locations, positions, names, command, notes, cutting, demands, .. } =
+            self.contents;
+        let path = |name| self.dir.path().join(name);
+        let write = |name, content: Option<Vec<u8>>| {
+            content.map_or(Ok(()), |content| private_files::write(&path(name), &content))
+        };
+        program.write(&path(inputs::PROGRAM))?;
+        locations.sort_unstable_by_key(|location| location.blob.id);
+        inputs::write_locations(&path(inputs::LOCATIONS), &locations)?;
+        write(inputs::NAMES, Some(names).filter(|names| !names.is_empty()))?;
+        write(inputs::NOTES, notes)?;
+        write(inputs::CUTTING, cutting)?;
+        write(super::runs::WRONG_BELOW, demands.wrong_below.as_ref().map(encode))?;
+        write(super::runs::SERVES, demands.serves.as_ref().map(encode))?;
         self.pages.flush()?;
         for entry in fs::read_dir(self.dir.path())? {
             sync(&entry?.path())?;
         }
         // Only people need the next two files, so their content need not survive a crash.
-        if !self.positions.is_empty() {
-            private_files::write(&self.dir.path().join(inputs::POSITIONS), &self.positions)?;
-        }
-        if let Some(command) = &self.command {
-            private_files::write(&self.dir.path().join(inputs::COMMAND), command.as_bytes())?;
-        }
+        write(inputs::POSITIONS, Some(positions).filter(|positions| !positions.is_empty()))?;
+        write(inputs::COMMAND, command.map(String::into_bytes))?;
         let dir = home.job_dir(job);
         if dir.exists() {
             return Err(io::Error::from(io::ErrorKind::AlreadyExists).into());
@@ -423,28 +415,28 @@ impl Draft {
 pub impl Draft {
     /// True if the input of a chunk is too long for the chunk table, and no whole file.
     fn has_blobs(&self) -> bool {
-        self.has_blobs
+        self.contents.has_blobs
     }
 
     /// Stores how the input was cut. A chunk that exceeds a limit then does not end the job, since
     /// the reader of the outputs divides it.
     fn set_cutting(&mut self, cutting: Vec<u8>) {
-        self.cutting = Some(cutting);
+        self.contents.cutting = Some(cutting);
     }
 
     /// Adds a chunk that consists of a heading and a part of a text, which begins at `offset`.
     fn push_headed(&mut self, content: &[u8], text: FileNumber, offset: u64) -> io::Result<()> {
-        self.positions.extend(inputs::encode_position(text, offset));
+        self.contents.positions.extend(inputs::encode_position(text, offset));
         self.push_copy(content)
     }
 
     /// Returns what the job's user demands of its results.
     fn demands(&self) -> Demands {
-        self.demands
+        self.contents.demands
     }
 
     fn set_demands(&mut self, demands: Demands) {
-        self.demands = demands;
+        self.contents.demands = demands;
     }
 
     /// Creates an empty draft in a home folder that another process may be using.

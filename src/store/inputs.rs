@@ -118,10 +118,6 @@ pub(super) struct Files {
 }
 
 impl Files {
-    pub fn new(dir: PathBuf) -> Files {
-        Files { dir, paths: Vec::new(), open: HashMap::new() }
-    }
-
     pub fn of(dir: PathBuf, paths: Vec<PathBuf>) -> Files {
         Files { dir, paths, open: HashMap::new() }
     }

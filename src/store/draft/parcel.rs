@@ -8,12 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use easy_ext::ext;
-use essaim_jobs::BlobRef;
 use essaim_os::file::{identify, is_of_this_process, try_lock};
 use serde::{Deserialize, Serialize};
 
-use super::{Demands, Draft};
-use crate::inputs::{BlobLocation, Files, PAGES};
+use super::{Contents, Draft};
+use crate::inputs::{Files, PAGES};
 use crate::{Home, saved_job};
 
 /// Age from which a draft that no process has locked counts as abandoned.
@@ -26,11 +25,7 @@ pub struct DraftParcel {
     dir: OsString,
     /// Path of each file, with its identity as the client sees it.
     files: Vec<(OsString, Option<(u64, u64)>)>,
-    table: (Vec<BlobRef>, Vec<BlobLocation>, u64, u64),
-    labels: (Vec<u8>, Vec<u8>, Option<String>, Option<Vec<u8>>),
-    cutting: Option<Vec<u8>>,
-    has_blobs: bool,
-    demands: Demands,
+    contents: Contents,
 }
 
 /// Returns numbers by which two processes notice that one path leads them to different files.
@@ -43,7 +38,7 @@ fn identity(path: &Path) -> Option<(u64, u64)> {
 pub impl Draft {
     /// Completes the draft for [`Draft::of_parcel`]. It is of no other use afterwards.
     fn parcel(&mut self) -> io::Result<DraftParcel> {
-        let pages = self.pages()?;
+        self.pages()?;
         self.pages.flush()?;
         let describe = |path: PathBuf| {
             let is_own = is_of_this_process(&path);
@@ -51,21 +46,17 @@ pub impl Draft {
             let identity = identity(&path);
             (path.into(), identity)
         };
-        let (positions, names) = (take(&mut self.positions), take(&mut self.names));
+
         Ok(DraftParcel {
             dir: self.dir.path().file_name().unwrap_or_default().into(),
             files: self.files.paths().into_iter().map(describe).collect(),
-            table: (pages, take(&mut self.locations), self.chunks, self.bytes),
-            labels: (positions, names, self.command.take(), self.notes.take()),
-            cutting: self.cutting.take(),
-            has_blobs: self.has_blobs,
-            demands: self.demands,
+            contents: take(&mut self.contents),
         })
     }
 
     /// Takes over a client's draft. Fails if this process does not see the client's input files.
     fn of_parcel(home: &Home, parcel: DraftParcel) -> io::Result<Draft> {
-        let DraftParcel { dir, files, table, labels, cutting, has_blobs, demands } = parcel;
+        let DraftParcel { dir, files, contents } = parcel;
         if let Some((path, _)) = files.iter().find(|(path, id)| identity(path.as_ref()) != *id) {
             let path = Path::new(path).display();
             return Err(io::Error::other(format!("your running node does not find {path}")));
@@ -73,10 +64,7 @@ pub impl Draft {
         let draft = Draft::with_files(home.dir(), Some(&home.jobs_dir().join(dir)))?;
         let paths = files.into_iter().map(|(path, _)| path.into()).collect();
         let files = Files::of(draft.dir.path().to_owned(), paths);
-        let (page_refs, locations, chunks, bytes) = table;
-        let (positions, names, command, notes) = labels;
-        let draft = Draft { files, page_refs, locations, chunks, bytes, ..draft };
-        Ok(Draft { positions, names, command, notes, cutting, has_blobs, demands, ..draft })
+        Ok(Draft { files, contents, ..draft })
     }
 
     /// Deletes the drafts of clients that have died.
