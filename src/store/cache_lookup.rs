@@ -12,21 +12,21 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{iter, mem};
 
 use essaim_base::private_files;
-use essaim_jobs::{
-    BlobId, BlobRef, IntervalSet, JobId, Limits, Manifest, NodeId, Page, bounds, decode, encode,
-};
+use essaim_jobs::{BlobId, IntervalSet, JobId, Limits, Manifest, NodeId, bounds, encode};
 use essaim_os::file::AtOffset;
 
-use super::inputs::{PAGES, PROGRAM};
+use super::inputs::{PROGRAM, Table};
 use super::layout::OUTPUTS;
+use super::output_index::Workers;
 use super::outputs::{Disk, PIECE};
-use super::result_cache::{CachedOutput, cached_outputs, find};
-use super::rows::{Batch, BatchDigest, CachedJob};
+use super::result_cache::find;
+use super::rows::{Batch, BatchDigest, CachedJob, Placed};
 use super::runs::{self, Origin};
 use super::{Store, StoreError};
 
@@ -42,80 +42,38 @@ const SCRIPT_BYTES: u64 = 1 << 20;
 /// Number of the new job's chunk with the same input, for each chunk of a cached job.
 type Places = Vec<Option<u32>>;
 
-/// A job's list of chunks (chunk table), read page by page.
-struct Table<'a> {
-    file: File,
-    pages: &'a [BlobRef],
+/// Returns the hash of each chunk's input.
+fn input_hashes(table: &Table) -> io::Result<Vec<BlobId>> {
+    let mut hashes = Vec::new();
+    for number in 0..table.pages.len() {
+        hashes.extend(table.page(number)?.iter().map(|input| BlobId::of(&encode(input))));
+    }
+    Ok(hashes)
 }
 
-impl<'a> Table<'a> {
-    /// Opens the table of the job with the folder `dir`.
-    fn open(dir: &Path, manifest: &'a Manifest) -> io::Result<Table<'a>> {
-        Ok(Table { file: File::open(dir.join(PAGES))?, pages: &manifest.pages })
-    }
-
-    /// Returns one page of the job's list of chunks (chunk table). The page `number` begins at
-    /// `offset`.
-    fn page(&self, number: usize, offset: u64) -> io::Result<Page> {
-        let name = self.pages[number];
-        let mut bytes = vec![0; name.len as usize];
-        self.file.read_exact_at(&mut bytes, offset)?;
-        if !name.names(&bytes) {
-            return Err(io::Error::new(ErrorKind::InvalidData, "a cached chunk table is corrupt"));
+/// Returns the places of a cached job's chunks among the `chunks` of the new one. If they `may_move`,
+/// equal inputs are paired in their order, so that no output is used twice.
+fn places(ours: &Table, theirs: &Table, chunks: u32, may_move: bool) -> io::Result<Places> {
+    if may_move && ours.pages != theirs.pages {
+        let mut unpaired = HashMap::<BlobId, Vec<u32>>::new();
+        for (chunk, input) in (0..chunks).zip(input_hashes(ours)?).rev() {
+            unpaired.entry(input).or_default().push(chunk);
         }
-        decode(&bytes, Page::MAX_BYTES).map_err(io::Error::other)
+        let place = |input| unpaired.get_mut(&input)?.pop();
+        return Ok(input_hashes(theirs)?.into_iter().map(place).collect());
     }
-
-    /// Calls `is_same` for each chunk that has the same input in two jobs. Compares the first
-    /// `chunks` chunks, and passes the index of the chunk.
-    fn same(
-        &self,
-        other: &Table<'_>,
-        chunks: usize,
-        mut is_same: impl FnMut(usize),
-    ) -> io::Result<()> {
-        let (mut at, mut others_at) = (0, 0);
-        for (number, (ours, theirs)) in self.pages.iter().zip(other.pages).enumerate() {
-            let begin = number * bounds::PAGE_CHUNKS;
-            if ours == theirs {
-                (begin..chunks.min(begin + bounds::PAGE_CHUNKS)).for_each(&mut is_same);
-            } else {
-                let (page, others) = (self.page(number, at)?.0, other.page(number, others_at)?.0);
-                let equal = (begin..chunks)
-                    .zip(page.iter().zip(&others))
-                    .filter(|(_, (ours, theirs))| ours == theirs);
-                equal.for_each(|(chunk, _)| is_same(chunk));
-            }
-            at += ours.len;
-            others_at += theirs.len;
+    let mut places = vec![None; chunks as usize];
+    for (number, (one, other)) in ours.pages.iter().zip(&theirs.pages).enumerate() {
+        let are_same = if one == other {
+            vec![true; bounds::PAGE_CHUNKS]
+        } else {
+            iter::zip(ours.page(number)?, theirs.page(number)?).map(|(a, b)| a == b).collect()
+        };
+        for (chunk, is_same) in (number * bounds::PAGE_CHUNKS..places.len()).zip(are_same) {
+            places[chunk] = is_same.then_some(chunk as u32);
         }
-        Ok(())
     }
-
-    /// Returns the hash of each chunk's input.
-    fn inputs(&self) -> io::Result<Vec<BlobId>> {
-        let (mut inputs, mut at) = (Vec::new(), 0);
-        for (number, name) in self.pages.iter().enumerate() {
-            inputs.extend(self.page(number, at)?.0.iter().map(|input| BlobId::of(&encode(input))));
-            at += name.len;
-        }
-        Ok(inputs)
-    }
-
-    /// Returns the places of another job's chunks among the `chunks` of this one. If they `may_move`,
-    /// equal inputs are paired in their order, so that no output is used twice.
-    fn places(&self, other: &Table<'_>, chunks: u32, may_move: bool) -> io::Result<Places> {
-        if !may_move || self.pages == other.pages {
-            let mut places = vec![None; chunks as usize];
-            self.same(other, places.len(), |chunk| places[chunk] = Some(chunk as u32))?;
-            return Ok(places);
-        }
-        let mut ours = HashMap::<BlobId, Vec<u32>>::new();
-        for (chunk, input) in (0..chunks).zip(self.inputs()?).rev() {
-            ours.entry(input).or_default().push(chunk);
-        }
-        Ok(other.inputs()?.iter().map(|input| ours.get_mut(input)?.pop()).collect())
-    }
+    Ok(places)
 }
 
 /// Copies cached outputs into a new job. The outputs are written to the job's file, and then
@@ -131,7 +89,7 @@ pub(super) struct CacheLookup<'a> {
     taken: u32,
     /// Copied outputs that are not recorded in the database yet.
     batch: Batch,
-    workers: HashMap<NodeId, u32>,
+    workers: Workers,
     end: u64,
     hasher: blake3::Hasher,
     number: u32,
@@ -156,7 +114,7 @@ impl<'a> CacheLookup<'a> {
             banned: banned.map(|(node, _)| node).collect(),
             taken: 0,
             batch,
-            workers: HashMap::new(),
+            workers: Workers::default(),
             end: 0,
             hasher,
             number: 0,
@@ -173,16 +131,16 @@ impl<'a> CacheLookup<'a> {
         sum: &BatchDigest,
         places: &[Option<u32>],
     ) -> Result<bool, StoreError> {
-        let place = |good: CachedOutput| {
+        let place = |good: Placed| {
             let chunk = places.get(good.chunk as usize).copied().flatten()?;
-            self.missing[chunk as usize].then_some(CachedOutput { chunk, ..good })
+            self.missing[chunk as usize].then_some(Placed { chunk, ..good })
         };
-        let is_banned = |good: &CachedOutput| {
+        let is_banned = |good: &Placed| {
             let worker = batch.workers.get(good.worker as usize);
             worker.is_some_and(|worker| self.banned.contains(worker))
         };
-        let mut chosen: Vec<CachedOutput> =
-            cached_outputs(batch, sum).filter(|good| !is_banned(good)).filter_map(place).collect();
+        let mut chosen: Vec<Placed> =
+            batch.reusable(sum).filter(|good| !is_banned(good)).filter_map(place).collect();
         if chosen.is_empty() {
             return Ok(true);
         }
@@ -192,8 +150,7 @@ impl<'a> CacheLookup<'a> {
         chosen.reverse();
         let (mut hasher, mut ours, mut end) =
             (blake3::Hasher::new(), self.hasher.clone(), self.end);
-        let all_end =
-            batch.offset + batch.outputs.iter().map(|(_, len, _)| u64::from(*len)).sum::<u64>();
+        let all_end = batch.end();
         let (mut piece, mut out) = (Vec::new(), Vec::new());
         let (mut at, mut next) = (batch.offset, 0);
         while at < all_end {
@@ -214,12 +171,12 @@ impl<'a> CacheLookup<'a> {
             end += out.len() as u64;
             at = piece_end;
         }
-        let is_known = |good: &CachedOutput| batch.workers.get(good.worker as usize).is_some();
+        let is_known = |good: &Placed| batch.workers.get(good.worker as usize).is_some();
         if *hasher.finalize().as_bytes() != sum.hash || !chosen.iter().all(is_known) {
             return Ok(false);
         }
         for good in chosen {
-            let worker = self.worker(batch.workers[good.worker as usize]);
+            let worker = self.workers.number(batch.workers[good.worker as usize]);
             self.batch.outputs.push((good.chunk, good.len, worker));
             self.missing[good.chunk as usize] = false;
         }
@@ -234,15 +191,6 @@ impl<'a> CacheLookup<'a> {
         self.missing.iter().filter(|missing| **missing).count() as u32
     }
 
-    /// Returns the index of a worker in the list of workers, adding the worker if necessary.
-    fn worker(&mut self, worker: NodeId) -> u32 {
-        let workers = &mut self.batch.workers;
-        *self.workers.entry(worker).or_insert_with(|| {
-            workers.push(worker);
-            workers.len() as u32 - 1
-        })
-    }
-
     /// Records the copied outputs in the database as outputs of the new job.
     pub(super) fn list(&mut self) -> Result<(), StoreError> {
         if self.batch.outputs.is_empty() {
@@ -254,11 +202,11 @@ impl<'a> CacheLookup<'a> {
             excluded: Vec::new(),
             from_cache: true,
         };
+        self.batch.workers = mem::take(&mut self.workers).all;
         self.store.put_outputs(self.job, self.number, &self.batch, Some(&sum))?;
         self.taken += self.batch.outputs.len() as u32;
         self.number += 1;
         self.batch = Batch { offset: self.end, ..Batch::default() };
-        self.workers.clear();
         self.hasher.reset();
         Ok(())
     }
@@ -381,7 +329,7 @@ pub(super) fn look_up(
             break;
         }
         let opened = Table::open(&theirs.dir, &theirs.manifest).and_then(|other| {
-            let places = table.places(&other, manifest.chunks, may_move)?;
+            let places = places(&table, &other, manifest.chunks, may_move)?;
             Ok((places, File::open(theirs.dir.join(OUTPUTS))?))
         });
         let warn = |error: &io::Error| tracing::warn!(job = %job.short(), %error, "a cached job cannot be read");

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -60,32 +60,28 @@ pub(super) struct BlobLocation {
 }
 
 impl BlobLocation {
-    fn encode(&self) -> [u8; LOCATION_BYTES] {
-        let mut bytes = [0; LOCATION_BYTES];
-        bytes[..32].copy_from_slice(&self.blob.id.0);
-        bytes[32..40].copy_from_slice(&self.blob.len.to_be_bytes());
-        bytes[40..44].copy_from_slice(&self.file.0.to_be_bytes());
-        bytes[44..].copy_from_slice(&self.offset.to_be_bytes());
-        bytes
+    fn encode(&self) -> Vec<u8> {
+        let BlobRef { id, len } = self.blob;
+        [&id.0[..], &len.to_be_bytes(), &encode_position(self.file, self.offset)].concat()
     }
 
-    fn decode(bytes: &[u8; LOCATION_BYTES]) -> BlobLocation {
-        let number = |at: usize, len: usize| {
-            bytes[at..at + len].iter().fold(0, |n, byte| n << 8 | u64::from(*byte))
-        };
-        let mut id = [0; 32];
-        id.copy_from_slice(&bytes[..32]);
-        let blob = BlobRef { id: BlobId(id), len: number(32, 8) };
-        BlobLocation { blob, file: FileNumber(number(40, 4) as u32), offset: number(44, 8) }
+    fn decode(bytes: &[u8]) -> Option<BlobLocation> {
+        let (id, rest) = bytes.split_first_chunk()?;
+        let (len, position) = rest.split_first_chunk()?;
+        let blob = BlobRef { id: BlobId(*id), len: u64::from_be_bytes(*len) };
+        decode_position(position).map(|(file, offset)| BlobLocation { blob, file, offset })
     }
 }
 
 /// Encodes the position at which the input of a chunk begins.
-pub(super) fn encode_position(file: FileNumber, offset: u64) -> [u8; POSITION_BYTES] {
-    let mut bytes = [0; POSITION_BYTES];
-    bytes[..4].copy_from_slice(&file.0.to_be_bytes());
-    bytes[4..].copy_from_slice(&offset.to_be_bytes());
-    bytes
+pub(super) fn encode_position(file: FileNumber, offset: u64) -> Vec<u8> {
+    [&file.0.to_be_bytes()[..], &offset.to_be_bytes()].concat()
+}
+
+/// Decodes the result of [`encode_position`].
+fn decode_position(bytes: &[u8]) -> Option<(FileNumber, u64)> {
+    let (file, offset) = bytes.split_first_chunk()?;
+    Some((FileNumber(u32::from_be_bytes(*file)), u64::from_be_bytes(offset.try_into().ok()?)))
 }
 
 /// Beginning of a chunk's input in the text from which it was cut.
@@ -148,7 +144,7 @@ impl Files {
         if let Some(file) = self.open.get(&number.0) {
             return Ok(Arc::clone(file));
         }
-        let path = self.path(number).ok_or(io::ErrorKind::NotFound)?;
+        let path = self.path(number).ok_or(ErrorKind::NotFound)?;
         let file = Arc::new(File::open(path)?);
         if self.open.len() >= OPEN {
             // An arbitrary file is closed, since inputs are mostly read once.
@@ -160,13 +156,41 @@ impl Files {
     }
 }
 
+/// A job's list of chunks (chunk table), read page by page.
+#[derive(Debug)]
+pub(super) struct Table {
+    file: Arc<File>,
+    /// Names of the pages, which follow each other in the file.
+    pub pages: Vec<BlobRef>,
+}
+
+impl Table {
+    /// Opens the table of the job with the folder `dir`.
+    pub fn open(dir: &Path, manifest: &Manifest) -> io::Result<Table> {
+        Ok(Table { file: Arc::new(File::open(dir.join(PAGES))?), pages: manifest.pages.clone() })
+    }
+
+    /// Returns the bytes of a page.
+    fn blob(&self, number: usize) -> Blob {
+        let offset = self.pages[..number].iter().map(|page| page.len).sum();
+        Blob::File { file: Arc::clone(&self.file), offset, len: self.pages[number].len }
+    }
+
+    /// Reads and verifies a page, and returns the inputs of its chunks.
+    pub fn page(&self, number: usize) -> io::Result<Vec<ChunkInput>> {
+        let bytes = self.blob(number).read(0, Page::MAX_BYTES)?;
+        if !self.pages[number].names(&bytes) {
+            return Err(io::Error::new(ErrorKind::InvalidData, "a cached chunk table is corrupt"));
+        }
+        decode(&bytes, Page::MAX_BYTES).map(|Page(inputs)| inputs).map_err(io::Error::other)
+    }
+}
+
 /// The inputs of one job, served from their original files.
 #[derive(Debug)]
 pub struct Inputs {
-    program: (BlobRef, Arc<File>),
-    /// Pages of the job's chunk table, with their offsets in the table's file.
-    pages: Vec<(BlobRef, u64)>,
-    table: Arc<File>,
+    program: (BlobId, Blob),
+    table: Table,
     /// List of the positions in texts at which the chunks begin, if they are parts of texts.
     positions: Option<File>,
     locations: File,
@@ -176,36 +200,17 @@ pub struct Inputs {
     dir: PathBuf,
 }
 
-/// Returns the mean size of the blobs that the first page of a chunk table names, per chunk.
-fn mean_bytes(table: &File, page: &BlobRef) -> Option<u64> {
-    let mut bytes = vec![0; Page::MAX_BYTES.min(page.len as usize)];
-    table.read_exact_at(&mut bytes, 0).ok()?;
-    let inputs = decode::<Page>(&bytes, Page::MAX_BYTES).ok()?.0;
-    let len = |input: &ChunkInput| match input {
-        ChunkInput::Inline(_) => 0,
-        ChunkInput::Blob(blob) | ChunkInput::File { blob, .. } => blob.len,
-    };
-    inputs.iter().map(len).fold(0, u64::saturating_add).checked_div(inputs.len() as u64)
-}
-
 impl Inputs {
     pub(super) fn open(dir: &Path, manifest: &Manifest, files: Files) -> io::Result<Inputs> {
-        let mut at = 0;
-        let mut page = |page: &BlobRef| {
-            at += page.len;
-            (*page, at - page.len)
-        };
         let locations = File::open(dir.join(LOCATIONS))?;
-        let table = Arc::new(File::open(dir.join(PAGES))?);
+        let mut table = Table::open(dir, manifest)?;
+        // The file is empty if the job was submitted from another home: its peers have the pages.
+        if table.file.metadata()?.len() == 0 {
+            table.pages.clear();
+        }
+        let (file, BlobRef { id, len }) = (File::open(dir.join(PROGRAM))?, manifest.program);
         Ok(Inputs {
-            program: (manifest.program, Arc::new(File::open(dir.join(PROGRAM))?)),
-            // The file is empty if the job was submitted from another home: its peers have the
-            // pages.
-            pages: if table.metadata()?.len() > 0 {
-                manifest.pages.iter().map(&mut page).collect()
-            } else {
-                Vec::new()
-            },
+            program: (id, Blob::File { file: Arc::new(file), offset: 0, len }),
             table,
             positions: File::open(dir.join(POSITIONS)).ok(),
             count: locations.metadata()?.len() / LOCATION_BYTES as u64,
@@ -219,27 +224,23 @@ impl Inputs {
     /// page of the chunk table shows it.
     #[must_use]
     pub fn mean_bytes(&self) -> u64 {
-        self.pages.first().and_then(|(page, _)| mean_bytes(&self.table, page)).unwrap_or(0)
+        let inputs = self.table.pages.first().and_then(|_| self.table.page(0).ok());
+        let inputs = inputs.unwrap_or_default();
+        let fetched = inputs.iter().filter(|input| !matches!(input, ChunkInput::Inline(_)));
+        let bytes = fetched.map(ChunkInput::bytes).fold(0, u64::saturating_add);
+        bytes.checked_div(inputs.len() as u64).unwrap_or(0)
     }
 
     /// Returns the blob with the hash `id`, if it belongs to the job and can still be read.
     #[must_use]
     pub fn find(&self, id: &BlobId) -> Option<Blob> {
-        if self.program.0.id == *id {
-            return Some(Blob::File {
-                file: Arc::clone(&self.program.1),
-                offset: 0,
-                len: self.program.0.len,
-            });
+        if self.program.0 == *id {
+            return Some(self.program.1.clone());
         }
-        if let Some((page, offset)) = self.pages.iter().find(|(page, _)| page.id == *id) {
-            return Some(Blob::File {
-                file: Arc::clone(&self.table),
-                offset: *offset,
-                len: page.len,
-            });
+        if let Some(number) = self.table.pages.iter().position(|page| page.id == *id) {
+            return Some(self.table.blob(number));
         }
-        let location = self.location(id).ok()??;
+        let location = self.location(id)?;
         let file = self.files.locked().get(location.file).ok()?;
         Some(Blob::File { file, offset: location.offset, len: location.blob.len })
     }
@@ -248,7 +249,7 @@ impl Inputs {
     /// offset in it. Returns `None` if the job has no such file.
     #[must_use]
     pub fn place(&self, id: &BlobId) -> Option<(PathBuf, u64)> {
-        let BlobLocation { file, offset, .. } = self.location(id).ok()??;
+        let BlobLocation { file, offset, .. } = self.location(id)?;
         Some((self.files.locked().path(file)?, offset))
     }
 
@@ -256,14 +257,14 @@ impl Inputs {
     /// `None` if the job has no such file. Reads the blob once.
     #[must_use]
     pub fn fault(&self, id: &BlobId) -> Option<String> {
-        let BlobLocation { blob, file, offset } = self.location(id).ok()??;
+        let BlobLocation { blob, file, offset } = self.location(id)?;
         let path = self.files.locked().path(file)?;
         let read = File::open(&path)
             .and_then(|file| Blob::File { file: Arc::new(file), offset, len: blob.len }.name());
         let shown = path.display();
         Some(match read {
             Ok(_) => format!("the input file {shown} has changed since the job was submitted"),
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
                 format!("the input file {shown} is shorter than when the job was submitted")
             }
             Err(error) => format!("cannot read the input file {shown}: {error}"),
@@ -277,9 +278,7 @@ impl Inputs {
         let mut bytes = [0; POSITION_BYTES];
         let at = u64::from(chunk) * POSITION_BYTES as u64;
         self.positions.as_ref()?.read_exact_at(&mut bytes, at).ok()?;
-        let (number, offset) = bytes.split_first_chunk::<4>()?;
-        let number = FileNumber(u32::from_be_bytes(*number));
-        let offset = u64::from_be_bytes(offset.try_into().ok()?);
+        let (number, offset) = decode_position(&bytes)?;
         let mut files = self.files.locked();
         // Only copies have relative paths.
         let path = files.paths.get(number.0 as usize).filter(|path| path.is_absolute()).cloned();
@@ -304,21 +303,21 @@ impl Inputs {
     }
 
     /// Finds the location of the blob with the hash `id`. Uses binary search in the file of
-    /// locations.
-    fn location(&self, id: &BlobId) -> io::Result<Option<BlobLocation>> {
+    /// locations. Returns `None` if that file cannot be read.
+    fn location(&self, id: &BlobId) -> Option<BlobLocation> {
         let (mut low, mut high) = (0, self.count);
         let mut bytes = [0; LOCATION_BYTES];
         while low < high {
             let middle = low + (high - low) / 2;
-            self.locations.read_exact_at(&mut bytes, middle * LOCATION_BYTES as u64)?;
-            let location = BlobLocation::decode(&bytes);
+            self.locations.read_exact_at(&mut bytes, middle * LOCATION_BYTES as u64).ok()?;
+            let location = BlobLocation::decode(&bytes)?;
             match location.blob.id.cmp(id) {
-                std::cmp::Ordering::Equal => return Ok(Some(location)),
+                std::cmp::Ordering::Equal => return Some(location),
                 std::cmp::Ordering::Less => low = middle + 1,
                 std::cmp::Ordering::Greater => high = middle,
             }
         }
-        Ok(None)
+        None
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use easy_ext::ext;
@@ -17,7 +17,7 @@ use essaim_os::file::AtOffset;
 
 use super::layout::OUTPUTS;
 use super::output_index::{IndexPart, Output, OutputEntry, OutputIndex, OutputState, Workers};
-use super::rows::{Batch, BatchDigest};
+use super::rows::{Batch, BatchDigest, Placed};
 use super::{Runs, SealedOutput, Store, StoreError, result_cache};
 
 /// Description of a chunk whose output is final.
@@ -140,26 +140,15 @@ impl Outputs {
         let mut workers = Workers::default();
         let next = store.outputs(job, |batch, sum| {
             let from_cache = sum.is_some_and(|sum| sum.from_cache);
-            let mut offset = batch.offset;
-            for (at, (chunk, len, worker)) in (0..).zip(batch.outputs) {
-                if let (Some(entry), Some(worker)) =
-                    (entries.get_mut(chunk as usize), batch.workers.get(worker as usize))
-                {
-                    let (worker, failed) =
-                        (workers.number(*worker), batch.failed.binary_search(&at).is_ok());
-                    *entry = OutputEntry {
-                        offset,
-                        len,
-                        worker,
-                        cpu_micros: 0,
-                        state: OutputState::Sealed,
-                        from_cache,
-                        failed,
-                    };
-                }
-                offset += u64::from(len);
+            for (at, Placed { chunk, offset, len, worker }) in (0..).zip(batch.placed()) {
+                let Some(entry) = entries.get_mut(chunk as usize) else { continue };
+                let Some(worker) = batch.workers.get(worker as usize) else { continue };
+                let (worker, state) = (workers.number(*worker), OutputState::Sealed);
+                let failed = batch.failed.binary_search(&at).is_ok();
+                *entry =
+                    OutputEntry { offset, len, worker, cpu_micros: 0, state, from_cache, failed };
             }
-            end = end.max(offset);
+            end = end.max(batch.end());
         })?;
         if file.metadata()?.len() < end {
             let reason = format!("the file with the outputs of job {} is too short", job.short());
@@ -260,16 +249,11 @@ impl Outputs {
     /// # Errors
     /// Returns an error if the disk is full, or if the database cannot be used.
     pub fn take(&self, outputs: &[Output]) -> Result<(), StoreError> {
-        let (offset, number) = {
-            let index = self.index.locked();
-            (index.end, index.next)
-        };
-        let known = |output: &&Output| (output.chunk as usize) < self.index.locked().entries.len();
-        if let Some(output) = outputs.iter().find(|output| !known(output)) {
-            return Err(StoreError::Io(io::Error::other(format!(
-                "there is no chunk {}",
-                output.chunk
-            ))));
+        let index = self.index.locked();
+        let (offset, number, chunks) = (index.end, index.next, index.entries.len());
+        drop(index);
+        if let Some(Output { chunk, .. }) = outputs.iter().find(|it| it.chunk as usize >= chunks) {
+            return Err(io::Error::other(format!("there is no chunk {chunk}")).into());
         }
         self.write(offset, number, outputs)
     }
@@ -292,10 +276,7 @@ impl Outputs {
     /// `done` with each result. Blocks, so it needs a thread of its own.
     pub fn keep(&self, mut done: impl FnMut(WriteResult)) {
         loop {
-            let mut index = self.index.locked();
-            while index.waiting.is_empty() && !index.closed {
-                index = self.changed.wait(index).unwrap_or_else(PoisonError::into_inner);
-            }
+            let mut index = self.wait_while(|index| index.waiting.is_empty());
             if index.waiting.is_empty() {
                 return;
             }
@@ -328,16 +309,12 @@ impl Outputs {
         let store = self.store.as_ref().ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
         let mut batch =
             Batch { offset, outputs: Vec::with_capacity(outputs.len()), ..Batch::default() };
-        let mut workers = BTreeMap::new();
+        let mut workers = Workers::default();
         let mut hasher = blake3::Hasher::new();
         let mut excluded = Vec::new();
         let mut piece = Vec::new();
         let mut at = offset;
         for output in outputs {
-            let worker = *workers.entry(output.worker).or_insert_with(|| {
-                batch.workers.push(output.worker);
-                batch.workers.len() as u32 - 1
-            });
             if output.failed {
                 batch.failed.push(batch.outputs.len() as u32);
             }
@@ -345,22 +322,20 @@ impl Outputs {
                 excluded.push(batch.outputs.len() as u32);
             }
             let len = output.bytes.len();
-            batch.outputs.push((output.chunk, len as u32, worker));
+            batch.outputs.push((output.chunk, len as u32, workers.number(output.worker)));
             if piece.len() as u64 + len > PIECE as u64 {
                 self.append(&piece, &mut at, &mut hasher)?;
                 piece.clear();
             }
             if len > PIECE as u64 {
-                let mut from = 0;
-                while from < len {
-                    let part = output.bytes.read(from, PIECE)?;
-                    self.append(&part, &mut at, &mut hasher)?;
-                    from += part.len() as u64;
+                for from in (0..len).step_by(PIECE) {
+                    self.append(&output.bytes.read(from, PIECE)?, &mut at, &mut hasher)?;
                 }
             } else {
                 piece.extend_from_slice(&output.bytes.read(0, PIECE)?);
             }
         }
+        batch.workers = workers.all;
         self.append(&piece, &mut at, &mut hasher)?;
         self.disk.sync()?;
         self.runs.save(outputs)?;
@@ -372,19 +347,16 @@ impl Outputs {
         });
         store.put_outputs(self.job, number, &batch, sum.as_ref())?;
         let mut index = self.index.locked();
-        let mut at = offset;
-        for (output, (chunk, len, worker)) in outputs.iter().zip(batch.outputs) {
-            let worker = index.workers.number(batch.workers[worker as usize]);
+        for (output, Placed { chunk, offset, len, .. }) in outputs.iter().zip(batch.placed()) {
+            let worker = index.workers.number(output.worker);
             let entry = &mut index.entries[chunk as usize];
             if entry.state != OutputState::Sealed {
                 let (state, from_cache) = (OutputState::Safe, false);
                 let Output { failed, cpu_micros, .. } = *output;
-                *entry =
-                    OutputEntry { offset: at, len, worker, cpu_micros, state, from_cache, failed };
+                *entry = OutputEntry { offset, len, worker, cpu_micros, state, from_cache, failed };
             }
-            at += u64::from(len);
         }
-        index.end = at;
+        index.end = batch.end();
         index.next = number + 1;
         Ok(())
     }
@@ -434,34 +406,28 @@ impl Outputs {
     /// the output will never be sealed. Blocks.
     #[must_use]
     pub fn wait(&self, chunk: u32) -> Option<SealedOutput> {
-        let mut index = self.index.locked();
-        loop {
-            match index.entries.get(chunk as usize) {
-                Some(entry) if entry.state == OutputState::Sealed => {
-                    return self.found(&index, chunk);
-                }
-                Some(_) if !index.closed => {
-                    index = self.changed.wait(index).unwrap_or_else(PoisonError::into_inner);
-                }
-                _ => return None,
-            }
-        }
+        let is_awaited = |entry: &OutputEntry| entry.state != OutputState::Sealed;
+        let index =
+            self.wait_while(|index| index.entries.get(chunk as usize).is_some_and(is_awaited));
+        self.found(&index, chunk)
     }
 
     /// Waits for the `nth` output to become final, counted from 0. Returns none if there will be no
     /// such output. Outputs sealed before a restart come first, by chunk. Blocks.
     #[must_use]
     pub fn wait_nth(&self, nth: usize) -> Option<(u32, SealedOutput)> {
+        let index = self.wait_while(|index| index.order.len() <= nth);
+        let chunk = *index.order.get(nth)?;
+        Some((chunk, self.found(&index, chunk)?))
+    }
+
+    /// Locks the index once `lacks` is false of it, or once the outputs are closed.
+    fn wait_while(&self, lacks: impl Fn(&OutputIndex) -> bool) -> MutexGuard<'_, OutputIndex> {
         let mut index = self.index.locked();
-        loop {
-            match index.order.get(nth) {
-                Some(&chunk) => return Some((chunk, self.found(&index, chunk)?)),
-                None if !index.closed => {
-                    index = self.changed.wait(index).unwrap_or_else(PoisonError::into_inner);
-                }
-                None => return None,
-            }
+        while lacks(&index) && !index.closed {
+            index = self.changed.wait(index).unwrap_or_else(PoisonError::into_inner);
         }
+        index
     }
 
     /// True if at least `nth + 1` outputs are final (sealed). [`Outputs::wait_nth`] then returns at

@@ -22,7 +22,7 @@ use essaim_os::file::{free_bytes, remove_folder, sync};
 use super::error::unless_full;
 use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
 use super::layout::{OUTPUTS, PAST, job_dir, unless_missing};
-use super::rows::{Batch, BatchDigest, CachedJob, JobRow};
+use super::rows::{CachedJob, JobRow};
 use super::{Store, StoreError, parts, runs};
 
 /// Maximum total size of all cached jobs, in bytes. They may use at most the free disk space
@@ -117,7 +117,7 @@ fn reusable(store: &Store, job: JobId, chunks: u32) -> Result<Vec<bool>, StoreEr
     let mut reusable = vec![false; chunks as usize];
     store.outputs(job, |batch, sum| {
         let Some(sum) = sum else { return };
-        for good in cached_outputs(&batch, &sum) {
+        for good in batch.reusable(&sum) {
             if let Some(reusable) = reusable.get_mut(good.chunk as usize) {
                 *reusable = true;
             }
@@ -233,34 +233,4 @@ pub(super) fn forget_all(store: &Store, home: &Path) -> Result<bool, StoreError>
     let jobs: Vec<JobId> = store.cached_jobs()?.into_iter().map(|(job, _)| job).collect();
     forget(store, home, &jobs)?;
     Ok(!jobs.is_empty())
-}
-
-/// An output that other jobs may reuse.
-pub(super) struct CachedOutput {
-    pub chunk: u32,
-    /// Offset of the output in the cached job's output file.
-    pub offset: u64,
-    pub len: u32,
-    /// Index of the worker that produced the output, in the batch's list of workers.
-    pub worker: u32,
-}
-
-impl CachedOutput {
-    pub fn end(&self) -> u64 {
-        self.offset + u64::from(self.len)
-    }
-}
-
-pub(super) fn cached_outputs(
-    batch: &Batch,
-    sum: &BatchDigest,
-) -> impl Iterator<Item = CachedOutput> {
-    let mut end = batch.offset;
-    let all = batch.outputs.iter().map(move |(chunk, len, worker)| {
-        end += u64::from(*len);
-        CachedOutput { chunk: *chunk, offset: end - u64::from(*len), len: *len, worker: *worker }
-    });
-    all.zip(0_u32..)
-        .filter(|(_, place)| sum.excluded.binary_search(place).is_err())
-        .map(|(good, _)| good)
 }

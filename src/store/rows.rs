@@ -83,6 +83,37 @@ impl Batch {
     pub fn end(&self) -> u64 {
         self.offset + self.outputs.iter().map(|(_, len, _)| u64::from(*len)).sum::<u64>()
     }
+
+    /// Returns the outputs of the batch, each with its offset.
+    pub(super) fn placed(&self) -> impl Iterator<Item = Placed> {
+        self.outputs.iter().scan(self.offset, |end, &(chunk, len, worker)| {
+            let offset = std::mem::replace(end, *end + u64::from(len));
+            Some(Placed { chunk, offset, len, worker })
+        })
+    }
+
+    /// Returns the outputs that other jobs may reuse. `sum` is the digest of the batch.
+    pub(super) fn reusable(&self, sum: &BatchDigest) -> impl Iterator<Item = Placed> {
+        let all = (0..).zip(self.placed());
+        all.filter(|(at, _)| sum.excluded.binary_search(at).is_err()).map(|(_, output)| output)
+    }
+}
+
+/// An output of a batch, with its place in the job's output file.
+pub(super) struct Placed {
+    pub chunk: u32,
+    /// Offset of the output in the file, in bytes.
+    pub offset: u64,
+    pub len: u32,
+    /// Index of the worker that produced the output, in the batch's list of workers.
+    pub worker: u32,
+}
+
+impl Placed {
+    /// Returns the offset after the output, in bytes.
+    pub fn end(&self) -> u64 {
+        self.offset + u64::from(self.len)
+    }
 }
 
 /// Key for finding jobs with reusable outputs in the result cache. It is a hash of everything that
