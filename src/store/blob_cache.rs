@@ -25,7 +25,8 @@ use super::partial_blob::{self, PartialBlob};
 #[derive(Debug)]
 pub struct BlobCache {
     dir: PathBuf,
-    budget: DiskBudget,
+    /// Budget for all data of other people.
+    pub(super) budget: DiskBudget,
     /// Upper bound for the total size of all data of other people, in bytes.
     stored_bytes: AtomicU64,
     state: Mutex<State>,
@@ -115,15 +116,10 @@ impl BlobCache {
         })
     }
 
-    /// Returns the budget for all data of other people.
-    pub(super) fn budget(&self) -> &DiskBudget {
-        &self.budget
-    }
-
     /// Returns the maximum total size of all data of other people, in bytes.
     #[must_use]
     pub fn max_bytes(&self) -> u64 {
-        self.budget.max_bytes()
+        self.budget.max_bytes
     }
 
     /// Returns the space that is left for the data of an author, in bytes.
@@ -184,7 +180,7 @@ impl BlobCache {
         self.check(payer, name.len)?;
         let blob = self.open_files(&mut state, name)?;
         let space = Arc::new(Space { cache: Arc::clone(self), payer });
-        let stored = bytes_on_disk(&blob.paths()[0], &fs::metadata(&blob.paths()[0])?);
+        let stored = bytes_on_disk(&blob.paths[0], &fs::metadata(&blob.paths[0])?);
         self.budget.reserve(payer, stored, &space)?;
         blob.occupy(Arc::<Space>::downgrade(&space));
         self.evict(&mut state, payer, Some(name))?;
@@ -204,7 +200,7 @@ impl BlobCache {
         };
         // Many file systems keep no access times, so the modification time records the use.
         let _ = private_files::options()
-            .open(&blob.paths()[0])
+            .open(&blob.paths[0])
             .and_then(|file| file.set_modified(SystemTime::now()));
         state.open.insert(stem, Arc::downgrade(&blob));
         Ok(blob)

@@ -171,10 +171,8 @@ impl Blobs {
             Blob::Memory(bytes.clone())
         } else {
             let (file, offset) = self.reserve(payer, name.len)?;
-            if let Err(error) = file.write_all_at(bytes, offset) {
-                self.release(&file, offset, name.len);
-                return Err(error);
-            }
+            let written = file.write_all_at(bytes, offset);
+            written.inspect_err(|_| self.release(&file, offset, name.len))?;
             Blob::File { file, offset, len: name.len }
         };
         self.add_use(name.id, blob);
@@ -189,17 +187,9 @@ impl Blobs {
     /// [`io::ErrorKind::StorageFull`] if the author's share is used up.
     pub fn put_copy(&self, payer: Option<AuthorId>, blob: &Blob) -> io::Result<BlobRef> {
         let mut writer = self.begin_write(payer, blob.len())?;
-        let mut at = 0;
-        while at < blob.len() {
-            let written = blob.read(at, PIECE).and_then(|piece| {
-                at += piece.len() as u64;
-                writer.write(&piece)
-            });
-            if let Err(error) = written {
-                self.abandon(&writer);
-                return Err(error);
-            }
-        }
+        let mut offsets = (0..blob.len()).step_by(PIECE);
+        let written = offsets.try_for_each(|at| writer.write(&blob.read(at, PIECE)?));
+        written.inspect_err(|_| self.abandon(&writer))?;
         Ok(self.finish(writer))
     }
 
@@ -300,7 +290,7 @@ impl Blobs {
             *end = offset;
             // Truncation frees the disk space of the bytes already written.
             let _ = file.set_len(offset);
-            self.cache.budget().give_back(len, file);
+            self.cache.budget.give_back(len, file);
         }
     }
 

@@ -44,7 +44,8 @@ impl NoRoom {
 /// Budget of disk space for other people's data.
 #[derive(Debug)]
 pub(super) struct DiskBudget {
-    max_bytes: u64,
+    /// Size of the budget, in bytes.
+    pub(super) max_bytes: u64,
     /// Space in use, one entry per file.
     uses: Mutex<Vec<Use>>,
 }
@@ -68,11 +69,6 @@ impl Use {
 impl DiskBudget {
     pub(super) fn new(max_bytes: u64) -> DiskBudget {
         DiskBudget { max_bytes, uses: Mutex::default() }
-    }
-
-    /// Returns the size of the budget, in bytes.
-    pub(super) fn max_bytes(&self) -> u64 {
-        self.max_bytes
     }
 
     /// Checks that there is space for `bytes` more bytes of the author `payer`. Reserves nothing.

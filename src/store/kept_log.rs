@@ -158,7 +158,7 @@ impl Log {
             Err(_) => {
                 // If this fails, the next entry overwrites the rest.
                 let _ = self.file.set_len(start);
-                cache.budget().give_back(bytes, &self.file);
+                cache.budget.give_back(bytes, &self.file);
             }
         }
         written
