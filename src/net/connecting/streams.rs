@@ -17,7 +17,7 @@ use std::task::{Context, Poll};
 use futures::channel::oneshot;
 use libp2p::core::Endpoint;
 use libp2p::core::transport::{PortUse, TransportError};
-use libp2p::core::upgrade::{InboundUpgrade, OutboundUpgrade, UpgradeInfo};
+use libp2p::core::upgrade::{InboundUpgrade, ReadyUpgrade, UpgradeInfo};
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::handler::{
     ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound,
@@ -25,7 +25,7 @@ use libp2p::swarm::handler::{
 use libp2p::swarm::{
     ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, DialError,
     FromSwarm, NetworkBehaviour, NotifyHandler, StreamUpgradeError, SubstreamProtocol, THandler,
-    THandlerInEvent, THandlerOutEvent, ToSwarm,
+    THandlerInEvent, ToSwarm,
 };
 use libp2p::{Multiaddr, PeerId, Stream, StreamProtocol};
 
@@ -58,26 +58,25 @@ pub enum Kind {
     Tether,
 }
 
-const KINDS: [Kind; 9] = [
-    Kind::Hello,
-    Kind::Direct,
-    Kind::Blob,
-    Kind::Advert,
-    Kind::Pieces,
-    Kind::DialBack,
-    Kind::Place,
-    Kind::Removal,
-    Kind::Tether,
+/// Each kind of stream, in the order of [`Kind`], with the word in the name of its protocol.
+const KINDS: [(Kind, &str); 9] = [
+    (Kind::Hello, "hello"),
+    (Kind::Direct, "direct"),
+    (Kind::Blob, "blob"),
+    (Kind::Advert, "advert"),
+    (Kind::Pieces, "pieces"),
+    (Kind::DialBack, "dial-back"),
+    (Kind::Place, "place"),
+    (Kind::Removal, "removal"),
+    (Kind::Tether, "tether"),
 ];
 
-#[derive(Debug)]
-struct Protocols([StreamProtocol; KINDS.len()]);
+/// Names of all of essaim's protocols in one swarm, by [`Kind`]. Accepts incoming streams for them.
+#[derive(Clone)]
+pub struct Protocols(Arc<[StreamProtocol; KINDS.len()]>);
 
-impl Protocols {
-    fn name(&self, kind: Kind) -> StreamProtocol {
-        self.0[kind as usize].clone()
-    }
-}
+/// Negotiates one of essaim's protocols on an outgoing stream.
+type Outbound = ReadyUpgrade<StreamProtocol>;
 
 /// Reason why a stream could not be opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -125,7 +124,7 @@ struct Link {
 
 /// The libp2p behaviour that opens and accepts streams between nodes.
 pub struct Behaviour {
-    protocols: Arc<Protocols>,
+    protocols: Protocols,
     /// Open connections per peer, the latest last. Their number is bounded by the connection
     /// limits.
     connections: HashMap<PeerId, Vec<Link>>,
@@ -142,22 +141,12 @@ pub struct Behaviour {
 impl Behaviour {
     pub fn new(swarm: &SwarmName) -> Behaviour {
         let swarm = swarm.scope();
-        let name = |kind: &str| {
+        let name = |(_, kind)| {
             StreamProtocol::try_from_owned(format!("/essaim/{swarm}/{kind}/1"))
                 .expect("the protocol name begins with a slash")
         };
         Behaviour {
-            protocols: Arc::new(Protocols([
-                name("hello"),
-                name("direct"),
-                name("blob"),
-                name("advert"),
-                name("pieces"),
-                name("dial-back"),
-                name("place"),
-                name("removal"),
-                name("tether"),
-            ])),
+            protocols: Protocols(Arc::new(KINDS.map(name))),
             connections: HashMap::new(),
             waiting: HashMap::new(),
             hints: Hints::default(),
@@ -219,8 +208,9 @@ impl Behaviour {
         self.hints.add(peer, addresses);
     }
 
-    fn handler(&self) -> Handler {
+    fn handler(&self, peer: PeerId) -> Handler {
         Handler {
+            peer,
             protocols: self.protocols.clone(),
             openings: VecDeque::from([None]),
             events: VecDeque::new(),
@@ -235,11 +225,11 @@ impl NetworkBehaviour for Behaviour {
     fn handle_established_inbound_connection(
         &mut self,
         _: ConnectionId,
-        _: PeerId,
+        peer: PeerId,
         _: &Multiaddr,
         _: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(self.handler())
+        Ok(self.handler(peer))
     }
 
     fn handle_pending_outbound_connection(
@@ -265,12 +255,12 @@ impl NetworkBehaviour for Behaviour {
     fn handle_established_outbound_connection(
         &mut self,
         _: ConnectionId,
-        _: PeerId,
+        peer: PeerId,
         _: &Multiaddr,
         _: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(self.handler())
+        Ok(self.handler(peer))
     }
 
     fn on_swarm_event(&mut self, event: FromSwarm<'_>) {
@@ -311,17 +301,8 @@ impl NetworkBehaviour for Behaviour {
         }
     }
 
-    fn on_connection_handler_event(
-        &mut self,
-        peer: PeerId,
-        _: ConnectionId,
-        event: THandlerOutEvent<Self>,
-    ) {
-        self.actions.push_back(ToSwarm::GenerateEvent(match event {
-            ToBehaviour::Member => Event::Member(peer),
-            ToBehaviour::Stranger => Event::Stranger(peer),
-            ToBehaviour::Inbound(kind, stream) => Event::Inbound(peer, kind, stream),
-        }));
+    fn on_connection_handler_event(&mut self, _: PeerId, _: ConnectionId, event: Event) {
+        self.actions.push_back(ToSwarm::GenerateEvent(event));
     }
 
     fn poll(&mut self, _: &mut Context<'_>) -> Poll<ToSwarm<Event, THandlerInEvent<Self>>> {
@@ -357,42 +338,36 @@ pub fn dial_error_text(error: &DialError) -> String {
 
 /// Handler of the streams on one connection.
 pub struct Handler {
-    protocols: Arc<Protocols>,
+    peer: PeerId,
+    protocols: Protocols,
     /// Streams to be opened on the connection. `None` is the proof of membership.
     openings: VecDeque<Option<Opening>>,
-    events: VecDeque<ToBehaviour>,
-}
-
-#[derive(Debug)]
-pub enum ToBehaviour {
-    Member,
-    Stranger,
-    Inbound(Kind, Stream),
+    events: VecDeque<Event>,
 }
 
 impl ConnectionHandler for Handler {
     type FromBehaviour = Opening;
-    type ToBehaviour = ToBehaviour;
-    type InboundProtocol = Inbound;
+    type ToBehaviour = Event;
+    type InboundProtocol = Protocols;
     type OutboundProtocol = Outbound;
     type InboundOpenInfo = ();
     type OutboundOpenInfo = Option<Opening>;
 
-    fn listen_protocol(&self) -> SubstreamProtocol<Inbound> {
-        SubstreamProtocol::new(Inbound(self.protocols.clone()), ())
-            .with_timeout(CONNECTIONS.negotiate)
+    fn listen_protocol(&self) -> SubstreamProtocol<Protocols> {
+        SubstreamProtocol::new(self.protocols.clone(), ()).with_timeout(CONNECTIONS.negotiate)
     }
 
     fn poll(
         &mut self,
         _: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<Outbound, Option<Opening>, ToBehaviour>> {
+    ) -> Poll<ConnectionHandlerEvent<Outbound, Option<Opening>, Event>> {
         if let Some(event) = self.events.pop_front() {
             return Poll::Ready(ConnectionHandlerEvent::NotifyBehaviour(event));
         }
         let Some(opening) = self.openings.pop_front() else { return Poll::Pending };
         let kind = opening.as_ref().map_or(Kind::Hello, |opening| opening.kind);
-        let protocol = SubstreamProtocol::new(Outbound(self.protocols.name(kind)), opening);
+        let name = self.protocols.0[kind as usize].clone();
+        let protocol = SubstreamProtocol::new(Outbound::new(name), opening);
         Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
             protocol: protocol.with_timeout(CONNECTIONS.negotiate),
         })
@@ -404,7 +379,7 @@ impl ConnectionHandler for Handler {
 
     fn on_connection_event(
         &mut self,
-        event: ConnectionEvent<'_, Inbound, Outbound, (), Option<Opening>>,
+        event: ConnectionEvent<'_, Protocols, Outbound, (), Option<Opening>>,
     ) {
         match event {
             // The negotiation of a hello is all of it.
@@ -417,7 +392,7 @@ impl ConnectionHandler for Handler {
                 protocol: (kind, stream),
                 ..
             }) if self.events.len() < limits::INBOUND_WAITING => {
-                self.events.push_back(ToBehaviour::Inbound(kind, stream));
+                self.events.push_back(Event::Inbound(self.peer, kind, stream));
             }
             ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
                 protocol,
@@ -426,7 +401,7 @@ impl ConnectionHandler for Handler {
                 Some(opening) => {
                     let _ = opening.reply.send(Ok(protocol));
                 }
-                None => self.events.push_back(ToBehaviour::Member),
+                None => self.events.push_back(Event::Member(self.peer)),
             },
             ConnectionEvent::DialUpgradeError(DialUpgradeError { info, error }) => {
                 let error = match error {
@@ -439,7 +414,7 @@ impl ConnectionHandler for Handler {
                         let _ = opening.reply.send(Err(error));
                     }
                     None if error == OpenError::NotSpoken => {
-                        self.events.push_back(ToBehaviour::Stranger);
+                        self.events.push_back(Event::Stranger(self.peer));
                     }
                     None => {}
                 }
@@ -449,48 +424,23 @@ impl ConnectionHandler for Handler {
     }
 }
 
-/// Accepts incoming streams for all of essaim's protocols.
-pub struct Inbound(Arc<Protocols>);
-
-impl UpgradeInfo for Inbound {
+impl UpgradeInfo for Protocols {
     type Info = StreamProtocol;
     type InfoIter = std::array::IntoIter<StreamProtocol, { KINDS.len() }>;
 
     fn protocol_info(&self) -> Self::InfoIter {
-        self.0.0.clone().into_iter()
+        (*self.0).clone().into_iter()
     }
 }
 
-impl InboundUpgrade<Stream> for Inbound {
+impl InboundUpgrade<Stream> for Protocols {
     type Output = (Kind, Stream);
     type Error = Infallible;
     type Future = Ready<Result<(Kind, Stream), Infallible>>;
 
     fn upgrade_inbound(self, stream: Stream, info: StreamProtocol) -> Self::Future {
-        let kind = KINDS.into_iter().find(|kind| self.0.0[*kind as usize] == info);
-        ready(Ok((kind.unwrap_or(Kind::Hello), stream)))
-    }
-}
-
-/// Negotiates one of essaim's protocols on an outgoing stream.
-pub struct Outbound(StreamProtocol);
-
-impl UpgradeInfo for Outbound {
-    type Info = StreamProtocol;
-    type InfoIter = std::iter::Once<StreamProtocol>;
-
-    fn protocol_info(&self) -> Self::InfoIter {
-        std::iter::once(self.0.clone())
-    }
-}
-
-impl OutboundUpgrade<Stream> for Outbound {
-    type Output = Stream;
-    type Error = Infallible;
-    type Future = Ready<Result<Stream, Infallible>>;
-
-    fn upgrade_outbound(self, stream: Stream, _: StreamProtocol) -> Self::Future {
-        ready(Ok(stream))
+        let kind = KINDS.into_iter().find(|(kind, _)| self.0[*kind as usize] == info);
+        ready(Ok((kind.map_or(Kind::Hello, |(kind, _)| kind), stream)))
     }
 }
 
