@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connecting::commands::{Client, Command, PeerInfo};
-use super::connecting::framing::{read_body, read_exact, with_stall_timeout};
+use super::connecting::framing::{read_array, read_body, with_stall_timeout};
 use super::connecting::membership::Membership;
 use super::connecting::streams::Kind;
 use super::limits::{ADDRESS_BYTES, CONNECTIONS as MEMBERS, HINTS_PER_PEER};
@@ -206,9 +206,8 @@ async fn send(stream: &mut Stream, message: &impl Serialize) -> io::Result<()> {
 }
 
 async fn receive<T: DeserializeOwned>(stream: &mut Stream) -> io::Result<T> {
-    let mut len = [0; 4];
-    read_exact(stream, &mut len).await?;
-    let body = read_body(stream, u32::from_be_bytes(len), MESSAGE_BYTES).await?;
+    let len = u32::from_be_bytes(read_array(stream).await?);
+    let body = read_body(stream, len, MESSAGE_BYTES).await?;
     decode(&body, MESSAGE_BYTES).map_err(io::Error::other)
 }
 

@@ -1,6 +1,6 @@
 //! Reads and writes messages (frames) on the byte streams between nodes. The head of a message has
 //! a fixed size, the length of a body is checked before memory is allocated, and every read and
-//! write has a stall timeout.
+//! write has a stall timeout, unless its name says that it is untimed.
 //!
 //! All integers on a stream are big-endian.
 
@@ -51,6 +51,14 @@ pub async fn read_exact(stream: &mut (impl AsyncRead + Unpin), bytes: &mut [u8])
     Ok(())
 }
 
+/// Reads `N` bytes as [`read_exact`] does.
+pub async fn read_array<const N: usize>(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    read_exact(stream, &mut bytes).await.map(|()| bytes)
+}
+
 /// Reads the body of a message from a stream. The body has `len` bytes. Fails if `len` exceeds
 /// `max`. Memory grows with the received bytes, not with the announced length.
 pub async fn read_body(
@@ -83,6 +91,26 @@ pub async fn write_all(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> 
         }
     }
     Ok(())
+}
+
+/// Writes `bytes` as [`write_all`] does, and flushes the stream.
+pub async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    write_all(stream, bytes).await?;
+    with_stall_timeout(stream.flush()).await
+}
+
+/// Reads `N` bytes in an exchange that has a time limit of its own.
+pub async fn read_untimed<const N: usize>(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    stream.read_exact(&mut bytes).await.map(|()| bytes)
+}
+
+/// Writes and flushes `bytes` in an exchange that has a time limit of its own.
+pub async fn send_untimed(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
 }
 
 /// Encodes a blob's hash (32 bytes) and length (u64).

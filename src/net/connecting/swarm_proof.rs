@@ -21,7 +21,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use futures::future::{Either, poll_fn, select};
-use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, FutureExt};
+use futures::{AsyncRead, AsyncWrite, FutureExt};
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, StreamMuxerEvent, SubstreamBox};
 use libp2p::core::transport::timeout::TransportTimeout;
 use libp2p::core::transport::{Boxed, OptionalTransport};
@@ -31,6 +31,7 @@ use libp2p::identity::Keypair;
 use libp2p::{PeerId, Transport, noise, quic, relay, tcp, yamux};
 use tokio::time::timeout;
 
+use super::framing::{read_untimed, send_untimed};
 use super::membership::Membership;
 use super::nat::OwnPort;
 use super::ordered::{Heard, Ordered};
@@ -177,12 +178,12 @@ impl Proof {
     async fn dial(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
         let mine: Nonce = rand::random();
         let hello = [&[VERSION][..], &mine, self.mac(1, &[mine]).as_bytes()].concat();
-        write(stream, &hello).await?;
-        let theirs = read(stream).await?;
+        send_untimed(stream, &hello).await?;
+        let theirs = read_untimed(stream).await?;
         let nonces = [mine, theirs];
         let checked = self.check(stream, 2, &nonces).await;
         if checked.is_ok() || self.pass.1.is_some() {
-            write(stream, &self.with_edition(3, &nonces)).await?;
+            send_untimed(stream, &self.with_edition(3, &nonces)).await?;
         }
         if checked.is_err() {
             self.compare_editions(stream).await?;
@@ -191,15 +192,15 @@ impl Proof {
     }
 
     async fn listen(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> io::Result<()> {
-        let [version] = read(stream).await?;
+        let [version] = read_untimed(stream).await?;
         if version != VERSION {
             return Err(ErrorKind::InvalidData.into());
         }
-        let theirs = read(stream).await?;
+        let theirs = read_untimed(stream).await?;
         self.check(stream, 1, &[theirs]).await?;
         let mine: Nonce = rand::random();
         let nonces = [theirs, mine];
-        write(stream, &[&mine[..], &self.with_edition(2, &nonces)].concat()).await?;
+        send_untimed(stream, &[&mine[..], &self.with_edition(2, &nonces)].concat()).await?;
         let checked = self.check(stream, 3, &nonces).await;
         if checked.is_err() {
             self.compare_editions(stream).await?;
@@ -216,9 +217,9 @@ impl Proof {
     /// Reads the edition of the peer's pass behind a wrong MAC. Unless it is a later one, waits for the
     /// peer to close the stream, so that it reads this node's.
     async fn compare_editions(&self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
-        match Edition::from_bytes(&read::<{ Edition::BYTES }>(stream).await?) {
+        match Edition::from_bytes(&read_untimed::<{ Edition::BYTES }>(stream).await?) {
             Some(edition) if self.membership.learn(edition).await => Ok(()),
-            _ => read::<1>(stream).await.map(drop),
+            _ => read_untimed::<1>(stream).await.map(drop),
         }
     }
 
@@ -229,7 +230,7 @@ impl Proof {
         message: u8,
         nonces: &[Nonce],
     ) -> io::Result<()> {
-        let mac = blake3::Hash::from_bytes(read(stream).await?);
+        let mac = blake3::Hash::from_bytes(read_untimed(stream).await?);
         if mac == self.mac(message, nonces) { Ok(()) } else { Err(ErrorKind::InvalidData.into()) }
     }
 
@@ -244,17 +245,6 @@ impl Proof {
         hasher.update(nonces.as_flattened());
         hasher.finalize()
     }
-}
-
-async fn read<const N: usize>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<[u8; N]> {
-    let mut bytes = [0; N];
-    stream.read_exact(&mut bytes).await?;
-    Ok(bytes)
-}
-
-async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
-    stream.write_all(bytes).await?;
-    stream.flush().await
 }
 
 /// Opens or accepts the next substream of a connection.

@@ -6,11 +6,12 @@
 
 use std::io;
 
-use futures::{AsyncReadExt, AsyncWriteExt};
+use futures::AsyncReadExt;
 use libp2p::{Multiaddr, Stream};
 use tokio::time::{sleep, timeout};
 
 use super::commands::{Client, Command};
+use super::framing::send_untimed;
 use super::streams::OpenError;
 use crate::tuning::CONNECTIONS;
 
@@ -42,8 +43,7 @@ pub async fn echo(client: &Client, end: &Multiaddr, tether: &mut Option<Stream>)
             opened.unwrap_or(Err(OpenError::Lost)).map_err(io::Error::other)?
         }
     };
-    stream.write_all(&[0]).await?;
-    stream.flush().await?;
+    send_untimed(&mut stream, &[0]).await?;
     stream.read_exact(&mut [0]).await?;
     *tether = Some(stream);
     Ok(())
@@ -54,7 +54,6 @@ pub async fn answer(mut stream: Stream) -> io::Result<()> {
     loop {
         timeout(CONNECTIONS.silence + CONNECTIONS.keep_alive, stream.read_exact(&mut [0]))
             .await??;
-        stream.write_all(&[0]).await?;
-        stream.flush().await?;
+        send_untimed(&mut stream, &[0]).await?;
     }
 }

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::connecting::commands::{Advert, Client, Command, PeerInfo};
-use crate::connecting::framing::{read_body, read_head, with_stall_timeout, write_all};
+use crate::connecting::framing::{read_body, read_head, send, with_stall_timeout};
 use crate::connecting::streams::Kind;
 use crate::limits;
 use crate::naming::addr;
@@ -185,8 +185,7 @@ async fn ask(client: &Client, peer: PeerId) -> io::Result<(Advert, Duration)> {
     let opened = client.open(peer, Kind::Advert).await;
     let mut stream = opened.map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error))?;
     let asked = Instant::now();
-    write_all(&mut stream, &[1]).await?;
-    stream.flush().await?;
+    send(&mut stream, &[1]).await?;
     let head = read_head(&mut stream).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     let rtt = asked.elapsed();
     let len = u16::from_be_bytes(head);

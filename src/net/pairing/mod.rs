@@ -28,6 +28,7 @@ use tokio::time::{Instant, interval_at, timeout};
 pub use self::code::{Code, CodeError};
 
 use self::exchange::{MAC_BYTES, POINT_BYTES, Taker, WrongCode};
+use super::connecting::framing::{read_untimed, send_untimed};
 use super::connecting::listening::{self, NetError};
 use super::connecting::ordered::Heard;
 use super::connecting::streams::{self, Kind, OpenError, Opening, dial_error_text};
@@ -315,13 +316,10 @@ async fn give_to(
     file: &Path,
 ) -> Result<(), PairError> {
     let proven = in_time(async {
-        let mut first = [0; POINT_BYTES];
-        stream.read_exact(&mut first).await?;
+        let first = read_untimed::<POINT_BYTES>(&mut stream).await?;
         let (secret, second) = exchange::answer(code, taker, me, &first)?;
-        stream.write_all(&second).await?;
-        stream.flush().await?;
-        let mut proof = [0; MAC_BYTES];
-        stream.read_exact(&mut proof).await?;
+        send_untimed(&mut stream, &second).await?;
+        let proof = read_untimed::<MAC_BYTES>(&mut stream).await?;
         let is_right = blake3::Hash::from_bytes(proof) == secret.proof();
         if is_right { Ok(secret) } else { Err(PairError::WrongCode) }
     });
@@ -332,8 +330,7 @@ async fn give_to(
     save(shared, file)?;
     let confirmed = in_time(async {
         stream.write_all(&length).await?;
-        stream.write_all(&sealed).await?;
-        stream.flush().await?;
+        send_untimed(&mut stream, &sealed).await?;
         // The other machine confirms that it has saved the key.
         Ok(stream.read_exact(&mut [0]).await?)
     });
@@ -351,21 +348,14 @@ async fn take_from(
         let opened = opened.await.map_err(io::Error::other)?;
         let mut stream = opened.map_err(io::Error::other)?;
         let (taker, first) = Taker::start(code, me, giver);
-        stream.write_all(&first).await?;
-        stream.flush().await?;
-        let mut second = [0; POINT_BYTES];
-        stream.read_exact(&mut second).await?;
+        send_untimed(&mut stream, &first).await?;
+        let second = read_untimed::<POINT_BYTES>(&mut stream).await?;
         let secret = taker.finish(&second)?;
-        stream.write_all(secret.proof().as_bytes()).await?;
-        stream.flush().await?;
-        let mut length = [0];
+        send_untimed(&mut stream, secret.proof().as_bytes()).await?;
         // The giver closes the stream without a word if the code is wrong.
-        stream.read_exact(&mut length).await.map_err(|_| PairError::WrongCode)?;
-        let mut long = [0, length[0]];
-        if length == [0] {
-            stream.read_exact(&mut long).await?;
-        }
-        let mut sealed = vec![0; u16::from_be_bytes(long).into()];
+        let [short] = read_untimed(&mut stream).await.map_err(|_| PairError::WrongCode)?;
+        let length = if short == 0 { read_untimed(&mut stream).await? } else { [0, short] };
+        let mut sealed = vec![0; u16::from_be_bytes(length).into()];
         stream.read_exact(&mut sealed).await?;
         Ok((secret.open(&sealed)?, stream))
     });
@@ -373,8 +363,7 @@ async fn take_from(
     save(&swarm, file)?;
     // Both machines have the key now, even if the confirmation is lost.
     let _ = in_time(async {
-        stream.write_all(&[1]).await?;
-        stream.flush().await?;
+        send_untimed(&mut stream, &[1]).await?;
         // The giver closes the stream when it has read the confirmation.
         Ok(stream.read(&mut [0]).await?)
     })

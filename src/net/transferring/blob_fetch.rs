@@ -33,7 +33,7 @@ use super::upload_limit::UploadLimit;
 use crate::callbacks::Serve;
 use crate::connecting::commands::Client;
 use crate::connecting::framing::{
-    decode_blob_ref, encode_blob_ref, read_exact, read_head, with_stall_timeout, write_all,
+    decode_blob_ref, encode_blob_ref, read_array, read_head, send, with_stall_timeout, write_all,
 };
 use crate::connecting::streams::{Kind, OpenError};
 use crate::limits;
@@ -345,11 +345,8 @@ impl Idle {
 
 /// Requests a blob from a peer, and returns the blob's length if the peer has the blob.
 async fn request(stream: &mut Stream, blob: BlobRef) -> io::Result<Option<u64>> {
-    write_all(stream, &encode_blob_ref(blob)).await?;
-    with_stall_timeout(stream.flush()).await?;
-    let mut len = [0; 8];
-    read_exact(stream, &mut len).await?;
-    Ok(Some(u64::from_be_bytes(len)).filter(|len| *len != NOT_THERE))
+    send(stream, &encode_blob_ref(blob)).await?;
+    Ok(Some(u64::from_be_bytes(read_array(stream).await?)).filter(|len| *len != NOT_THERE))
 }
 
 /// Answers a peer's requests for blobs on `stream`. Each answer takes one of the peer's places. A

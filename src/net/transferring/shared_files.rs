@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use crate::connecting::commands::Client;
-use crate::connecting::framing::{read_exact, with_stall_timeout, write_all};
+use crate::connecting::framing::{read_array, send, with_stall_timeout, write_all};
 use crate::connecting::streams::Kind;
 use crate::limits;
 use crate::naming::addr;
@@ -85,10 +85,8 @@ impl SharedFiles {
     ) -> io::Result<Blob> {
         let opened = client.open(addr::peer_id(from), Kind::Place).await;
         let mut stream = opened.map_err(io::Error::other)?;
-        write_all(&mut stream, &name.id.0).await?;
-        stream.flush().await?;
-        let (mut offset, mut path) = ([0; 8], Vec::new());
-        read_exact(&mut stream, &mut offset).await?;
+        send(&mut stream, &name.id.0).await?;
+        let (offset, mut path) = (read_array(&mut stream).await?, Vec::new());
         stream.take(limits::PATH_BYTES).read_to_end(&mut path).await?;
         let file = self.blocking(move |shared| shared.open(name_of_bytes(&path).as_ref()));
         let file = Arc::new(file.await??);
@@ -97,8 +95,7 @@ impl SharedFiles {
 
     /// Reads a request for a blob, and names the file that contains it.
     pub(crate) async fn answer(self, mut stream: Stream) -> io::Result<()> {
-        let mut id = [0; 32];
-        read_exact(&mut stream, &mut id).await?;
+        let id = read_array(&mut stream).await?;
         let found = self.blocking(move |shared| {
             let (path, offset) = (shared.locate)(BlobId(id))?;
             Some((shared.inside(&path)?, offset))

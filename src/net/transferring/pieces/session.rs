@@ -21,8 +21,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Instant;
 
 use crate::connecting::framing::{
-    BLOB_REF_BYTES, decode_blob_ref, encode_blob_ref, read_body, read_exact, read_head,
-    with_stall_timeout, write_all,
+    decode_blob_ref, encode_blob_ref, read_array, read_body, read_head, send, with_stall_timeout,
 };
 use crate::limits;
 use crate::naming::peer_names::span;
@@ -38,18 +37,14 @@ const LAST_PACKED: u8 = 3;
 
 /// Sends a peer a proposal to exchange a blob. Returns an error if the peer declines.
 pub(super) async fn propose(stream: &mut Stream, name: BlobRef) -> io::Result<()> {
-    write_all(stream, &encode_blob_ref(name)).await?;
-    with_stall_timeout(stream.flush()).await?;
-    let mut answer = [0];
-    read_exact(stream, &mut answer).await?;
+    send(stream, &encode_blob_ref(name)).await?;
+    let answer = read_array(stream).await?;
     if answer == [1] { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
 /// Reads a peer's proposal to exchange a blob.
 pub(super) async fn proposed(stream: &mut Stream) -> io::Result<BlobRef> {
-    let mut proposal = [0; BLOB_REF_BYTES];
-    read_exact(stream, &mut proposal).await?;
-    Ok(decode_blob_ref(&proposal))
+    Ok(decode_blob_ref(&read_array(stream).await?))
 }
 
 /// Event for the task that exchanges one blob with peers.
@@ -168,9 +163,7 @@ impl SessionContext {
                 }
                 PART | LAST | LAST_PACKED if (5..=4 + limits::PART as u32).contains(&len) => {
                     let len = len as usize - 4;
-                    let mut number = [0; 4];
-                    read_exact(&mut stream, &mut number).await?;
-                    let number = u32::from_be_bytes(number);
+                    let number = u32::from_be_bytes(read_array(&mut stream).await?);
                     let (piece, bytes) = arriving.get_or_insert_with(|| (number, Vec::new()));
                     if *piece != number || bytes.len() + len > encoded_most(&self.layout) {
                         return Err(invalid(
@@ -260,8 +253,7 @@ impl SessionContext {
         mut pieces_out: mpsc::Receiver<(u32, Bytes)>,
     ) -> io::Result<()> {
         if accept {
-            write_all(&mut stream, &[1]).await?;
-            with_stall_timeout(stream.flush()).await?;
+            send(&mut stream, &[1]).await?;
         }
         loop {
             tokio::select! {
@@ -331,8 +323,7 @@ async fn write_frame(
     // The length is bounded by the limits of messages and parts.
     bytes.extend_from_slice(&(len as u32).to_be_bytes());
     content.iter().for_each(|content| bytes.extend_from_slice(content));
-    write_all(stream, &bytes).await?;
-    with_stall_timeout(stream.flush()).await
+    send(stream, &bytes).await
 }
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
