@@ -1,7 +1,7 @@
 //! Listening sockets of a node.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket};
 
 use libp2p::core::transport::{ListenerId, TransportError};
 use libp2p::futures::StreamExt;
@@ -167,12 +167,8 @@ fn begin<B: NetworkBehaviour>(
 fn probe(address: &Multiaddr) -> io::Result<()> {
     let Some(ip) = addr::ip(address) else { return Ok(()) };
     match address.iter().nth(1) {
-        Some(Protocol::Tcp(port)) if port != 0 => {
-            TcpListener::bind(SocketAddr::new(ip, port)).map(drop)
-        }
-        Some(Protocol::Udp(port)) if port != 0 => {
-            UdpSocket::bind(SocketAddr::new(ip, port)).map(drop)
-        }
+        Some(Protocol::Tcp(port @ 1..)) => TcpListener::bind((ip, port)).map(drop),
+        Some(Protocol::Udp(port @ 1..)) => UdpSocket::bind((ip, port)).map(drop),
         _ => Ok(()),
     }
 }

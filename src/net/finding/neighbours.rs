@@ -18,7 +18,7 @@ use libp2p::{PeerId, mdns};
 use tokio::time::Instant;
 
 use crate::limits;
-use crate::naming::reach;
+use crate::naming::reach::{self, unspecified};
 use crate::tuning::DISCOVERY;
 
 /// Port of multicast DNS. The next two constants are its addresses.
@@ -168,11 +168,6 @@ fn pause(neighbours: usize) -> Duration {
 /// libp2p uses only the interface that the system chooses.
 fn network_of(other: IpAddr) -> Option<IpAddr> {
     if other.is_ipv4() { reach::source_ip(other) } else { Some(unspecified(other)) }
-}
-
-/// Returns the address that means all interfaces, in the IP version of `like`.
-fn unspecified(like: IpAddr) -> IpAddr {
-    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
 
 /// Opens a socket that receives multicast DNS at the address `group`, and does not block. Other

@@ -52,7 +52,7 @@ impl RendezvousFile {
         }
         let text: String =
             addresses.iter().take(limits::HINTS_PER_PEER).map(|addr| format!("{addr}\n")).collect();
-        let found = read(&self.path).unwrap_or_default();
+        let found = read(&self.path, limits::RENDEZVOUS_BYTES).unwrap_or_default();
         if found == text {
             self.written = text;
             return Ok(None);
@@ -82,10 +82,10 @@ fn is_loopback(address: &Multiaddr) -> bool {
     addr::ip(address).is_some_and(|ip| ip.is_loopback())
 }
 
-/// Returns the content of a file with addresses. The length is bounded.
-fn read(path: &Path) -> io::Result<String> {
+/// Returns the content of a file with addresses. Reads at most `most` bytes.
+pub(super) fn read(path: &Path, most: u64) -> io::Result<String> {
     let mut text = String::new();
-    fs::File::open(path)?.take(limits::RENDEZVOUS_BYTES).read_to_string(&mut text)?;
+    fs::File::open(path)?.take(most).read_to_string(&mut text)?;
     Ok(text)
 }
 
@@ -108,7 +108,7 @@ pub fn published(folder: &Path) -> impl Iterator<Item = (PathBuf, PeerId)> {
 fn others(folder: &Path, me: PeerId, count: usize) -> Vec<(PathBuf, PeerId, Vec<Multiaddr>)> {
     let chosen = sample(published(folder).filter(|(_, peer)| *peer != me).collect(), count);
     let others = chosen.into_iter().filter_map(|(path, peer)| {
-        let addresses = parse(&read(&path).ok()?);
+        let addresses = parse(&read(&path, limits::RENDEZVOUS_BYTES).ok()?);
         Some((path, peer, addresses))
     });
     others.collect()
@@ -233,24 +233,16 @@ async fn reach(
 /// Adds a peer to the list of unreached peers, or removes it if there is no reason.
 fn record(unreached: &watch::Sender<Vec<Unreached>>, peer: &PeerAddr, reason: Option<String>) {
     unreached.send_if_modified(|all| {
-        let known = all.iter().position(|other| other.peer == *peer);
-        match (reason, known) {
-            (Some(reason), Some(at)) => {
-                let is_news = all[at].reason != reason;
-                all[at].reason = reason;
-                is_news
-            }
+        let before = all.clone();
+        match (reason, all.iter().position(|other| other.peer == *peer)) {
+            (Some(reason), Some(at)) => all[at].reason = reason,
             (Some(reason), None) => {
                 tracing::info!(%peer, reason, "a peer named by the user is out of reach");
                 all.push(Unreached { peer: peer.clone(), reason });
-                true
             }
-            (None, Some(at)) => {
-                all.remove(at);
-                true
-            }
-            (None, None) => false,
+            (None, _) => all.retain(|other| other.peer != *peer),
         }
+        *all != before
     });
 }
 

@@ -1,8 +1,8 @@
 //! Parses peer addresses and listen addresses entered by the user.
 
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
+use std::{fmt, io};
 
 use essaim_jobs::NodeId;
 use libp2p::multiaddr::Protocol;
@@ -138,41 +138,23 @@ impl PeerAddr {
     ///
     /// # Errors
     /// Returns the resolver's error, and an error for a name without an address.
-    pub(crate) async fn resolve(&self) -> std::io::Result<(Vec<Multiaddr>, Option<PeerId>)> {
-        match self {
-            PeerAddr::Host(host, port) => {
-                let found = tokio::net::lookup_host((host.as_str(), *port)).await?;
-                Ok((
-                    some(
-                        found
-                            .map(|at| Multiaddr::from(at.ip()).with(Protocol::Tcp(at.port())))
-                            .collect(),
-                    )?,
-                    None,
-                ))
-            }
-            PeerAddr::Multi(addr, peer) => {
-                let name = match addr.iter().next() {
-                    Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => {
-                        name.into_owned()
-                    }
-                    _ => return Ok((vec![addr.clone()], *peer)),
-                };
-                let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
-                let rest = |ip: IpAddr| {
-                    addr.iter().skip(1).fold(Multiaddr::from(ip), |to, part| to.with(part))
-                };
-                Ok((some(found.map(|at| rest(at.ip())).collect())?, *peer))
-            }
+    pub(crate) async fn resolve(&self) -> io::Result<(Vec<Multiaddr>, Option<PeerId>)> {
+        let (name, rest, peer): (String, Multiaddr, _) = match self {
+            PeerAddr::Host(host, port) => (host.clone(), Protocol::Tcp(*port).into(), None),
+            PeerAddr::Multi(addr, peer) => match addr.iter().next() {
+                Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => {
+                    (name.into_owned(), addr.iter().skip(1).collect(), *peer)
+                }
+                _ => return Ok((vec![addr.clone()], *peer)),
+            },
+        };
+        let whole = |at: SocketAddr| rest.iter().fold(Multiaddr::from(at.ip()), Multiaddr::with);
+        let addresses: Vec<_> = tokio::net::lookup_host((name, 0)).await?.map(whole).collect();
+        if addresses.is_empty() {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
         }
+        Ok((addresses, peer))
     }
-}
-
-fn some(addresses: Vec<Multiaddr>) -> std::io::Result<Vec<Multiaddr>> {
-    if addresses.is_empty() {
-        return Err(std::io::Error::new(std::io::ErrorKind::NotFound, "the name has no address"));
-    }
-    Ok(addresses)
 }
 
 /// Parses a listen address: a multiaddr, `IP:PORT` or `PORT`. The latter two mean both TCP and QUIC

@@ -105,13 +105,7 @@ impl Reach {
 /// an IPv6 address, since a single customer of a provider may have all addresses that begin with
 /// them. Returns none for this machine, which is exempt.
 pub fn network(addr: &Multiaddr) -> Option<IpAddr> {
-    if Reach::of(addr) == Reach::Machine {
-        return None;
-    }
-    match ip(addr)?.to_canonical() {
-        IpAddr::V6(ip) => Some(first_48_bits(ip)),
-        ip => Some(ip),
-    }
+    ip(addr).filter(|_| !is_on_loopback(addr)).map(|ip| prefix(ip, 32, 48))
 }
 
 /// Returns the [`network`] of a public address, for limits from which private networks are exempt.
@@ -130,14 +124,15 @@ pub fn independent(networks: impl Iterator<Item = Option<IpAddr>>) -> usize {
 /// which have the same first 64 bits.
 #[must_use]
 pub fn link_of(ip: IpAddr) -> IpAddr {
-    match ip.to_canonical() {
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
-        ip => ip,
-    }
+    prefix(ip, 32, 64)
 }
 
-fn first_48_bits(ip: Ipv6Addr) -> IpAddr {
-    Ipv6Addr::from_bits(ip.to_bits() >> 80 << 80).into()
+/// Keeps the given number of first bits of an IPv4 or IPv6 address, and clears the others.
+fn prefix(ip: IpAddr, v4_bits: u32, v6_bits: u32) -> IpAddr {
+    match ip.to_canonical() {
+        IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() & (u32::MAX << (32 - v4_bits))).into(),
+        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << (128 - v6_bits))).into(),
+    }
 }
 
 /// True if the address belongs to a range that networks use internally. Apart from private and
@@ -250,10 +245,7 @@ pub fn worth_passing_on(claimed: &[Multiaddr], seen: &Multiaddr) -> Vec<Multiadd
 
 /// Returns the largest usual subnet of a private address: its first 16 bits, or 48 bits in IPv6.
 fn subnet(addr: &Multiaddr) -> Option<IpAddr> {
-    match ip(addr)?.to_canonical() {
-        IpAddr::V4(ip) => Some(Ipv4Addr::from_bits(ip.to_bits() >> 16 << 16).into()),
-        IpAddr::V6(ip) => Some(first_48_bits(ip)),
-    }
+    ip(addr).map(|ip| prefix(ip, 16, 48))
 }
 
 /// Selects the addresses with the reach `nearest` or a larger one, and private QUIC addresses that
@@ -333,14 +325,15 @@ pub fn outgoing_ip() -> Option<IpAddr> {
 /// Returns the IP address that this machine uses for connections to `to`. Returns `None` if the
 /// system has no route to that address. Sends nothing.
 pub fn source_ip(to: IpAddr) -> Option<IpAddr> {
-    let all: IpAddr = match to {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
     let any_port = 9;
-    let socket = UdpSocket::bind((all, 0)).ok()?;
+    let socket = UdpSocket::bind((unspecified(to), 0)).ok()?;
     socket.connect((to, any_port)).ok()?;
     Some(socket.local_addr().ok()?.ip())
+}
+
+/// Returns the address that means all interfaces, in the IP version of `like`.
+pub fn unspecified(like: IpAddr) -> IpAddr {
+    if like.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
 
 #[cfg(test)]

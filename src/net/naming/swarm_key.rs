@@ -85,7 +85,7 @@ impl FromStr for SwarmName {
     type Err = AddrError;
 
     fn from_str(text: &str) -> Result<SwarmName, AddrError> {
-        if may_be_key(text) {
+        if SwarmName::is_secret(text) {
             return parse(text).ok_or(AddrError::SwarmKey);
         }
         let fits = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit() || b"-_.".contains(&c);
@@ -199,11 +199,13 @@ impl SwarmName {
         self.key.is_some()
     }
 
-    /// True if `text` is meant as the key of a private swarm, even if it contains a typing error.
-    /// Such a text is secret, and must not appear in messages.
+    /// True if `text` is meant as the key of a private swarm or as a part of it, even if it contains a
+    /// typing error. Such a text is secret, and must not appear in messages.
     #[must_use]
     pub fn is_secret(text: &str) -> bool {
-        may_be_key(text)
+        let code = text.trim().rsplit('-').next().unwrap_or_default();
+        let start = text.trim_start().get(..PREFIX.len() - 1).unwrap_or_default();
+        start.eq_ignore_ascii_case(PREFIX.trim_end_matches('-')) || is_code(code)
     }
 
     /// Returns the text that contains the name and the secret key of a private swarm. The text can
@@ -271,7 +273,7 @@ impl SwarmName {
         let Some(value) = path.to_str() else { return SwarmName::read(path) };
         let is_file =
             || value.contains(is_separator) || value.ends_with(EXTENSION) || path.is_file();
-        if value == SwarmName::default().as_str() || may_be_key(value) || !is_file() {
+        if value == SwarmName::default().as_str() || SwarmName::is_secret(value) || !is_file() {
             return value.parse();
         }
         SwarmName::read(path)
@@ -306,13 +308,6 @@ impl SwarmName {
     }
 }
 
-/// True if `text` can only be meant as the key of a private swarm, or as a part of this text.
-fn may_be_key(text: &str) -> bool {
-    let code = text.trim().rsplit('-').next().unwrap_or_default();
-    let start = text.trim_start().get(..PREFIX.len() - 1).unwrap_or_default();
-    start.eq_ignore_ascii_case(PREFIX.trim_end_matches('-')) || is_code(code)
-}
-
 /// True if a word has the length of an encoded key.
 fn is_code(word: &str) -> bool {
     [CODE_CHARS, LONG_CODE_CHARS].contains(&word.len())
@@ -323,7 +318,7 @@ fn is_code(word: &str) -> bool {
 fn parse(text: &str) -> Option<SwarmName> {
     let text = text.trim().to_ascii_lowercase();
     let (name, code) = text.strip_prefix(PREFIX)?.rsplit_once('-')?;
-    if !is_code(code) || may_be_key(name) {
+    if !is_code(code) || SwarmName::is_secret(name) {
         return None;
     }
     let bytes = BASE32.decode(code.as_bytes()).ok()?;

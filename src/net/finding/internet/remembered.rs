@@ -2,8 +2,6 @@
 //! the node's home contains their addresses, each with the identity of the peer.
 
 use std::collections::HashSet;
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::PathBuf;
 
 use essaim_base::private_files;
@@ -14,6 +12,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::connecting::commands::{Client, Command, PeerInfo};
+use crate::finding::rendezvous;
 use crate::limits;
 use crate::naming::{addr, reach};
 use crate::tuning::DISCOVERY;
@@ -29,12 +28,8 @@ pub(super) struct RememberedPeers {
 impl RememberedPeers {
     /// Reads the peers from `file`.
     pub(super) fn read(file: Option<PathBuf>) -> RememberedPeers {
-        let read = |path: &PathBuf| -> io::Result<String> {
-            let mut text = String::new();
-            File::open(path)?.take(limits::REMEMBERED_BYTES).read_to_string(&mut text)?;
-            Ok(text)
-        };
-        let text = file.as_ref().and_then(|path| read(path).ok()).unwrap_or_default();
+        let read = |path: &PathBuf| rendezvous::read(path, limits::REMEMBERED_BYTES).ok();
+        let text = file.as_ref().and_then(read).unwrap_or_default();
         let mut peers: Vec<(PeerId, Vec<Multiaddr>)> = Vec::new();
         for address in text.lines().filter_map(|line| line.parse::<Multiaddr>().ok()) {
             let (address, Some(peer)) = addr::split_peer(address) else { continue };
