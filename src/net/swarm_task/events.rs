@@ -177,7 +177,7 @@ impl SwarmTask {
     }
 
     fn on_disconnected(&mut self, id: PeerId, connection: ConnectionId, left: u32) {
-        self.nat.on_closed(&connection);
+        self.nat.traversal.on_closed(&connection);
         if left > 0 {
             let peer = self.peers.get_mut(&id);
             for dead in peer.map(|peer| peer.on_closed(connection)).unwrap_or_default() {
@@ -442,7 +442,7 @@ impl SwarmTask {
                 // Their addresses are known only while the query runs, so they are dialled now.
                 for peer in new {
                     if few || self.peers.len() < limits::CONNECTIONS / 2 {
-                        self.dial(Some(peer), Vec::new(), None);
+                        let _ = self.dial(Some(peer), Vec::new());
                     }
                 }
                 if enough
@@ -458,12 +458,9 @@ impl SwarmTask {
                     | Err(GetClosestPeersError::Timeout { peers, .. }),
                 ),
             ) => {
+                let streams = &mut self.parts.swarm.behaviour_mut().streams;
                 for peer in peers {
-                    self.parts
-                        .swarm
-                        .behaviour_mut()
-                        .streams
-                        .hint(peer.peer_id, peer.addrs.iter().cloned());
+                    streams.hint(peer.peer_id, peer.addrs.iter().cloned());
                 }
             }
             _ => {}

@@ -30,7 +30,7 @@ impl SwarmTask {
         }
         if now < self.nat.lost.1 {
             for peer in self.nat.lost.0.clone() {
-                self.dial(Some(peer), Vec::new(), None);
+                let _ = self.dial(Some(peer), Vec::new());
             }
         }
         let relays = self.members().filter_map(|(id, peer)| peer.as_relay(*id)).collect();
@@ -123,10 +123,6 @@ impl SwarmTask {
         true
     }
 
-    pub fn on_forwarded(&mut self, addresses: Vec<Multiaddr>) {
-        self.nat.traversal.on_forwarded(addresses);
-    }
-
     pub fn on_nat_event(&mut self, event: ProtocolsEvent) {
         use relay::client::Event::ReservationReqAccepted;
         tracing::debug!(?event, "NAT traversal");
@@ -166,7 +162,7 @@ impl SwarmTask {
         if !behaviour.streams.has_relayed() {
             let is_direct = matches!(reachability, Reachability::Direct { .. });
             let is_public = is_direct && !nat.traversal.needs_relays();
-            behaviour.nat.set_relay(is_public && !self.parts.upload.is_limited());
+            behaviour.nat.set_relay(is_public && !self.parts.upload.is_limited);
         }
         // libp2p adds all addresses that it has confirmed.
         let told: HashSet<Multiaddr> = swarm.external_addresses().cloned().collect();
@@ -179,12 +175,7 @@ impl SwarmTask {
         }
         let relayed = self.peers.values().filter(|peer| peer.member && peer.is_relayed());
         let relayed = relayed.map(|peer| peer.node).collect();
-        let status = NatStatus { addresses, reachability, relayed };
-        nat.status.send_if_modified(|known| {
-            let is_news = *known != status;
-            *known = status;
-            is_news
-        });
+        nat.status.send_replace(NatStatus { addresses, reachability, relayed });
     }
 
     /// Moves the traffic from relayed connections to direct ones, and closes the relayed ones after

@@ -62,10 +62,6 @@ impl Nat {
         Upgrade { punched: self.punched.clone(), is_near_tried: false, direct_since: None }
     }
 
-    pub fn on_closed(&mut self, connection: &ConnectionId) {
-        self.traversal.on_closed(connection);
-    }
-
     /// Returns the relays that keep a place for this node, or were asked for one.
     pub fn relays(&self) -> impl Iterator<Item = &PeerId> {
         self.places.values()

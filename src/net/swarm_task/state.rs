@@ -207,10 +207,7 @@ impl SwarmTask {
 
     /// Closes all connections cleanly.
     async fn disconnect_all(&mut self) {
-        let peers: Vec<PeerId> = self.parts.swarm.connected_peers().copied().collect();
-        for peer in peers {
-            let _ = self.parts.swarm.disconnect_peer_id(peer);
-        }
+        self.execute(Command::KeepOnly(HashSet::new()));
         while self.parts.swarm.connected_peers().next().is_some() {
             self.parts.swarm.select_next_some().await;
         }
@@ -221,10 +218,13 @@ impl SwarmTask {
         match command {
             Command::Open(peer, opening) => behaviour.streams.open(peer, opening),
             Command::Tether(end, reply) => self.tether(&end, reply),
-            Command::Dial(peer, addresses, reply) => self.dial(peer, addresses, Some(reply)),
+            Command::Dial(peer, addresses, reply) => match self.dial(peer, addresses) {
+                Ok(connection) => drop(self.dials.insert(connection, reply)),
+                Err(outcome) => drop(reply.send(outcome)),
+            },
             Command::Hint { witness, peer, addresses } => self.hint(witness, peer, &addresses),
             Command::Try(addresses) => self.try_addresses(addresses),
-            Command::Forwarded(addresses) => self.on_forwarded(addresses),
+            Command::Forwarded(addresses) => self.nat.traversal.on_forwarded(addresses),
             Command::DialBack(peer, address) => self.dial_back(peer, address),
             Command::Subscribe(topic) => self.subscribe(topic),
             Command::Unsubscribe(topic) => {
@@ -299,22 +299,14 @@ impl SwarmTask {
     }
 
     /// Dials a peer at the given addresses and at its other known addresses. Without a peer, dials
-    /// the first address.
+    /// the first address. Returns the new connection, or the outcome if no attempt begins.
     pub fn dial(
         &mut self,
         peer: Option<PeerId>,
         addresses: Vec<Multiaddr>,
-        reply: Option<oneshot::Sender<Dialled>>,
-    ) {
-        let answer = |reply: Option<oneshot::Sender<Dialled>>, dialled| {
-            if let Some(reply) = reply {
-                let _ = reply.send(dialled);
-            }
-        };
+    ) -> Result<ConnectionId, Dialled> {
         let opts: DialOpts = match peer {
-            Some(peer) if self.strangers.contains(&peer) => {
-                return answer(reply, Dialled::Needless);
-            }
+            Some(peer) if self.strangers.contains(&peer) => return Err(Dialled::Needless),
             Some(peer) => DialOpts::peer_id(peer)
                 .condition(PeerCondition::DisconnectedAndNotDialing)
                 .addresses(addresses)
@@ -322,22 +314,14 @@ impl SwarmTask {
                 .build(),
             None => match addresses.into_iter().next() {
                 Some(address) => DialOpts::unknown_peer_id().address(address).build(),
-                None => {
-                    return answer(reply, Dialled::Failed("the peer has no address".to_owned()));
-                }
+                None => return Err(Dialled::Failed("the peer has no address".to_owned())),
             },
         };
         let id = opts.connection_id();
         match self.parts.swarm.dial(opts) {
-            Ok(()) => {
-                if let Some(reply) = reply {
-                    self.dials.insert(id, reply);
-                }
-            }
-            Err(libp2p::swarm::DialError::DialPeerConditionFalse(_)) => {
-                answer(reply, Dialled::Needless);
-            }
-            Err(error) => answer(reply, Dialled::Failed(dial_error_text(&error))),
+            Ok(()) => Ok(id),
+            Err(libp2p::swarm::DialError::DialPeerConditionFalse(_)) => Err(Dialled::Needless),
+            Err(error) => Err(Dialled::Failed(dial_error_text(&error))),
         }
     }
 
@@ -400,10 +384,7 @@ impl SwarmTask {
                 tracing::warn!(%error, "this node cannot store its own announcement");
             }
         }
-        let announced = !self.failed_announcements.are_serious();
-        self.parts
-            .announced
-            .send_if_modified(|known| std::mem::replace(known, announced) != announced);
+        self.parts.announced.send_replace(!self.failed_announcements.are_serious());
         if grown {
             self.provided_at = self.routed;
         }

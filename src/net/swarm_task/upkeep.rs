@@ -6,7 +6,6 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use libp2p::swarm::dial_opts::DialOpts;
 use libp2p::{Multiaddr, PeerId, Stream};
 use tokio::time::Instant;
 
@@ -120,9 +119,7 @@ impl SwarmTask {
     /// address would hold up those of the peer's new ones.
     pub fn try_addresses(&mut self, addresses: Vec<Multiaddr>) {
         for address in addresses {
-            let opts = DialOpts::unknown_peer_id().address(address).build();
-            let connection = opts.connection_id();
-            if self.parts.swarm.dial(opts).is_ok() {
+            if let Ok(connection) = self.dial(None, vec![address]) {
                 self.candidates.tried.insert(connection);
             }
         }
@@ -130,8 +127,10 @@ impl SwarmTask {
 
     /// Dials a peer that this node has chosen as a member.
     pub fn choose(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) {
-        // The channel marks the attempt as this node's own choice. Nobody waits for the outcome.
-        self.dial(Some(peer), addresses, Some(oneshot::channel().0));
+        if let Ok(connection) = self.dial(Some(peer), addresses) {
+            // The channel marks the attempt as this node's own choice. Nobody waits for the outcome.
+            self.dials.insert(connection, oneshot::channel().0);
+        }
     }
 
     /// Searches the DHT for a member of a job. Anybody can invent members, so the number of

@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep};
 pub struct UploadLimit {
     bucket: Arc<Mutex<TokenBucket>>,
     start: Instant,
-    is_limited: bool,
+    /// True unless uploads are unlimited.
+    pub is_limited: bool,
     /// Number of bytes that have passed.
     passed: Arc<AtomicU64>,
 }
@@ -27,11 +28,6 @@ impl UploadLimit {
             is_limited: rate.is_some(),
             passed: Arc::default(),
         }
-    }
-
-    /// True unless uploads are unlimited.
-    pub fn is_limited(&self) -> bool {
-        self.is_limited
     }
 
     /// Waits until `bytes` bytes may be uploaded without exceeding the rate limit. Callers are
