@@ -30,7 +30,7 @@ use super::transferring::direct_messages::Outboxes;
 use super::transferring::event_queue::{self, Events};
 use super::transferring::local_files::{self, LocalNodes};
 use super::transferring::packing::Packer;
-use super::transferring::pieces::Exchanges;
+use super::transferring::pieces::{Exchanges, Uplink};
 use super::transferring::shared_files::SharedFiles;
 use super::transferring::upload_limit::UploadLimit;
 
@@ -115,8 +115,9 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let outboxes = Outboxes::new(client.clone(), event_queue.clone());
     let upload = UploadLimit::new(config.upload);
     let packer = Packer::default();
-    let exchanges =
-        Exchanges::new(node, client.clone(), upload.clone(), packer.clone(), config.serve_pieces);
+    let uplink =
+        Uplink { node, client: client.clone(), upload: upload.clone(), packer: packer.clone() };
+    let exchanges = Exchanges::new(uplink, config.serve_pieces);
     let shared_files = config.shared_files.filter(|_| config.swarm.is_private());
     let mut task = SwarmTask::new(Parts {
         swarm,

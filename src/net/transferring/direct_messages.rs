@@ -14,7 +14,7 @@ use essaim_jobs::NodeId;
 use futures::io::{
     AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader, BufWriter, ReadHalf, WriteHalf,
 };
-use libp2p::{PeerId, Stream};
+use libp2p::Stream;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::timeout;
 use tracing::Instrument;
@@ -93,24 +93,25 @@ struct Shared {
     events: EventQueue,
     /// Memory for the large queues of all peers.
     room: Arc<Semaphore>,
+    /// Channel that is open until the queues are closed and all message-writing tasks have ended.
+    writers: watch::Sender<()>,
 }
 
 #[derive(Debug)]
 struct State {
     /// Message queues by peer, at most [`limits::OUTBOXES`].
-    boxes: HashMap<PeerId, Outbox>,
-    /// Sender that keeps a channel open until all message-writing tasks have ended. Each task holds
-    /// a clone of the sender. None once the queues are closed.
-    running: Option<mpsc::Sender<()>>,
-    ended: Option<mpsc::Receiver<()>>,
+    boxes: HashMap<NodeId, Outbox>,
+    /// Receiver of [`Shared::writers`], of which each message-writing task holds a clone. None once
+    /// the queues are closed.
+    running: Option<watch::Receiver<()>>,
 }
 
 impl Outboxes {
     pub fn new(client: Client, events: EventQueue) -> Outboxes {
-        let (running, ended) = mpsc::channel(1);
-        let state = State { boxes: HashMap::new(), running: Some(running), ended: Some(ended) };
+        let (writers, running) = watch::channel(());
+        let state = State { boxes: HashMap::new(), running: Some(running) };
         let room = Arc::new(Semaphore::new(limits::OUTBOXES_BYTES));
-        Outboxes(Arc::new(Shared { state: Mutex::new(state), client, events, room }))
+        Outboxes(Arc::new(Shared { state: Mutex::new(state), client, events, room, writers }))
     }
 
     /// Queues a message for a peer without waiting.
@@ -141,17 +142,9 @@ impl Outboxes {
         let size = size(&message)?;
         loop {
             let mut outbox = self.outbox(to)?;
-            let reason = match outbox
-                .stage
-                .wait_for(|stage| !matches!(stage, Stage::Opening))
-                .await
-                .as_deref()
-            {
-                Ok(Stage::Failed(reason)) => Some(reason.clone()),
-                Ok(_) => None,
-                Err(_) => continue,
-            };
-            if let Some(reason) = reason {
+            let opened = outbox.stage.wait_for(|stage| !matches!(stage, Stage::Opening));
+            let Ok(stage) = opened.await.map(|stage| stage.clone()) else { continue };
+            if let Stage::Failed(reason) = stage {
                 return Err(SendError::Unreachable { node: to, reason });
             }
             let Ok(room) = outbox.room.clone().acquire_many_owned(size).await else { continue };
@@ -176,30 +169,25 @@ impl Outboxes {
     /// Continues the messages to a peer on the best connection to it. Intended for a peer with a
     /// new connection that is better than the previous ones.
     pub fn reopen(&self, to: NodeId) {
-        if let Some(outbox) = self.0.state.locked().boxes.get(&addr::peer_id(to)) {
+        if let Some(outbox) = self.0.state.locked().boxes.get(&to) {
             outbox.moved.notify_one();
         }
     }
 
     /// Closes all message queues, and waits up to `limit` for the queued messages to arrive.
     pub async fn close(&self, limit: Duration) {
-        let ended = {
-            let mut state = self.0.state.locked();
-            state.boxes.clear();
-            state.running = None;
-            state.ended.take()
-        };
-        if let Some(mut ended) = ended {
-            let _ = timeout(limit, ended.recv()).await;
+        let closed = State { boxes: HashMap::new(), running: None };
+        let was_open = std::mem::replace(&mut *self.0.state.locked(), closed).running.is_some();
+        if was_open {
+            let _ = timeout(limit, self.0.writers.closed()).await;
         }
     }
 
     fn outbox(&self, to: NodeId) -> Result<Outbox, SendError> {
-        let peer = addr::peer_id(to);
         let mut state = self.0.state.locked();
         let running = state.running.clone().ok_or(SendError::Closed)?;
         // A writer that was cancelled leaves a closed queue in the table.
-        if let Some(outbox) = state.boxes.get(&peer).filter(|outbox| !outbox.queue.is_closed()) {
+        if let Some(outbox) = state.boxes.get(&to).filter(|outbox| !outbox.queue.is_closed()) {
             return Ok(outbox.clone());
         }
         if state.boxes.len() >= limits::OUTBOXES {
@@ -210,8 +198,8 @@ impl Outboxes {
         let room = Arc::new(Semaphore::new(limits::OUTBOX_BYTES));
         let moved = Arc::new(Notify::new());
         let outbox = Outbox { queue, room, stage, moved: Arc::clone(&moved) };
-        state.boxes.insert(peer, outbox.clone());
-        let writer = Writer { shared: self.0.clone(), node: to, peer, frames, told, moved };
+        state.boxes.insert(to, outbox.clone());
+        let writer = Writer { shared: self.0.clone(), node: to, frames, told, moved };
         tokio::spawn(async move {
             writer.run().instrument(span(to)).await;
             drop(running);
@@ -229,7 +217,6 @@ fn size(message: &Bytes) -> Result<u32, SendError> {
 struct Writer {
     shared: Arc<Shared>,
     node: NodeId,
-    peer: PeerId,
     frames: mpsc::Receiver<Frame>,
     told: watch::Sender<Stage>,
     moved: Arc<Notify>,
@@ -245,8 +232,9 @@ enum End {
 
 impl Writer {
     async fn run(mut self) {
+        let peer = addr::peer_id(self.node);
         let reason = loop {
-            let stream = match self.shared.client.open(self.peer, Kind::Direct).await {
+            let stream = match self.shared.client.open(peer, Kind::Direct).await {
                 Ok(stream) => stream,
                 Err(error) => break Some(error.to_string()),
             };
@@ -301,8 +289,8 @@ impl Writer {
     fn unlist(&mut self) {
         let mut state = self.shared.state.locked();
         let ours = |outbox: &Outbox| outbox.stage.same_channel(&self.told.subscribe());
-        if state.boxes.get(&self.peer).is_some_and(ours) {
-            state.boxes.remove(&self.peer);
+        if state.boxes.get(&self.node).is_some_and(ours) {
+            state.boxes.remove(&self.node);
         }
         drop(state);
         self.frames.close();

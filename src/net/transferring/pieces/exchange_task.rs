@@ -26,15 +26,21 @@ use crate::transferring::packing::Packer;
 use crate::transferring::upload_limit::UploadLimit;
 use crate::tuning::TRANSFERS;
 
+/// This node, with the means by which all of its exchanges reach their peers.
+#[derive(Clone)]
+pub struct Uplink {
+    pub node: NodeId,
+    pub client: Client,
+    pub upload: UploadLimit,
+    pub packer: Packer,
+}
+
 /// Components needed to create the task that exchanges one blob.
 pub(super) struct Parts {
-    pub(super) node: NodeId,
+    pub(super) uplink: Uplink,
     pub(super) name: BlobRef,
     pub(super) layout: Layout,
     pub(super) pieces: Arc<dyn Pieces>,
-    pub(super) client: Client,
-    pub(super) upload: UploadLimit,
-    pub(super) packer: Packer,
     pub(super) inputs: mpsc::Sender<TaskInput>,
     pub(super) queue: mpsc::Receiver<TaskInput>,
 }
@@ -137,7 +143,7 @@ impl Task {
         match input {
             TaskInput::Wanted(number, pieces, done) => self.wanted(number, pieces, done),
             TaskInput::Source(peer) => {
-                let known = self.candidates.contains(&peer) || peer == self.parts.node;
+                let known = self.candidates.contains(&peer) || peer == self.parts.uplink.node;
                 if !known && self.candidates.len() < limits::CANDIDATES {
                     self.candidates.push_back(peer);
                 }
@@ -281,7 +287,7 @@ impl Task {
             if self.sessions.contains_key(&peer) || !self.dialling.insert(peer) {
                 continue;
             }
-            let (client, name) = (self.parts.client.clone(), self.parts.name);
+            let (client, name) = (self.parts.uplink.client.clone(), self.parts.name);
             self.background.spawn(async move {
                 let proposed = async {
                     let mut stream = client.open(addr::peer_id(peer), Kind::Pieces).await.ok()?;
@@ -326,7 +332,7 @@ impl Task {
         ours: bool,
         share: Option<OwnedSemaphorePermit>,
     ) {
-        let lower = self.parts.node < peer;
+        let lower = self.parts.uplink.node < peer;
         let stands = self
             .sessions
             .get(&peer)
@@ -340,8 +346,8 @@ impl Task {
             number: self.number,
             layout: self.parts.layout,
             pieces: Arc::clone(&self.parts.pieces),
-            upload: self.parts.upload.clone(),
-            packer: self.parts.packer.clone(),
+            upload: self.parts.uplink.upload.clone(),
+            packer: self.parts.uplink.packer.clone(),
             inputs: self.parts.inputs.clone(),
         };
         self.sessions.insert(peer, Session::start(stream, context, ours, share));
@@ -393,7 +399,7 @@ impl Task {
 
 fn exchange(parts: &Parts) -> Exchange {
     // The seed differs among nodes, so that not all request the same piece.
-    let seed = BlobId::of(&[parts.node.0, parts.name.id.0].concat()).0;
+    let seed = BlobId::of(&[parts.uplink.node.0, parts.name.id.0].concat()).0;
     let have = parts.pieces.have();
     Exchange::new(Config { layout: parts.layout, have, seed, tuning: Tuning::default() })
 }

@@ -22,12 +22,10 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{AbortHandle, spawn_blocking};
 
 use super::blob_fetch::FetchError;
-use super::packing::Packer;
-use super::upload_limit::UploadLimit;
 use crate::callbacks::ServePieces;
-use crate::connecting::commands::Client;
 use crate::limits;
 
+pub use exchange_task::Uplink;
 pub use session::decode_session;
 
 /// Blob exchanges in progress on this node. Cheap to clone.
@@ -51,10 +49,7 @@ struct RunningExchange {
 const LINGERING: usize = 3;
 
 struct Shared {
-    node: NodeId,
-    client: Client,
-    upload: UploadLimit,
-    packer: Packer,
+    uplink: Uplink,
     serve: ServePieces,
     /// Running blob exchanges, at most [`limits::EXCHANGES`].
     running: Mutex<Running>,
@@ -70,22 +65,9 @@ impl fmt::Debug for Exchanges {
 }
 
 impl Exchanges {
-    pub fn new(
-        node: NodeId,
-        client: Client,
-        upload: UploadLimit,
-        packer: Packer,
-        serve: ServePieces,
-    ) -> Exchanges {
-        Exchanges(Arc::new(Shared {
-            node,
-            client,
-            upload,
-            packer,
-            serve,
-            running: Mutex::default(),
-            downloads: AtomicU64::new(0),
-        }))
+    pub fn new(uplink: Uplink, serve: ServePieces) -> Exchanges {
+        let (running, downloads) = Default::default();
+        Exchanges(Arc::new(Shared { uplink, serve, running, downloads }))
     }
 
     pub async fn download(
@@ -162,17 +144,8 @@ impl Exchanges {
             return Err(FetchError::Busy);
         }
         let (inputs, queue) = mpsc::channel(limits::EXCHANGE_INPUTS);
-        let task = Task::new(Parts {
-            node: self.0.node,
-            name,
-            layout,
-            pieces,
-            client: self.0.client.clone(),
-            upload: self.0.upload.clone(),
-            packer: self.0.packer.clone(),
-            inputs: inputs.clone(),
-            queue,
-        });
+        let uplink = self.0.uplink.clone();
+        let task = Task::new(Parts { uplink, name, layout, pieces, inputs: inputs.clone(), queue });
         let shared = Arc::clone(&self.0);
         let ours = inputs.clone();
         let running_task = tokio::spawn(async move {
