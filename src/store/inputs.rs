@@ -224,10 +224,10 @@ impl Inputs {
     /// page of the chunk table shows it.
     #[must_use]
     pub fn mean_bytes(&self) -> u64 {
-        let inputs = self.table.pages.first().and_then(|_| self.table.page(0).ok());
-        let inputs = inputs.unwrap_or_default();
-        let fetched = inputs.iter().filter(|input| !matches!(input, ChunkInput::Inline(_)));
-        let bytes = fetched.map(ChunkInput::bytes).fold(0, u64::saturating_add);
+        let first_page = self.table.pages.first().and_then(|_| self.table.page(0).ok());
+        let inputs = first_page.unwrap_or_default();
+        let blobs = inputs.iter().filter_map(ChunkInput::blob);
+        let bytes = blobs.map(|blob| blob.len).fold(0, u64::saturating_add);
         bytes.checked_div(inputs.len() as u64).unwrap_or(0)
     }
 

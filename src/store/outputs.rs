@@ -189,12 +189,8 @@ impl Outputs {
     /// Returns the indices of the chunks that failed and will not run again.
     #[must_use]
     pub fn given_up(&self) -> IntervalSet {
-        self.index
-            .locked()
-            .all_sealed()
-            .filter(|(_, entry)| entry.failed)
-            .map(|(chunk, _)| chunk)
-            .collect()
+        let index = self.index.locked();
+        index.all_sealed().filter(|(_, entry)| entry.failed).map(|(chunk, _)| chunk).collect()
     }
 
     /// Returns the number of final (sealed) outputs per worker. Outputs from the result cache and

@@ -46,7 +46,6 @@ pub impl Draft {
             let identity = identity(&path);
             (path.into(), identity)
         };
-
         Ok(DraftParcel {
             dir: self.dir.path().file_name().unwrap_or_default().into(),
             files: self.files.paths().into_iter().map(describe).collect(),
