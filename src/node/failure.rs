@@ -42,14 +42,10 @@ impl NodeFailure {
 }
 
 /// Alarm that records the first fatal failure of a node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Alarm(watch::Sender<Option<NodeFailure>>);
 
 impl Alarm {
-    pub fn new() -> Alarm {
-        Alarm(watch::Sender::new(None))
-    }
-
     /// Reports a fatal failure of the node. Only the first one counts.
     pub fn raise(&self, failure: NodeFailure) {
         self.0.send_if_modified(|first| {
@@ -98,7 +94,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_panic_in_a_thread_or_in_a_task_raises_the_alarm() {
-        let alarm = Alarm::new();
+        let alarm = Alarm::default();
         let watch = alarm.watch(NodeFailure::Outputs);
         assert!(
             std::thread::spawn(move || {
@@ -110,7 +106,7 @@ mod tests {
         );
         assert_eq!(alarm.raised().await, NodeFailure::Outputs);
 
-        let alarm = Alarm::new();
+        let alarm = Alarm::default();
         let watch = alarm.watch(NodeFailure::Background);
         let task = tokio::spawn(async move {
             let _watch = watch;
@@ -123,7 +119,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_ends_or_is_aborted_raises_nothing_and_only_the_first_failure_counts() {
-        let alarm = Alarm::new();
+        let alarm = Alarm::default();
         let watch = alarm.watch(NodeFailure::Prefetch);
         tokio::spawn(async move { drop(watch) }).await.unwrap();
         let watch = alarm.watch(NodeFailure::Prefetch);

@@ -38,10 +38,9 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use authoring::own_nodes::OwnNodes;
 use easy_ext::ext;
 use essaim_base::machine;
-use essaim_jobs::{AuthorId, JobId, Keypair, NodeId, Signed};
+use essaim_jobs::{AuthorId, JobId, Keypair, NodeId};
 use essaim_net as net;
 use essaim_net::{HandleExt, Internet, KeyFolder};
 use essaim_store::{BlobCache, Blobs, Home, SavedJob, StoreError};
@@ -56,7 +55,6 @@ use gossip::GossipFilter;
 use lending::claims::Claims;
 use lending::governor::OwnerRequest;
 use tokio::sync::{mpsc, oneshot, watch};
-use wire::Ownership;
 
 pub use authoring::bound::{OutputsBound, bound_fields, bound_lines, doubt};
 pub use authoring::fold::{FRAME_BYTES, Fold, Frames, Lost, Ordered};
@@ -137,7 +135,6 @@ impl Node {
         let native = sandbox.native();
         let seed = config.home.seed("node")?;
         let keypair = Keypair::from_seed(&seed);
-        let me = NodeId(keypair.public());
         let author = config.home.keypair("author")?;
         let cache = BlobCache::new(&config.home.blobs_dir(), config.disk_bytes)
             .map_err(StoreError::from)?;
@@ -155,11 +152,11 @@ impl Node {
                 seed,
                 name: config.machine_name(),
                 swarm: config.swarm.clone(),
-                listen: config.listen,
-                peers: config.peers,
+                listen: config.listen.clone(),
+                peers: config.peers.clone(),
                 mdns: config.mdns,
-                internet: config.internet.map(|internet| Internet { peers_dir, ..internet }),
-                local_dir: config.local_dir.filter(|_| config.mdns),
+                internet: config.internet.clone().map(|it| Internet { peers_dir, ..it }),
+                local_dir: config.local_dir.clone().filter(|_| config.mdns),
                 shared_files,
                 serve: Arc::new(move |id| served.find(&id)),
                 serve_pieces: Arc::new(move |name| given.pieces(name)),
@@ -175,34 +172,23 @@ impl Node {
             net.try_addresses(helpers.filter_map(|address| address.try_into().ok()).collect())
                 .await;
         }
-        let store = config.home.store();
-        let named = store.own_peers()?;
-        let incarnation = store.next_incarnation(since_1970())?;
-        let closed = store.closed_jobs(since_1970().as_millis() as u64)?;
         let (commands, incoming) = mpsc::channel(COMMANDS);
         let (status, watching) = watch::channel(Status::default());
         let (requests, requested) = watch::channel(OwnerRequest::Lend);
         let claims = watch::Sender::default();
-        let alarm = Alarm::new();
+        let alarm = Alarm::default();
         let (event_loop, tabs) = EventLoop::new(Parts {
+            config: &config,
             alarm: alarm.clone(),
             net: net.clone(),
-            swarm,
             search,
-            incarnation,
-            closed,
             keypair,
-            home: config.home.dir().to_owned(),
+            author: &author,
             blobs: Arc::clone(&blobs),
             sandbox,
-            terms: config.terms.clone(),
             requests: requested,
             claims: claims.subscribe(),
             status,
-            store: Arc::clone(config.home.store()),
-            account: config.home.account(),
-            ownership: Signed::sign(Ownership { swarm, node: me }, &author),
-            own_nodes: OwnNodes::new(me, config.home.dir(), &config.swarm, named),
         })?;
         let event_loop = tokio::spawn(event_loop.run(events, incoming));
         let event_loop = event_loop.map(|ended| ended.is_ok()).boxed().shared();

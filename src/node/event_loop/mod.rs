@@ -47,7 +47,6 @@ mod standby;
 mod status;
 mod tabs;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -62,7 +61,7 @@ use diagnoses::Diagnoses;
 use ends::Ends;
 use essaim_jobs::{AuthorId, JobId, Keypair, Signed, encode};
 use essaim_net::{self as net, Events, Topic};
-use essaim_store::{Account, Blobs, ClosedJob, Store};
+use essaim_store::Blobs;
 use essaim_worker::{EngineError, Sandbox, Workers};
 use history::WorkLog;
 use programs::Programs;
@@ -76,13 +75,15 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use tracing::Instrument;
 
 use crate::authoring::own_nodes::OwnNodes;
+use crate::config::{Config, StartError};
 use crate::failure::{Alarm, NodeFailure};
 use crate::lending::claims::Claims;
-use crate::lending::governor::{Governor, Lent, OwnerRequest, Terms, watch_machine};
+use crate::lending::governor::{Governor, Lent, OwnerRequest, watch_machine};
 use crate::lending::power::Power;
 use crate::observing::status::Status;
 use crate::running::prefetch::InputBudgets;
 use crate::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
+use crate::since_1970;
 use crate::tabs::port::{TabEvent, TabPort};
 use crate::tuning::TUNING;
 use crate::wire::Ownership;
@@ -96,30 +97,20 @@ const REPORTS: usize = 256;
 const WAITING: usize = 1_024;
 
 /// Components needed to create an event loop.
-pub struct Parts {
+pub struct Parts<'a> {
+    pub config: &'a Config,
     pub alarm: Alarm,
     pub net: net::Handle,
-    /// Identifier of the swarm.
-    pub swarm: [u8; 32],
     /// Description of the ways in which the node finds peers.
     pub search: String,
-    /// Number that increases with each restart of the node.
-    pub incarnation: u64,
-    /// Jobs that their authors have closed while the node ran earlier.
-    pub closed: Vec<ClosedJob>,
     pub keypair: Keypair,
-    /// Path of the node's home folder.
-    pub home: PathBuf,
+    /// Key pair of the node's user.
+    pub author: &'a Keypair,
     pub blobs: Arc<Blobs>,
     pub sandbox: Sandbox,
-    pub terms: Terms,
     pub requests: watch::Receiver<OwnerRequest>,
     pub claims: watch::Receiver<Claims>,
     pub status: watch::Sender<Status>,
-    pub store: Arc<Store>,
-    pub account: Account,
-    pub ownership: Signed<Ownership>,
-    pub own_nodes: OwnNodes,
 }
 
 /// Event loop of a node.
@@ -147,59 +138,23 @@ pub struct EventLoop {
     leaving: bool,
 }
 
-/// Timers of the event loop.
-struct Timers {
-    announce: Interval,
-    find_workers: Interval,
-    report: Interval,
-    record: Interval,
-}
-
-impl Timers {
-    fn new() -> Timers {
-        let timer = |period| {
-            let mut timer = interval(period);
-            timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            timer
-        };
-        let mut find_workers = timer(TUNING.find_workers_every);
-        // The first tick would come at once, but a new job decides itself if it needs a search.
-        find_workers.reset();
-        Timers {
-            announce: timer(TUNING.announce_every),
-            find_workers,
-            report: timer(TUNING.report_every),
-            record: timer(TUNING.record_every),
-        }
-    }
+/// Creates a timer that does not make up for missed ticks.
+fn timer(period: Duration) -> Interval {
+    let mut timer = interval(period);
+    timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    timer
 }
 
 impl EventLoop {
     /// Creates an event loop, and the handle through which browsers work for it.
-    pub fn new(parts: Parts) -> Result<(EventLoop, TabPort), EngineError> {
-        let Parts {
-            alarm,
-            net,
-            swarm,
-            search,
-            incarnation,
-            closed,
-            keypair,
-            home,
-            blobs,
-            sandbox,
-            terms,
-            requests,
-            claims,
-            status,
-            store,
-            account,
-            ownership,
-            own_nodes,
-        } = parts;
-        let (cpus, memory_bytes) = (terms.cpus, terms.memory_bytes);
-        let lends = terms.lends_to_others();
-        let admission = terms.admission.clone();
+    pub fn new(parts: Parts<'_>) -> Result<(EventLoop, TabPort), StartError> {
+        let Parts { config, alarm, net, search, keypair, author, blobs, sandbox, .. } = parts;
+        let (home, terms, store) = (config.home.dir(), &config.terms, config.home.store());
+        let (me, swarm) = (net.node(), config.swarm.id());
+        let named = store.own_peers()?;
+        let incarnation = store.next_incarnation(since_1970())?;
+        let closed = store.closed_jobs(since_1970().as_millis() as u64)?;
+        let own_nodes = OwnNodes::new(me, home, &config.swarm, named);
         let gauges = ProgressGauges::default();
         let payers = Payers::default();
         let (reporter, reports, disk) =
@@ -209,38 +164,37 @@ impl EventLoop {
         let tabs = Tabs::new(port.events.clone(), tab_status, Arc::clone(&reporter));
         let pool = Arc::new(Workers::new(sandbox, move |reports| reporter.take(reports))?);
         let is_crowded = Arc::new(AtomicBool::new(false));
-        let lent = if cpus == 0 {
+        let lent = if terms.cpus == 0 {
             watch::channel(Lent::default()).1
         } else {
-            let governor = Governor::new(terms, essaim_base::machine::all_cpus());
+            let governor = Governor::new(terms.clone(), essaim_base::machine::all_cpus());
             let guard = alarm.watch(NodeFailure::Governor);
             let (workers, power) = (Arc::clone(&pool), Power::new(super::on_battery));
             let crowded = Arc::clone(&is_crowded);
-            let lent = watch_machine(governor, workers, requests, power, guard, crowded);
+            let lent = watch_machine(governor, workers, parts.requests, power, guard, crowded);
             lent.map_err(|error| EngineError::Thread { message: error.to_string() })?
         };
         let input_budgets = InputBudgets::new(blobs.cache().max_bytes());
-        let accounts = Accounts::new(AuthorId(ownership.signer), account);
-        let work = WorkLog::open(&home);
+
         let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
             node: LocalNode {
-                me: net.node(),
+                me,
                 net,
                 swarm,
                 search,
                 keypair,
-                home,
+                home: home.to_owned(),
                 blobs,
-                store,
-                ownership,
+                store: Arc::clone(store),
+                ownership: Signed::sign(Ownership { swarm, node: me }, author),
                 pool,
                 engine_tag: essaim_worker::tag(),
                 alarm,
-                cpus,
-                memory_bytes,
-                lends,
-                admission,
+                cpus: terms.cpus,
+                memory_bytes: terms.memory_bytes,
+                lends: terms.lends_to_others(),
+                admission: terms.admission.clone(),
                 native,
                 started: Instant::now(),
                 incarnation,
@@ -256,11 +210,11 @@ impl EventLoop {
             ends: Ends::new(closed),
             dormant: DormantJobs::default(),
             programs: Programs::default(),
-            accounts,
-            work,
-            cores: Cores::new(lent.clone(), claims),
+            accounts: Accounts::new(AuthorId(author.public()), config.home.account()),
+            work: WorkLog::open(home),
+            cores: Cores::new(lent.clone(), parts.claims),
             standby: Standby::new(lent, is_crowded, disk.clone()),
-            status: StatusBoard::new(status, disk, gauges),
+            status: StatusBoard::new(parts.status, disk, gauges),
             diagnoses: Diagnoses::default(),
             tabs,
             tab_events,
@@ -280,7 +234,11 @@ impl EventLoop {
         self.ctx.node.net.subscribe(Topic::Jobs).await;
         self.cores.advertise(&self.ctx, &self.status).await;
         self.restore().await;
-        let mut timers = Timers::new();
+        let (mut announce, mut report) = (timer(TUNING.announce_every), timer(TUNING.report_every));
+        let mut record = timer(TUNING.record_every);
+        let mut find_workers = timer(TUNING.find_workers_every);
+        // The first tick would come at once, but a new job decides itself if it needs a search.
+        find_workers.reset();
         let mut leave_by = None;
         let (mut reports, mut tab_events) = (Vec::new(), Vec::new());
         // True if nothing has happened since the latest report of the status.
@@ -321,16 +279,16 @@ impl EventLoop {
                     Ok(()) => self.on_lent().await,
                     Err(_) => return alarm.raise(NodeFailure::Governor),
                 },
-                _ = timers.announce.tick() => self.on_announce_timer().await,
-                _ = timers.find_workers.tick() => {
+                _ = announce.tick() => self.on_announce_timer().await,
+                _ = find_workers.tick() => {
                     self.search.find_workers(&self.ctx, &self.ends);
                     restoring::seek_former_members(&self.ctx);
                 }
-                _ = timers.report.tick(), if needs_report => {
+                _ = report.tick(), if needs_report => {
                     self.on_report_timer().await;
                     is_current = true;
                 }
-                _ = timers.record.tick() => {
+                _ = record.tick() => {
                     self.accounts.record_all(&mut self.ctx).await;
                     self.accounts.read(&self.ctx).await;
                     self.work.save(&self.ctx).await;

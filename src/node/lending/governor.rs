@@ -454,7 +454,7 @@ mod tests {
         let (_owner, requests) = watch::channel(OwnerRequest::Lend);
         let governor = Governor::new(terms(2, When::Always), 2);
         let power = Power::new(|| IS_UNPLUGGED.load(Ordering::Relaxed));
-        let guard = Alarm::new().watch(NodeFailure::Governor);
+        let guard = Alarm::default().watch(NodeFailure::Governor);
         let lent = watch_machine(governor, workers, requests, power, guard, Arc::default());
         let mut lent = lent.unwrap();
         assert_eq!(*lent.borrow(), nothing(LendingLimit::OnBattery), "not even at first");

@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_peer_that_offers_outputs_without_end_starts_a_bounded_number_of_copies() {
-        let tasks = BackgroundTasks::new(Alarm::new(), InputBudgets::new(0));
+        let tasks = BackgroundTasks::new(Alarm::default(), InputBudgets::new(0));
         let queued: Vec<_> = std::iter::from_fn(|| tasks.queue_copy()).collect();
         assert_eq!(queued.len(), QUEUED_COPIES);
         drop(queued);
