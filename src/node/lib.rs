@@ -323,37 +323,26 @@ impl Node {
     /// Takes a snapshot of the node's current state. The snapshot of a node that is shutting down
     /// is empty.
     pub async fn snapshot(&self) -> Snapshot {
-        let (reply, answer) = oneshot::channel();
-        // A node that has ended does not answer.
-        let _ = self.commands.send(Command::Snapshot(reply)).await;
-        answer.await.unwrap_or_default()
+        self.ask(Command::Snapshot).await.unwrap_or_default()
     }
 
     /// Reports the work that the node has done while it lent its cores. If sandbox processes run,
     /// they are measured for a fifth of a second.
     pub async fn work(&self) -> WorkReport {
-        let (reply, answer) = oneshot::channel();
-        // A node that has ended does not answer.
-        let _ = self.commands.send(Command::Work(reply)).await;
-        let (history, processes) = answer.await.unwrap_or_default();
+        let (history, processes) = self.ask(Command::Work).await.unwrap_or_default();
         WorkReport::new(history, self.author, &processes).await
     }
 
     /// Returns the jobs of this node's user that the node works on, except those that only combine
     /// outputs. The chunks of each job are summarized in at most `cells` ranges.
     pub async fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
-        let (reply, answer) = oneshot::channel();
-        // A node that has ended does not answer.
-        let _ = self.commands.send(Command::OpenJobs(cells.max(1), reply)).await;
-        answer.await.unwrap_or_default()
+        self.ask(|reply| Command::OpenJobs(cells.max(1), reply)).await.unwrap_or_default()
     }
 
     /// Explains why a job or one of its chunks is not finished. The most immediate cause comes
     /// first. Returns none if there is no such job or chunk.
     pub async fn diagnose(&self, job: JobId, chunk: Option<u32>) -> Option<Vec<Finding>> {
-        let (reply, answer) = oneshot::channel();
-        self.commands.send(Command::Diagnose(job, chunk, reply)).await.ok()?;
-        let (mut findings, segment) = answer.await.ok().flatten()?;
+        let (mut findings, segment) = self.ask(|to| Command::Diagnose(job, chunk, to)).await??;
         let (me, names) = (self.net.node(), self.net.names().clone());
         let complete = move || {
             ChunkLabels::new(segment).complete(&mut findings, me);
@@ -365,9 +354,7 @@ impl Node {
     /// Returns the limit of a job's speed, and the gain from its peers. The job is open at this
     /// node, or has recently ended there. Returns none if it has no peers, or is too young to tell.
     pub async fn bottleneck(&self, job: JobId) -> Option<Bottleneck> {
-        let (reply, answer) = oneshot::channel();
-        self.commands.send(Command::Bottleneck(job, reply)).await.ok()?;
-        answer.await.ok().flatten()
+        self.ask(|reply| Command::Bottleneck(job, reply)).await?
     }
 
     /// Announces the later jobs of this node's user to `peers` alone, at most 64, and invites all of
@@ -393,6 +380,13 @@ impl Node {
         let _ = self.commands.send(Command::Leave).await;
         self.event_loop.await;
         self.net.shutdown().await;
+    }
+
+    /// Sends a command to the event loop, and waits for its answer. A node that has ended gives none.
+    async fn ask<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
+        let (reply, answer) = oneshot::channel();
+        self.commands.send(command(reply)).await.ok()?;
+        answer.await.ok()
     }
 }
 

@@ -10,7 +10,7 @@ use essaim_store::History;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument;
 
-use super::{EventLoop, snapshots, spans};
+use super::{EventLoop, spans};
 use crate::authoring::job_handle::OpenJob;
 use crate::job::OwnJob;
 use crate::observing::bottleneck::Bottleneck;
@@ -74,41 +74,21 @@ impl EventLoop {
             }
             Command::Diagnose(job, chunk, reply) => {
                 let connected = self.ctx.node.net.peers().await;
-                // The receiver may be gone.
-                let _ = reply.send(self.diagnoses.diagnose(
-                    &self.ctx,
-                    &self.cores,
-                    job,
-                    chunk,
-                    &connected,
-                ));
+                let cores = self.cores.own(&self.ctx);
+                answer(reply, self.diagnoses.diagnose(&self.ctx, cores, job, chunk, &connected));
             }
             Command::Bottleneck(job, reply) => {
-                // The receiver may be gone.
-                let _ = reply.send(self.diagnoses.bottleneck(&self.ctx, &self.cores, job));
+                answer(reply, self.diagnoses.bottleneck(&self.ctx, self.cores.own(&self.ctx), job));
             }
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => {
                 let span = spans::job(statement.body.job);
                 self.revoke(*statement, told).instrument(span).await;
             }
-            Command::Snapshot(reply) => {
-                // The receiver may be gone.
-                let _ = reply.send(snapshots::snapshot(
-                    &self.ctx,
-                    &self.status,
-                    &self.standby,
-                    &self.tabs,
-                ));
-            }
-            Command::OpenJobs(cells, reply) => {
-                // The receiver may be gone.
-                let _ =
-                    reply.send(snapshots::open_jobs(&self.ctx, &self.standby, &self.tabs, cells));
-            }
+            Command::Snapshot(reply) => answer(reply, self.snapshot()),
+            Command::OpenJobs(cells, reply) => answer(reply, self.open_jobs(cells)),
             Command::Work(reply) => {
-                // The receiver may be gone.
-                let _ = reply.send((self.work.history().clone(), self.ctx.node.pool.processes()));
+                answer(reply, (self.work.history().clone(), self.ctx.node.pool.processes()));
             }
             Command::Leave => {
                 self.leaving = true;
@@ -119,4 +99,9 @@ impl EventLoop {
             }
         }
     }
+}
+
+/// Sends the answer to a command. The receiver may be gone.
+fn answer<T>(reply: oneshot::Sender<T>, value: T) {
+    let _ = reply.send(value);
 }

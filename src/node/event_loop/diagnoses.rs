@@ -7,7 +7,6 @@ use essaim_net::PeerInfo;
 use tokio::time::Instant;
 
 use super::context::Context;
-use super::cores::Cores;
 use crate::job::JobState;
 use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::standby::StandbyNotice;
@@ -34,15 +33,11 @@ impl Diagnoses {
         self.bottlenecks.drain(..self.bottlenecks.len().saturating_sub(BOTTLENECKS));
     }
 
-    /// Returns the bottleneck of an open or recently ended job of this node's user.
-    pub(super) fn bottleneck(
-        &self,
-        ctx: &Context,
-        cores: &Cores,
-        job: JobId,
-    ) -> Option<Bottleneck> {
+    /// Returns the bottleneck of an open or recently ended job of this node's user. Such jobs can
+    /// expect `cores` cores of this machine.
+    pub(super) fn bottleneck(&self, ctx: &Context, cores: u16, job: JobId) -> Option<Bottleneck> {
         match ctx.jobs.get(&job) {
-            Some(state) => state.author.as_ref()?.bottleneck(&state.member, cores.own(ctx)),
+            Some(state) => state.author.as_ref()?.bottleneck(&state.member, cores),
             None => self.bottlenecks.iter().rfind(|(ended, _)| *ended == job).map(|(_, it)| *it),
         }
     }
@@ -53,7 +48,7 @@ impl Diagnoses {
     pub(super) fn diagnose(
         &self,
         ctx: &Context,
-        cores: &Cores,
+        cores: u16,
         job: JobId,
         chunk: Option<u32>,
         connected: &[PeerInfo],
@@ -65,9 +60,8 @@ impl Diagnoses {
         let state = ctx.jobs.get(&job).or_else(later)?;
         let author = state.author.as_ref()?;
         let view = state.member.view();
-        let half_heard: Vec<_> = state.member.half_heard(MAX_CHUNKS);
-        let half_heard: Vec<_> =
-            half_heard.into_iter().map(|(chunk, voters)| (chunk.0, voters)).collect();
+        let half_heard = state.member.half_heard(MAX_CHUNKS).into_iter();
+        let half_heard: Vec<_> = half_heard.map(|(chunk, voters)| (chunk.0, voters)).collect();
         let open =
             |node| state.member.open_of(node, MAX_CHUNKS).into_iter().map(u32::from).collect();
         let (sealed, given_up) = (author.outputs.sealed(), author.outputs.given_up());

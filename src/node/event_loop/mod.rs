@@ -4,8 +4,8 @@
 //! tasks.
 //!
 //! [`EventLoop`] only connects its parts, in this file and in [`command`], [`incoming`], [`joining`],
-//! [`opening`] and [`closing`]. The parts take the shared [`context`] as an argument, and know
-//! nothing of the loop. Those with state keep it private:
+//! [`opening`], [`closing`] and [`snapshots`]. The parts take the shared [`context`] as an argument,
+//! and know nothing of the loop. Those with state keep it private:
 //!
 //! | component | state |
 //! | --- | --- |

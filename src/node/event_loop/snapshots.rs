@@ -5,10 +5,9 @@ use std::cmp::Reverse;
 use coordinator_free::{Cell, MemberView};
 use essaim_jobs::{NodeId, bounds};
 
+use super::EventLoop;
 use super::context::Context;
-use super::standby::Standby;
-use super::status::{StatusBoard, printable};
-use super::tabs::Tabs;
+use super::status::printable;
 use crate::authoring::job_handle::OpenJob;
 use crate::job::JobState;
 use crate::observing::snapshot::{
@@ -16,105 +15,90 @@ use crate::observing::snapshot::{
     MemberSnapshot, Snapshot,
 };
 
-/// Takes a snapshot of this node and its jobs.
-pub(super) fn snapshot(
-    ctx: &Context,
-    status: &StatusBoard,
-    standby: &Standby,
-    tabs: &Tabs,
-) -> Snapshot {
-    let status = status.current();
-    let jobs = ctx.jobs.len().max(1);
-    let (members, cells) = ((MEMBERS / jobs).max(LEAST_MEMBERS), (CELLS / jobs).max(LEAST_CELLS));
-    Snapshot {
-        peer: ctx.node.me.to_string(),
-        name: name_of(ctx, &ctx.node.me),
-        cpus: status.cpus,
-        lent: status.lent,
-        why: status.why,
-        connected: status.connected,
-        chunks_run: status.chunks_run,
-        chunks_failed: status.chunks_failed,
-        trouble: status.trouble.map(|trouble| trouble.inline()),
-        jobs: ctx
-            .jobs
-            .states()
-            .map(|state| job(ctx, (standby, tabs), state, members, cells as u32))
-            .collect(),
+impl EventLoop {
+    /// Takes a snapshot of this node and its jobs.
+    pub(super) fn snapshot(&self) -> Snapshot {
+        let (ctx, status) = (&self.ctx, self.status.current());
+        let jobs = ctx.jobs.len().max(1);
+        let (members, cells) =
+            ((MEMBERS / jobs).max(LEAST_MEMBERS), (CELLS / jobs).max(LEAST_CELLS));
+        Snapshot {
+            peer: ctx.node.me.to_string(),
+            name: name_of(ctx, &ctx.node.me),
+            cpus: status.cpus,
+            lent: status.lent,
+            why: status.why,
+            connected: status.connected,
+            chunks_run: status.chunks_run,
+            chunks_failed: status.chunks_failed,
+            trouble: status.trouble.map(|trouble| trouble.inline()),
+            jobs: ctx
+                .jobs
+                .states()
+                .map(|state| self.of_job(state, members, cells as u32))
+                .collect(),
+        }
     }
-}
 
-/// Returns the jobs of this node's user, each with at most `cells` chunk ranges.
-pub(super) fn open_jobs(ctx: &Context, standby: &Standby, tabs: &Tabs, cells: u32) -> Vec<OpenJob> {
-    let open = |state: &JobState| {
-        let (segment, progress) = (state.segment()?, state.author.as_ref()?.progress.subscribe());
-        Some(OpenJob {
-            segment,
-            progress,
-            snapshot: job(ctx, (standby, tabs), state, MEMBERS, cells),
-        })
-    };
-    ctx.jobs.states().filter(|state| state.is_of_user()).filter_map(open).collect()
-}
-
-fn job(
-    ctx: &Context,
-    (standby, tabs): (&Standby, &Tabs),
-    state: &JobState,
-    max_members: usize,
-    max_cells: u32,
-) -> JobSnapshot {
-    let mut view = state.member.view();
-    // This node stays first in the list.
-    view.members[1..].sort_by_key(|member| Reverse((member.alive, member.held)));
-    let mut tabs = tabs.members(state.number);
-    let more = (view.members.len() + tabs.len()).saturating_sub(max_members);
-    view.members.truncate(max_members);
-    let mut members: Vec<_> =
-        view.members.iter().map(|it| member(ctx, standby, state, it)).collect();
-    tabs.iter().for_each(|tab| without(&mut members[0], tab));
-    tabs.sort_by_key(|tab| !tab.alive);
-    members.extend(tabs.into_iter().take(max_members - members.len()));
-    let cells = state.member.map(max_cells);
-    JobSnapshot {
-        job: state.manifest.id().to_string(),
-        name: printable(&state.manifest.name),
-        own: state.author.is_some(),
-        away: state.is_author_absent(),
-        chunks: state.manifest.chunks,
-        sealed: cells.iter().map(|cell| cell.sealed).sum(),
-        seconds: state.opened.elapsed().as_secs(),
-        traffic: state.traffic,
-        members,
-        more,
-        cells: cells.into_iter().map(|cell| cell_of(cell, &view.members)).collect(),
+    /// Returns the jobs of this node's user, each with at most `cells` chunk ranges.
+    pub(super) fn open_jobs(&self, cells: u32) -> Vec<OpenJob> {
+        let open = |state: &JobState| {
+            let (segment, progress) =
+                (state.segment()?, state.author.as_ref()?.progress.subscribe());
+            Some(OpenJob { segment, progress, snapshot: self.of_job(state, MEMBERS, cells) })
+        };
+        self.ctx.jobs.states().filter(|state| state.is_of_user()).filter_map(open).collect()
     }
-}
 
-fn member(
-    ctx: &Context,
-    standby: &Standby,
-    state: &JobState,
-    member: &MemberView,
-) -> MemberSnapshot {
-    let (load, node) = (&member.load, &member.node);
-    let author = state.author.as_ref();
-    let rate = |micros| f64::from(load.threads) * 1e6 / f64::from(micros);
-    let delay = if *node == ctx.node.me {
-        standby.delay(ctx, state)
-    } else {
-        author.and_then(|author| author.evidence.notice_of(node))
-    };
-    MemberSnapshot {
-        peer: node.to_string(),
-        name: name_of(ctx, node),
-        alive: member.alive,
-        cores: load.threads,
-        running: load.running,
-        held: member.held,
-        sealed: author.map(|author| author.by.get(node).copied().unwrap_or(0)),
-        rate: if load.chunk_micros == 0 { 0.0 } else { rate(load.chunk_micros) },
-        delay: delay.map(|notice| bounds::cut(notice.text.message, DELAY_BYTES)),
+    /// Describes a job, with a limited number of members and of chunk ranges.
+    fn of_job(&self, state: &JobState, max_members: usize, max_cells: u32) -> JobSnapshot {
+        let mut view = state.member.view();
+        // This node stays first in the list.
+        view.members[1..].sort_by_key(|member| Reverse((member.alive, member.held)));
+        let mut tabs = self.tabs.members(state.number);
+        let more = (view.members.len() + tabs.len()).saturating_sub(max_members);
+        view.members.truncate(max_members);
+        let mut members: Vec<_> = view.members.iter().map(|it| self.of_member(state, it)).collect();
+        tabs.iter().for_each(|tab| without(&mut members[0], tab));
+        tabs.sort_by_key(|tab| !tab.alive);
+        members.extend(tabs.into_iter().take(max_members - members.len()));
+        let cells = state.member.map(max_cells);
+        JobSnapshot {
+            job: state.manifest.id().to_string(),
+            name: printable(&state.manifest.name),
+            own: state.author.is_some(),
+            away: state.is_author_absent(),
+            chunks: state.manifest.chunks,
+            sealed: cells.iter().map(|cell| cell.sealed).sum(),
+            seconds: state.opened.elapsed().as_secs(),
+            traffic: state.traffic,
+            members,
+            more,
+            cells: cells.into_iter().map(|cell| cell_of(cell, &view.members)).collect(),
+        }
+    }
+
+    /// Describes a member of a job.
+    fn of_member(&self, state: &JobState, member: &MemberView) -> MemberSnapshot {
+        let (ctx, load, node) = (&self.ctx, &member.load, &member.node);
+        let author = state.author.as_ref();
+        let rate = |micros| f64::from(load.threads) * 1e6 / f64::from(micros);
+        let delay = if *node == ctx.node.me {
+            self.standby.delay(ctx, state)
+        } else {
+            author.and_then(|author| author.evidence.notice_of(node))
+        };
+        MemberSnapshot {
+            peer: node.to_string(),
+            name: name_of(ctx, node),
+            alive: member.alive,
+            cores: load.threads,
+            running: load.running,
+            held: member.held,
+            sealed: author.map(|author| author.by.get(node).copied().unwrap_or(0)),
+            rate: if load.chunk_micros == 0 { 0.0 } else { rate(load.chunk_micros) },
+            delay: delay.map(|notice| bounds::cut(notice.text.message, DELAY_BYTES)),
+        }
     }
 }
 
