@@ -30,7 +30,6 @@ use super::observing::bottleneck::{Bottleneck, Usage};
 use super::observing::diagnosis::Evidence;
 use super::observing::snapshot::Traffic;
 use super::observing::work_done::WorkDone;
-use super::running::assets::Assets;
 use super::running::postponed::Postponed;
 use super::running::prefetch::Prefetch;
 use super::running::source::{Holders, LARGE_BYTES};
@@ -186,38 +185,6 @@ impl JobState {
     }
 }
 
-/// Job submitted by this node's user, as passed to the event loop.
-#[derive(Debug)]
-pub struct OwnJob {
-    /// Manifest that describes the job, signed by the author.
-    pub manifest: Signed<Manifest>,
-    /// Key pair for signing messages of the job's author.
-    pub key: Keypair,
-    /// Number of times the author has restarted the job without its earlier outputs.
-    pub term: u64,
-    /// True if the job was started before and is now continued.
-    pub again: bool,
-    /// Program and data files of the job.
-    pub assets: Assets,
-    /// Nodes that may not work on the job, because they were banned from earlier jobs.
-    pub distrusted: Vec<NodeId>,
-    /// Nodes whose results passed checks in earlier jobs, with the number of passed checks.
-    pub credible: Vec<(NodeId, u32)>,
-    /// Inputs of the job's chunks.
-    pub inputs: Arc<Inputs>,
-    /// Outputs of the job's chunks.
-    pub outputs: Arc<Outputs>,
-    /// True if later jobs may reuse the outputs. Only outputs from engines of this node's kind are
-    /// reused.
-    pub for_later: bool,
-    /// Channel for notices to the user about the job.
-    pub notices: mpsc::Sender<Notice>,
-    /// Channel that publishes the progress of the job.
-    pub progress: watch::Sender<Progress>,
-    /// Channel that reports the end of the job.
-    pub ended: oneshot::Sender<End>,
-}
-
 /// Part of a job's state that exists only on the author's node.
 pub struct AuthorSide {
     /// Manifest that describes the job, signed by the author.
@@ -227,7 +194,7 @@ pub struct AuthorSide {
     /// Number of times the author has restarted the job without its earlier outputs.
     pub term: u64,
     /// True if the job was started before and is now continued.
-    again: bool,
+    pub again: bool,
     /// Result of handing the job over to peers, if the author has done so.
     pub handed: Option<Handed>,
     /// Channel for the peers' answers while the job is handed over to them.
@@ -281,40 +248,6 @@ pub struct AuthorSide {
 }
 
 impl AuthorSide {
-    pub fn new(own: OwnJob) -> AuthorSide {
-        let strict = own.manifest.body.options.strict;
-        AuthorSide {
-            manifest: own.manifest,
-            key: own.key,
-            term: own.term,
-            again: own.again,
-            handed: None,
-            handing: None,
-            keepers: BTreeSet::new(),
-            grace: Duration::ZERO,
-            inputs: own.inputs,
-            sealed: own.outputs.sealed().len() as u32,
-            given_up: own.outputs.given_up().len() as u32,
-            by: own.outputs.counts_by_worker(),
-            serves: own.outputs.runs().serves(),
-            distrusted: own.distrusted,
-            credible: own.credible,
-            observations: Observations::default(),
-            work: WorkDone::default(),
-            usage: Usage::default(),
-            acquainted: BTreeSet::new(),
-            outputs: own.outputs,
-            reusable: own.for_later.then(|| EngineKind::new(strict, &essaim_worker::tag())),
-            notices: own.notices,
-            progress: own.progress,
-            ended: own.ended,
-            collecting: CollectingPlaces::default(),
-            lost_files: false,
-            trouble: None,
-            evidence: Evidence::default(),
-        }
-    }
-
     /// Marks a chunk's output as final (sealed), and releases it to the user. Whoever reads the last
     /// output finds the bound that `member` has earned.
     pub fn seal(&mut self, chunk: ChunkIndex, member: &Member) {
@@ -418,7 +351,7 @@ pub struct EngineKind {
 
 impl EngineKind {
     /// Creates the kind of the engine with the tag `tag`, for a job that is `strict` or not.
-    fn new(strict: bool, tag: &str) -> EngineKind {
+    pub fn new(strict: bool, tag: &str) -> EngineKind {
         EngineKind { strict, kind: kind(tag, strict) }
     }
 

@@ -12,17 +12,18 @@ use tracing::Instrument;
 
 use super::{EventLoop, spans};
 use crate::authoring::job_handle::OpenJob;
-use crate::job::OwnJob;
+use crate::job::AuthorSide;
 use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::Finding;
 use crate::observing::snapshot::Snapshot;
+use crate::running::assets::Assets;
 use crate::segment::Segment;
 use crate::wire::VerifiedAnnouncement;
 
 /// Command to the event loop of a node.
 pub enum Command {
-    /// Starts work on a job submitted by this node's user.
-    Open(Box<OwnJob>),
+    /// Starts work on a job submitted by this node's user, with its program and data.
+    Open(Box<AuthorSide>, Assets),
     /// Cancels a job submitted by this node's user.
     Cancel(JobId),
     /// Invites peers to a job that will be handed over to them.
@@ -58,9 +59,9 @@ pub enum Command {
 impl EventLoop {
     pub(super) async fn on_command(&mut self, command: Command) {
         match command {
-            Command::Open(own) => {
-                let span = spans::job(own.manifest.body.id());
-                self.open_own(*own).instrument(span).await;
+            Command::Open(author, assets) => {
+                let span = spans::job(author.manifest.body.id());
+                self.open_own(*author, assets).instrument(span).await;
             }
             Command::Cancel(job) => self.ctx.input(job, Input::Cancel),
             Command::WillDetach(job) => self.ctx.input(job, Input::WillLeave),

@@ -20,7 +20,7 @@ use super::context::Context;
 use super::restoring::{self, Dormant};
 use super::{EventLoop, outputs, spans};
 use crate::failure::NodeFailure;
-use crate::job::{AuthorSide, JobState, OwnJob};
+use crate::job::{AuthorSide, JobState};
 use crate::lending::admission::native_refusal;
 use crate::lending::safekeeping::Safekeeping;
 use crate::lending::weights::Place;
@@ -38,25 +38,22 @@ const BATCHES: usize = 8_192;
 
 impl EventLoop {
     /// Starts work on a job submitted by this node's user.
-    pub(super) async fn open_own(&mut self, own: OwnJob) {
-        let assets = own.assets.clone();
-        let manifest = own.manifest.clone();
+    pub(super) async fn open_own(&mut self, author: AuthorSide, assets: Assets) {
+        let (manifest, is_resumed) = (author.manifest.clone(), author.again);
         let job = manifest.body.id();
         self.ends.reopen(&self.ctx, job).await;
-        self.ctx.node.blobs.serve(job, Arc::clone(&own.inputs));
-        if let Err(error) = outputs::store(&self.ctx, job, &own.outputs) {
+        self.ctx.node.blobs.serve(job, Arc::clone(&author.inputs));
+        if let Err(error) = outputs::store(&self.ctx, job, &author.outputs) {
             warn!(%error, "cannot start the thread that stores outputs");
             return;
         }
-        if own.again {
+        if is_resumed {
             outcome::forget(&self.ctx.node.store, job).await;
         }
         // `essaim peers --mine` may have changed them.
         if let Ok(named) = self.ctx.node.store.own_peers() {
             self.ctx.peers.own_mut().named = named;
         }
-        let is_resumed = own.again;
-        let author = AuthorSide::new(own);
         // The node may be joining the job as a worker, or be a member already.
         self.ctx.jobs.end_joining(&job);
         self.dormant.delete(job).await;

@@ -11,7 +11,8 @@ use essaim_jobs::{
 };
 use essaim_net as net;
 use essaim_store::{
-    CacheKey, Code, Demands, Draft, DraftExt, Inputs, JobRow, SavedJob, SavedJobExt, StoreError,
+    CacheKey, Code, Demands, Draft, DraftExt, Inputs, JobRow, RunsExt, SavedJob, SavedJobExt,
+    StoreError,
 };
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
@@ -19,12 +20,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use super::submission::{NewJob, SubmitError};
-use crate::authoring::job_handle::{Job, Progress};
+use crate::authoring::job_handle::{Job, JobExt, Progress};
 use crate::authoring::reputation::{credible, distrusted};
 use crate::event_loop::Command;
-use crate::job::OwnJob;
+use crate::job::{AuthorSide, EngineKind};
 use crate::running::assets::Assets;
 use crate::running::source::{Holders, Source};
+use crate::segment::Segment;
 use crate::tuning::TUNING;
 use crate::{Node, since_1970};
 
@@ -123,47 +125,49 @@ impl Node {
             (mounted(&inputs, &row.manifest.body, again)?, Vec::new())
         };
         let (notices, notice_queue) = mpsc::channel(NOTICES);
-        let (sealed, given_up) = (outputs.sealed().len(), outputs.given_up().len());
-        let (progress, watching) = watch::channel(Progress {
-            sealed: sealed as u32,
-            given_up: given_up as u32,
-            chunks,
-            ..Progress::default()
-        });
+        let (sealed, given_up) = (outputs.sealed().len() as u32, outputs.given_up().len() as u32);
+        let (progress, watching) =
+            watch::channel(Progress { sealed, given_up, chunks, ..Progress::default() });
         let (ended, ending) = oneshot::channel();
         let manifest = Arc::new(row.manifest.body.clone());
-        let distrusted = distrusted(&self.home)?;
-        let distrusted_count = distrusted.len();
-        let own = OwnJob {
-            distrusted,
-            credible: credible(&self.home)?,
+        let kind = || EngineKind::new(manifest.options.strict, &essaim_worker::tag());
+        let author = AuthorSide {
             manifest: row.manifest,
             key,
             term: row.term,
             again,
-            assets: Assets { program: Input::File(program), data: Arc::clone(&data), held },
             inputs: Arc::clone(&inputs),
             outputs: Arc::clone(&outputs),
-            for_later,
+            reusable: for_later.then(kind),
             notices,
             progress,
             ended,
+            sealed,
+            given_up,
+            by: outputs.counts_by_worker(),
+            serves: outputs.runs().serves(),
+            distrusted: distrusted(&self.home)?,
+            credible: credible(&self.home)?,
+            handed: None,
+            handing: None,
+            keepers: Default::default(),
+            grace: Default::default(),
+            collecting: Default::default(),
+            observations: Default::default(),
+            work: Default::default(),
+            usage: Default::default(),
+            acquainted: Default::default(),
+            lost_files: false,
+            trouble: None,
+            evidence: Default::default(),
         };
-        let command = Command::Open(Box::new(own));
+        let distrusted = author.distrusted.len();
+        let assets = Assets { program: Input::File(program), data: Arc::clone(&data), held };
+        let command = Command::Open(Box::new(author), assets);
         self.commands.send(command).await.map_err(|_| SubmitError::Gone)?;
-        Ok(Job {
-            id,
-            manifest,
-            data,
-            distrusted: distrusted_count,
-            inputs,
-            outputs,
-            again,
-            reused: 0,
-            notices: notice_queue,
-            progress: watching,
-            ended: ending,
-        })
+        let segment = Segment { manifest, inputs, outputs };
+        let job = Job::on_channels(id, segment, data, (notice_queue, watching, ending));
+        Ok(Job { distrusted, again, ..job })
     }
 
     /// Returns a source that fetches blobs from all connected peers, also from those that connect
