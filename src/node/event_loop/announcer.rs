@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
-use super::context::{JobTable, LocalNode, MAX_JOBS};
+use super::context::{Context, MAX_JOBS};
 use crate::job::JobState;
 use crate::since_1970;
 use crate::tuning::TUNING;
@@ -59,69 +59,65 @@ pub(super) struct Announcer {
 
 impl Announcer {
     /// Subscribes to the topic of a job that is being opened, unless this node's user has many.
-    pub(super) async fn subscribe(&mut self, node: &LocalNode, job: JobId, is_own: bool) {
+    pub(super) async fn subscribe(&mut self, ctx: &Context, job: JobId, is_own: bool) {
         if !is_own || self.subscribed.len() < OWN_TOPICS && self.subscribed.insert(job) {
-            node.net.subscribe(Topic::Job(job)).await;
+            ctx.node.net.subscribe(Topic::Job(job)).await;
         }
     }
 
     /// Unsubscribes from the topic of a job that has left the table. Another job of this node's user
     /// may take its place.
-    pub(super) async fn unsubscribe(&mut self, node: &LocalNode, jobs: &JobTable, job: JobId) {
-        node.net.unsubscribe(Topic::Job(job)).await;
+    pub(super) async fn unsubscribe(&mut self, ctx: &Context, job: JobId) {
+        ctx.node.net.unsubscribe(Topic::Job(job)).await;
         if self.subscribed.remove(&job)
-            && let Some(next) = jobs.own().into_iter().find(|own| !self.subscribed.contains(own))
+            && let Some(next) =
+                ctx.jobs.own().into_iter().find(|own| !self.subscribed.contains(own))
         {
-            self.subscribe(node, next, true).await;
+            self.subscribe(ctx, next, true).await;
         }
     }
 
     /// Announces a job without members to the members of a job that has just ended. They have a
     /// free place now, and would be idle until the next regular announcement. The jobs take turns.
-    pub(super) fn offer_waiting_job(
-        &mut self,
-        node: &LocalNode,
-        jobs: &JobTable,
-        members: &BTreeSet<NodeId>,
-    ) {
+    pub(super) fn offer_waiting_job(&mut self, ctx: &Context, members: &BTreeSet<NodeId>) {
         let waits = |state: &&JobState| {
             state.author.is_some() && state.member.ledger().records().is_empty()
         };
-        let waiting = || jobs.states().filter(waits).map(|state| state.location.job);
+        let waiting = || ctx.jobs.states().filter(waits).map(|state| state.location.job);
         let next = waiting().find(|job| Some(*job) > self.offered).or_else(|| waiting().next());
         if let Some(job) = next.filter(|_| !members.is_empty()) {
             self.offered = next;
-            self.announce_directly(node, jobs, &members.iter().copied().collect(), job);
+            self.announce_directly(ctx, &members.iter().copied().collect(), job);
         }
     }
 
     /// Withholds a new job of this node's user if its inputs are large and all peers are far away.
     /// They would join and get no chunk, and their messages would take time from this node's chunks.
-    pub(super) async fn withhold(&mut self, node: &LocalNode, jobs: &mut JobTable, job: JobId) {
-        if self.only.is_some() || !jobs.get(&job).is_some_and(needs_near_peers) {
+    pub(super) async fn withhold(&mut self, ctx: &mut Context, job: JobId) {
+        if self.only.is_some() || !ctx.jobs.get(&job).is_some_and(needs_near_peers) {
             return;
         }
         // The core assumes the speed of this round trip until a nearer member shows a higher one.
-        let (near, peers) = (Tuning::default().rtt_start, node.net.peers().await);
+        let (near, peers) = (Tuning::default().rtt_start, ctx.node.net.peers().await);
         if are_far(peers.iter().map(|peer| peer.rtt), near)
-            && let Some(author) = jobs.author_mut(&job)
+            && let Some(author) = ctx.jobs.author_mut(&job)
         {
             author.usage.uninvited = peers.len() as u32;
             self.withheld.insert(job);
             if self.near_peer.is_empty() {
-                let net = node.net.clone();
+                let net = ctx.node.net.clone();
                 self.near_peer.spawn(async move { net.near_peer(near).await });
             }
         }
     }
 
     /// Announces the withheld jobs with which a peer may be able to help now.
-    pub(super) async fn release(&mut self, node: &LocalNode, jobs: &JobTable) {
+    pub(super) async fn release(&mut self, ctx: &Context) {
         let is_near = self.near_peer.try_join_next().is_some();
-        let is_due = |job: &JobId| is_near || !jobs.get(job).is_some_and(needs_near_peers);
+        let is_due = |job: &JobId| is_near || !ctx.jobs.get(job).is_some_and(needs_near_peers);
         for job in self.withheld.extract_if(.., is_due).collect::<Vec<_>>() {
-            self.greet(node, jobs).await;
-            self.announce(node, jobs, job).await;
+            self.greet(ctx).await;
+            self.announce(ctx, job).await;
         }
         if self.withheld.is_empty() {
             self.near_peer = JoinSet::new();
@@ -129,16 +125,11 @@ impl Announcer {
     }
 
     /// Creates a signed announcement of a job submitted by this node's user, unless it is withheld.
-    pub(super) fn announcement(
-        &self,
-        node: &LocalNode,
-        jobs: &JobTable,
-        job: JobId,
-    ) -> Option<Announcement> {
-        let state = jobs.get(&job).filter(|_| !self.withheld.contains(&job))?;
+    pub(super) fn announcement(&self, ctx: &Context, job: JobId) -> Option<Announcement> {
+        let state = ctx.jobs.get(&job).filter(|_| !self.withheld.contains(&job))?;
         let author = state.author.as_ref()?;
         let until = since_1970() + keep_time(&author.manifest.body.options);
-        let addresses = node.net.contact_addresses();
+        let addresses = ctx.node.net.contact_addresses();
         let addresses =
             addresses.iter().filter_map(|address| Text::try_from(address.to_string()).ok());
         let mut invitation = state.member.invitation();
@@ -147,10 +138,10 @@ impl Announcer {
         }
         let location = AuthorLocation {
             job,
-            node: node.me,
+            node: ctx.node.me,
             addresses: addresses.take(ADDRESSES).collect(),
             term: author.term,
-            seq: node.next_announcement(),
+            seq: ctx.node.next_announcement(),
             until_ms: until.as_millis() as u64,
             left: author.handed.is_some(),
             collected: author.handed.and_then(|handed| handed.collected),
@@ -163,30 +154,30 @@ impl Announcer {
     }
 
     /// Announces unfinished jobs to the swarm, and this node's large blobs on the DHT.
-    pub(super) async fn announce_all(&mut self, node: &LocalNode, jobs: &mut JobTable) {
-        let own = jobs.own();
+    pub(super) async fn announce_all(&mut self, ctx: &mut Context) {
+        let own = ctx.jobs.own();
         let (earlier, later) =
             own.split_at(own.partition_point(|job| Some(*job) <= self.announced));
         for job in later.iter().chain(earlier).take(ANNOUNCED) {
             self.announced = Some(*job);
-            self.announce(node, jobs, *job).await;
+            self.announce(ctx, *job).await;
         }
         if !own.is_empty() {
             // The invitations have changed.
-            self.greet(node, jobs).await;
+            self.greet(ctx).await;
         }
-        self.announce_for_absent(node, jobs).await;
-        self.provide(node, jobs).await;
+        self.announce_for_absent(ctx).await;
+        self.provide(ctx).await;
     }
 
     /// Announces a job of this node's user to the swarm.
-    pub(super) async fn announce(&mut self, node: &LocalNode, jobs: &JobTable, job: JobId) {
+    pub(super) async fn announce(&mut self, ctx: &Context, job: JobId) {
         self.unheard.remove(&job);
         if let Some(only) = &self.only {
-            return self.announce_directly(node, jobs, only, job);
+            return self.announce_directly(ctx, only, job);
         }
-        let Some(announcement) = self.announcement(node, jobs, job) else { return };
-        match node.net.publish(Topic::Jobs, encode(&announcement).into()).await {
+        let Some(announcement) = self.announcement(ctx, job) else { return };
+        match ctx.node.net.publish(Topic::Jobs, encode(&announcement).into()).await {
             Ok(()) => {}
             Err(net::PublishError::NobodyListens) => {
                 self.unheard.insert(job);
@@ -197,24 +188,24 @@ impl Announcer {
 
     /// Repeats the announcements that had no listener, as at the start of a node. Peers that have
     /// connected since then were greeted, but they do not pass a greeting on.
-    pub(super) async fn repeat_unheard(&mut self, node: &LocalNode, jobs: &JobTable) {
+    pub(super) async fn repeat_unheard(&mut self, ctx: &Context) {
         for job in std::mem::take(&mut self.unheard) {
-            self.announce(node, jobs, job).await;
+            self.announce(ctx, job).await;
         }
     }
 
     /// Announces jobs of absent authors if no other node has announced them recently.
-    async fn announce_for_absent(&mut self, node: &LocalNode, jobs: &mut JobTable) {
+    async fn announce_for_absent(&mut self, ctx: &mut Context) {
         let is_absent =
             |state: &&mut JobState| state.announcement.is_some() && state.is_author_absent();
         let mut passed_on = Vec::new();
         let mut due = Vec::new();
-        for state in jobs.states_mut().filter(is_absent) {
+        for state in ctx.jobs.states_mut().filter(is_absent) {
             let job = state.location.job;
             passed_on.push(job);
             // The delay differs from node to node, so that mostly one node announces for all.
             let chance =
-                f64::from(u16::from_le_bytes([node.me.0[0], job.0[0]])) / f64::from(u16::MAX);
+                f64::from(u16::from_le_bytes([ctx.node.me.0[0], job.0[0]])) / f64::from(u16::MAX);
             if state.announced.elapsed() >= TUNING.absent_after.mul_f64(1.0 + chance) {
                 state.announced = Instant::now();
                 let announcement = state.announcement.clone().map(Announcement::from);
@@ -222,50 +213,45 @@ impl Announcer {
             }
         }
         for announcement in due {
-            node.publish(Topic::Jobs, announcement).await;
+            ctx.node.publish(Topic::Jobs, announcement).await;
         }
         if passed_on != self.passed_on {
             self.passed_on = passed_on;
-            self.greet(node, jobs).await;
+            self.greet(ctx).await;
         }
     }
 
     /// Announces this node's complete large blobs on the DHT. Nodes that are connected to no holder
     /// of a blob find one there.
-    pub(super) async fn provide(&mut self, node: &LocalNode, jobs: &JobTable) {
+    pub(super) async fn provide(&mut self, ctx: &Context) {
         let mut here = BTreeSet::new();
-        for blob in jobs.states().flat_map(JobState::large_blobs) {
+        for blob in ctx.jobs.states().flat_map(JobState::large_blobs) {
             if here.len() == net::BLOBS_PROVIDED {
                 break;
             }
             here.insert(blob);
         }
         if here != self.provided {
-            node.net.provide(here.iter().copied()).await;
+            ctx.node.net.provide(here.iter().copied()).await;
             self.provided = here;
         }
     }
 
     /// Sends the announcement of a new job directly to connected peers. Gossip would reach them
     /// later.
-    pub(super) fn announce_directly(
-        &self,
-        node: &LocalNode,
-        jobs: &JobTable,
-        connected: &HashSet<NodeId>,
-        job: JobId,
-    ) {
-        let Some(announcement) = self.announcement(node, jobs, job) else { return };
+    pub(super) fn announce_directly(&self, ctx: &Context, connected: &HashSet<NodeId>, job: JobId) {
+        let Some(announcement) = self.announcement(ctx, job) else { return };
         let message = Direct::Announce(Box::new(announcement));
         let peers = self.only.as_ref().unwrap_or(connected).iter();
-        peers.take(DIRECT_ANNOUNCEMENTS).for_each(|peer| node.post(*peer, &message));
+        peers.take(DIRECT_ANNOUNCEMENTS).for_each(|peer| ctx.node.post(*peer, &message));
     }
 
     /// Sets the job announcements that are sent to newly connected peers.
-    pub(super) async fn greet(&self, node: &LocalNode, jobs: &JobTable) {
-        let own = jobs.own().into_iter().filter(|_| self.only.is_none());
-        let own = own.filter_map(|job| self.announcement(node, jobs, job));
-        let others = self.passed_on.iter().filter_map(|job| jobs.get(job)?.announcement.clone());
+    pub(super) async fn greet(&self, ctx: &Context) {
+        let own = ctx.jobs.own().into_iter().filter(|_| self.only.is_none());
+        let own = own.filter_map(|job| self.announcement(ctx, job));
+        let others =
+            self.passed_on.iter().filter_map(|job| ctx.jobs.get(job)?.announcement.clone());
         let others = others.map(Announcement::from);
         let all = own.chain(others).take(net::GREETINGS);
         let mut free = net::GREETING_BYTES;
@@ -275,7 +261,7 @@ impl Announcer {
                 free.checked_sub(greeting.len()).map(|left| free = left).is_some()
             })
             .collect();
-        if let Err(error) = node.net.set_greetings(greetings).await {
+        if let Err(error) = ctx.node.net.set_greetings(greetings).await {
             warn!(%error, "peers that connect are not told of open jobs");
         }
     }

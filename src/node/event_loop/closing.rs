@@ -64,13 +64,9 @@ impl EventLoop {
             saving::delete(keeping.files).await;
         }
         state.kept.values().for_each(|id| self.ctx.node.blobs.forget(id));
-        self.announcer.unsubscribe(&self.ctx.node, &self.ctx.jobs, job).await;
+        self.announcer.unsubscribe(&self.ctx, job).await;
         if state.author.is_some() && reason.is_some() {
-            self.announcer.offer_waiting_job(
-                &self.ctx.node,
-                &self.ctx.jobs,
-                &self.ctx.peers.connected_members(&state),
-            );
+            self.announcer.offer_waiting_job(&self.ctx, &self.ctx.peers.connected_members(&state));
         }
         if reason.is_some() {
             self.ends.remember_end(job, statement, keep_time(&state.manifest.options));
@@ -106,7 +102,7 @@ impl EventLoop {
                 End { reason, trouble: author.trouble, handed: author.handed, progress, traffic };
             // The receiver may be gone.
             let _ = author.ended.send(end);
-            self.announcer.greet(&self.ctx.node, &self.ctx.jobs).await;
+            self.announcer.greet(&self.ctx).await;
         }
         self.cores.share_threads(&mut self.ctx, &self.accounts);
     }
@@ -196,10 +192,7 @@ impl EventLoop {
         let (answer, mut answers) = mpsc::channel(ANSWERS);
         author.handing = Some(answer);
         let grace = author.grace;
-        let Some(announcement) = self.announcer.announcement(&self.ctx.node, &self.ctx.jobs, job)
-        else {
-            return;
-        };
+        let Some(announcement) = self.announcer.announcement(&self.ctx, job) else { return };
         let last = Direct::Announce(Box::new(announcement));
         let mut waiting = self.ctx.peers.connected().clone();
         for node in &waiting {

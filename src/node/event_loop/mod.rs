@@ -314,7 +314,7 @@ impl EventLoop {
 
     /// Repeats what peers must know, and drops or records what is due.
     async fn on_announce_timer(&mut self) {
-        self.announcer.announce_all(&self.ctx.node, &mut self.ctx.jobs).await;
+        self.announcer.announce_all(&mut self.ctx).await;
         self.ends.repeat(&self.ctx).await;
         self.standby.send_all(&mut self.ctx);
         self.programs.forget_idle(&self.ctx);
@@ -327,9 +327,9 @@ impl EventLoop {
     async fn on_report_timer(&mut self) {
         // New jobs of this node's user reach the swarm while the node's connections come up.
         self.search.begin_planned(&self.ctx);
-        self.announcer.release(&self.ctx.node, &self.ctx.jobs).await;
+        self.announcer.release(&self.ctx).await;
         if self.ctx.peers.count() > 0 {
-            self.announcer.repeat_unheard(&self.ctx.node, &self.ctx.jobs).await;
+            self.announcer.repeat_unheard(&self.ctx).await;
         }
         kept::limit(&mut self.ctx);
         self.cores.share_threads(&mut self.ctx, &self.accounts);
@@ -402,8 +402,8 @@ impl EventLoop {
                     self.ctx.node.publish(Topic::Job(job), bytes).await;
                 }
                 Output::Invite => {
-                    self.announcer.announce(&self.ctx.node, &self.ctx.jobs, job).await;
-                    self.announcer.greet(&self.ctx.node, &self.ctx.jobs).await;
+                    self.announcer.announce(&self.ctx, job).await;
+                    self.announcer.greet(&self.ctx).await;
                 }
                 Output::Ended { reason, word } => return Some((reason, word)),
                 other => {

@@ -74,20 +74,20 @@ impl EventLoop {
         };
         self.open(&manifest, location, None, assets, Some(author)).await;
         if !is_resumed {
-            self.announcer.withhold(&self.ctx.node, &mut self.ctx.jobs, job).await;
+            self.announcer.withhold(&mut self.ctx, job).await;
         }
-        self.announcer.greet(&self.ctx.node, &self.ctx.jobs).await;
+        self.announcer.greet(&self.ctx).await;
         // The job may end before it can use more peers than the connected ones. The next regular
         // announcement reaches the whole swarm, if no invitation comes before it.
         if self.ctx.jobs.get(&job).is_some_and(|state| state.member.invitation().needed > 0) {
-            self.announcer.announce(&self.ctx.node, &self.ctx.jobs, job).await;
+            self.announcer.announce(&self.ctx, job).await;
         }
-        self.announcer.provide(&self.ctx.node, &self.ctx.jobs).await;
+        self.announcer.provide(&self.ctx).await;
         self.standby.send_all(&mut self.ctx);
         // A peer may have connected just before the greetings were set. It is not in `connected`
         // until its event is handled, but the network layer knows it.
         let peers = self.ctx.node.net.peers().await.into_iter().map(|peer| peer.node).collect();
-        self.announcer.announce_directly(&self.ctx.node, &self.ctx.jobs, &peers, job);
+        self.announcer.announce_directly(&self.ctx, &peers, job);
         if is_resumed {
             // Its members may be anywhere, and know only earlier addresses of this node.
             self.search.find_workers(&self.ctx, &self.ends);
@@ -135,7 +135,7 @@ impl EventLoop {
         let (name, role) = (manifest.name.as_str(), manifest.role.as_str());
         let by = manifest.author;
         info!(name, role, chunks = manifest.chunks, author = %by, "job opened");
-        self.announcer.subscribe(&self.ctx.node, job, author.is_some()).await;
+        self.announcer.subscribe(&self.ctx, job, author.is_some()).await;
         let mut dormant = self.dormant.take(job);
         let safekeeping =
             author.is_none().then(|| safekeeping(&self.ctx, &manifest, &assets, dormant.as_ref()));
