@@ -10,12 +10,10 @@ use essaim_base::blob::Pieces;
 use essaim_base::description::{Description, Purpose};
 use essaim_base::machine::all_cpus;
 use essaim_jobs::{
-    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, JobId, Keypair, Leaf, Manifest,
-    NodeId, Signed,
+    AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, JobId, Keypair, Manifest, NodeId,
+    Signed,
 };
-use essaim_store::{
-    CachedBlob, FatalFailure, Inputs, KeptResult, KeptRun, Outputs, RunsExt, SealedChunk,
-};
+use essaim_store::{CachedBlob, FatalFailure, Inputs, Outputs, RunsExt, SealedChunk};
 use essaim_worker::kind;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -143,13 +141,6 @@ impl JobState {
     /// True if the job was restored from the disk, and its author has not returned since.
     pub fn is_restored(&self) -> bool {
         self.safekeeping.as_ref().is_some_and(|keeping| keeping.is_restored)
-    }
-
-    /// Remembers a result for the case that the author leaves without it.
-    pub fn remember(&mut self, chunk: ChunkIndex, leaf: &Leaf, run: Option<KeptRun>) {
-        if let Some(keeping) = &mut self.safekeeping {
-            keeping.add(KeptResult { chunk, leaf: leaf.clone(), run });
-        }
     }
 
     /// Returns the changes that are to be written to the disk now; see [`Save::due`].

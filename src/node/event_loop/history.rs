@@ -30,10 +30,8 @@ impl WorkLog {
 
     /// Counts finished chunks of the job with the given number in the worker pool.
     pub(super) fn add(&mut self, ctx: &Context, number: u32, chunks: usize, cpu_micros: u64) {
-        let job = ctx.jobs.by_number(number).filter(|_| ctx.node.lends);
-        let Some(manifest) = job.and_then(|job| Some(&ctx.jobs.get(&job)?.manifest)) else {
-            return;
-        };
+        let Some(state) = ctx.jobs.numbered(number).filter(|_| ctx.node.lends) else { return };
+        let manifest = &state.manifest;
         let (today, program) = (jiff::Zoned::now().date(), printable_line(manifest.name.as_str()));
         let amount = Amount { chunks: chunks as u64, cpu_micros };
         self.history.add(&today.to_string(), manifest.author, &program, amount);

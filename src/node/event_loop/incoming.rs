@@ -145,11 +145,12 @@ impl EventLoop {
                     self.ctx.input(job, Input::Started { chunk });
                 }
             }
-            PoolEvent::Finished { number, results, cpu_micros, wall_micros } => {
-                self.tabs.on_finished(&mut self.ctx, number, &results, cpu_micros);
-                self.status.on_finished(&results);
+            PoolEvent::Finished { number, finished } => {
+                let (results, cpu_micros) = (&finished.results, finished.cpu_micros);
+                self.tabs.on_finished(&mut self.ctx, number, results, cpu_micros);
+                self.status.on_finished(results);
                 self.work.add(&self.ctx, number, results.len(), cpu_micros);
-                outputs::on_finished(&mut self.ctx, number, results, cpu_micros, wall_micros);
+                outputs::on_finished(&mut self.ctx, number, finished);
             }
             PoolEvent::LostFiles { number } => {
                 if let Some(job) = self.ctx.jobs.by_number(number)
@@ -159,17 +160,14 @@ impl EventLoop {
                 }
             }
             PoolEvent::MetLimit { number, chunk } => {
-                if let Some(job) = self.ctx.jobs.by_number(number)
-                    && let Some(state) = self.ctx.jobs.get_mut(&job)
-                {
+                if let Some(state) = self.ctx.jobs.numbered_mut(number) {
                     state.member.met_limit(chunk);
                     state.safekeeping.iter_mut().for_each(|keeping| keeping.limited.add(chunk));
                 }
             }
             PoolEvent::NoRoom { number, chunk, error } => {
                 self.tabs.on_stopped(number, &[chunk]);
-                if let Some(job) = self.ctx.jobs.by_number(number)
-                    && let Some(state) = self.ctx.jobs.get_mut(&job)
+                if let Some(state) = self.ctx.jobs.numbered_mut(number)
                     && state.member.at_worker().any(|other| other == chunk)
                 {
                     state.postponed.add(chunk, error, Instant::now());

@@ -115,8 +115,13 @@ impl EventLoop {
         match assets {
             Ok(_) if self.leaving => {}
             Ok(assets) => {
-                if !self.make_room_for(node, &announcement).await {
-                    return self.standby.refuse_busy(&self.ctx, &announcement);
+                if self.ctx.jobs.is_full() {
+                    let dropped = to_drop_for(&self.ctx, &self.accounts, node, &announcement);
+                    let Some(dropped) = dropped else {
+                        return self.standby.refuse_busy(&self.ctx, &announcement);
+                    };
+                    info!(dropped = %dropped.short(), "a job is dropped for an author who has no other here");
+                    self.end(dropped, None, None).await;
                 }
                 self.status.on_joined();
                 if let essaim_worker::Input::Bytes(program) = &assets.program {
@@ -140,24 +145,6 @@ impl EventLoop {
                 self.status.on_join_failed(Diagnostic::new(message, ""));
             }
         }
-    }
-
-    /// Drops a job from the table if the table is full. The files of the announced job have
-    /// arrived. Returns false if there is no place for it.
-    async fn make_room_for(
-        &mut self,
-        node: Option<NodeId>,
-        announcement: &VerifiedAnnouncement,
-    ) -> bool {
-        if !self.ctx.jobs.is_full() {
-            return true;
-        }
-        let Some(job) = to_drop_for(&self.ctx, &self.accounts, node, announcement) else {
-            return false;
-        };
-        info!(dropped = %job.short(), "a job is dropped for an author who has no other here");
-        self.end(job, None, None).await;
-        true
     }
 }
 
@@ -222,7 +209,7 @@ async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool 
     let lot = lot(&manifest.program.id, &manifest.author, &ctx.node.me);
     let is_neighbour = ctx.peers.is_connected(&location.node);
     // The user's machines work for one another before strangers do.
-    let own = ctx.peers.own().count_with(&location.node);
+    let own = ctx.peers.own.count_with(&location.node);
     let swarm = own.unwrap_or(ctx.peers.count() + 1);
     let mut peer = Candidate { swarm, joining, lot, is_neighbour };
     if !invitation.is_for(&peer) {

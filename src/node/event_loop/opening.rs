@@ -52,7 +52,7 @@ impl EventLoop {
         }
         // `essaim peers --mine` may have changed them.
         if let Ok(named) = self.ctx.node.store.own_peers() {
-            self.ctx.peers.own_mut().named = named;
+            self.ctx.peers.own.named = named;
         }
         // The node may be joining the job as a worker, or be a member already.
         self.ctx.jobs.end_joining(&job);
@@ -304,9 +304,9 @@ fn start_prefetch(
         number,
         manifest: Arc::clone(manifest),
         source: Source { blobs, net, holders, shared: true, payer },
-        budgets: ctx.tasks.input_budgets(),
+        budgets: ctx.tasks.input_budgets.clone(),
         pool: Arc::clone(&ctx.node.pool),
-        lost: ctx.tasks.lost_inputs(),
+        lost: ctx.tasks.lost_sender.clone(),
         window: BATCHES,
     };
     Prefetch::start(config, ctx.node.alarm.watch(NodeFailure::Prefetch))

@@ -8,11 +8,11 @@ use std::time::Duration;
 use coordinator_free::io::{Input, Notice, Output, RunReport};
 use essaim_base::blob::Blob;
 use essaim_jobs::{
-    BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, FailureNote, JobId, Leaf, Limits, NodeId,
-    Receipt, bounds, encode,
+    BlobId, BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, Leaf, Limits, NodeId, Receipt,
+    bounds, encode,
 };
 use essaim_net::SLOWEST;
-use essaim_store::{KeptRun, Output as Collected, Outputs, Written};
+use essaim_store::{Blobs, KeptResult, KeptRun, Output as Collected, Outputs, Written};
 use essaim_worker::Request;
 use futures::future::Abortable;
 use tokio::task::spawn_blocking;
@@ -25,6 +25,7 @@ use crate::authoring::handover;
 use crate::failure::NodeFailure;
 use crate::job::JobState;
 use crate::running::prefetch::ticket;
+use crate::running::reports::Finished;
 use crate::running::source::{Lack, Source};
 use crate::tuning::TUNING;
 
@@ -44,43 +45,32 @@ pub(super) fn carry_out(ctx: &mut Context, job: JobId, output: Output) {
             ctx.node.pool.submit(Request::Stop { tickets });
         }
         Output::Keep { chunk, worker, leaf } => copy(ctx, job, chunk, worker, leaf),
-        Output::Release(chunks) => release(ctx, job, &chunks),
+        Output::Release(chunks) => {
+            let released = state.kept.extract_if(|chunk, _| chunks.contains(*chunk));
+            released.for_each(|(_, id)| ctx.node.blobs.forget(&id));
+        }
         Output::Collect { chunk, worker, leaf, run } => {
             collect(ctx, job, chunk, worker, leaf, &run);
         }
         Output::Compare { chunk, digest } => compare(ctx, job, chunk, digest),
-        Output::Notice(notice) => on_notice(ctx, job, notice),
+        Output::Notice(notice) => on_notice(state, ctx.node.me, notice),
         Output::Send { .. } | Output::Gossip(_) | Output::Invite | Output::Ended { .. } => {
             unreachable!("the event loop handles these")
         }
     }
 }
 
-/// Deletes stored outputs that a job no longer needs.
-fn release(ctx: &mut Context, job: JobId, chunks: &ChunkSet) {
-    let Some(state) = ctx.jobs.get_mut(&job) else { return };
-    let blobs = &ctx.node.blobs;
-    state.kept.retain(|chunk, id| {
-        let is_released = chunks.contains(*chunk);
-        if is_released {
-            blobs.forget(id);
-        }
-        !is_released
-    });
-}
-
-/// Records a notice about a job, such as a failed chunk, and informs the job's user.
-fn on_notice(ctx: &mut Context, job: JobId, notice: Notice) {
-    let Some(JobState { author: Some(author), member, .. }) = ctx.jobs.get_mut(&job) else {
-        return;
-    };
+/// Records a notice about a job, such as a failed chunk, and informs the job's user. `me` is this
+/// node.
+fn on_notice(state: &mut JobState, me: NodeId, notice: Notice) {
+    let JobState { author: Some(author), member, .. } = state else { return };
     let now = Instant::now();
     match &notice {
         Notice::Sealed { chunk, worker } => {
             *author.by.entry(*worker).or_default() += 1;
             author.evidence.on_sealed(*worker, now);
             author.seal(*chunk, member);
-            author.count_work(*chunk, *worker, ctx.node.me);
+            author.count_work(*chunk, *worker, me);
             // The progress shows sealed chunks.
             return;
         }
@@ -131,16 +121,13 @@ fn copy(ctx: &mut Context, job: JobId, chunk: ChunkIndex, worker: NodeId, leaf: 
     if state.is_full {
         return;
     }
-    let Leaf::Blob(name) = leaf else {
-        state.remember(chunk, &leaf, None);
-        return ctx.input(job, Input::Kept { chunk, leaf });
-    };
+    let Leaf::Blob(name) = leaf else { return on_copied(ctx, job, chunk, leaf) };
     if !is_promised(&state.manifest.options.limits, name) {
         return;
     }
     let Some(queued) = ctx.tasks.queue_copy() else { return };
     let payer = state.payer();
-    let permits = ctx.tasks.copying();
+    let permits = Arc::clone(&ctx.tasks.copying);
     let net = ctx.node.net.sharing(Arc::clone(&permits));
     let source = Source::only(&ctx.node.blobs, &net, worker, payer);
     ctx.tasks.spawn_event(async move {
@@ -235,7 +222,7 @@ fn collect(
 
 /// Starts the thread that writes a job's outputs to disk. The thread runs until the job ends.
 pub(super) fn store(ctx: &Context, job: JobId, outputs: &Arc<Outputs>) -> std::io::Result<()> {
-    let (outputs, sender) = (Arc::clone(outputs), ctx.tasks.sender());
+    let (outputs, sender) = (Arc::clone(outputs), ctx.tasks.sender.clone());
     let guard = ctx.node.alarm.watch(NodeFailure::Outputs);
     let thread = std::thread::Builder::new().name("outputs".into());
     thread.spawn(move || {
@@ -249,53 +236,46 @@ pub(super) fn store(ctx: &Context, job: JobId, outputs: &Arc<Outputs>) -> std::i
 }
 
 /// Keeps the results of chunks that this node has run, and passes them to the job's state machine.
-pub(super) fn on_finished(
-    ctx: &mut Context,
-    number: u32,
-    results: Vec<(ChunkIndex, Leaf)>,
-    cpu_micros: u64,
-    wall_micros: u64,
-) {
-    let Some(job) = ctx.jobs.by_number(number) else {
+pub(super) fn on_finished(ctx: &mut Context, number: u32, finished: Finished) {
+    let Finished { results, cpu_micros, wall_micros } = finished;
+    let Some(state) = ctx.jobs.numbered_mut(number) else {
         // The job has ended meanwhile, and nobody fetches these outputs.
         let stored = results.iter().filter_map(|(_, leaf)| stored_blob(leaf));
         return stored.for_each(|id| ctx.node.blobs.forget(&id));
     };
-    if let Some(state) = ctx.jobs.get_mut(&job) {
-        let count = results.len().max(1) as u64;
-        let run = KeptRun { cpu_micros: cpu_micros / count, wall_micros: wall_micros / count };
-        for (chunk, leaf) in &results {
-            state.remember(*chunk, leaf, Some(run));
-            state.postponed.drop_chunks(&[*chunk]);
-            let before = stored_blob(leaf).and_then(|id| state.kept.insert(*chunk, id));
-            if let Some(before) = before {
-                ctx.node.blobs.forget(&before);
-            }
-        }
-        if let Some(author) = &mut state.author {
-            author.work.measure(results.len() as u32, Duration::from_micros(cpu_micros));
-        }
-        let is_first = !std::mem::replace(&mut state.has_run, true);
-        if let Some(author) = state.author_node.filter(|_| is_first) {
-            accounts::introduce(ctx, author);
-        }
+    let (job, count) = (state.location.job, results.len().max(1) as u64);
+    let run = KeptRun { cpu_micros: cpu_micros / count, wall_micros: wall_micros / count };
+    for (chunk, leaf) in &results {
+        keep(state, &ctx.node.blobs, *chunk, leaf, Some(run));
+        state.postponed.drop_chunks(&[*chunk]);
+    }
+    if let Some(author) = &mut state.author {
+        author.work.measure(results.len() as u32, Duration::from_micros(cpu_micros));
+    }
+    let is_first = !std::mem::replace(&mut state.has_run, true);
+    if let Some(author) = state.author_node.filter(|_| is_first) {
+        accounts::introduce(ctx, author);
     }
     ctx.input(job, Input::Finished { results, cpu_micros, wall_micros });
 }
 
 /// Keeps an output that this node has copied from another member.
 pub(super) fn on_copied(ctx: &mut Context, job: JobId, chunk: ChunkIndex, leaf: Leaf) {
-    match ctx.jobs.get_mut(&job) {
-        Some(state) => {
-            // The output of a chunk may be copied several times.
-            let before = stored_blob(&leaf).and_then(|id| state.kept.insert(chunk, id));
-            if let Some(before) = before {
-                ctx.node.blobs.forget(&before);
-            }
-            state.remember(chunk, &leaf, None);
-            ctx.input(job, Input::Kept { chunk, leaf });
-        }
-        None => stored_blob(&leaf).iter().for_each(|id| ctx.node.blobs.forget(id)),
+    let Some(state) = ctx.jobs.get_mut(&job) else {
+        return stored_blob(&leaf).iter().for_each(|id| ctx.node.blobs.forget(id));
+    };
+    keep(state, &ctx.node.blobs, chunk, &leaf, None);
+    ctx.input(job, Input::Kept { chunk, leaf });
+}
+
+/// Keeps a result until the author has collected it, also for the case that the author leaves without
+/// it. A chunk may be run or copied several times: its stored output replaces an earlier one.
+fn keep(state: &mut JobState, blobs: &Blobs, chunk: ChunkIndex, leaf: &Leaf, run: Option<KeptRun>) {
+    if let Some(keeping) = &mut state.safekeeping {
+        keeping.add(KeptResult { chunk, leaf: leaf.clone(), run });
+    }
+    if let Some(before) = stored_blob(leaf).and_then(|id| state.kept.insert(chunk, id)) {
+        blobs.forget(&before);
     }
 }
 

@@ -104,11 +104,8 @@ impl IdlePrograms {
     fn add(&mut self, program: ProgramId, now: Instant) -> Option<ProgramId> {
         self.remove(program);
         self.0.push_back((program, now));
-        if self.0.len() > MAX_PROGRAMS {
-            self.0.pop_front().map(|(oldest, _)| oldest)
-        } else {
-            None
-        }
+        let is_full = self.0.len() > MAX_PROGRAMS;
+        self.0.pop_front_if(|_| is_full).map(|(oldest, _)| oldest)
     }
 
     /// Removes a program from the cache of unused programs, because a job needs it again.
@@ -119,11 +116,8 @@ impl IdlePrograms {
     /// Removes and returns a compiled program that has been unused for 10 s.
     #[must_use]
     fn pop_due(&mut self, now: Instant) -> Option<ProgramId> {
-        let (_, since) = self.0.front()?;
-        if now.duration_since(*since) < TUNING.program_kept_for {
-            return None;
-        }
-        self.0.pop_front().map(|(oldest, _)| oldest)
+        let due = self.0.pop_front_if(|(_, since)| now - *since >= TUNING.program_kept_for);
+        due.map(|(oldest, _)| oldest)
     }
 }
 

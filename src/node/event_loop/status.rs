@@ -98,16 +98,11 @@ impl StatusBoard {
         self.input_problem = Some(problem);
     }
 
-    /// Records whether peers can find this node on the DHT.
-    fn set_announced(&mut self, is_announced: bool) {
-        self.is_announced = is_announced;
-    }
-
     /// Updates the progress of all jobs, and publishes the status of the node.
     pub(super) fn refresh(&mut self, ctx: &mut Context, lent: Lent) {
         ctx.jobs.states_mut().for_each(|state| refresh(state, &ctx.node, ctx.peers.connected()));
         self.vigil.set(ctx.jobs.states().any(|state| state.author.is_some()));
-        self.set_announced(ctx.node.net.is_announced());
+        self.is_announced = ctx.node.net.is_announced();
         self.is_outdated = *ctx.node.net.outdated().borrow();
         self.report(&ctx.jobs, ctx.node.cpus, lent, ctx.peers.count());
     }
@@ -194,7 +189,7 @@ mod tests {
         let watchers = watch::channel(Status::default()).0;
         let mut board = StatusBoard::new(watchers, output_problem, ProgressGauges::default());
         let mut trouble = |is_announced| {
-            board.set_announced(is_announced);
+            board.is_announced = is_announced;
             board.report(&JobTable::default(), 1, Lent::default(), 1);
             board.current().trouble.map(|trouble| trouble.inline())
         };

@@ -137,7 +137,7 @@ impl Tabs {
             TabEvent::Reply(connection, reply, payload) => {
                 let Some(tab) = self.roster.of_connection(connection) else { return };
                 let job = reply.job().and_then(|number| {
-                    Some((state_of(ctx, number)?, self.chosen.get_mut(&number)?.as_mut()?))
+                    Some((ctx.jobs.numbered(number)?, self.chosen.get_mut(&number)?.as_mut()?))
                 });
                 let is_expected = job.is_some_and(|(state, (_, dispatch))| {
                     // Other members cannot take a withheld chunk from a node that stands still.
@@ -165,7 +165,7 @@ impl Tabs {
 
     fn on_fetched(&mut self, ctx: &Context, number: u32, chunks: Vec<Chunk>) {
         if let (Some(state), Some(Some((_, dispatch)))) =
-            (state_of(ctx, number), self.chosen.get_mut(&number))
+            (ctx.jobs.numbered(number), self.chosen.get_mut(&number))
         {
             for chunk in chunks {
                 let index = of_ticket(chunk.ticket).1;
@@ -175,11 +175,8 @@ impl Tabs {
     }
 
     fn on_prepared(&mut self, ctx: &Context, number: u32, prepared: Result<Prepared, Diagnostic>) {
-        let (Some(state), Some(candidate)) =
-            (state_of(ctx, number), self.candidates.get_mut(&number))
-        else {
-            return;
-        };
+        let Some(state) = ctx.jobs.numbered(number) else { return };
+        let Some(candidate) = self.candidates.get_mut(&number) else { return };
         match prepared {
             Ok(program) => {
                 self.recent = Some(program.clone());
@@ -207,7 +204,7 @@ impl Tabs {
             self.choose(ctx, programs);
         }
         for (number, job) in &mut self.chosen {
-            let (Some(state), Some((offer, dispatch))) = (state_of(ctx, *number), job) else {
+            let (Some(state), Some((offer, dispatch))) = (ctx.jobs.numbered(*number), job) else {
                 continue;
             };
             let (threads, id) = (state.member.own_threads(), state.location.job);
@@ -238,7 +235,7 @@ impl Tabs {
                 break;
             }
             let is_new = candidate.obstacle.is_none() && !self.chosen.contains_key(number);
-            let Some(state) = state_of(ctx, *number).filter(|_| is_new) else { continue };
+            let Some(state) = ctx.jobs.numbered(*number).filter(|_| is_new) else { continue };
             // A node without cores compiles a program only for the checks.
             programs.load(ctx, state, &candidate.program, &candidate.spec);
             if !state.ready {
@@ -275,8 +272,7 @@ impl Tabs {
             let obstacle = candidate.obstacle.clone().or_else(|| self.obstacle_of_tab(*number));
             let notice = obstacle.or_else(|| deserted.clone()).filter(|_| is_invited);
             let notice = notice.map(|text| StandbyNotice::new(Cause::Refuses, text));
-            let Some(state) = ctx.jobs.by_number(*number).and_then(|it| ctx.jobs.get_mut(&it))
-            else {
+            let Some(state) = ctx.jobs.numbered_mut(*number) else {
                 continue;
             };
             if candidate.obstacle.is_none() && state.is_of_user() && jobs.len() < JOBS {
@@ -321,10 +317,6 @@ impl Tabs {
         };
         dispatch.parts.iter().filter_map(member).collect()
     }
-}
-
-fn state_of(ctx: &Context, number: u32) -> Option<&JobState> {
-    ctx.jobs.get(&ctx.jobs.by_number(number)?)
 }
 
 /// True if this node can run chunks of a job now. A node without cores always has one for checks.

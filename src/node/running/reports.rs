@@ -12,7 +12,7 @@ use essaim_worker::{Failure, ProgramError, ProgramId, Report};
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, warn};
 
-use super::prefetch::of_ticket;
+use super::prefetch::{of_ticket, ticket};
 use crate::tuning::TUNING;
 
 /// Maximum number of queued report batches from the worker pool. When the queue is full, the pool's
@@ -34,7 +34,7 @@ pub enum PoolEvent {
     /// The worker pool has started a chunk.
     Started { number: u32, chunk: ChunkIndex },
     /// The worker pool has finished chunks of one job.
-    Finished { number: u32, results: Vec<(ChunkIndex, Leaf)>, cpu_micros: u64, wall_micros: u64 },
+    Finished { number: u32, finished: Finished },
     /// A program has printed nothing on a chunk, but wrote files, which are lost.
     LostFiles { number: u32 },
     /// A chunk has met a limit of its job, and went on. Its result follows.
@@ -54,10 +54,10 @@ enum Unstored {
 
 /// Results of finished chunks of one job, collected from a batch of worker reports.
 #[derive(Default)]
-struct Finished {
-    results: Vec<(ChunkIndex, Leaf)>,
-    cpu_micros: u64,
-    wall_micros: u64,
+pub struct Finished {
+    pub results: Vec<(ChunkIndex, Leaf)>,
+    pub cpu_micros: u64,
+    pub wall_micros: u64,
 }
 
 /// Progress of each running chunk in percent, as reported by its program. The key is the chunk's
@@ -68,11 +68,8 @@ pub struct ProgressGauges(Arc<Mutex<BTreeMap<u64, u8>>>);
 impl ProgressGauges {
     /// Returns the progress of each running chunk of one job, in percent.
     pub fn of(&self, number: u32) -> Vec<u8> {
-        let all = self.lock();
-        all.iter()
-            .filter(|(ticket, _)| of_ticket(**ticket).0 == number)
-            .map(|(_, percent)| *percent)
-            .collect()
+        let tickets = ticket(number, ChunkIndex(0))..=ticket(number, ChunkIndex(u32::MAX));
+        self.lock().range(tickets).map(|(_, percent)| *percent).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u8>> {
@@ -188,11 +185,11 @@ impl Reporter {
                     ..
                 } => {
                     self.gauges.lock().remove(&ticket);
+                    let (number, chunk) = of_ticket(ticket);
                     if lost_files {
-                        done.push(PoolEvent::LostFiles { number: of_ticket(ticket).0 });
+                        done.push(PoolEvent::LostFiles { number });
                     }
                     if met_limit {
-                        let (number, chunk) = of_ticket(ticket);
                         done.push(PoolEvent::MetLimit { number, chunk });
                     }
                     let coming = self.coming().remove(&ticket);
@@ -204,7 +201,6 @@ impl Reporter {
                         Ok(leaf) => leaf,
                         Err(Unstored::Failed(note)) => Leaf::Failed(note),
                         Err(Unstored::NoRoom(error)) => {
-                            let (number, chunk) = of_ticket(ticket);
                             done.push(PoolEvent::NoRoom { number, chunk, error });
                             continue;
                         }
@@ -222,9 +218,10 @@ impl Reporter {
                 }
             }
         }
-        for (number, Finished { results, cpu_micros, wall_micros }) in finished {
-            debug!(number, chunks = ?results.iter().map(|(chunk, _)| chunk.0).collect::<Vec<_>>(), "ran");
-            done.push(PoolEvent::Finished { number, results, cpu_micros, wall_micros });
+        for (number, finished) in finished {
+            let chunks = finished.results.iter().map(|(chunk, _)| chunk.0);
+            debug!(number, chunks = ?chunks.collect::<Vec<_>>(), "ran");
+            done.push(PoolEvent::Finished { number, finished });
         }
         done
     }
@@ -356,7 +353,7 @@ mod tests {
                 PoolEvent::NoRoom { number, chunk, error } => {
                     unstored.push((number, chunk.0, error.bytes));
                 }
-                PoolEvent::Finished { number, results, .. } => stored.push((number, results)),
+                PoolEvent::Finished { number, finished } => stored.push((number, finished.results)),
                 _ => panic!("another event"),
             }
         }

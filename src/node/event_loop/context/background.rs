@@ -75,11 +75,15 @@ impl TaskEvent {
 pub struct BackgroundTasks {
     alarm: Alarm,
     events: mpsc::Receiver<TaskEvent>,
-    sender: mpsc::Sender<TaskEvent>,
+    /// Channel through which threads send results to the event loop.
+    pub sender: mpsc::Sender<TaskEvent>,
     lost_inputs: mpsc::Receiver<LostInput>,
-    lost_sender: mpsc::Sender<LostInput>,
-    input_budgets: InputBudgets,
-    copying: Arc<Semaphore>,
+    /// Channel for reporting inputs that could not be fetched.
+    pub lost_sender: mpsc::Sender<LostInput>,
+    /// Limits on the memory and disk space of prefetched inputs.
+    pub input_budgets: InputBudgets,
+    /// Semaphore that limits how many outputs are copied at the same time.
+    pub copying: Arc<Semaphore>,
     queued_copies: Arc<Semaphore>,
 }
 
@@ -102,14 +106,10 @@ impl BackgroundTasks {
 
     /// Waits for the next result of a background task.
     pub async fn next(&mut self) -> TaskEvent {
-        let event = tokio::select! {
-            event = self.events.recv() => event,
-            lost = self.lost_inputs.recv() => lost.map(TaskEvent::InputLost),
-        };
-        match event {
-            Some(event) => event,
-            // Both senders are in `self`, so the channels stay open.
-            None => std::future::pending().await,
+        // Both senders are in `self`, so the channels stay open.
+        tokio::select! {
+            Some(event) = self.events.recv() => event,
+            Some(lost) = self.lost_inputs.recv() => TaskEvent::InputLost(lost),
         }
     }
 
@@ -139,29 +139,9 @@ impl BackgroundTasks {
         });
     }
 
-    /// Returns the channel through which threads send results to the event loop.
-    pub fn sender(&self) -> mpsc::Sender<TaskEvent> {
-        self.sender.clone()
-    }
-
-    /// Returns the channel for reporting inputs that could not be fetched.
-    pub fn lost_inputs(&self) -> mpsc::Sender<LostInput> {
-        self.lost_sender.clone()
-    }
-
-    /// Returns the limits on the memory and disk space of prefetched inputs.
-    pub fn input_budgets(&self) -> InputBudgets {
-        self.input_budgets.clone()
-    }
-
     /// Reserves a place in the queue of outputs to copy. Returns `None` if the queue is full.
     pub fn queue_copy(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.queued_copies).try_acquire_owned().ok()
-    }
-
-    /// Returns the semaphore that limits how many outputs are copied at the same time.
-    pub fn copying(&self) -> Arc<Semaphore> {
-        Arc::clone(&self.copying)
     }
 }
 

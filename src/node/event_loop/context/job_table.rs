@@ -107,6 +107,16 @@ impl JobTable {
         self.numbers.get(&number).copied()
     }
 
+    /// Returns the state of a job, given its number in the worker pool.
+    pub fn numbered(&self, number: u32) -> Option<&JobState> {
+        self.open.get(self.numbers.get(&number)?)
+    }
+
+    /// Returns a mutable reference to the state of a job, given its number in the worker pool.
+    pub fn numbered_mut(&mut self, number: u32) -> Option<&mut JobState> {
+        self.open.get_mut(self.numbers.get(&number)?)
+    }
+
     /// Adds a job to the table of this node's jobs.
     pub fn insert(&mut self, job: JobId, state: JobState) {
         self.numbers.insert(state.number, job);

@@ -17,7 +17,8 @@ pub struct Peers {
     connected: HashSet<NodeId>,
     /// IP address of each connected peer.
     addresses: HashMap<NodeId, IpAddr>,
-    own: OwnNodes,
+    /// Nodes that belong to this node's user.
+    pub own: OwnNodes,
 }
 
 impl Peers {
@@ -49,15 +50,6 @@ impl Peers {
 
     pub fn count(&self) -> usize {
         self.connected.len()
-    }
-
-    /// Returns the nodes that belong to this node's user.
-    pub fn own(&self) -> &OwnNodes {
-        &self.own
-    }
-
-    pub fn own_mut(&mut self) -> &mut OwnNodes {
-        &mut self.own
     }
 
     /// Returns the living members of a job that are connected to this node.
