@@ -83,8 +83,9 @@ impl EventLoop {
                 self.diagnoses.on_end(job, author.evidence.bottleneck);
                 let (node, evidence) = (&self.ctx.node, std::mem::take(&mut author.evidence));
                 let is_handed_over = reason.is_none() && author.handed.is_some();
-                let end = LocalEnd { reason, evidence, is_handed_over };
-                outcome::record(&node.store, segment, end, node.me, node.net.names().clone()).await;
+                let (me, names) = (node.me, node.net.names().clone());
+                let end = LocalEnd { reason, evidence, is_handed_over, me, names };
+                outcome::record(&node.store, segment, end).await;
             }
             if member.view().checks.unchecked + member.bound().doubted() > 0 {
                 author.outputs.runs().set_unchecked();

@@ -178,8 +178,7 @@ impl EventLoop {
 
     fn on_program_refused(&mut self, program: ProgramId, error: &ProgramError) {
         warn!(%error, "a job's program was refused");
-        let text = Diagnostic::new(error, error.hint());
-        let notice = StandbyNotice::new(Cause::ProgramRefused, text);
+        let notice = StandbyNotice::of(Cause::ProgramRefused, error, error.hint());
         let states = self.ctx.jobs.states().filter(|state| state.program == program);
         for job in states.map(|state| state.location.job).collect::<Vec<_>>() {
             self.refuse(job, &notice);

@@ -137,7 +137,7 @@ impl EventLoop {
                     Lack::Missing(_) | Lack::InputFile(_) => Cause::DataMissing,
                     Lack::Disk(_) => Cause::DiskFull,
                 };
-                let notice = StandbyNotice::new(cause, Diagnostic::new(&lack, ""));
+                let notice = StandbyNotice::of(cause, &lack, "");
                 let author = announcement.location().node;
                 self.standby.send(&self.ctx, author, Some(job), Some(&notice));
                 let name = printable(&announcement.manifest().name);

@@ -84,21 +84,16 @@ impl Standby {
             && let Some(compilation) = ctx.node.pool.compilation(program)
         {
             if state.description.native.is_some() {
-                let text = Diagnostic::new(
-                    "unpacking the program",
-                    "wait: it is unpacked once per machine",
-                );
-                return Some(StandbyNotice::new(Cause::Preparing, text));
+                let hint = "wait: it is unpacked once per machine";
+                return Some(StandbyNotice::of(Cause::Preparing, "unpacking the program", hint));
             }
             let bytes = state.manifest.program.len;
             return Some(StandbyNotice::compiling(bytes, compilation, is_crowded));
         }
         if state.is_full {
-            let text = Diagnostic::new(
-                "it keeps as many of the author's results as it can",
-                "it continues once the author has collected some of them",
-            );
-            return Some(StandbyNotice::new(Cause::DiskFull, text));
+            let message = "it keeps as many of the author's results as it can";
+            let hint = "it continues once the author has collected some of them";
+            return Some(StandbyNotice::of(Cause::DiskFull, message, hint));
         }
         (state.ready && is_crowded).then(StandbyNotice::slowed)
     }
@@ -143,7 +138,7 @@ impl Standby {
                     "wait, or join with --when always",
                 ),
             };
-            return Some(StandbyNotice::new(cause, Diagnostic::new(message, hint)));
+            return Some(StandbyNotice::of(cause, message, hint));
         }
         let problem = self.output_problem.borrow().clone();
         problem.map(|problem| StandbyNotice::new(Cause::DiskFull, problem))
@@ -167,15 +162,14 @@ impl Standby {
     /// that has ended by this node's clock.
     pub(super) fn refuse_clock(&mut self, ctx: &Context, author: NodeId, job: JobId) {
         let message = "its clock and the clock of your machine differ by more than a day";
-        let text = Diagnostic::new(message, "set the clock that is wrong");
-        let notice = StandbyNotice::new(Cause::Refuses, text);
+        let notice = StandbyNotice::of(Cause::Refuses, message, "set the clock that is wrong");
         self.send(ctx, author, Some(job), Some(&notice));
     }
 
     /// Tells the author of a job that this node has no place for it.
     pub(super) fn refuse_busy(&mut self, ctx: &Context, announcement: &VerifiedAnnouncement) {
-        let text = Diagnostic::new("it has too many other jobs", "it tries again later");
-        let notice = StandbyNotice::new(Cause::Busy, text);
+        let notice =
+            StandbyNotice::of(Cause::Busy, "it has too many other jobs", "it tries again later");
         let AuthorLocation { job, node, .. } = *announcement.location();
         self.send(ctx, node, Some(job), Some(&notice));
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use essaim_jobs::native::Native;
-use essaim_jobs::{AuthorId, Diagnostic, JobOptions, Manifest, ability};
+use essaim_jobs::{AuthorId, JobOptions, Manifest, ability};
 use essaim_worker::native::Host;
 
 use crate::observing::diagnosis::Cause;
@@ -68,7 +68,7 @@ impl Admission {
         } else {
             return None;
         };
-        Some(StandbyNotice::new(cause, Diagnostic::new(message, hint)))
+        Some(StandbyNotice::of(cause, message, hint))
     }
 
     /// Returns the time for which the node keeps a job while its author is absent.
@@ -89,10 +89,7 @@ pub(crate) fn native_refusal(
     let native = native?;
     let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
         let hint = "its owner can allow native programs with `essaim join --native`";
-        return Some(StandbyNotice::new(
-            Cause::Refuses,
-            Diagnostic::new("it runs no native programs", hint),
-        ));
+        return Some(StandbyNotice::of(Cause::Refuses, "it runs no native programs", hint));
     };
     host.refusal(native, cores).map(|text| StandbyNotice::new(Cause::Refuses, text))
 }

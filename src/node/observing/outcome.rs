@@ -57,12 +57,12 @@ pub struct JobOutcome {
 
 impl JobOutcome {
     /// Creates the outcome of a job that ends now. Reads the disk.
-    fn now(segment: Segment, end: &LocalEnd, me: NodeId) -> JobOutcome {
-        let LocalEnd { reason, evidence, is_handed_over } = end;
+    fn now(segment: Segment, end: LocalEnd) -> JobOutcome {
+        let LocalEnd { reason, evidence, is_handed_over, me, names } = end;
         let (manifest, command) = (Arc::clone(&segment.manifest), segment.inputs.command());
         let (sealed, failed) = (segment.outputs.sealed(), segment.outputs.failed());
         let unfinished = IntervalSet::from(0..manifest.chunks).difference(&sealed);
-        let mut findings = evidence.of_end(*reason, &failed, me, Instant::now());
+        let mut findings = evidence.of_end(reason, &failed, me, Instant::now());
         let divided = segment.outputs.divided();
         findings.retain(|it| !it.passed || it.chunk.is_none_or(|it| !divided.contains(it)));
         findings.splice(1..1, failed.iter().take(FINDINGS).map(Finding::of_given_up));
@@ -78,9 +78,9 @@ impl JobOutcome {
             failed_chunks: Some(failed).filter(is_short),
             unfinished_chunks: Some(unfinished).filter(is_short),
             ended_ms: since_1970().as_millis() as u64,
-            is_handed_over: *is_handed_over,
+            is_handed_over,
             command,
-            findings,
+            findings: findings.into_iter().map(|found| found.with_names(&names)).collect(),
         }
     }
 
@@ -99,7 +99,7 @@ impl JobOutcome {
         let first = self.findings.first_mut()?;
         let found = match failure {
             Some(note) => Finding::of_failure(note),
-            None if first.is_of_fold() => of_success(self.failed.into()),
+            None if first.is_of_fold() => Finding::of_success(self.failed.into()),
             None => return None,
         };
         let is_new = std::mem::replace(first, found.clone()) != found;
@@ -113,15 +113,9 @@ impl JobOutcome {
         let is_divided = |chunk: u32| divided.contains(chunk.wrapping_sub(self.first_chunk));
         self.findings.retain(|found| !(found.given_up && found.chunk.is_some_and(is_divided)));
         let end = self.findings.first_mut().filter(|it| it.cause == Cause::SomeFailed);
-        end.into_iter().for_each(|end| *end = of_success(count));
+        end.into_iter().for_each(|end| *end = Finding::of_success(count));
         (self.failed, self.failed_chunks) = (count as u32, Some(failed).filter(is_short));
         Some(self)
-    }
-
-    /// Adds the names of the peers that the findings mention.
-    fn with_names(self, names: &PeerNames) -> JobOutcome {
-        let findings = self.findings.into_iter().map(|finding| finding.with_names(names)).collect();
-        JobOutcome { findings, ..self }
     }
 
     /// Returns the direct cause of the job's end.
@@ -166,12 +160,6 @@ impl JobOutcome {
     }
 }
 
-/// Returns the finding about a job that has run to its end, in which `failed` chunks have failed.
-fn of_success(failed: u64) -> Finding {
-    let some = Finding { number: Some(failed), ..Finding::of(Cause::SomeFailed) };
-    if failed == 0 { Finding::of(Cause::Done) } else { some }
-}
-
 fn is_short(chunks: &IntervalSet) -> bool {
     chunks.spans().len() <= INTERVALS
 }
@@ -184,22 +172,19 @@ pub(crate) struct LocalEnd {
     pub evidence: Evidence,
     /// True if peers continue the job, because this node has handed it over to them.
     pub is_handed_over: bool,
+    /// Identifier of this node.
+    pub me: NodeId,
+    /// Names of the peers.
+    pub names: PeerNames,
 }
 
-/// Saves the outcome of a job that ends now in the database. `segment` contains the job's outputs,
-/// and `names` the names of the peers. An error is only logged, because the job itself is over.
-pub(crate) async fn record(
-    store: &Arc<Store>,
-    segment: Segment,
-    end: LocalEnd,
-    me: NodeId,
-    names: PeerNames,
-) {
+/// Saves the outcome of a job that ends now in the database. `segment` contains the job's outputs.
+/// An error is only logged, because the job itself is over.
+pub(crate) async fn record(store: &Arc<Store>, segment: Segment, end: LocalEnd) {
     let store = Arc::clone(store);
     let write = move || {
         let job = segment.manifest.id();
-        let outcome = JobOutcome::now(segment, &end, me).with_names(&names);
-        store.put_outcome(&StoredOutcome { job, payload: outcome.encode() })
+        store.put_outcome(&StoredOutcome { job, payload: JobOutcome::now(segment, end).encode() })
     };
     write_to_disk("the outcome of a job was not recorded", write).await;
 }

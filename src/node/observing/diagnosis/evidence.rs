@@ -135,10 +135,8 @@ impl Evidence {
     /// Returns the findings for a finished job. They include the chunks that failed at one peer
     /// before another peer ran them successfully, but not those that were given up.
     fn of_success(&self, given_up: &IntervalSet, me: NodeId, now: Instant) -> Vec<Finding> {
-        let end = match given_up.len() {
-            0 => Finding::of(Cause::Done).limited_by(self.bottleneck),
-            failed => Finding { number: Some(failed), ..Finding::of(Cause::SomeFailed) },
-        };
+        let bottleneck = self.bottleneck.filter(|_| given_up.is_empty());
+        let end = Finding::of_success(given_up.len()).limited_by(bottleneck);
         let passed = self
             .latest_failures()
             .into_iter()
@@ -149,13 +147,8 @@ impl Evidence {
 
     /// Returns the latest failure of each failed chunk, newest first.
     pub(super) fn latest_failures(&self) -> Vec<&ChunkFailure> {
-        let mut latest: Vec<&ChunkFailure> = Vec::new();
-        for failed in self.failures.iter().rev() {
-            if latest.iter().all(|other| other.chunk != failed.chunk) {
-                latest.push(failed);
-            }
-        }
-        latest
+        let mut seen = BTreeSet::new();
+        self.failures.iter().rev().filter(|failed| seen.insert(failed.chunk)).collect()
     }
 
     /// Describes the latest failure of a chunk, and names all peers on which the chunk failed.

@@ -200,6 +200,13 @@ impl Finding {
         causes.contains(&self.cause) && self.chunk.is_none() && self.words.is_some()
     }
 
+    /// Creates the finding about a job that has run to its end, in which `failed` chunks have failed.
+    #[must_use]
+    pub(crate) fn of_success(failed: u64) -> Finding {
+        let some = Finding { number: Some(failed), ..Finding::of(Cause::SomeFailed) };
+        if failed == 0 { Finding::of(Cause::Done) } else { some }
+    }
+
     /// Creates a finding about a chunk that has failed and will not run again, without details.
     #[must_use]
     pub(crate) fn of_given_up(chunk: u32) -> Finding {

@@ -106,11 +106,8 @@ impl Diagnosis<'_> {
         }
         let stuck = self.able().next().is_none();
         if let Some((_, voters)) = self.half_heard.iter().find(|(half, _)| *half == chunk) {
-            found.push(self.unverified(Some(chunk)).unwrap_or_else(|| Finding {
-                peers: voters.iter().map(ToString::to_string).collect(),
-                here: voters.first() == Some(&self.me),
-                ..Finding::of(Cause::HeldBack)
-            }));
+            let held_back = || self.of_voters(Cause::HeldBack, voters);
+            found.push(self.unverified(Some(chunk)).unwrap_or_else(held_back));
         }
         let others = view.holders.iter().filter(|holder| !stuck || holder.node != self.me);
         found.extend(
@@ -206,12 +203,16 @@ impl Diagnosis<'_> {
         let text = format!("{} of them waiting", waiting.len());
         Some(Finding {
             chunk: Some(*chunk),
-            peers: voters.iter().map(ToString::to_string).collect(),
-            here: voters.first() == Some(&self.me),
             number: Some(self.copies.into()),
             words: Some(text),
-            ..Finding::of(Cause::WaitsForVerifier)
+            ..self.of_voters(Cause::WaitsForVerifier, voters)
         })
+    }
+
+    /// Creates a finding that names the members that have sent a result of a chunk.
+    fn of_voters(&self, cause: Cause, voters: &[NodeId]) -> Finding {
+        let peers = voters.iter().map(ToString::to_string).collect();
+        Finding { peers, here: voters.first() == Some(&self.me), ..Finding::of(cause) }
     }
 
     /// Reports members that have not finished a chunk for a long time.

@@ -40,12 +40,17 @@ impl StandbyNotice {
         StandbyNotice { cause, text: bounded(text) }
     }
 
+    /// Works as [`StandbyNotice::new`] does, with the two parts of the text.
+    pub(crate) fn of(cause: Cause, message: impl Display, hint: impl Display) -> StandbyNotice {
+        StandbyNotice::new(cause, Diagnostic::new(message, hint))
+    }
+
     /// Creates a notice that a node is fetching the program and the data of a job, which have
     /// `bytes` bytes in total.
     pub fn fetching(bytes: u64) -> StandbyNotice {
         let message = format!("fetching the program and its data ({})", size(bytes));
         let hint = "wait; the option --upload of this machine may limit the rate";
-        StandbyNotice::new(Cause::Preparing, Diagnostic::new(message, hint))
+        StandbyNotice::of(Cause::Preparing, message, hint)
     }
 
     /// Creates a notice that a node is compiling a program of `bytes` bytes. `is_crowded` is true
@@ -59,18 +64,18 @@ impl StandbyNotice {
             message += &format!("; {CROWDED}");
         }
         let hint = "wait: the next job with this program starts at once";
-        StandbyNotice::new(Cause::Preparing, Diagnostic::new(message, hint))
+        StandbyNotice::of(Cause::Preparing, message, hint)
     }
 
     /// Creates a notice that this version of essaim cannot work on a job, for the given reason.
     pub(crate) fn other_version(reason: impl Display) -> StandbyNotice {
         let message = format!("it runs essaim {}: {reason}", env!("CARGO_PKG_VERSION"));
-        StandbyNotice::new(Cause::OtherVersion, Diagnostic::new(message, versions::UPGRADE))
+        StandbyNotice::of(Cause::OtherVersion, message, versions::UPGRADE)
     }
 
     /// Creates a notice that a node works on a job slowly, because other programs use its machine.
     pub fn slowed() -> StandbyNotice {
-        StandbyNotice::new(Cause::Slowed, Diagnostic::new(CROWDED, "wait, or add machines"))
+        StandbyNotice::of(Cause::Slowed, CROWDED, "wait, or add machines")
     }
 }
 
