@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::running::source::{LARGE_BYTES, Source, rank};
+use crate::segment::Segment;
 use crate::tuning::TUNING;
 use crate::wire::{BUNDLED, Bundle, Collected, Direct, KEPT};
 
@@ -32,12 +33,8 @@ const BUNDLE_BYTES: usize = 4 << 20;
 pub struct Handover {
     /// Identifier of the job.
     pub job: JobId,
-    /// Manifest that describes the job.
-    pub manifest: Arc<Manifest>,
-    /// Inputs of the job's chunks.
-    pub inputs: Arc<Inputs>,
-    /// Outputs of the job's chunks.
-    pub outputs: Arc<Outputs>,
+    /// Manifest, inputs and outputs of the job.
+    pub segment: Segment,
     /// This node's blob store.
     pub blobs: Arc<Blobs>,
     /// Handle to this node's network layer.
@@ -99,22 +96,19 @@ impl Handover {
     /// # Errors
     /// Returns an error if the inputs or the outputs cannot be read.
     pub async fn run(mut self) -> Result<Handed, String> {
+        let Segment { manifest, inputs, outputs } = self.segment.clone();
         // Chunks that were given up are left out, so that an author without its disk tries them
         // again.
-        let sealed = self.outputs.sealed().difference(&self.outputs.given_up());
-        let (manifest, inputs, left) =
-            (Arc::clone(&self.manifest), Arc::clone(&self.inputs), sealed.clone());
-        let listed = tokio::task::spawn_blocking(move || needed(&manifest, &inputs, &left));
-        let mut blobs = listed
-            .await
-            .map_err(|e| e.to_string())?
-            .map_err(|e| format!("cannot read the inputs: {e}"))?;
-        let (outputs, store) = (Arc::clone(&self.outputs), Arc::clone(&self.blobs));
-        let bundled = tokio::task::spawn_blocking(move || bundle(&outputs, &sealed, &store));
-        let bundled = bundled
-            .await
-            .map_err(|e| e.to_string())?
-            .map_err(|e| format!("cannot read the outputs: {e}"))?;
+        let sealed = outputs.sealed().difference(&outputs.given_up());
+        let store = Arc::clone(&self.blobs);
+        let listed = tokio::task::spawn_blocking(move || {
+            let blobs = needed(&manifest, &inputs, &sealed)
+                .map_err(|e| format!("cannot read the inputs: {e}"))?;
+            let bundled = bundle(&outputs, &sealed, &store)
+                .map_err(|e| format!("cannot read the outputs: {e}"))?;
+            Ok::<_, String>((blobs, bundled))
+        });
+        let (mut blobs, bundled) = listed.await.map_err(|e| e.to_string())??;
         let collected = bundled.last().copied();
         blobs.extend(bundled);
         let mut handed = Handed { blobs: blobs.len() as u64, collected, ..Handed::default() };

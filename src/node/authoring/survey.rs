@@ -210,20 +210,16 @@ pub(crate) fn record_request(job: JobId, of: Option<NodeId>) -> Direct {
 
 /// Records a peer's answer about one of the jobs.
 fn on_answer(jobs: &mut [SurveyedJob], from: NodeId, message: &[u8]) {
-    match Direct::read(message) {
-        Ok(Direct::Kept { job, .. }) => {
-            let Some(job) = jobs.iter_mut().find(|other| other.id == job) else { return };
-            job.answered.insert(from);
-        }
-        Ok(Direct::Member { job, message }) => {
-            let Some(job) = jobs.iter_mut().find(|other| other.id == job) else { return };
+    let Ok(message) = Direct::read(message) else { return };
+    let Some(job) = jobs.iter_mut().find(|job| Some(job.id) == message.job()) else { return };
+    match message {
+        Direct::Kept { .. } => drop(job.answered.insert(from)),
+        Direct::Member { message, .. } if !job.answered.contains(&from) => {
             let Message::Ledger { records, .. } = *message else { return };
             // The connection vouches for the sender's own record.
             let own = records.into_iter().find(|record| record.signer == from.0);
             let done = own.map(|record| record.body.done).filter(|done| done.end() <= job.chunks);
-            if !job.answered.contains(&from) {
-                job.records.extend(done.map(|done| (from, done)));
-            }
+            job.records.extend(done.map(|done| (from, done)));
         }
         _ => {}
     }

@@ -157,19 +157,11 @@ impl EventLoop {
         let peers = members.iter().copied().collect();
         saving::record_keepers(&mut self.ctx, job, members, true).await;
         let Some(state) = self.ctx.jobs.get_mut(&job) else { return };
-        let Some(author) = &mut state.author else { return };
+        let Some((segment, author)) = state.segment().zip(state.author.as_mut()) else { return };
         let (answer, answers) = mpsc::channel(ANSWERS);
         (author.handing, author.grace) = (Some(answer), grace);
-        let handover = Handover {
-            job,
-            manifest: Arc::clone(&state.manifest),
-            inputs: Arc::clone(&author.inputs),
-            outputs: Arc::clone(&author.outputs),
-            blobs: Arc::clone(&self.ctx.node.blobs),
-            net: self.ctx.node.net.clone(),
-            peers,
-            answers,
-        };
+        let (blobs, net) = (Arc::clone(&self.ctx.node.blobs), self.ctx.node.net.clone());
+        let handover = Handover { job, segment, blobs, net, peers, answers };
         self.ctx.tasks.spawn_event(async move {
             let outcome = handover.run().await;
             Some(TaskEvent::HandedOver { job, outcome })

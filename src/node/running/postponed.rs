@@ -61,17 +61,12 @@ impl Postponed {
 
     /// Removes the chunks that have waited too long, and returns their failures.
     pub fn take_overdue(&mut self, now: Instant) -> Vec<(ChunkIndex, Leaf)> {
-        let mut overdue = Vec::new();
-        self.waiting.retain(|chunk, (error, until)| {
-            let waits = now < *until;
-            if !waits {
-                let message = format!("the worker cannot keep the output: {error}");
-                let note = FailureNote::new(FailureKind::DiskFull, message, HINT);
-                overdue.push((*chunk, Leaf::Failed(note)));
-            }
-            waits
+        let overdue = self.waiting.extract_if(.., |_, (_, until)| *until <= now);
+        let failures = overdue.map(|(chunk, (error, _))| {
+            let message = format!("the worker cannot keep the output: {error}");
+            (chunk, Leaf::Failed(FailureNote::new(FailureKind::DiskFull, message, HINT)))
         });
-        overdue
+        failures.collect()
     }
 }
 

@@ -231,9 +231,7 @@ impl Source {
         let fetched = self.net.fetch_to(node, name, Arc::clone(&file)).await.map_err(Lack::Disk)?;
         Ok(fetched.map(|()| Blob::File { file, offset: 0, len: name.len }))
     }
-}
 
-impl Source {
     /// Downloads a large blob in pieces from several nodes at once. The pieces go to a file, and
     /// are served to other nodes meanwhile. If the known holders send nothing, asks the DHT for
     /// more. The blob stays on the disk as long as the returned handle lives.
@@ -288,6 +286,19 @@ impl Source {
         }
         let blob = partial.blob().ok_or_else(|| Lack::Missing("a blob is incomplete".into()))?;
         Ok((partial, blob))
+    }
+
+    /// Searches the DHT for nodes that have a blob, and passes them to the blob's download.
+    fn seek(&self, name: BlobRef, download: mpsc::Sender<NodeId>) {
+        let net = self.net.clone();
+        tokio::spawn(async move {
+            let found = net.providers(name.id).await;
+            debug!(blob = %name.id, found = found.len(), "asked the DHT for holders of a blob");
+            for node in found {
+                // The download may be finished by now.
+                let _ = download.try_send(node);
+            }
+        });
     }
 }
 
@@ -352,21 +363,6 @@ impl Seek {
         self.patience = (self.patience * 2).min(TUNING.seek_holders_every.1);
         self.at = now + self.patience;
         true
-    }
-}
-
-impl Source {
-    /// Searches the DHT for nodes that have a blob, and passes them to the blob's download.
-    fn seek(&self, name: BlobRef, download: mpsc::Sender<NodeId>) {
-        let net = self.net.clone();
-        tokio::spawn(async move {
-            let found = net.providers(name.id).await;
-            debug!(blob = %name.id, found = found.len(), "asked the DHT for holders of a blob");
-            for node in found {
-                // The download may be finished by now.
-                let _ = download.try_send(node);
-            }
-        });
     }
 }
 
