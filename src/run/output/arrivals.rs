@@ -46,10 +46,8 @@ impl Arrivals {
             segments.iter().flatten().try_for_each(|segment| self.follow(&segment))?;
             self.failure.map_or(Ok(()), |fail| Err(OutputError::Failed(fail)))
         };
-        match Builder::new().name("arrivals".to_owned()).spawn(follow) {
-            Ok(thread) => Ok(Some((thread, sender))),
-            Err(error) => Err(no_thread(&error)),
-        }
+        let thread = Builder::new().name("arrivals".to_owned()).spawn(follow);
+        Ok(Some((thread.map_err(|error| no_thread(&error))?, sender)))
     }
 
     /// Handles the outputs of a job. Returns when the job has no more outputs.

@@ -11,11 +11,8 @@ pub struct Labels(Option<ChunkLabels>);
 impl Labels {
     /// Returns the labels for the chunks of a segment.
     pub fn of(&mut self, segment: &Segment) -> &mut ChunkLabels {
-        let labels = match self.0.take() {
-            Some(labels) if labels.are_of(segment) => labels,
-            _ => ChunkLabels::new(segment.clone()),
-        };
-        self.0.insert(labels)
+        self.0.take_if(|labels| !labels.are_of(segment));
+        self.0.get_or_insert_with(|| ChunkLabels::new(segment.clone()))
     }
 }
 

@@ -94,10 +94,11 @@ pub struct Destination {
     divider: Divider,
 }
 
-/// Order and destination for writing the outputs.
-enum Order {
-    ByNumber(Sink),
-    ByArrival(Sink),
+/// Opened destination of the outputs.
+enum Target {
+    /// All outputs become one text.
+    Text(Sink),
+    /// Each output has files of its own.
     Files(Folder),
 }
 
@@ -186,20 +187,19 @@ impl Destination {
     }
 
     /// Creates the files and folders. Blocks until a pipe has a reader.
-    fn open(self) -> Result<(Order, Arrivals), OutputError> {
+    fn open(self) -> Result<(Target, Arrivals), OutputError> {
         let Destination { reporter, options, has_out_files, files, continued, .. } = self;
         let file = options.file.as_deref().filter(|_| !options.is_printed());
-        let sink = || file.map_or_else(|| Sink::stdout(&reporter), |it| Sink::file(it, &reporter));
-        let order = match &options.folder {
-            Some(dir) => Folder::open(dir, files.clone()).map(Order::Files),
-            None if options.unordered => sink().map(Order::ByArrival),
-            None => sink().map(Order::ByNumber),
+        let target = match (&options.folder, file) {
+            (Some(dir), _) => Folder::open(dir, files.clone()).map(Target::Files),
+            (None, Some(file)) => Sink::file(file, &reporter).map(Target::Text),
+            (None, None) => Sink::stdout(&reporter).map(Target::Text),
         };
-        let order = order.map_err(OutputError::Refused)?;
+        let target = target.map_err(OutputError::Refused)?;
         let log = |path| JobLog::open(path, options.appends_log, continued, &reporter);
         let log = options.job_log.as_deref().map(log).transpose()?;
         let out_files = has_out_files.then_some(files);
-        Ok((order, Arrivals { log, out_files, reporter, failure: None }))
+        Ok((target, Arrivals { log, out_files, reporter, failure: None }))
     }
 }
 
@@ -260,11 +260,11 @@ pub fn write_outputs(
     let (options, reporter, divider) =
         (to.options.clone(), to.reporter.clone(), to.divider.clone());
     let remarks = to.files.remarks.clone();
-    let (order, arrivals) = to.open()?;
+    let (target, arrivals) = to.open()?;
     let (thread, sender) = arrivals.start()?.unzip();
     let segments = in_step(sender, segments);
-    let written = match (order, fold) {
-        (Order::ByNumber(sink), Some(Folding { fold, combiner })) => {
+    let written = match (target, fold) {
+        (Target::Text(sink), Some(Folding { fold, combiner })) if !options.unordered => {
             let stopping = stop.clone();
             // Lost segments must not look like the end of the outputs.
             let segments =
@@ -278,24 +278,15 @@ pub fn write_outputs(
                 }
             }
         }
-        (Order::ByNumber(sink), None) => {
+        (Target::Text(sink), _) => {
             let mut copier = Copier::new(sink, &options, reporter.clone(), divider.clone());
-            in_order(segments, &remarks, |segment, chunk, sealed| {
-                copier.copy(segment, chunk, sealed)
-            })
-            .and_then(|()| copier.finish())
+            let copy = |segment: &_, chunk, sealed: &_| copier.copy(segment, chunk, sealed);
+            each_output(segments, !options.unordered, &remarks, copy).and_then(|()| copier.finish())
         }
-        (Order::ByArrival(sink), _) => {
-            let mut copier = Copier::new(sink, &options, reporter.clone(), divider.clone());
-            unordered(segments, &remarks, |segment, chunk, sealed| {
-                copier.copy(segment, chunk, sealed)
-            })
-            .and_then(|()| copier.finish())
+        (Target::Files(mut folder), _) => {
+            let write = |segment: &_, chunk, sealed: &_| folder.write(segment, chunk, sealed);
+            each_output(segments, false, &remarks, write).map(|()| folder.finish())
         }
-        (Order::Files(mut folder), _) => unordered(segments, &remarks, |segment, chunk, sealed| {
-            folder.write(segment, chunk, sealed)
-        })
-        .map(|()| folder.finish()),
     };
     let written = divider.take_trouble().map_or(written, |it| Err(OutputError::Failed(it)));
     if !matches!(written, Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed)) {
@@ -312,45 +303,36 @@ pub fn write_outputs(
     }
 }
 
-/// Calls `each` for every output, in the order of the chunks. If the job allows it, missing outputs
-/// are skipped.
-fn in_order(
+/// Calls `each` for every output, in the order of arrival, or `in_order` of the chunks. In the latter
+/// case, missing outputs are skipped if the job allows it.
+fn each_output(
     segments: impl Iterator<Item = Result<Segment, Lost>>,
+    in_order: bool,
     remarks: &Remarks,
     mut each: impl FnMut(&Segment, u32, &SealedOutput) -> Result<(), OutputError>,
 ) -> Result<(), OutputError> {
     let mut complete = Ok(());
     for segment in segments {
         let segment = segment.map_err(|Lost| OutputError::JobEnded)?;
-        for chunk in 0..segment.manifest.chunks {
-            match segment.outputs.wait(chunk) {
-                Some(sealed) => {
+        let outputs = &segment.outputs;
+        for nth in 0..segment.manifest.chunks {
+            let next = match in_order {
+                true => outputs.wait(nth).map(|sealed| (nth, sealed)),
+                false => outputs.wait_nth(nth as usize),
+            };
+            match next {
+                Some((chunk, sealed)) => {
                     remarks.add(&segment, chunk, &sealed);
                     each(&segment, chunk, &sealed)?;
                 }
-                None if segment.outputs.skips_missing() => complete = Err(OutputError::JobEnded),
+                None if in_order && outputs.skips_missing() => {
+                    complete = Err(OutputError::JobEnded);
+                }
                 None => return Err(OutputError::JobEnded),
             }
         }
     }
     complete
-}
-
-/// Calls `each` for every output, in the order of arrival.
-fn unordered(
-    segments: impl Iterator<Item = Result<Segment, Lost>>,
-    remarks: &Remarks,
-    mut each: impl FnMut(&Segment, u32, &SealedOutput) -> Result<(), OutputError>,
-) -> Result<(), OutputError> {
-    for segment in segments {
-        let segment = segment.map_err(|Lost| OutputError::JobEnded)?;
-        for nth in 0..segment.manifest.chunks as usize {
-            let (chunk, sealed) = segment.outputs.wait_nth(nth).ok_or(OutputError::JobEnded)?;
-            remarks.add(&segment, chunk, &sealed);
-            each(&segment, chunk, &sealed)?;
-        }
-    }
-    Ok(())
 }
 
 /// Copies an output to a writer, piece by piece.

@@ -93,35 +93,27 @@ impl Remarks {
     /// Sends the warnings.
     pub fn report(&self, reporter: &Reporter) {
         let State { of_workers, earlier, spared, doubting, has_any } = &*self.state();
+        let warn = |message: &str, hint, name| reporter.warn(&Diagnostic::new(message, hint), name);
         for (chunk, remark, more) in of_workers.values() {
             let (message, hint) = remark.rsplit_once("; ").unwrap_or((remark, ""));
             let more =
                 if *more > 0 { format!(" and {}", count(*more, "other")) } else { String::new() };
-            reporter.warn(
-                &Diagnostic::new(format!("on chunk {chunk}{more}, {message}"), hint),
-                "remark",
-            );
+            warn(&format!("on chunk {chunk}{more}, {message}"), hint, "remark");
         }
         if let Some(files) = listed(earlier) {
             let message =
                 format!("among the results are files that this run has not written: {files}");
             let hint = "if they are of an earlier run, delete them, or choose a new folder";
-            reporter.warn(&Diagnostic::new(message, hint), "earlier-files");
+            warn(&message, hint, "earlier-files");
         }
         if let Some(files) = listed(spared) {
             let message =
                 format!("files that have changed since the job stay as they are: {files}");
-            reporter.warn(
-                &Diagnostic::new(message, "delete them to get those of the job"),
-                "changed-files",
-            );
+            warn(&message, "delete them to get those of the job", "changed-files");
         }
         if doubting.is_some() && *has_any {
             let message = "the program has printed nothing; if it has written files, they are lost";
-            reporter.warn(
-                &Diagnostic::new(message, "--out-file and --collect keep files"),
-                "no-output",
-            );
+            warn(message, "--out-file and --collect keep files", "no-output");
         }
     }
 }

@@ -128,17 +128,14 @@ impl Sink {
     ///
     /// # Errors
     /// Returns an error if the last bytes cannot be written.
-    pub fn finish(mut self) -> Result<(), OutputError> {
-        let finished = match &mut self {
-            Sink::Stream(to) => to.finish(),
-            Sink::New(file, _) => file.flush(),
-        };
-        finished.map_err(not_written)?;
-        if let Sink::New(file, path) = self {
-            sync_open(file.as_file()).map_err(not_written)?;
-            persist(file, &path).map_err(not_written)?;
+    pub fn finish(self) -> Result<(), OutputError> {
+        match self {
+            Sink::Stream(mut to) => to.finish().map_err(not_written),
+            Sink::New(mut file, path) => {
+                file.flush().and_then(|()| sync_open(file.as_file())).map_err(not_written)?;
+                persist(file, &path).map_err(not_written)
+            }
         }
-        Ok(())
     }
 }
 
