@@ -1,6 +1,5 @@
 //! Handle of a running job.
 
-use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use essaim_service::report::{Error, Event, Observer, Reporter, Writer};
 use tokio::sync::{mpsc, watch};
 
 use super::follow::{Ended, Followed, Follower, Orders};
+use super::piece_writer::PieceWriter;
 use super::view::JobView;
 
 /// Maximum number of unread events. Further ones are dropped.
@@ -166,11 +166,11 @@ impl Channels {
     pub fn new() -> (Reporter, Channels) {
         let ((to_events, events), (to_output, output)) =
             (mpsc::channel(EVENTS), mpsc::channel(PIECES));
-        (Reporter(Arc::new(Senders(to_events, Pieces(to_output)))), Channels { events, output })
+        (Reporter(Arc::new(Senders(to_events, to_output))), Channels { events, output })
     }
 }
 
-struct Senders(mpsc::Sender<Event>, Pieces);
+struct Senders(mpsc::Sender<Event>, mpsc::Sender<Bytes>);
 
 impl Observer for Senders {
     fn event(&self, event: Event) {
@@ -178,20 +178,7 @@ impl Observer for Senders {
     }
 
     fn output(&self) -> Result<(Writer, bool), Error> {
-        Ok((Box::new(self.1.clone()), false))
-    }
-}
-
-#[derive(Clone)]
-struct Pieces(mpsc::Sender<Bytes>);
-
-impl Write for Pieces {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(Bytes::copy_from_slice(bytes));
-        sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        let to = self.1.clone();
+        Ok((Box::new(PieceWriter(move |piece| to.blocking_send(piece).is_ok())), false))
     }
 }

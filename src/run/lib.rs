@@ -27,6 +27,7 @@ mod invocation;
 mod native;
 mod options;
 mod output;
+mod piece_writer;
 mod plan;
 mod program;
 mod queue;
