@@ -33,7 +33,8 @@ pub struct Item {
 }
 
 /// Lists a folder with all its files and folders. `path` is the folder's path as seen by the
-/// program. `open` opens a file. Links are followed.
+/// program. `open` opens a file, and `above` identifies the folders that contain this one. Links are
+/// followed.
 ///
 /// # Errors
 /// Returns an error if a folder cannot be read, if there are too many files, if a name is not
@@ -43,17 +44,7 @@ pub fn list(
     path: &str,
     open: &mut dyn FnMut(&Path) -> Result<StoredInput, Error>,
     items: &mut Vec<Item>,
-) -> Result<(), Error> {
-    list_below(folder, path, open, items, &mut Vec::new())
-}
-
-/// Lists a folder like [`list`]. `above` identifies the folders that contain it.
-fn list_below(
-    folder: &Path,
-    path: &str,
-    open: &mut dyn FnMut(&Path) -> Result<StoredInput, Error>,
-    items: &mut Vec<Item>,
-    above: &mut Vec<FileId>,
+    above: &[FileId],
 ) -> Result<(), Error> {
     let unreadable = |error| unreadable(folder.as_os_str(), &error);
     let (id, _) = identify(folder).map_err(unreadable)?;
@@ -61,8 +52,7 @@ fn list_below(
         let message = format!("{} leads back to a folder that contains it", folder.display());
         return Err(Error::new(message, "remove this link, or name the other files with --data"));
     }
-    above.push(id);
-    let before = items.len();
+    let (above, before) = ([above, &[id]].concat(), items.len());
     for entry in fs::read_dir(folder).map_err(unreadable)? {
         let inside = entry.map_err(unreadable)?.path();
         let Some(name) = inside.file_name().and_then(OsStr::to_str) else {
@@ -72,7 +62,7 @@ fn list_below(
         let about =
             fs::metadata(&inside).map_err(|e| super::files::unreadable(inside.as_os_str(), &e))?;
         if about.is_dir() {
-            list_below(&inside, &path, open, items, above)?;
+            list(&inside, &path, open, items, &above)?;
         } else if about.is_file() {
             let StoredInput { number, len, .. } = open(&inside)?;
             items.push(Item { path, file: Some(number), len });
@@ -87,7 +77,6 @@ fn list_below(
     if items.len() == before {
         items.push(Item { path: format!("{path}/"), file: None, len: 0 });
     }
-    above.pop();
     Ok(())
 }
 

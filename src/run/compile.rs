@@ -167,17 +167,13 @@ async fn run(command: &mut Command, on_line: OnLine<'_>) -> io::Result<Output> {
 /// in its JSON output `messages`.
 fn programs(messages: &[u8], folder: &Path) -> Vec<PathBuf> {
     let manifest = folder.join("Cargo.toml").canonicalize().ok();
+    let is_own = |path: &Path| manifest.is_some() && path.canonicalize().ok() == manifest;
     // An unreadable line ends neither the build nor the list.
-    let artifacts = Message::parse_stream(messages).filter_map(|message| match message {
-        Ok(Message::CompilerArtifact(artifact)) => Some(artifact),
+    let programs = Message::parse_stream(messages).filter_map(|message| match message {
+        Ok(Message::CompilerArtifact(it)) if is_own(it.manifest_path.as_ref()) => it.executable,
         _ => None,
     });
-    artifacts
-        .filter(|artifact| {
-            manifest.is_some() && artifact.manifest_path.canonicalize().ok() == manifest
-        })
-        .filter_map(|artifact| artifact.executable.map(Into::into))
-        .collect()
+    programs.map(Into::into).collect()
 }
 
 /// Installs Rust's standard library for WebAssembly, if the compiler does not have it.

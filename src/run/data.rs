@@ -74,7 +74,7 @@ impl Data {
             let mut open = |path: &Path| open(path, reporter, home, &mut copies);
             if file.is_dir() {
                 let before = items.len();
-                archive::list(file, &name, &mut open, &mut items)?;
+                archive::list(file, &name, &mut open, &mut items, &[])?;
                 let bytes = items[before..].iter().map(|item| item.len).sum();
                 data.listed.push((format!("{name}/"), bytes));
                 continue;

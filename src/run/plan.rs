@@ -14,7 +14,7 @@ use essaim_service::Storage;
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
 use essaim_store::Draft;
-use essaim_worker::{Engine, EngineConfig, Mode, ProgramSpec};
+use essaim_worker::ProgramSpec;
 use serde_json::json;
 
 use super::choices::Choices;
@@ -71,12 +71,7 @@ impl Plan {
         let (options, reporter) = (&invocation.options, &invocation.reporter);
         let mut program = match &invocation.native {
             Some(native) => CheckedProgram::native(reporter, program, native)?,
-            None => {
-                let mode = Mode { metered: false, strict: options.strict };
-                let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
-                let engine = Engine::new(config).map_err(|e| Error::of(&e, e.hint()))?;
-                CheckedProgram::read(reporter, engine, program, options.invoke.as_deref())?
-            }
+            None => CheckedProgram::read(reporter, program, options)?,
         };
         program.name = options.arg0.clone().or(script).unwrap_or(program.name);
         let limits = options.limits;

@@ -10,11 +10,12 @@ use essaim_node::sandbox;
 use essaim_service::report::format::size;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::{PROGRAM_FILE_BYTES, verified_program};
-use essaim_worker::{Engine, PROGRAM_BYTES, Program, ProgramInfo};
+use essaim_worker::{Engine, EngineConfig, Mode, PROGRAM_BYTES, Program, ProgramInfo};
 use serde_json::json;
 
 use super::files::OpenInput;
 use crate::compile::{self, OnLine, SIMD, Step, TARGET};
+use crate::options::RunOptions;
 
 /// Minimum length of a program whose compilation is reported, in bytes. It takes about a second.
 const LARGE_BYTES: usize = 1 << 20;
@@ -37,30 +38,21 @@ pub struct CheckedProgram {
 }
 
 impl CheckedProgram {
-    /// Reads and validates the program in the file `path`. `invoke` is the function that the job
-    /// calls, if it is not the main function.
+    /// Reads and validates the program in the file `path`, for a run with the given options.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read, or is not a program that essaim runs.
     pub fn read(
         reporter: &Reporter,
-        engine: Engine,
         path: PathBuf,
-        invoke: Option<&str>,
+        options: &RunOptions,
     ) -> Result<CheckedProgram, Error> {
-        let bytes = read(&path)?;
+        let (engine, bytes) = (engine(options.strict)?, read(&path)?);
         let outline = engine
-            .check(&bytes, invoke)
+            .check(&bytes, options.invoke.as_deref())
             .map_err(|error| Error::new(format!("{}: {error}", path.display()), error.hint()))?;
-        Ok(CheckedProgram {
-            reporter: reporter.clone(),
-            name: compile::name(&path),
-            path,
-            bytes,
-            outline,
-            engine: Some(engine),
-            compiled: OnceLock::new(),
-        })
+        let (reporter, name, compiled) = (reporter.clone(), compile::name(&path), OnceLock::new());
+        Ok(CheckedProgram { reporter, name, path, bytes, outline, engine: Some(engine), compiled })
     }
 
     /// Reads the file `path` of a native program. A command of the workers has only its name.
@@ -115,6 +107,16 @@ impl CheckedProgram {
             .map_err(|e| Error::new(format!("{}: {e}", self.path.display()), e.hint()))?;
         Ok(self.compiled.get_or_init(|| compiled))
     }
+}
+
+/// Creates the engine that runs the program of a job in this process, for a job that is `strict` or not.
+///
+/// # Errors
+/// Returns an error if the engine cannot start.
+pub fn engine(strict: bool) -> Result<Engine, Error> {
+    let mode = Mode { metered: false, strict };
+    let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
+    Engine::new(config).map_err(|e| Error::of(&e, e.hint()))
 }
 
 /// Reads the program in the file `path`. An installed program is verified.

@@ -68,7 +68,7 @@ impl Plan {
     /// # Errors
     /// Returns an error if the output has no place, or if the job cannot be stored or opened.
     pub async fn submit(self, service: &Service, reader: Option<Reader>) -> Result<Run, Error> {
-        let text = self.text();
+        let (text, may_continue) = (self.text(), self.needs_own_job().is_none());
         let Plan { mut template, program, draft, cut, combine, used, notes, reporter, began } =
             self;
         // Another reader takes each output for that of one chunk.
@@ -84,10 +84,10 @@ impl Plan {
             blocking(|| program.compiled().map(drop))?;
         }
         let (chunks, bytes) = (draft.chunks(), draft.bytes());
-        let rule = match needs_own_job(&template) {
-            _ if options.resume => Continuing::Always,
-            None if options.more.is_of_command => Continuing::IfSame,
-            _ => Continuing::Never,
+        let rule = match options.resume {
+            true => Continuing::Always,
+            false if may_continue && options.more.is_of_command => Continuing::IfSame,
+            false => Continuing::Never,
         };
         let job = service.open(template.submission(draft, 0), rule).await?;
         if job.again {
@@ -142,18 +142,14 @@ impl Plan {
     /// Returns the reason why the job continues no unfinished one unless it has to, if there is one.
     #[must_use]
     pub fn needs_own_job(&self) -> Option<&'static str> {
-        needs_own_job(&self.template)
-    }
-}
-
-fn needs_own_job(template: &JobTemplate) -> Option<&'static str> {
-    if template.is_streamed {
-        Some("an input that is still being read cannot be compared")
-    } else if template.options.detach && !template.reuse {
-        // The output of such a job can be collected only once.
-        Some("--detach with --no-cache starts a job of its own")
-    } else {
-        None
+        if self.template.is_streamed {
+            Some("an input that is still being read cannot be compared")
+        } else if self.template.options.detach && !self.template.reuse {
+            // The output of such a job can be collected only once.
+            Some("--detach with --no-cache starts a job of its own")
+        } else {
+            None
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use essaim_service::report::format::{chunk, counts};
 use essaim_service::report::{Error, Reporter};
 use essaim_service::{Service, Storage, StorageExt, blocking};
 use essaim_store::{Inputs, JobFiles, JobFilesExt, OutputParts, Outputs};
-use essaim_worker::{Engine, EngineConfig, Mode, Program, StopFlag};
+use essaim_worker::{Program, StopFlag};
 use serde_json::json;
 
 use super::divide::Divider;
@@ -25,6 +25,7 @@ use super::options::OutputOptions;
 use super::output::{
     Destination, Folding, OutputError, folded_in_order, not_folded, write_outputs,
 };
+use super::program::engine;
 use super::remembered::Remembered;
 use super::steps::Jobs;
 use super::writes::check_stored;
@@ -255,9 +256,7 @@ pub fn fold(job: &JobFiles, inputs: &Inputs) -> Result<Fold, Error> {
 }
 
 fn compile(job: &JobFiles) -> Result<Program, Error> {
-    let mode = Mode { metered: false, strict: job.row().manifest.body.options.strict };
-    let config = EngineConfig { threads: 1, mode, ..EngineConfig::default() };
-    let engine = Engine::new(config).map_err(|e| Error::of(&e, e.hint()))?;
+    let engine = engine(job.row().manifest.body.options.strict)?;
     let bytes = job.program().map_err(|e| {
         Error::new(
             format!("cannot read the job's program: {e}"),

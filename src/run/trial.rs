@@ -31,7 +31,7 @@ const TRIAL_PROGRAM_BYTES: usize = 4 << 20;
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Chosen chunk size, and how it was determined.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SizeChoice {
     /// Description of how the input is split, such as `by whole lines`.
     method: &'static str,
@@ -53,9 +53,10 @@ pub struct SizeChoice {
 }
 
 /// Source of a chunk size, such as a trial run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Origin {
     /// The chunk size was requested on the command line, or is determined by the input.
+    #[default]
     Requested,
     /// The chunk size was measured by a trial run.
     Measured,
@@ -68,17 +69,7 @@ enum Origin {
 impl SizeChoice {
     /// Returns the `SizeChoice` for an input that needs no chunk size, such as a list of values.
     pub fn determined(method: &'static str) -> SizeChoice {
-        SizeChoice {
-            method,
-            unit: "",
-            block: None,
-            nanos: None,
-            origin: Origin::Requested,
-            trouble: None,
-            chosen: None,
-            starts_slowly: false,
-            recognised: Vec::new(),
-        }
+        SizeChoice { method, ..SizeChoice::default() }
     }
 
     /// True if essaim has chosen the size, and a chunk can have several records or integers.

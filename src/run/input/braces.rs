@@ -19,7 +19,8 @@ const INTERPRETERS: [(&str, char); 6] =
 /// Names of programs in whose language `{word}` is a whole script.
 const BRACED: [&str; 7] = ["awk", "gawk", "mawk", "jq", "yq", "sed", "mlr"];
 
-fn regex(text: &str) -> Regex {
+/// Compiles a regular expression that is part of the source code.
+pub fn regex(text: &str) -> Regex {
     Regex::new(text).unwrap_or_else(|_| unreachable!("it is valid"))
 }
 

@@ -13,10 +13,8 @@ use super::braces::{self, Script};
 use crate::options::{Header, RunOptions};
 
 /// Text in braces, with the backslash before it and the ending that selects a part of a path.
-static BRACES: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"(\\?)\{(([^{}]+?)(/\.|//|/|\.)?)\}")
-        .unwrap_or_else(|_| unreachable!("it is valid"))
-});
+static BRACES: LazyLock<Regex> =
+    LazyLock::new(|| braces::regex(r"(\\?)\{(([^{}]+?)(/\.|//|/|\.)?)\}"));
 
 /// Returns the index of the argument that is the script of a shell.
 fn shell_script(options: &RunOptions) -> Option<usize> {

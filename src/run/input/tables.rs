@@ -22,6 +22,12 @@ const SAMPLE_ROWS: usize = 50;
 /// First cells of a row that sums up the others, in lower case.
 const TOTALS: [&str; 7] = ["total", "totals", "grand total", "sum", "subtotal", "summe", "gesamt"];
 
+/// Hint for a list whose heading may be in another line.
+const NAME_THE_LINE: &str = "--header N says which line has the names";
+
+/// Hint for a row that may not be meant as values.
+const DELETE_THE_ROW: &str = "it is run like any row: delete it if it is none";
+
 /// Usual separators of columns, each as `--colsep` takes it.
 pub const SEPARATORS: [(u8, &str); 5] =
     [(b'\t', r"\t"), (b';', ";"), (b',', ","), (b'|', r"\|"), (b' ', " +")];
@@ -162,11 +168,7 @@ impl Reader<'_> {
         if self.is_table
             && TOTALS.contains(&text(&last.cells[0]).to_lowercase().trim_end_matches(':'))
         {
-            self.warn(
-                last.line,
-                "it looks like a sum",
-                "it is run like any row: delete it if it is none",
-            );
+            self.warn(last.line, "it looks like a sum", DELETE_THE_ROW);
         }
         let names: Vec<String> =
             heading.iter().flat_map(|it| &it.cells[..width]).map(|it| text(it)).collect();
@@ -220,7 +222,7 @@ impl Reader<'_> {
         }
         if at > 0 {
             let reason = "this is the heading, and the lines above it are left out";
-            self.warn(found.line, reason, "--header N says which line has the names");
+            self.warn(found.line, reason, NAME_THE_LINE);
         }
         Ok(found)
     }
@@ -238,11 +240,7 @@ impl Reader<'_> {
             && begins_with_names(body)
             && list.options.header == Some(Header::Found)
         {
-            self.warn(
-                first.line,
-                "this looks like the heading, too",
-                "--header N says which line has the names",
-            );
+            self.warn(first.line, "this looks like the heading, too", NAME_THE_LINE);
         } else if list.options.header.is_none()
             && (self.is_table || !list.is_typed)
             && begins_with_names(body)
@@ -330,11 +328,7 @@ impl Reader<'_> {
             return Err(list.wrong(line, "a cell contains a TAB", hint));
         }
         if heading.is_some_and(|heading| heading.cells == row.cells) {
-            self.warn(
-                line,
-                "the heading is repeated",
-                "it is run like any row: delete it if it is none",
-            );
+            self.warn(line, "the heading is repeated", DELETE_THE_ROW);
         }
         if self.separator.is_none() {
             self.warn_of_plain(row);
