@@ -11,7 +11,7 @@ use essaim_store::{Home, HomeError, HomeExt};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
-use super::fail::Fail;
+use super::fail::{Fail, with_hint};
 
 /// Maximum time for which a node has its home without answering. It may first ask its peers.
 const START: Duration = Duration::from_secs(15);
@@ -46,7 +46,7 @@ pub async fn reach<H, T>(
         match open(dir) {
             Ok(home) => return Ok(Reached::Free(home)),
             Err(HomeError::InUse(_)) => {}
-            Err(error) => return Err(Fail::of(&error, error.hint())),
+            Err(error) => return Err(with_hint(error)),
         }
         match ask().await {
             Ok(Some(answer)) => return Ok(Reached::Node(answer)),

@@ -10,7 +10,7 @@ use essaim_embedded::{KIT_MANIFEST, KIT_SOURCES};
 use serde_json::json;
 
 use super::console::Console;
-use super::fail::Fail;
+use super::fail::{Fail, cannot};
 
 /// Name of the folder for the crate `essaim-guest`, which is copied into each new job.
 const KIT: &str = "essaim-guest";
@@ -23,24 +23,20 @@ const KIT: &str = "essaim-guest";
 pub fn new(console: Console, path: &Path) -> Result<(), Fail> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     check(name, path)?;
-    fs::create_dir_all(path.parent().unwrap_or(path)).and_then(|()| fs::create_dir(path)).map_err(
-        |error| {
-            let hint = match error.kind() {
-                io::ErrorKind::AlreadyExists => "choose another name, or remove the folder first",
-                _ => "choose a folder in which you may write",
-            };
-            Fail::new(format!("cannot create the folder {}: {error}", path.display()), hint)
-        },
-    )?;
+    let created = fs::create_dir_all(path.parent().unwrap_or(path));
+    created.and_then(|()| fs::create_dir(path)).map_err(|error| {
+        let hint = match error.kind() {
+            io::ErrorKind::AlreadyExists => "choose another name, or remove the folder first",
+            _ => "choose a folder in which you may write",
+        };
+        cannot("create the folder", path, error, hint)
+    })?;
     for (file, content) in files(name) {
         let file = path.join(file);
-        let parent = file.parent().unwrap_or(path);
-        fs::create_dir_all(parent).and_then(|()| fs::write(&file, content)).map_err(|error| {
-            Fail::new(
-                format!("cannot write {}: {error}", file.display()),
-                "free some disk space, remove the folder, and try again",
-            )
-        })?;
+        let created = fs::create_dir_all(file.parent().unwrap_or(path));
+        let written = created.and_then(|()| fs::write(&file, content));
+        let hint = "free some disk space, remove the folder, and try again";
+        written.map_err(|error| cannot("write", &file, error, hint))?;
     }
     let shown = path.display();
     let message =

@@ -19,7 +19,7 @@ use essaim_worker::native::Terms as NativeTerms;
 use serde_json::json;
 
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, cannot, with_hint};
 use crate::format::{count, size};
 use crate::{homes, invite, native, node_failure, peer_label, ulimits};
 
@@ -83,7 +83,7 @@ impl NodeOptions {
         match &self.home {
             Some(dir) if dir.is_dir() => Ok(vec![dir.clone()]),
             Some(_) => Ok(Vec::new()),
-            None => Home::defaults().map_err(|e| Fail::of(&e, e.hint())),
+            None => Home::defaults().map_err(with_hint),
         }
     }
 
@@ -133,7 +133,7 @@ impl NodeOptions {
             return Ok(self.clone());
         }
         let file = Home::occasion_file(home.dir());
-        let jobs = SavedJob::all(home).map_err(|error| Fail::of(&error, error.hint()))?;
+        let jobs = SavedJob::all(home)?;
         let is_used =
             |swarm: &SwarmName| jobs.iter().any(|it| it.row().manifest.body.swarm == swarm.id());
         let swarm = SwarmName::read(&file).ok().filter(is_used);
@@ -255,7 +255,7 @@ impl NodeOptions {
     /// Returns an error for the first peer without an address.
     pub async fn check_peers(&self) -> Result<(), Fail> {
         for peer in self.peers.iter().filter(|_| self.are_peers_typed) {
-            peer.check().await.map_err(|e| Fail::of(&e, e.hint()))?;
+            peer.check().await.map_err(with_hint)?;
         }
         Ok(())
     }
@@ -266,11 +266,7 @@ impl NodeOptions {
     /// # Errors
     /// Returns an error if the home is in use or cannot be used.
     pub fn open_home(&self) -> Result<Home, Fail> {
-        let home = match &self.home {
-            Some(dir) => Home::open(dir),
-            None => Home::open_default(),
-        };
-        home.map_err(|e| Fail::of(&e, e.hint()))
+        self.home.as_deref().map_or_else(Home::open_default, Home::open).map_err(with_hint)
     }
 
     /// Returns the home whose records of peers the user's next job obeys: that of the running node,
@@ -285,7 +281,7 @@ impl NodeOptions {
         } else if let Some(service) = self.running(machine, 0).await {
             return Ok(service.home());
         }
-        let home = Home::visit_default().map_err(|e| Fail::of(&e, e.hint()))?;
+        let home = Home::visit_default().map_err(with_hint)?;
         Ok(Storage::InUse(home.dir().to_owned()))
     }
 
@@ -295,7 +291,7 @@ impl NodeOptions {
     /// Returns an error if the node cannot listen or the home cannot be used.
     pub async fn start(&self, home: Home, kind: sandbox::Kind, terms: Terms) -> Result<Node, Fail> {
         let kind = if self.native.is_some() { sandbox::Kind::Process } else { kind };
-        let mut sandbox = sandbox::of(kind, &home, &terms).map_err(|e| Fail::of(&e, e.hint()))?;
+        let mut sandbox = sandbox::of(kind, &home, &terms).map_err(with_hint)?;
         if let Some(native) = self.native.clone() {
             if !self.swarm.is_private() {
                 return Err(native::public_swarm());
@@ -355,8 +351,7 @@ pub async fn add_hosts(
 /// Returns the error for a file or folder in the home that cannot be written.
 pub fn unwritable(path: &Path, error: &io::Error) -> Fail {
     let cure = if is_full(error) { "make room there" } else { "make it writable" };
-    let hint = format!("{cure}, or name another folder with --home DIR");
-    Fail::new(format!("cannot write {}: {error}", path.display()), hint)
+    cannot("write", path, error, format!("{cure}, or name another folder with --home DIR"))
 }
 
 /// Returns the option `--peer` that lets other machines connect to a node at `addresses`.

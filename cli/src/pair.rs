@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
+use essaim_net::SwarmName;
 use essaim_net::pairing::{self, Code, Offer, PairError};
-use essaim_net::{AddrError, SwarmName};
 use essaim_node::outdated_key;
 use essaim_store::Home;
 use serde_json::json;
 
 use super::console::Console;
-use super::fail::Fail;
+use super::fail::{Fail, with_hint};
 use super::node::{self, NodeOptions};
 use super::staying;
 
@@ -26,7 +26,7 @@ pub async fn pair(
     options: &NodeOptions,
     code: Option<&Code>,
 ) -> Result<(), Fail> {
-    let file = Home::swarm_file().map_err(|error| Fail::of(&error, error.hint()))?;
+    let file = Home::swarm_file().map_err(with_hint)?;
     let shares_own = code.is_none() && SwarmName::read(&file).as_ref() == Ok(&options.swarm);
     // A key that admits nobody may be replaced, and is not passed on.
     let is_outdated = SwarmName::read(&file).is_ok_and(|own| options.keys().is_outdated(&own));
@@ -42,7 +42,7 @@ pub async fn pair(
     let paired = match code {
         Some(code) => {
             console.report("essaim: looking for the other machine", "searching", json!({}));
-            pairing::take(code, &options.peers, &file).await.map_err(|error| failed(&error))
+            pairing::take(code, &options.peers, &file).await.map_err(failed)
         }
         None => give(console, options, &file).await,
     };
@@ -71,12 +71,9 @@ async fn give(console: Console, options: &NodeOptions, file: &Path) -> Result<Sw
     let swarm = if options.swarm.is_private() {
         options.keys().latest(&options.swarm)
     } else {
-        let name = NAME.parse::<SwarmName>();
-        let name = name.map_err(|error: AddrError| Fail::new(&error, error.hint()))?;
-        options.create_swarm(console, &name)
+        options.create_swarm(console, &NAME.parse().map_err(with_hint)?)
     };
-    let offer = Offer::new(&options.listen, options.mdns).await;
-    let offer = offer.map_err(|error| Fail::of(&error, error.hint()))?;
+    let offer = Offer::new(&options.listen, options.mdns).await.map_err(with_hint)?;
     let code = offer.code().to_string();
     let addresses: Vec<String> = offer.addresses().iter().map(ToString::to_string).collect();
     let message = format!(
@@ -86,10 +83,10 @@ async fn give(console: Console, options: &NodeOptions, file: &Path) -> Result<Sw
         node::address_list(console, &addresses)
     );
     console.report(message, "code", json!({ "code": code, "addresses": addresses }));
-    offer.give(&swarm, file).await.map_err(|error| failed(&error))?;
+    offer.give(&swarm, file).await.map_err(failed)?;
     Ok(swarm)
 }
 
-fn failed(error: &PairError) -> Fail {
-    Fail::new(error, error.hint())
+fn failed(error: PairError) -> Fail {
+    Fail::new(&error, error.hint())
 }

@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use super::args::Peers;
 use super::console::{Console, print};
-use super::fail::Fail;
+use super::fail::{Fail, with_hint};
 use super::format::{coarse_duration, count, size};
 use super::invite::{self, Wish};
 use super::node::{NodeOptions, report_unreached};
@@ -107,7 +107,7 @@ async fn search_network(options: &NodeOptions, home: &Path) -> Result<Handle, Fa
     let peers_dir = Some(Home::peers_dir_of(home));
     let internet = options.internet.clone().map(|internet| Internet { peers_dir, ..internet });
     let net = node::onlooker(Config { internet, ..at_peers::network(options) }, home).await;
-    net.inspect(learn_from_net).map_err(|error| Fail::of(&error, error.hint()))
+    net.inspect(learn_from_net).map_err(with_hint)
 }
 
 /// Result of a search for peers. The nodes in the user's own homes are no peers.

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::args::programs::Install;
 use crate::console::{Console, print};
-use crate::fail::Fail;
+use crate::fail::{Fail, with_hint};
 use crate::format::size;
 use crate::interrupts::while_building;
 use crate::node::NodeOptions;
@@ -55,7 +55,7 @@ pub async fn install(
     engine()?
         .inspect(&program)
         .map_err(|error| Fail::new(format!("{}: {error}", path.display()), error.hint()))?;
-    installed(options)?.install(&name, &program, install.force).map_err(failed)?;
+    installed(options)?.install(&name, &program, install.force).map_err(with_hint)?;
     let bytes = program.len() as u64;
     let message = format!("essaim: installed {name} ({}) for `essaim run {name}`", size(bytes));
     console.report(message, "installed", json!({ "name": name.as_str(), "bytes": bytes }));
@@ -72,7 +72,7 @@ pub fn uninstall(console: Console, options: &NodeOptions, name: &ProgramName) ->
         let is_missing = matches!(error, ProgramsError::Missing(_));
         match similar(programs.names().unwrap_or_default(), name.as_str()).filter(|_| is_missing) {
             Some(other) => Fail::of(&error, suggestion(&other)),
-            None => failed(error),
+            None => with_hint(error),
         }
     })?;
     let message = format!("essaim: removed the program {name}");
@@ -87,7 +87,7 @@ pub fn uninstall(console: Console, options: &NodeOptions, name: &ProgramName) ->
 /// Returns an error if the list or the user's homes cannot be read.
 pub fn list(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     let programs = installed(options)?;
-    let names = programs.names().map_err(failed)?;
+    let names = programs.names().map_err(with_hint)?;
     if names.is_empty() {
         if !console.is_json() {
             let hint = "`essaim install PROGRAM` installs one; mandelbrot, primes and wordcount are \
@@ -244,15 +244,11 @@ fn suggestion(name: &ProgramName) -> String {
 
 /// Returns the user's installed programs, or those in the folder given with `--home`.
 fn installed(options: &NodeOptions) -> Result<Programs, Fail> {
-    Programs::of(options.home.as_deref()).map_err(|e| Fail::of(&e, e.hint()))
+    Programs::of(options.home.as_deref()).map_err(with_hint)
 }
 
 /// Starts an engine that only inspects programs.
 fn engine() -> Result<Engine, Fail> {
     let config = EngineConfig { threads: 1, ..EngineConfig::default() };
-    Engine::new(config).map_err(|e| Fail::of(&e, e.hint()))
-}
-
-fn failed(error: ProgramsError) -> Fail {
-    Fail::of(&error, error.hint())
+    Engine::new(config).map_err(with_hint)
 }

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::args::Join;
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, with_hint};
 use crate::node::NodeOptions;
 use crate::resident::Resident;
 use crate::{join, stdio};
@@ -74,7 +74,7 @@ pub async fn work(
     let folder = parents.into_iter().flatten().find_map(create);
     let folder =
         folder.ok_or_else(|| Fail::new("no temporary folder can be made", "set TMPDIR"))?;
-    let home = Home::open(folder.path()).map_err(|error| Fail::of(&error, error.hint()))?;
+    let home = Home::open(folder.path()).map_err(with_hint)?;
     let options = NodeOptions {
         home: Some(folder.path().to_owned()),
         swarm: started.swarm,

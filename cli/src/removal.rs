@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::args::swarm::Remove;
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, cannot};
 use crate::node::NodeOptions;
 use crate::peer_label::label_of;
 
@@ -40,10 +40,8 @@ fn manager(options: &NodeOptions, remove: &Remove) -> Result<Keypair, Fail> {
                     of essaim 0.1.0 has no manager: replace its key with `essaim swarm rotate FILE`";
         Fail::new(format!("this machine is not the manager of the swarm `{swarm}`"), hint)
     })?;
-    KeyFolder::read_manager(&file, swarm).map_err(|error| {
-        let hint = "`essaim swarm show` names the file on the machine that has created the swarm";
-        Fail::new(format!("cannot use {}: {error}", file.display()), hint)
-    })
+    let hint = "`essaim swarm show` names the file on the machine that has created the swarm";
+    KeyFolder::read_manager(&file, swarm).map_err(|error| cannot("use", &file, error, hint))
 }
 
 async fn remove_with(

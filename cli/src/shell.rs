@@ -12,7 +12,7 @@ use etcetera::BaseStrategy;
 use serde_json::json;
 
 use super::console::Console;
-use super::fail::Fail;
+use super::fail::{Fail, cannot};
 use super::stdio;
 
 /// Text printed by `essaim shell --print`: a completion script or a man page.
@@ -166,5 +166,5 @@ fn write(console: Console, path: &Path, text: &[u8]) -> Result<(), Fail> {
 /// Returns the error for a file that could not be written.
 fn write_error(path: &Path, error: &io::Error) -> Fail {
     let hint = "`essaim shell --print KIND` prints the text instead, for a file of your choice";
-    Fail::new(format!("cannot write {}: {error}", path.display()), hint)
+    cannot("write", path, error, hint)
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::args::swarm::SwarmAction;
 use super::console::{Console, print};
-use super::fail::Fail;
+use super::fail::{Fail, cannot, with_hint};
 use super::format::count;
 use super::node::NodeOptions;
 use super::{removal, staying};
@@ -93,12 +93,10 @@ fn show(console: Console, options: &NodeOptions) -> Result<(), Fail> {
 
 /// Replaces the key in a file, and returns the new swarm.
 fn rotate(console: Console, options: &NodeOptions, file: &Path) -> Result<SwarmName, Fail> {
-    let old = SwarmName::read(file).map_err(|error| Fail::new(&error, error.hint()))?;
+    let old = SwarmName::read(file).map_err(with_hint)?;
     let new = options.create_swarm(console, &old);
-    new.write(file).map_err(|error| {
-        let message = format!("cannot write {}: {error}", file.display());
-        Fail::new(message, "check that the folder is writable; the old key is still valid")
-    })?;
+    let hint = "check that the folder is writable; the old key is still valid";
+    new.write(file).map_err(|error| cannot("write", file, error, hint))?;
     let digits = new.fingerprint().unwrap_or_default();
     let message = format!(
         "essaim: {} contains a new key of the private swarm `{new}`, {digits}\n  copy the file to \
@@ -111,16 +109,13 @@ fn rotate(console: Console, options: &NodeOptions, file: &Path) -> Result<SwarmN
 
 /// Removes the key of the private swarm that `essaim pair` has set as the default.
 fn leave(console: Console) -> Result<(), Fail> {
-    let file = Home::swarm_file().map_err(|error| Fail::of(&error, error.hint()))?;
+    let file = Home::swarm_file().map_err(with_hint)?;
     std::fs::remove_file(&file).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => {
             let hint = "a swarm given with --swarm needs no command to leave it";
             Fail::new("this machine belongs to no private swarm by default", hint)
         }
-        _ => {
-            let message = format!("cannot delete {}: {error}", file.display());
-            Fail::new(message, "delete the file yourself")
-        }
+        _ => cannot("delete", &file, error, "delete the file yourself"),
     })?;
     let message =
         "essaim: the default is the public swarm again, for commands that start from now on";

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args};
 use essaim_net::{MachineName, PeerAddr, SwarmName};
 
-use super::values::{self, Listen, bytes, dht_node, listen, peer, upload};
+use super::values::{self, Listen, bytes, dht_node, listen, parsed, upload};
 
 /// Heading of the options that every command accepts.
 pub(super) const GENERAL: &str = "Options for all commands";
@@ -42,7 +42,7 @@ pub struct Global {
     /// Everybody can choose any name, so a name proves nothing. In a public swarm, where strangers
     /// would learn the host name, a machine has a name only with this option. NAME can have up to
     /// 32 letters, digits and the characters `-`, `_` and `.`.
-    #[arg(long = "name", global = true, value_name = "NAME", value_parser = values::machine_name)]
+    #[arg(long = "name", global = true, value_name = "NAME", value_parser = parsed::<MachineName>)]
     #[arg(help_heading = NETWORK, hide_short_help = true)]
     pub machine_name: Option<MachineName>,
     /// Connect to another machine that runs essaim, at the address HOST:PORT
@@ -50,7 +50,7 @@ pub struct Global {
     /// Machines on the local network are found without this option. In another network, the address
     /// of one machine is enough: through it, essaim finds the other machines. The option can be
     /// repeated. ADDR can also be a libp2p multiaddress, such as /ip4/192.0.2.7/tcp/4001.
-    #[arg(long = "peer", global = true, value_name = "ADDR", value_parser = peer)]
+    #[arg(long = "peer", global = true, value_name = "ADDR", value_parser = parsed::<PeerAddr>)]
     #[arg(help_heading = NETWORK)]
     pub peers: Vec<PeerAddr>,
     /// True if `peers` was given on the command line, and not in the settings file.

@@ -33,7 +33,7 @@ use self::native::{NATIVE, NativeArgs, Tags, tags};
 use self::programs::{Install, ListPrograms, Uninstall};
 use self::service::ServiceArgs;
 use self::swarm::{Pair, SwarmKeys};
-use self::values::{author, chunk_time, hours, keep, memory, search_time};
+use self::values::{author, chunk_time, keep, memory, parsed, search_time};
 use crate::shell;
 
 pub use self::convert::{Typed, job_options};
@@ -225,7 +225,7 @@ pub struct Join {
     ///
     /// The hours are local time. The option can be repeated. By default, cores are lent at all
     /// hours.
-    #[arg(long, value_name = "RANGE", value_parser = hours)]
+    #[arg(long, value_name = "RANGE", value_parser = parsed::<HourRange>)]
     pub hours: Vec<HourRange>,
     /// Lend cores even while this machine runs on battery power
     #[arg(long)]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use essaim_store::ProgramName;
 
-use super::values::installed_name;
+use super::values::parsed;
 
 /// Install a program, so that you can run it by its name.
 ///
@@ -31,7 +31,7 @@ pub struct Install {
     /// Name for the program [default: the name of its file, without the extension]
     ///
     /// NAME can have up to 64 letters, digits and the characters `-`, `_`, `.` and `+`.
-    #[arg(long = "as", value_name = "NAME", value_parser = installed_name)]
+    #[arg(long = "as", value_name = "NAME", value_parser = parsed::<ProgramName>)]
     pub name: Option<ProgramName>,
     /// Replace another program with the same name
     #[arg(long)]
@@ -61,6 +61,6 @@ pub struct ListPrograms;
 #[derive(Debug, Args)]
 pub struct Uninstall {
     /// Name of the program, as printed by `essaim programs`
-    #[arg(value_name = "NAME", value_parser = installed_name)]
+    #[arg(value_name = "NAME", value_parser = parsed::<ProgramName>)]
     pub name: ProgramName,
 }

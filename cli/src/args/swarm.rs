@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use essaim_net::SwarmName;
 use essaim_net::pairing::Code;
 
-use super::values::{new_swarm, pairing_code};
+use super::values::parsed;
 
 /// Create a private swarm, show its key, or remove a machine from it.
 ///
@@ -42,7 +42,7 @@ pub struct SwarmKeys {
 #[derive(Debug, Args)]
 pub struct Pair {
     /// Pairing code shown on the first machine, such as 7-guitar-sunset
-    #[arg(value_name = "CODE", value_parser = pairing_code)]
+    #[arg(value_name = "CODE", value_parser = parsed::<Code>)]
     pub code: Option<Code>,
 }
 
@@ -79,7 +79,7 @@ pub enum SwarmAction {
     /// Print a new key for a private swarm
     New {
         /// Name for the new swarm, visible only to its members
-        #[arg(value_name = "NAME", value_parser = new_swarm)]
+        #[arg(value_name = "NAME", value_parser = parsed::<SwarmName>)]
         name: SwarmName,
     },
     /// Show the current swarm, and a fingerprint of its key that you can compare with others

@@ -1,19 +1,17 @@
 //! Parsers for the values of command-line options. Those of a job's options are in the library.
 
 use std::fmt::Display;
+use std::str::FromStr;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use essaim_base::machine::LEAST_MEMORY;
 use essaim_jobs::{AuthorId, Diagnostic};
-use essaim_net::pairing::{Code, CodeError};
-use essaim_net::{AddrError, MachineName, Multiaddr, PeerAddr, SwarmName, parse_listen};
-use essaim_node::{HourRange, HoursError};
+use essaim_net::{Multiaddr, PeerAddr, SwarmName, parse_listen};
 use essaim_run::DataOption;
 use essaim_service::remote::Login;
-use essaim_store::{ProgramName, ProgramsError};
 
-use crate::fail::Fail;
+use crate::fail::{Fail, Hinted};
 
 pub use essaim_run::values::*;
 
@@ -52,11 +50,6 @@ pub fn memory(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Parses the name of an installed program.
-pub fn installed_name(text: &str) -> Result<ProgramName, String> {
-    text.parse().map_err(|error: ProgramsError| hinted(&error, error.hint()))
-}
-
 /// Addresses given with one `--listen` option. `IP:PORT` stands for two addresses: TCP and QUIC.
 #[derive(Clone, Debug)]
 pub struct Listen(pub Vec<Multiaddr>);
@@ -64,11 +57,6 @@ pub struct Listen(pub Vec<Multiaddr>);
 /// Parses an address to listen on.
 pub fn listen(text: &str) -> Result<Listen, String> {
     parse_listen(text).map(Listen).map_err(|error| hinted(&error, error.hint()))
-}
-
-/// Parses the address of a peer.
-pub fn peer(text: &str) -> Result<PeerAddr, String> {
-    text.parse().map_err(|error: AddrError| hinted(&error, error.hint()))
 }
 
 /// Parses the address of a node of BitTorrent's DHT, which is `HOST:PORT`.
@@ -97,11 +85,6 @@ pub fn http_host(text: &str) -> Result<String, String> {
     is_host.then(|| text.to_owned()).ok_or_else(|| hint.to_owned())
 }
 
-/// Parses the name of this machine.
-pub fn machine_name(text: &str) -> Result<MachineName, String> {
-    text.parse().map_err(|error: AddrError| hinted(&error, error.hint()))
-}
-
 /// Returns the parser for the name of a public swarm, or for the key or the key file of a private
 /// swarm. The path of the file need not be UTF-8.
 pub fn swarm() -> impl TypedValueParser<Value = SwarmName> {
@@ -114,19 +97,9 @@ pub fn data() -> impl TypedValueParser<Value = DataOption> {
     OsStringValueParser::new().try_map(DataOption::parse)
 }
 
-/// Parses the name of a new swarm.
-pub fn new_swarm(text: &str) -> Result<SwarmName, String> {
-    text.parse().map_err(|error: AddrError| hinted(&error, error.hint()))
-}
-
-/// Parses a code for pairing two machines.
-pub fn pairing_code(text: &str) -> Result<Code, String> {
-    text.parse().map_err(|error: CodeError| hinted(&error, error.hint()))
-}
-
-/// Parses the hours during which a node lends its cores.
-pub fn hours(text: &str) -> Result<HourRange, String> {
-    text.parse().map_err(|error: HoursError| hinted(&error, error.hint()))
+/// Parses a value whose type explains what is wrong with a text.
+pub fn parsed<T: FromStr<Err: Hinted>>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|error: T::Err| hinted(&error, error.advice()))
 }
 
 /// Parses the public key of an author.

@@ -20,7 +20,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 use super::observe::Observer;
-use crate::fail::Fail;
+use crate::fail::{Fail, with_hint};
 use crate::node::NodeOptions;
 
 /// Timeout for starting a worker process. The same timeout applies to connecting the workers to the
@@ -48,8 +48,7 @@ impl LocalSwarm {
         let mut options = options.clone();
         options.swarm =
             swarm.parse().map_err(|error| Fail::new(error, "please report the error"))?;
-        options.listen =
-            parse_listen("127.0.0.1:0").map_err(|error| Fail::of(&error, error.hint()))?;
+        options.listen = parse_listen("127.0.0.1:0").map_err(with_hint)?;
         (options.peers, options.mdns, options.upload) = (Vec::new(), false, None);
         options.shared_files = None;
         options.internet = None;
@@ -165,14 +164,11 @@ impl Swarm for LocalSwarm {
 /// # Errors
 /// Returns an error if the folder cannot be created.
 pub fn scratch_home() -> Result<(TempDir, Home), Fail> {
+    let hint = "free some space, or name another folder with TMPDIR";
     let dir = tempfile::tempdir().map_err(|error| {
-        Fail::new(
-            format!("cannot create a folder for the nodes: {error}"),
-            "free some space, or name another folder with TMPDIR",
-        )
+        Fail::new(format!("cannot create a folder for the nodes: {error}"), hint)
     })?;
-    let home =
-        Home::open(&dir.path().join("author")).map_err(|error| Fail::of(&error, error.hint()))?;
+    let home = Home::open(&dir.path().join("author")).map_err(with_hint)?;
     Ok((dir, home))
 }
 

@@ -9,7 +9,7 @@ use essaim_os::private::{access_of_others, restricting_command};
 use essaim_store::{Home, HomeError, HomeExt, Repair, SavedJob, free_bytes};
 
 use super::Check;
-use crate::fail::Fail;
+use crate::fail::{Fail, with_hint};
 use crate::format::{count, size};
 use crate::node::{self, NodeOptions};
 
@@ -40,7 +40,7 @@ pub fn dir(options: &NodeOptions) -> Result<(PathBuf, Option<Check>), Fail> {
     {
         return Ok((home.dir().to_owned(), Some(Check::warning("home", message, hint))));
     }
-    Ok((first.map_err(|e| Fail::of(&e, e.hint()))?, None))
+    Ok((first.map_err(with_hint)?, None))
 }
 
 /// Repairs the home that is given with `--home`, or else all default homes.

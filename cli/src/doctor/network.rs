@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Check;
 use crate::console::Console;
+use crate::fail::with_hint;
 use crate::format::count;
 use crate::homes;
 use crate::node::NodeOptions;
@@ -42,10 +43,9 @@ pub async fn checks(console: Console, options: &NodeOptions, home: &Path) -> Vec
             return vec![Check::bad("ports", message, hint)];
         }
     };
-    let opened = Home::open(home.path());
-    let started = match opened {
+    let started = match Home::open(home.path()) {
         Ok(home) => options.start(home, Kind::Process, Terms::always(0, 0)).await,
-        Err(error) => Err(crate::fail::Fail::of(&error, error.hint())),
+        Err(error) => Err(with_hint(error)),
     };
     let node = match started {
         Ok(node) => node,

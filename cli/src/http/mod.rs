@@ -38,7 +38,7 @@ use self::guard::Guard;
 use self::monitor::Monitor;
 use crate::args::http::HttpArgs;
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, cannot};
 use crate::node::NodeOptions;
 use crate::web::connections;
 
@@ -113,10 +113,9 @@ impl Listener {
             tasks: JoinSet::new(),
         };
         let Page { url, link, .. } = server.page();
-        api.files.publish(&url, guard.token(), &open::redirect(&link)).map_err(|error| {
-            let message = format!("cannot write {}: {error}", api.files.token_file().display());
-            Fail::new(message, "make room there, or name another folder with --home DIR")
-        })?;
+        let published = api.files.publish(&url, guard.token(), &open::redirect(&link));
+        let hint = "make room there, or name another folder with --home DIR";
+        published.map_err(|error| cannot("write", &api.files.token_file(), error, hint))?;
         api.monitor.refresh().await;
         // Layers wrap each route, so the outer router has only one: no path avoids the guard.
         let router = Router::new()

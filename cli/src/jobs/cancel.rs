@@ -6,13 +6,13 @@ use essaim_base::machine::half_memory;
 use essaim_jobs::JobId;
 use essaim_node::{Node, Terms, sandbox};
 use essaim_service::{Service, control};
-use essaim_store::{Home, HomeExt, JobFiles, SavedJob, StoreError};
+use essaim_store::{Home, HomeExt, JobFiles, SavedJob};
 use serde_json::json;
 
 use super::find::{self, Unavailable, author_key, finished};
 use crate::args::Cancel;
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, with_hint};
 use crate::format::count;
 use crate::homes::{Access, no_answer};
 use crate::node::NodeOptions;
@@ -81,14 +81,13 @@ async fn cancel_stored(
 
 /// Cancels and deletes a job in a home whose disk is full. Returns the number of informed peers.
 async fn without_room(options: &NodeOptions, home: &Home, id: JobId) -> Result<usize, Fail> {
-    let failed = |error: StoreError| Fail::of(&error, error.hint());
-    let saved = SavedJob::find(home, id).map_err(failed)?.ok_or_else(|| finished(id))?;
-    let key = saved.author_key().map_err(|e| Fail::of(&e, e.hint()))?;
-    let node = start(options, home.in_memory().map_err(failed)?).await?;
+    let saved = SavedJob::find(home, id)?.ok_or_else(|| finished(id))?;
+    let key = saved.author_key().map_err(with_hint)?;
+    let node = start(options, home.in_memory()?).await?;
     let informed = node.revoke_known(id, key).await;
     node.shutdown().await;
     let informed = informed?;
-    SavedJob::remove(home, id).map_err(failed)?;
+    SavedJob::remove(home, id)?;
     Ok(informed)
 }
 

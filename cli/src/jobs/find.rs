@@ -10,7 +10,7 @@ use essaim_store::{JobFiles, SavedJob};
 
 use super::catalog::{Catalog, JobRecord};
 use super::ended::{EndedJob, is_over};
-use crate::fail::Fail;
+use crate::fail::{Fail, cannot};
 use crate::homes::{Access, access, in_use};
 use crate::node::NodeOptions;
 
@@ -94,10 +94,7 @@ pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFil
         });
     };
     let files = match &access {
-        Access::Free(home) => {
-            let saved = SavedJob::find(home, id).map_err(|e| Fail::of(&e, e.hint()))?;
-            saved.map(|saved| saved.files())
-        }
+        Access::Free(home) => SavedJob::find(home, id).map_err(Fail::from)?.map(|it| it.files()),
         Access::Node(service) => service.home().job(id)?,
     };
     Ok((access, files.ok_or_else(|| finished(id))?))
@@ -152,8 +149,7 @@ async fn unfinished(options: &NodeOptions, prefix: &str) -> Result<JobRecord, Un
 pub fn author_key(path: &Path) -> Result<[u8; 32], Fail> {
     let hint = "give a copy of the file author.key from the machine that submitted the job, \
                 usually ~/.local/share/essaim/1/author.key";
-    let bytes = whole::read(path, SHORT_BYTES)
-        .map_err(|e| Fail::new(format!("cannot read {}: {e}", path.display()), hint))?;
+    let bytes = whole::read(path, SHORT_BYTES).map_err(|e| cannot("read", path, e, hint))?;
     let not_a_key = |_| Fail::new(format!("{} is not an author's key", path.display()), hint);
     bytes.try_into().map_err(not_a_key)
 }

@@ -16,7 +16,7 @@ use super::systemd::{Scope, run};
 use super::unit::{self, NAME};
 use crate::args::{Join, Typed};
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, cannot, with_hint};
 use crate::node::NodeOptions;
 use crate::stdio;
 
@@ -66,7 +66,7 @@ pub async fn install(
         Ok::<_, Fail>(unit::text(is_system, &words, &variables))
     };
     let named = scope.home().or_else(|| options.home.clone());
-    let first = || Home::first_default().map_err(|error| Fail::of(&error, error.hint()));
+    let first = || Home::first_default().map_err(with_hint);
     let draft = unit_with(&named.clone().map_or_else(first, Ok)?)?;
     if only_print {
         return stdio::print(draft.as_bytes());
@@ -119,7 +119,7 @@ pub fn check_swarm(options: &NodeOptions, join: &Join) -> Result<(), Fail> {
         let hint = "create one with `essaim swarm new NAME > FILE`, and add --swarm FILE";
         Err(Fail::new("a service with hosts needs a private swarm", hint).wrong_use())
     } else {
-        check_public().map_err(|error| Fail::of(&error, error.hint()))
+        check_public().map_err(with_hint)
     }
 }
 
@@ -215,20 +215,16 @@ pub fn write_key(options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
 pub fn write(file: &Path, write: impl FnOnce() -> std::io::Result<()>) -> Result<(), Fail> {
     let written = file.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| write());
     let hint = "make the folder writable, and run this command again";
-    written.map_err(|error| Fail::new(format!("cannot write {}: {error}", file.display()), hint))
+    written.map_err(|error| cannot("write", file, error, hint))
 }
 
 /// Deletes files that an installation has written, if they exist.
 pub fn delete(files: impl IntoIterator<Item = PathBuf>) -> Result<(), Fail> {
     for file in files {
-        match fs::remove_file(&file) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Fail::new(
-                    format!("cannot delete {}: {error}", file.display()),
-                    "delete it yourself",
-                ));
-            }
-            _ => {}
+        if let Err(error) = fs::remove_file(&file)
+            && error.kind() != std::io::ErrorKind::NotFound
+        {
+            return Err(cannot("delete", &file, error, "delete it yourself"));
         }
     }
     Ok(())
