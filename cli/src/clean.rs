@@ -103,12 +103,9 @@ fn report(console: Console, cleaning: &Cleaning, rows: usize) -> Result<(), Fail
         print(format!("{:35}  {freed:>10}  {:>10}", "FILES", "KEPT"))?;
     }
     kinds.into_iter().take(rows).try_for_each(|(kind, name, space)| {
-        print(if console.is_json() {
-            let (freed, kept, dry) = (space.freed, space.kept, cleaning.is_dry);
-            json!({ "kind": kind, "freed_bytes": freed, "kept_bytes": kept, "dry_run": dry })
-                .to_string()
-        } else {
-            format!("{name:35}  {:>10}  {:>10}", size(space.freed), size(space.kept))
-        })
+        let (freed, kept, dry) = (space.freed, space.kept, cleaning.is_dry);
+        let fields =
+            json!({ "kind": kind, "freed_bytes": freed, "kept_bytes": kept, "dry_run": dry });
+        console.print(fields, format!("{name:35}  {:>10}  {:>10}", size(freed), size(kept)))
     })
 }

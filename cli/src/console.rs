@@ -67,6 +67,14 @@ impl Console {
         self.report(format!("essaim: {warning}"), name, json!(warning));
     }
 
+    /// Prints an entry of a list to standard output, as `text` or, with `--json`, as `fields`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`print`].
+    pub fn print(self, fields: Value, text: impl Display) -> Result<(), Fail> {
+        if self.json { print(fields) } else { print(text) }
+    }
+
     /// Prints an error, and returns the exit status of the command.
     ///
     /// An error without a message prints nothing: the reader of standard output has closed the

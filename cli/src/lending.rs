@@ -9,7 +9,7 @@ use essaim_service::Service;
 use essaim_service::control::{self, JobLending, LendingRequest, NodeStatus};
 use serde_json::json;
 
-use super::console::{Console, print};
+use super::console::Console;
 use super::fail::Fail;
 use super::format::{coarse_duration, count, running_time, short, size};
 use super::homes::{no_answer, settle};
@@ -51,13 +51,12 @@ pub async fn send(
         return Err(Fail::new("you are not lending the cores of this machine", hint));
     }
     for (status, work) in nodes {
-        if console.is_json() {
-            let mut fields = json!(status);
-            work.iter().for_each(|work| fields["work"] = json!(work));
-            print(fields)?;
-        } else {
-            print(as_text(&status) + &work.as_ref().map(work_text).unwrap_or_default())?;
+        let (mut fields, mut text) = (json!(status), as_text(&status));
+        if let Some(work) = work {
+            fields["work"] = json!(work);
+            text += &work_text(&work);
         }
+        console.print(fields, text)?;
     }
     Ok(())
 }

@@ -94,16 +94,13 @@ pub fn set_up(console: Console, command: &Command, print: Option<Kind>) -> Resul
     // PowerShell sets no variable SHELL, and Windows has no `man`.
     let is_powershell = shell.is_none() && std::env::var_os("PSModulePath").is_some();
     let shell = shell.or(is_powershell.then_some(Kind::Powershell));
+    let advise =
+        |hint: String| console.report(format!("  {hint}"), "hint", json!({ "hint": hint }));
     match shell.and_then(|shell| Some((shell, shell.target(&base)?))) {
         Some((shell, (path, then))) => {
             let text = shell.text(command).map_err(|error| write_error(&path, &error))?;
             write(console, &path, &text)?;
-            let dir = path.parent().unwrap_or(&path).display().to_string();
-            console.report(
-                format!("  {}", then.replace("DIR", &dir)),
-                "hint",
-                json!({ "hint": then.replace("DIR", &dir) }),
-            );
+            advise(then.replace("DIR", &path.parent().unwrap_or(&path).to_string_lossy()));
         }
         None => {
             let message = Diagnostic::new(
@@ -120,11 +117,10 @@ pub fn set_up(console: Console, command: &Command, print: Option<Kind>) -> Resul
     for (name, text) in pages(command).map_err(|error| write_error(&dir, &error))? {
         write(console, &dir.join(name), &text)?;
     }
-    let then = format!(
+    advise(format!(
         "`man essaim` shows the pages; if it does not, set MANPATH=\"{}:\"",
         base.data_dir().join("man").display()
-    );
-    console.report(format!("  {then}"), "hint", json!({ "hint": then }));
+    ));
     Ok(())
 }
 
@@ -155,11 +151,8 @@ fn write(console: Console, path: &Path, text: &[u8]) -> Result<(), Fail> {
     fs::create_dir_all(dir)
         .and_then(|()| fs::write(path, text))
         .map_err(|error| write_error(path, &error))?;
-    console.report(
-        format!("essaim: wrote {}", path.display()),
-        "wrote",
-        json!({ "file": path.to_string_lossy() }),
-    );
+    let file = path.to_string_lossy();
+    console.report(format!("essaim: wrote {file}"), "wrote", json!({ "file": file }));
     Ok(())
 }
 

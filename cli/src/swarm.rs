@@ -64,31 +64,25 @@ fn show(console: Console, options: &NodeOptions) -> Result<(), Fail> {
     }
     let manager = options.keys().manager_file(swarm).map(|file| file.display().to_string());
     let fingerprint = swarm.fingerprint();
-    if console.is_json() {
-        let mut fields = json!({
-            "swarm": swarm.as_str(),
-            "private": swarm.is_private(),
-            "fingerprint": fingerprint,
-        });
-        if swarm.removals() > 0 {
-            fields["removals"] = swarm.removals().into();
-        }
-        manager.iter().for_each(|file| fields["manager_key"] = json!(file));
-        return print(fields);
+    let mut fields = json!({
+        "swarm": swarm.as_str(),
+        "private": swarm.is_private(),
+        "fingerprint": fingerprint,
+    });
+    let mut more = String::new();
+    if swarm.removals() > 0 {
+        fields["removals"] = swarm.removals().into();
+        more += &format!(", renewed {}", count(swarm.removals().into(), "time"));
     }
-    match fingerprint {
-        Some(digits) => {
-            let mut text = format!("{swarm}: private, with the key {digits}");
-            if swarm.removals() > 0 {
-                text += &format!(", renewed {}", count(swarm.removals().into(), "time"));
-            }
-            text.extend(
-                manager.map(|file| format!("\n  this machine can remove others, by {file}")),
-            );
-            print(text)
-        }
-        None => print(format!("{swarm}: public, open to everybody who knows its name")),
+    if let Some(file) = manager {
+        fields["manager_key"] = json!(file);
+        more += &format!("\n  this machine can remove others, by {file}");
     }
+    let text = match fingerprint {
+        Some(digits) => format!("{swarm}: private, with the key {digits}{more}"),
+        None => format!("{swarm}: public, open to everybody who knows its name"),
+    };
+    console.print(fields, text)
 }
 
 /// Replaces the key in a file, and returns the new swarm.

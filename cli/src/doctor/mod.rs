@@ -10,7 +10,7 @@ use essaim_jobs::Diagnostic;
 use serde::Serialize;
 use serde_json::json;
 
-use super::console::{self, Console};
+use super::console::Console;
 use super::fail::Fail;
 use super::format::count;
 use super::node::NodeOptions;
@@ -51,6 +51,20 @@ impl Check {
     fn bad(name: &'static str, message: impl Into<String>, hint: impl Into<String>) -> Check {
         Check { name, state: State::Bad, message: message.into(), hint: hint.into() }
     }
+
+    /// Prints the result to standard output.
+    fn print(&self, console: Console) -> Result<(), Fail> {
+        let Check { name, state, message, hint } = self;
+        let word = match state {
+            State::Ok => "ok",
+            State::Warning => "warning",
+            State::Bad => "BAD",
+        };
+        let text = Diagnostic::new(format!("{word:<8}{name:<10}{message}"), hint).indented(18);
+        let hint = (!hint.is_empty()).then_some(hint);
+        let fields = json!({ "check": name, "state": state, "words": message, "hint": hint });
+        console.print(fields, text)
+    }
 }
 
 /// Checks this machine, and prints one line per check. With `repair`, repairs the homes first.
@@ -65,7 +79,7 @@ pub async fn doctor(console: Console, options: &NodeOptions, repair: bool) -> Re
             bad += u64::from(check.state == State::Bad);
             // On a closed pipe, the exit status still reports the problem.
             if printed.is_ok() {
-                printed = console::print(line(console, &check));
+                printed = check.print(console);
             }
         }
     };
@@ -86,20 +100,4 @@ pub async fn doctor(console: Console, options: &NodeOptions, repair: bool) -> Re
         return Err(Fail::new(message, "follow the hint of each problem"));
     }
     printed
-}
-
-/// Formats the result of a check for printing.
-fn line(console: Console, check: &Check) -> String {
-    let Check { name, state, message, hint } = check;
-    if console.is_json() {
-        let hint = (!hint.is_empty()).then_some(hint);
-        return json!({ "check": name, "state": state, "words": message, "hint": hint })
-            .to_string();
-    }
-    let state = match state {
-        State::Ok => "ok",
-        State::Warning => "warning",
-        State::Bad => "BAD",
-    };
-    Diagnostic::new(format!("{state:<8}{name:<10}{message}"), hint).indented(18)
 }

@@ -5,7 +5,7 @@ use essaim_store::HttpFiles;
 use serde_json::json;
 
 use crate::args::http::Open;
-use crate::console::{Console, print};
+use crate::console::Console;
 use crate::fail::Fail;
 use crate::node::NodeOptions;
 
@@ -37,8 +37,7 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
             && matches!(control::snapshot(&home).await, Ok(Some(_)))
         {
             let page = page(&url, &token);
-            let fields = json!({ "url": page, "home": home.to_string_lossy() });
-            print(if console.is_json() { fields.to_string() } else { page })?;
+            console.print(json!({ "url": page, "home": home.to_string_lossy() }), page)?;
             found.push(files.redirect_file());
         }
     }

@@ -18,7 +18,7 @@ use essaim_node::TabReport;
 use essaim_service::{Service, control};
 use serde_json::json;
 
-use crate::console::{Console, print};
+use crate::console::Console;
 use crate::fail::Fail;
 use crate::format::{coarse_duration, count};
 
@@ -74,7 +74,7 @@ pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -
         let link = ask(home, &Wish::Open(terms)).await?.and_then(|it| it.link);
         let link = link.ok_or_else(none)?;
         report(console, &link);
-        return print(if console.is_json() { json!(link).to_string() } else { link.url });
+        return console.print(json!(link), link.url);
     }
     nodes.retain(|(_, has_link)| *has_link);
     for (home, _) in &nodes {

@@ -19,7 +19,7 @@ use self::starter::Starter;
 use self::systemd::Scope;
 use self::unit::NAME;
 use crate::args::service::{ServiceAction, ServiceArgs};
-use crate::console::{Console, print};
+use crate::console::Console;
 use crate::fail::Fail;
 use crate::lending;
 use crate::node::NodeOptions;
@@ -61,18 +61,13 @@ async fn status(console: Console, options: &NodeOptions, scope: Scope) -> Result
     let [state, boot, restarts] =
         ["ActiveState", "UnitFileState", "NRestarts"].map(|it| scope.property(it));
     let (state, boot, restarts, file) = (state?, boot?, restarts?, scope.unit_file()?);
-    if console.is_json() {
-        let (system, restarts) = (scope == Scope::System, restarts.parse::<u64>().ok());
-        let unit = file.to_string_lossy();
-        print(
-            json!({ "state": state, "boot": boot, "restarts": restarts, "system": system, "unit": unit }),
-        )?;
-    } else {
-        print(format!(
-            "service {state}, {boot} at boot, restarts: {restarts}\n  unit {}",
-            file.display()
-        ))?;
-    }
+    let unit = file.to_string_lossy();
+    let text = format!("service {state}, {boot} at boot, restarts: {restarts}\n  unit {unit}");
+    let (system, restarts) = (scope == Scope::System, restarts.parse::<u64>().ok());
+    let fields = json!({
+        "state": state, "boot": boot, "restarts": restarts, "system": system, "unit": unit,
+    });
+    console.print(fields, text)?;
     if state != "active" {
         let hint = format!(
             "`essaim service logs` tells why; `{} start {NAME}` starts it",
