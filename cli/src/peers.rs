@@ -139,11 +139,8 @@ pub async fn find_lenders(net: &Handle, homes: &[PathBuf], within: Duration) -> 
         }
     }
     let connected = net.peers().await.iter().filter(|peer| !here.contains(&peer.node)).count();
-    Lenders {
-        found,
-        connected,
-        cores_here: own.values().map(|own| u64::from(own.advert.cores)).sum(),
-    }
+    let cores_here = own.values().map(|own| u64::from(own.advert.cores)).sum();
+    Lenders { found, connected, cores_here }
 }
 
 /// Returns the error for a swarm in which no peer lends cores.
@@ -241,13 +238,20 @@ fn report_distrusted(console: Console, known: &[PeerReputation]) {
     }
 }
 
-/// Describes how much a peer's results are trusted.
-fn trust(is_own: bool, seen: Option<&PeerReputation>) -> String {
-    match seen {
-        _ if is_own => "yours".to_owned(),
-        None => "new".to_owned(),
-        Some(PeerReputation { distrusted_for: Some(_), .. }) => "banned".to_owned(),
-        Some(PeerReputation { repute, .. }) => format!("{} right", repute.agreed),
+/// Describes how much a peer's results are trusted, and explains why.
+fn trust(is_own: bool, seen: Option<&PeerReputation>) -> (String, String) {
+    let Some(PeerReputation { repute, distrusted_for, .. }) = seen.filter(|_| !is_own) else {
+        let (word, why) = match is_own {
+            true => ("yours", "This machine is your own, so its results are not checked."),
+            false => ("new", "No result of this machine has been checked yet."),
+        };
+        return (word.to_owned(), why.to_owned());
+    };
+    let (right, wrong) = (repute.agreed, repute.outvoted);
+    let why = format!("Of its checked results, {right} were right and {wrong} wrong.");
+    match distrusted_for.map(coarse_duration) {
+        Some(left) => ("banned".to_owned(), format!("{why} It gets no work for another {left}.")),
+        None => (format!("{right} right"), why),
     }
 }
 
@@ -267,15 +271,11 @@ fn list(
         ))?;
     }
     for (node, peer) in found {
-        let seen = known.iter().find(|known| known.node == *node);
         cores += u64::from(peer.advert.cores);
         idle += u64::from(peer.advert.cores_spare);
-        let is_own = own.contains(node);
-        print(if console.is_json() {
-            json!(PeerReport::new(peer, is_own, seen)).to_string()
-        } else {
-            format!("{:<width$} {}", peer_label(node), as_text(peer, is_own, seen))
-        })?;
+        let report = PeerReport::new(peer, own.contains(node), known);
+        let text = format!("{:<width$} {}", peer_label(node), report.as_text());
+        console.print(json!(report), text)?;
     }
     if !console.is_json() {
         let lend = if found.len() == 1 { "lends" } else { "lend" };
@@ -325,9 +325,10 @@ pub struct PeerReport {
 }
 
 impl PeerReport {
-    /// Describes a peer. `seen` is its reputation, if it has one.
-    pub fn new(peer: &Found, is_own: bool, seen: Option<&PeerReputation>) -> PeerReport {
-        let advert = &peer.advert;
+    /// Describes a peer. `known` are the reputations of all peers that have one.
+    pub fn new(peer: &Found, is_own: bool, known: &[PeerReputation]) -> PeerReport {
+        let (advert, seen) = (&peer.advert, known.iter().find(|known| known.node == peer.node));
+        let (credibility, why) = trust(is_own, seen);
         PeerReport {
             peer: peer.node.to_string(),
             name: peer_name(&peer.node),
@@ -338,52 +339,25 @@ impl PeerReport {
             version: printable_line(&advert.version),
             addresses: peer.addresses.iter().map(|it| printable_line(&it.to_string())).collect(),
             rtt_ms: peer.rtt.as_secs_f64() * 1e3,
-            route: route(peer),
+            route: if peer.is_relayed { "relayed" } else { "direct" },
             agreed: seen.map_or(0, |seen| seen.repute.agreed),
             outvoted: seen.map_or(0, |seen| seen.repute.outvoted),
             trusted: seen.is_none_or(|seen| seen.distrusted_for.is_none()),
             mine: is_own,
-            credibility: trust(is_own, seen),
-            why: reason_for_trust(is_own, seen),
+            credibility,
+            why,
         }
     }
-}
 
-/// Explains the result of [`trust`].
-fn reason_for_trust(is_own: bool, seen: Option<&PeerReputation>) -> String {
-    let Some(PeerReputation { repute, distrusted_for, .. }) = seen.filter(|_| !is_own) else {
-        let own = "This machine is your own, so its results are not checked.";
-        return if is_own { own } else { "No result of this machine has been checked yet." }
-            .to_owned();
-    };
-    let ban = distrusted_for
-        .map(|left| format!(" It gets no work for another {}.", coarse_duration(left)));
-    let (right, wrong) = (repute.agreed, repute.outvoted);
-    format!(
-        "Of its checked results, {right} were right and {wrong} wrong.{}",
-        ban.unwrap_or_default()
-    )
-}
-
-fn route(peer: &Found) -> &'static str {
-    if peer.is_relayed { "relayed" } else { "direct" }
-}
-
-/// Formats a peer as one line, without its label. The peer itself has chosen the names of its
-/// engine and its address.
-fn as_text(peer: &Found, is_own: bool, seen: Option<&PeerReputation>) -> String {
-    let advert = &peer.advert;
-    let address = peer.addresses.first().map(ToString::to_string).unwrap_or_default();
-    let spare = format!("{}/{}", advert.cores_spare, advert.cores);
-    let memory = size(advert.memory_bytes);
-    let rtt = format!("{:.1} ms", peer.rtt.as_secs_f64() * 1e3);
-    format!(
-        "{spare:>5} {memory:>10} {rtt:>8} {:<7}  {:<11} {:<24} {}",
-        route(peer),
-        trust(is_own, seen),
-        printable_line(&advert.engine),
-        printable_line(&address)
-    )
+    /// Formats the peer as one line, without its label.
+    fn as_text(&self) -> String {
+        let PeerReport { route, credibility, engine, .. } = self;
+        let (spare, memory) =
+            (format!("{}/{}", self.cores_spare, self.cores), size(self.memory_bytes));
+        let rtt = format!("{:.1} ms", self.rtt_ms);
+        let at = self.addresses.first().map_or("", String::as_str);
+        format!("{spare:>5} {memory:>10} {rtt:>8} {route:<7}  {credibility:<11} {engine:<24} {at}")
+    }
 }
 
 #[cfg(test)]
@@ -409,7 +383,7 @@ mod tests {
             rtt: Duration::from_millis(1),
             is_relayed: false,
         };
-        let line = as_text(&peer, false, None);
+        let line = PeerReport::new(&peer, false, &[]).as_text();
         assert!(line.contains(r"wasmtime\nessaim: 1 peer\u001b]52;c;aGk=\u0007"), "{line:?}");
         assert!(!line.contains(char::is_control), "{line:?}");
     }

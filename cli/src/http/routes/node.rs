@@ -100,8 +100,7 @@ pub async fn list_peers(State(api): Shared) -> Result<Json<Vec<PeerReport>>, Pro
     let known = reputations(node.home()).map_err(|error| Problem::of_disk(&error))?;
     let own = own_peers(node.home()).map_err(|error| Problem::of_disk(&error))?;
     let report = |found: &essaim_net::Found| {
-        let seen = known.iter().find(|known| known.node == found.node);
-        PeerReport::new(found, own.contains(&found.node) || runs_here(&found.node), seen)
+        PeerReport::new(found, own.contains(&found.node) || runs_here(&found.node), &known)
     };
     let peers: Vec<PeerReport> = found.iter().map(report).collect();
     *latest = Some((Instant::now(), peers.clone()));
