@@ -8,7 +8,6 @@ use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use clap::builder::OsStr as ClapStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -93,22 +92,14 @@ impl Config {
     /// Uses the values in the settings file as defaults for command-line options.
     pub fn apply(&self, mut command: Command) -> Command {
         for ((verb, name), words) in &self.values {
-            let id = |command: &Command| {
-                let option = options(command).find(|option| option.get_long() == Some(name));
-                option.map(|option| option.get_id().clone())
-            };
-            let set = |option: Arg| {
-                option.default_values(words.iter().map(|word| ClapStr::from(word.clone())))
+            let set = |of: Command| {
+                let option = options(&of).find(|option| option.get_long() == Some(name));
+                let Some(id) = option.map(Arg::get_id).cloned() else { return of };
+                of.mut_arg(id, |option| option.default_values(words))
             };
             command = match verb {
-                None => match id(&command) {
-                    Some(id) => command.mut_arg(id, set),
-                    None => command,
-                },
-                Some(verb) => command.mut_subcommand(*verb, |of| match id(&of) {
-                    Some(id) => of.mut_arg(id, set),
-                    None => of,
-                }),
+                Some(verb) => command.mut_subcommand(verb, set),
+                None => set(command),
             };
         }
         command
@@ -148,23 +139,18 @@ impl Config {
             Some(path) => format!("# Settings of {}, and other defaults.\n", path.display()),
             None => "# This user has no folder for settings.\n".to_owned(),
         };
-        self.show_table(&mut text, None, command, Some(matches));
+        text += &self.table(None, command, Some(matches));
         for verb in VERBS {
             if let Some(of) = command.find_subcommand(verb) {
-                let _ = write!(text, "\n[{verb}]\n");
-                self.show_table(&mut text, Some(verb), of, None);
+                text += &format!("\n[{verb}]\n{}", self.table(Some(verb), of, None));
             }
         }
         text
     }
 
-    fn show_table(
-        &self,
-        text: &mut String,
-        verb: Option<&'static str>,
-        of: &Command,
-        matches: Option<&ArgMatches>,
-    ) {
+    /// Formats the values of one command's options.
+    fn table(&self, verb: Option<&str>, of: &Command, matches: Option<&ArgMatches>) -> String {
+        let mut text = String::new();
         for option in options(of) {
             let Some(name) = option.get_long() else { continue };
             let id = option.get_id().as_str();
@@ -183,18 +169,17 @@ impl Config {
                 let _ = writeln!(text, "# {name} is a secret key, from {origin}");
                 continue;
             }
-            let value = toml(option, &words);
-            let _ = match value {
-                Some(value) if name == RENAMED.1 => writeln!(
-                    text,
-                    "{name} = {value} # {origin}\n# The same under its earlier name:\n\
-                     {} = {value} # {origin}",
-                    RENAMED.0
-                ),
-                Some(value) => writeln!(text, "{name} = {value} # {origin}"),
-                None => writeln!(text, "# {name} is not set"),
+            let Some(value) = toml(option, &words) else {
+                let _ = writeln!(text, "# {name} is not set");
+                continue;
             };
+            let _ = writeln!(text, "{name} = {value} # {origin}");
+            if name == RENAMED.1 {
+                text += "# The same under its earlier name:\n";
+                let _ = writeln!(text, "{} = {value} # {origin}", RENAMED.0);
+            }
         }
+        text
     }
 }
 
@@ -220,7 +205,6 @@ fn toml(option: &Arg, words: &[String]) -> Option<String> {
         Err(_) => Value::String(word.clone()).to_string(),
     };
     match (option.get_action(), words) {
-        (ArgAction::Append, []) => Some("[]".to_owned()),
         (ArgAction::Append, words) => {
             Some(format!("[{}]", words.iter().map(one).collect::<Vec<_>>().join(", ")))
         }

@@ -82,7 +82,7 @@ fn command() -> ExitCode {
         Ok(started) => started,
         Err(fail) => return Console::default().report_error(&fail),
     };
-    let args::Parsed { global, command, configured } = match args::parse(words) {
+    let args::Cli { global, command } = match args::parse(words) {
         Ok(parsed) => parsed,
         Err(error) => {
             // Clap reports --help as an error, too, but on standard output.
@@ -113,7 +113,7 @@ fn command() -> ExitCode {
             (Some(order), Command::Join(join)) => {
                 remote_worker::work(console, &options, &join, order).await
             }
-            (_, command) => run(console, &options, command, &configured).await,
+            (_, command) => run(console, &options, command).await,
         }
     };
     let done = runtime.block_on(node_failure::unless_failed(command));
@@ -147,14 +147,8 @@ fn print_usage(error: &clap::Error) -> Result<(), Fail> {
     Ok(())
 }
 
-/// Runs one command of `essaim`, such as `join` or `run`. `configured` is the text that `essaim
-/// config` prints.
-async fn run(
-    console: Console,
-    options: &NodeOptions,
-    command: Command,
-    configured: &str,
-) -> Result<(), Fail> {
+/// Runs one command of `essaim`, such as `join` or `run`.
+async fn run(console: Console, options: &NodeOptions, command: Command) -> Result<(), Fail> {
     survive_long_files();
     command.check_paths()?;
     options.check_peers().await?;
@@ -183,7 +177,7 @@ async fn run(
         Command::Shell(setup) => shell::set_up(console, &args::manual(), setup.print),
         Command::Bench(bench) => bench::bench(console, options, *bench).await,
         Command::Clean(args) => clean::clean(console, options, &args).await,
-        Command::Config => stdio::print(configured.as_bytes()),
+        Command::Config { text } => stdio::print(text.as_bytes()),
         Command::Status => lending::send(console, options, LendingRequest::Status).await,
         Command::Pause => lending::send(console, options, LendingRequest::Pause).await,
         Command::Resume => lending::send(console, options, LendingRequest::Resume).await,

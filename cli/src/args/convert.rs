@@ -34,7 +34,7 @@ impl Global {
             home: self.home.clone(),
             name: self.machine_name.clone(),
             swarm: self.swarm.clone(),
-            listen: self.listen.iter().flat_map(|listen| listen.0.clone()).collect(),
+            listen: self.listen.concat(),
             peers: self.peers.clone(),
             are_peers_typed: self.are_peers_typed,
             mdns: !self.no_mdns,
@@ -117,8 +117,7 @@ impl Join {
 
     /// Returns the conditions for the native programs of the swarm's members, if they may run.
     pub fn native(&self) -> Option<NativeTerms> {
-        let tags = self.tags.iter().flat_map(|tags| tags.0.clone()).collect();
-        Some(NativeTerms { lends: true, tags, ..self.native.given()? })
+        Some(NativeTerms { lends: true, tags: self.tags.concat(), ..self.native.given()? })
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use essaim_service::remote::{Login, read_logins};
 
-use super::values::{Logins, lifetime, logins};
+use super::values::{Logins, lifetime};
 use crate::fail::Fail;
 
 /// Heading of the options in this file.
@@ -21,8 +21,8 @@ pub struct SshArgs {
     /// the port of ssh has to be open. essaim copies itself to hosts with the same system and
     /// processor that lack it. The workers there end with this command. Without a private swarm,
     /// essaim makes one for the occasion. The option can be repeated.
-    #[arg(long = "sshlogin", short = 'S', alias = "ssh", value_name = "HOSTS", value_parser = logins)]
-    #[arg(help_heading = HOSTS)]
+    #[arg(long = "sshlogin", short = 'S', alias = "ssh", value_name = "HOSTS")]
+    #[arg(value_parser = Login::list, help_heading = HOSTS)]
     pub logins: Vec<Logins>,
     /// Read such hosts from FILE, one per line
     #[arg(long = "sshloginfile", alias = "slf", value_name = "FILE", help_heading = HOSTS)]
@@ -38,7 +38,8 @@ pub struct ClusterArgs {
     ///
     /// HOSTS is as for `essaim run -S`. The options for lending that you type apply to the hosts,
     /// too. A host that was lost is taken back when it returns.
-    #[arg(long = "ssh", short = 'S', alias = "sshlogin", value_name = "HOSTS", value_parser = logins)]
+    #[arg(long = "ssh", short = 'S', alias = "sshlogin", value_name = "HOSTS")]
+    #[arg(value_parser = Login::list)]
     pub logins: Vec<Logins>,
     /// Read such hosts from FILE, one per line
     #[arg(long = "sshloginfile", alias = "slf", value_name = "FILE", hide_short_help = true)]
@@ -75,7 +76,7 @@ impl SshArgs {
     /// # Errors
     /// Returns an error if a file with hosts cannot be used.
     pub fn hosts(&self) -> Result<Vec<Login>, Fail> {
-        let mut all: Vec<Login> = self.logins.iter().flat_map(|list| list.0.clone()).collect();
+        let mut all = self.logins.concat();
         for file in &self.login_files {
             all.extend(read_logins(file)?);
         }

@@ -29,17 +29,17 @@ use self::bench::Bench;
 use self::global::GENERAL;
 use self::http::{HttpArgs, Open};
 use self::invite::{Invite, InviteArgs};
-use self::native::{NATIVE, NativeArgs, Tags, tags};
+use self::native::{NATIVE, NativeArgs, Tags};
 use self::programs::{Install, ListPrograms, Uninstall};
 use self::service::ServiceArgs;
 use self::swarm::{Pair, SwarmKeys};
-use self::values::{author, chunk_time, keep, memory, parsed, search_time};
+use self::values::{author, chunk_time, keep, memory, parsed, search_time, tags};
 use crate::shell;
 
 pub use self::convert::{Typed, job_options};
 pub use self::global::Global;
 pub use self::hosts::{ClusterArgs, SshArgs};
-pub use self::parsing::{Parsed, parse};
+pub use self::parsing::parse;
 pub use self::run::{Reduce, Run};
 
 /// Short and long help of the option `--native` of `essaim join`.
@@ -139,7 +139,11 @@ pub enum Command {
     /// A value comes from the command line, the environment, the file essaim.toml, or essaim's
     /// defaults. The first line of the output contains the path of essaim.toml. The output has the
     /// format of this file, so you can copy lines from the output to the file.
-    Config,
+    Config {
+        /// Values of all options, formatted as a settings file.
+        #[arg(skip)]
+        text: String,
+    },
     #[command(aliases = ["gc", "prune"])]
     Clean(Clean),
     #[command(alias = "completions")]

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use essaim_run::values;
 use essaim_worker::native::{Allowance, Terms};
 
 use super::Command;
@@ -40,14 +39,8 @@ pub struct NativeArgs {
     pub scratch: Option<PathBuf>,
 }
 
-/// Tags of machines.
-#[derive(Debug, Clone)]
-pub struct Tags(pub Vec<String>);
-
-/// Parses tags that are separated by commas.
-pub fn tags(text: &str) -> Result<Tags, essaim_run::Error> {
-    values::tags(text).map(Tags)
-}
+/// Tags of machines, given with one option.
+pub type Tags = Vec<String>;
 
 /// Returns a parser that makes a path absolute. An absolute one stays as it is, because other machines
 /// may get it, whose files and links differ.

@@ -12,23 +12,12 @@ use essaim_store::Home;
 
 use super::bench::Own;
 use super::service::{ServiceAction, ServiceArgs};
-use super::{Cli, Command, Global, Typed, command, help, mistakes};
+use super::{Cli, Command, Typed, command, help, mistakes};
 use crate::config::Config;
 
 /// Kinds of clap's errors that are help texts.
 const HELP: [ErrorKind; 2] =
     [ErrorKind::DisplayHelp, ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand];
-
-/// Parsed command line.
-#[derive(Debug)]
-pub struct Parsed {
-    /// Options that every command accepts.
-    pub global: Global,
-    /// Command to run, with its own options.
-    pub command: Command,
-    /// Values of all options, formatted as a settings file. Empty except for `essaim config`.
-    pub configured: String,
-}
 
 /// Removes the key of a private swarm from an error, which may end up in a log.
 fn without_key(mut error: clap::Error) -> clap::Error {
@@ -54,7 +43,7 @@ fn leaves_swarm(command: &clap::Command, words: &[OsString]) -> bool {
 ///
 /// # Errors
 /// Returns an error if the settings file or the command line is wrong, or if help was requested.
-pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::Error> {
+pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut words: Vec<OsString> = words.into_iter().collect();
     let list_begin = |words: &[OsString]| {
         words.iter().position(|word| split::begins_list(word.as_encoded_bytes()))
@@ -112,6 +101,10 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
                 arguments.take_if(|_| join.cluster.slurm.is_some()).unwrap_or_default();
             None
         }
+        Command::Config { text } => {
+            *text = configured;
+            None
+        }
         _ => None,
     };
     match run {
@@ -134,5 +127,5 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Parsed, clap::
     if let Some(text) = mistakes::contradiction(&cli.command) {
         return Err(mistakes::of_verb(&mut command, &words, ErrorKind::ArgumentConflict, text));
     }
-    Ok(Parsed { global: cli.global, command: cli.command, configured })
+    Ok(cli)
 }

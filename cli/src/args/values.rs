@@ -31,13 +31,7 @@ pub fn lifetime(text: &str) -> Result<Duration, Fail> {
 }
 
 /// Hosts given with one option.
-#[derive(Clone, Debug)]
-pub struct Logins(pub Vec<Login>);
-
-/// Parses hosts for ssh.
-pub fn logins(text: &str) -> Result<Logins, Fail> {
-    Login::list(text).map(Logins)
-}
+pub type Logins = Vec<Login>;
 
 /// Parses the amount of memory lent by a node.
 pub fn memory(text: &str) -> Result<u64, String> {
@@ -51,12 +45,11 @@ pub fn memory(text: &str) -> Result<u64, String> {
 }
 
 /// Addresses given with one `--listen` option. `IP:PORT` stands for two addresses: TCP and QUIC.
-#[derive(Clone, Debug)]
-pub struct Listen(pub Vec<Multiaddr>);
+pub type Listen = Vec<Multiaddr>;
 
 /// Parses an address to listen on.
 pub fn listen(text: &str) -> Result<Listen, String> {
-    parse_listen(text).map(Listen).map_err(|error| hinted(&error, error.hint()))
+    parse_listen(text).map_err(|error| hinted(&error, error.hint()))
 }
 
 /// Parses the address of a node of BitTorrent's DHT, which is `HOST:PORT`.
