@@ -12,7 +12,7 @@ use crate::args::Clean;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::format::size;
-use crate::jobs::job_prefix;
+use crate::jobs::{ambiguous, job_prefix};
 use crate::node::NodeOptions;
 
 /// Cleans the homes of this user, and prints the space of each kind of files.
@@ -70,7 +70,7 @@ fn find<'a>(homes: &'a [PathBuf], prefix: &str) -> Result<Vec<(&'a PathBuf, JobI
         .collect();
     match found.first() {
         Some((_, first)) if found.iter().all(|(_, job)| job == first) => Ok(found),
-        Some(_) => Err(Fail::new(format!("several jobs begin with {prefix}"), "give more digits")),
+        Some(_) => Err(ambiguous(prefix)),
         None => Err(Fail::new(
             format!("this machine has no outputs of an ended job {prefix}"),
             "`essaim jobs` lists the jobs; `essaim cancel` ends an unfinished one",

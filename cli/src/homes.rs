@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use essaim_jobs::NodeId;
-use essaim_service::{Service, control};
+use essaim_service::control;
 use essaim_store::{Home, HomeError, HomeExt};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -84,34 +84,6 @@ pub async fn nodes(homes: &[PathBuf]) -> HashSet<NodeId> {
         NodeId::parse(&timeout(ANSWER, ask).await.ok()??.peer)
     };
     join_all(homes.iter().map(node)).await.into_iter().flatten().collect()
-}
-
-/// Way to work on the jobs of a home.
-pub enum Access {
-    /// The command can start a node in the home.
-    Free(Home),
-    /// A node runs there.
-    Node(Service),
-}
-
-/// Returns the way to work on the jobs of a home. Returns none if the process that uses the home
-/// accepts no clients.
-///
-/// # Errors
-/// Returns an error if the home cannot be used.
-pub async fn access(dir: &Path) -> Result<Option<Access>, Fail> {
-    Ok(match reach(dir, Home::open, async || Ok(Service::connect(dir).await)).await? {
-        Reached::Free(home) => Some(Access::Free(home)),
-        Reached::Node(service) => Some(Access::Node(service)),
-        Reached::Busy => None,
-    })
-}
-
-/// Returns the error for a job whose home is used by another process. `job` is the short identifier
-/// of the job.
-pub fn in_use(job: &str, home: &Path) -> Fail {
-    let message = format!("job {job} is saved in {}, which another process uses", home.display());
-    Fail::new(message, "end that process first: `essaim stop`, or Ctrl-C where it runs")
 }
 
 /// Returns the error for a node that does not answer a request.

@@ -44,11 +44,20 @@ impl Interrupts {
         self.0.next().await
     }
 
-    /// Waits for the next signal. Returns the error of a command that the signal stops before the
-    /// command has a result.
-    pub async fn stopped(&mut self) -> Fail {
-        self.next().await;
-        Fail::new("stopped", "").of_kind(ErrorKind::Interrupted)
+    /// Does some work, unless a signal comes first.
+    ///
+    /// # Errors
+    /// Returns the error of `work`, or that of a stopped command.
+    pub async fn during<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, Fail>>,
+    ) -> Result<T, Fail> {
+        tokio::select! {
+            // A terminal also sends the signal to child processes, whose failure is then no news.
+            biased;
+            _ = self.next() => Err(Fail::new("stopped", "").of_kind(ErrorKind::Interrupted)),
+            done = work => done,
+        }
     }
 
     /// Waits until the user insists on the end of a command that is ending already.
@@ -78,12 +87,7 @@ pub async fn while_building<T>(
         return build.await;
     }
     let mut interrupts = Interrupts::listen();
-    let built = tokio::select! {
-        // A terminal also sends the signal to cargo, whose failure is then no news.
-        biased;
-        stopped = interrupts.stopped() => return Err(stopped),
-        built = build => built,
-    };
+    let built = interrupts.during(build).await?;
     interrupts.release();
-    built
+    Ok(built)
 }

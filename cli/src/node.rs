@@ -285,6 +285,14 @@ impl NodeOptions {
         Ok(Storage::InUse(home.dir().to_owned()))
     }
 
+    /// Starts a node that lends no cores.
+    ///
+    /// # Errors
+    /// Returns the errors of [`NodeOptions::start`].
+    pub async fn start_idle(&self, home: Home) -> Result<Node, Fail> {
+        self.start(home, sandbox::Kind::Process, Terms::always(0, half_memory())).await
+    }
+
     /// Starts a node that lends this machine's cores under the conditions in `terms`.
     ///
     /// # Errors

@@ -3,23 +3,18 @@
 //! Every command starts its node through one function, which calls [`watch`]; `main` stops waiting
 //! for the command then.
 
-use std::sync::OnceLock;
-
 use essaim_node::{Node, NodeFailure};
-use tokio::sync::Notify;
+use tokio::sync::SetOnce;
 
 use crate::fail::Fail;
 
-static FAILURE: OnceLock<NodeFailure> = OnceLock::new();
-static REPORT: Notify = Notify::const_new();
+/// First failure of a node of this command.
+static FAILURE: SetOnce<NodeFailure> = SetOnce::const_new();
 
 /// Watches a node, and ends the running command if the node fails.
 pub fn watch(node: &Node) {
     let failure = node.failure();
-    tokio::spawn(async move {
-        let _ = FAILURE.set(failure.await);
-        REPORT.notify_one();
-    });
+    tokio::spawn(async move { FAILURE.set(failure.await).ok() });
 }
 
 /// Runs a command until the command ends or its node fails.
@@ -29,16 +24,7 @@ pub fn watch(node: &Node) {
 pub async fn unless_failed(command: impl Future<Output = Result<(), Fail>>) -> Result<(), Fail> {
     tokio::select! {
         biased;
-        failure = reported() => Err(Fail::of(&failure, failure.hint())),
+        failure = FAILURE.wait() => Err(Fail::of(failure, failure.hint())),
         done = command => done,
-    }
-}
-
-async fn reported() -> NodeFailure {
-    loop {
-        if let Some(failure) = FAILURE.get() {
-            return *failure;
-        }
-        REPORT.notified().await;
     }
 }

@@ -1,10 +1,8 @@
 //! `essaim swarm remove`: removes machines from a private swarm, while the others go on.
 
-use essaim_base::machine::half_memory;
 use essaim_jobs::{Diagnostic, Keypair, NodeId};
 use essaim_net::{KeyFolder, Machine, MachineName, Roll};
-use essaim_node::sandbox::Kind;
-use essaim_node::{Node, Terms, outdated_key};
+use essaim_node::{Node, outdated_key};
 use serde_json::json;
 
 use crate::args::swarm::Remove;
@@ -20,8 +18,7 @@ use crate::peer_label::label_of;
 /// or if a machine that should stay has not confirmed the key.
 pub async fn remove(console: Console, options: &NodeOptions, remove: &Remove) -> Result<(), Fail> {
     let manager = manager(options, remove)?;
-    let terms = Terms::always(0, half_memory());
-    let node = options.start(options.open_home()?, Kind::Process, terms).await?;
+    let node = options.start_idle(options.open_home()?).await?;
     let done = remove_with(console, options, &node, &manager, remove).await;
     node.shutdown().await;
     done

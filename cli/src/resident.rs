@@ -10,7 +10,7 @@ use essaim_node::{JobStatus, LendingLimit, Node, Status, Terms, Whose};
 use essaim_service::Service;
 use essaim_service::control::Lending;
 use essaim_store::Home;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -127,7 +127,7 @@ impl Resident<'_> {
                 _ = report.tick() => {
                     let now = status.borrow().clone();
                     if differs(&now, &reported) {
-                        console.report(status_line(&now), "status", fields_of(&now));
+                        console.report(status_line(&now), "status", json!(Lending::from(&now)));
                     }
                     reported = now;
                 }
@@ -166,7 +166,7 @@ impl Resident<'_> {
             () = interrupts.shut_down(service) => {}
             () = at(until.end) => {}
         }
-        console.report(status_line(&last), "left", fields_of(&last));
+        console.report(status_line(&last), "left", json!(Lending::from(&last)));
         Ok(())
     }
 }
@@ -269,11 +269,6 @@ pub fn reason(why: LendingLimit) -> &'static str {
         LendingLimit::OutsideHours => "outside its hours",
         LendingLimit::Others => "other programs use the machine",
     }
-}
-
-/// Converts the status of a node into JSON fields.
-fn fields_of(status: &Status) -> Value {
-    json!(Lending::from(status))
 }
 
 #[cfg(test)]

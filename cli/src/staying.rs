@@ -24,6 +24,7 @@ use crate::peer_label::label_of;
 const ANSWER: Duration = Duration::from_secs(5);
 
 /// Node of this user that runs on this machine.
+#[derive(Default)]
 struct Running {
     home: PathBuf,
     /// Identifier of the node, and the name that it has given itself. `None` without an answer.
@@ -73,13 +74,7 @@ async fn running(options: &NodeOptions) -> Vec<Running> {
 impl Running {
     /// Describes the node that runs in `home`, if there is one.
     async fn at(home: &Path, started: &[StartedNode]) -> Option<Running> {
-        let mut node = Running {
-            home: home.into(),
-            peer: None,
-            swarm: None,
-            swarm_id: None,
-            can_finish: false,
-        };
+        let mut node = Running { home: home.into(), ..Running::default() };
         let ask = async {
             if let Some(status) = control::lending(home, LendingRequest::Status).await? {
                 (node.swarm, node.can_finish) = (Some(status.swarm), true);

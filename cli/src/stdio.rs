@@ -19,11 +19,6 @@ pub fn stdout() -> io::Result<StdWriter> {
     StdWriter::stdout()
 }
 
-/// Returns a writer to standard error.
-pub fn stderr() -> StdWriter {
-    StdWriter::stderr()
-}
-
 /// Prints a text to standard output.
 ///
 /// # Errors

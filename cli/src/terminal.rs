@@ -13,7 +13,7 @@ use ::console::{Term, colors_enabled_stderr, is_dumb, set_colors_enabled};
 use essaim_jobs::printable;
 use indicatif::{ProgressBar, ProgressDrawTarget, TermLike};
 
-use crate::stdio;
+use crate::stdio::StdWriter;
 
 /// Maximum number of times per second that the progress bar is drawn because of progress.
 const BAR_HZ: u8 = 8;
@@ -70,7 +70,7 @@ pub fn print_message(message: &str) {
         let is_line_open = IS_LINE_OPEN.swap(false, Relaxed) && io::stderr().is_terminal();
         let start = if is_line_open { "\n" } else { "" };
         let lines = format!("{start}{}\n", printable(message));
-        let _ = stdio::stderr().write_all(lines.as_bytes());
+        let _ = StdWriter::stderr().write_all(lines.as_bytes());
     });
 }
 
@@ -120,14 +120,9 @@ fn leaves_line_open(output: &[u8]) -> Option<bool> {
 struct BarLine(Mutex<String>);
 
 impl BarLine {
-    fn add(&self, text: &str) -> io::Result<()> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push_str(text);
-        Ok(())
-    }
-
     /// Moves the cursor by `n` places. `direction` is the last letter of the control sequence.
     fn move_cursor(&self, n: usize, direction: char) -> io::Result<()> {
-        if n == 0 { Ok(()) } else { self.add(&format!("\x1b[{n}{direction}")) }
+        if n == 0 { Ok(()) } else { self.write_str(&format!("\x1b[{n}{direction}")) }
     }
 }
 
@@ -157,16 +152,16 @@ impl TermLike for BarLine {
     }
 
     fn write_line(&self, text: &str) -> io::Result<()> {
-        self.add(text)?;
-        self.add("\n")
+        self.write_str(&format!("{text}\n"))
     }
 
     fn write_str(&self, text: &str) -> io::Result<()> {
-        self.add(text)
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push_str(text);
+        Ok(())
     }
 
     fn clear_line(&self) -> io::Result<()> {
-        self.add("\r\x1b[2K")
+        self.write_str("\r\x1b[2K")
     }
 
     fn flush(&self) -> io::Result<()> {
@@ -174,7 +169,7 @@ impl TermLike for BarLine {
         if drawing.is_empty() || IS_LINE_OPEN.load(Relaxed) {
             return Ok(());
         }
-        stdio::stderr().write_all(drawing.as_bytes())
+        StdWriter::stderr().write_all(drawing.as_bytes())
     }
 }
 

@@ -25,7 +25,7 @@ const NEEDS: [Need; 6] = [
         resource: Resource::OpenFiles,
         name: "open files",
         option: "-n",
-        format: number,
+        format: |limit| limit.to_string(),
         least: 256,
         enough: 1_024,
         effect: "the node cannot connect to many peers",
@@ -34,7 +34,7 @@ const NEEDS: [Need; 6] = [
         resource: Resource::Processes,
         name: "processes",
         option: "-u",
-        format: number,
+        format: |limit| limit.to_string(),
         least: 64,
         enough: 512,
         effect: "the node cannot start enough threads on a machine with many cores",
@@ -71,7 +71,7 @@ const NEEDS: [Need; 6] = [
         resource: Resource::CpuTime,
         name: "processor time",
         option: "-t",
-        format: seconds,
+        format: |limit| format!("{limit} s"),
         least: 600,
         enough: u64::MAX,
         effect: "the system ends the node after this processor time",
@@ -124,14 +124,6 @@ pub fn list(limit: impl Fn(Resource) -> Option<u64>) -> String {
     };
     let all: Vec<String> = NEEDS.iter().filter_map(listed).collect();
     if all.is_empty() { "none".to_owned() } else { all.join(", ") }
-}
-
-fn number(limit: u64) -> String {
-    limit.to_string()
-}
-
-fn seconds(limit: u64) -> String {
-    format!("{limit} s")
 }
 
 #[cfg(test)]

@@ -74,11 +74,7 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
     let machine = Machine::current(all_cpus());
     let mut interrupts = Interrupts::listen();
     let mut swarm = LocalSwarm::start(node).await?;
-    let measured = tokio::select! {
-        biased;
-        stopped = interrupts.stopped() => Err(stopped),
-        measured = measure(&mut swarm, &options, own.as_ref(), &progress) => measured,
-    };
+    let measured = interrupts.during(measure(&mut swarm, &options, own.as_ref(), &progress)).await;
     swarm.stop().await;
     interrupts.release();
     bar.finish_and_clear();

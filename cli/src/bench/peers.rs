@@ -81,11 +81,7 @@ pub async fn measure(
         cores,
         progress,
     };
-    let measured = tokio::select! {
-        biased;
-        stopped = interrupts.stopped() => Err(stopped),
-        measured = trial.all(own) => measured,
-    };
+    let measured = interrupts.during(trial.all(own)).await;
     service.shutdown().await;
     interrupts.release();
     measured

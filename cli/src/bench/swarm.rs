@@ -10,7 +10,7 @@ use std::time::Duration;
 use essaim_bench::{Answer, Observation, Swarm};
 use essaim_jobs::Diagnostic;
 use essaim_net::{self as net, parse_listen};
-use essaim_node::{Node, Terms, sandbox};
+use essaim_node::Node;
 use essaim_run::{InputOptions, RunOptions};
 use essaim_service::Service;
 use essaim_store::Home;
@@ -52,8 +52,7 @@ impl LocalSwarm {
         (options.peers, options.mdns, options.upload) = (Vec::new(), false, None);
         options.shared_files = None;
         options.internet = None;
-        let terms = Terms::always(0, essaim_base::machine::half_memory());
-        let author = options.start(home, sandbox::Kind::Process, terms).await?;
+        let author = options.start_idle(home).await?;
         let service = Service::start(author.clone(), &options.swarm, None)?;
         Ok(LocalSwarm { options, author, service, workers: Vec::new(), dir })
     }

@@ -24,7 +24,7 @@ use super::problem::Problem;
 use super::state::{JobInfo, JobState, NodeInfo, State};
 use super::stored::Stored;
 use super::tally::{CELLS, Tally, working};
-use crate::jobs::job_prefix;
+use crate::jobs::{ambiguous, job_prefix};
 use crate::reachability;
 
 /// Interval between two observations.
@@ -208,10 +208,7 @@ impl Monitor {
         match &matching()[..] {
             [] => Err(unknown()),
             [job] => Ok(job.clone()),
-            _ => Err(Problem::conflict(
-                format!("several jobs begin with {prefix}"),
-                "give more digits",
-            )),
+            _ => Err(Problem::of(StatusCode::CONFLICT, &ambiguous(&prefix))),
         }
     }
 

@@ -5,15 +5,14 @@ use std::time::Instant;
 use essaim_run::stored::Attaching;
 use essaim_service::{Service, Storage};
 use essaim_store::{JobFiles, SavedJob};
-use serde_json::json;
 
-use super::find::{self, Unavailable, author_key};
+use super::ended::result;
+use super::find::{self, Access, Unavailable, author_key, report_asking};
 use super::results::print_ended;
 use crate::args::Attach;
 use crate::at_peers::kept_results;
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::homes::Access;
 use crate::interrupts::Interrupts;
 use crate::node::{self, NodeOptions};
 use crate::run::watch;
@@ -32,7 +31,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
     let mut at_peers = 0;
     let (service, job, to) = match find::open(options, &attach.job).await {
         // The job's files were written when it ended, and may have been edited since.
-        Err(Unavailable::Ended(ended)) if ended.has_output() => {
+        Err(Unavailable::Ended(ended)) if result(&ended.outcome) == "done" => {
             return print_ended(console, &ended, &given).await;
         }
         Ok((home, job)) => {
@@ -84,8 +83,7 @@ async fn adopt(
     key: Option<[u8; 32]>,
 ) -> Result<JobFiles, Fail> {
     let node = service.node().ok_or_else(|| Fail::new("no node has started", "report it"))?;
-    let message = format!("essaim: asking the swarm for job {job}");
-    console.report(message, "asking", json!({ "job": job }));
+    report_asking(console, job);
     let saved = node.adopt(&job.to_ascii_lowercase(), key).await?;
     if saved.row().manifest.body.is_auxiliary() {
         Storage::of(node).forget(saved.id())?;

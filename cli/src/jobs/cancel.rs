@@ -2,19 +2,17 @@
 
 use std::path::Path;
 
-use essaim_base::machine::half_memory;
 use essaim_jobs::JobId;
-use essaim_node::{Node, Terms, sandbox};
 use essaim_service::{Service, control};
 use essaim_store::{Home, HomeExt, JobFiles, SavedJob};
 use serde_json::json;
 
-use super::find::{self, Unavailable, author_key, finished};
+use super::find::{self, Access, Unavailable, author_key, finished, report_asking};
 use crate::args::Cancel;
 use crate::console::Console;
 use crate::fail::{Fail, with_hint};
 use crate::format::count;
-use crate::homes::{Access, no_answer};
+use crate::homes::no_answer;
 use crate::node::NodeOptions;
 
 /// Cancels a job on all machines.
@@ -67,11 +65,10 @@ async fn cancel_stored(
         Access::Free(home) => {
             let options = options.of_job(&home, job.row().manifest.body.swarm);
             if home.is_full() {
-                return without_room(&options, &home, id)
-                    .await
-                    .map(|told| report(console, id, told));
+                report(console, id, without_room(&options, &home, id).await?);
+                return Ok(());
             }
-            Service::start(start(&options, home).await?, &options.swarm, None)?
+            Service::start(options.start_idle(home).await?, &options.swarm, None)?
         }
     };
     let informed = service.discard(id).await;
@@ -83,7 +80,7 @@ async fn cancel_stored(
 async fn without_room(options: &NodeOptions, home: &Home, id: JobId) -> Result<usize, Fail> {
     let saved = SavedJob::find(home, id)?.ok_or_else(|| finished(id))?;
     let key = saved.author_key().map_err(with_hint)?;
-    let node = start(options, home.in_memory()?).await?;
+    let node = options.start_idle(home.in_memory()?).await?;
     let informed = node.revoke_known(id, key).await;
     node.shutdown().await;
     let informed = informed?;
@@ -98,12 +95,8 @@ async fn revoke(
     job: &str,
     key: [u8; 32],
 ) -> Result<(), Fail> {
-    let node = start(options, options.open_home()?).await?;
-    console.report(
-        format!("essaim: asking the swarm for job {job}"),
-        "asking",
-        json!({ "job": job }),
-    );
+    let node = options.start_idle(options.open_home()?).await?;
+    report_asking(console, job);
     let revoked = node.revoke(&job.to_ascii_lowercase(), key).await;
     node.shutdown().await;
     let (id, informed) = revoked.map_err(|e| Fail::of(&e, e.hint()))?;
@@ -116,11 +109,6 @@ async fn revoke(
     }
     report(console, id, informed);
     Ok(())
-}
-
-/// Starts a node that lends no cores.
-async fn start(options: &NodeOptions, home: Home) -> Result<Node, Fail> {
-    options.start(home, sandbox::Kind::Process, Terms::always(0, half_memory())).await
 }
 
 /// Reports that a job was cancelled, and how many peers were informed.

@@ -19,13 +19,6 @@ pub struct EndedJob {
     pub outcome: JobOutcome,
 }
 
-impl EndedJob {
-    /// True if the job has a complete output, perhaps except for some chunks that failed.
-    pub fn has_output(&self) -> bool {
-        matches!(self.outcome.cause(), Cause::Done | Cause::SomeFailed)
-    }
-}
-
 /// Describes how and when a job ended, such as `ended 5s ago, 4 of 7 chunks done, 3 failed`.
 pub fn ending(outcome: &JobOutcome) -> String {
     let how = match result(outcome) {

@@ -4,14 +4,16 @@ use std::path::{Path, PathBuf};
 
 use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::JobId;
-use essaim_service::Storage;
 use essaim_service::control::JobSummary;
-use essaim_store::{JobFiles, SavedJob};
+use essaim_service::{Service, Storage};
+use essaim_store::{Home, JobFiles, SavedJob};
+use serde_json::json;
 
 use super::catalog::{Catalog, JobRecord};
 use super::ended::{EndedJob, is_over};
+use crate::console::Console;
 use crate::fail::{Fail, cannot};
-use crate::homes::{Access, access, in_use};
+use crate::homes::{Reached, reach};
 use crate::node::NodeOptions;
 
 /// Minimum and maximum number of digits in a job identifier on the command line.
@@ -32,6 +34,19 @@ pub fn job_prefix(text: &str) -> Result<String, Fail> {
         return Err(Fail::new(message, hint).wrong_use());
     }
     Ok(prefix)
+}
+
+/// Returns the error for a prefix that the identifiers of several jobs have.
+pub fn ambiguous(prefix: &str) -> Fail {
+    Fail::new(format!("several jobs begin with {prefix}"), "give more digits")
+}
+
+/// Way to work on the jobs of a home.
+pub enum Access {
+    /// The command can start a node in the home.
+    Free(Home),
+    /// A node runs there.
+    Node(Service),
 }
 
 /// Reason why a stored job cannot be opened.
@@ -87,11 +102,17 @@ impl From<Unavailable> for Fail {
 pub async fn open(options: &NodeOptions, prefix: &str) -> Result<(Access, JobFiles), Unavailable> {
     let JobRecord { summary: JobSummary { job: id, followed, .. }, home, .. } =
         unfinished(options, prefix).await?;
-    let Some(access) = access(&home).await? else {
-        return Err(match followed {
-            true => Unavailable::Followed { home, id },
-            false => Unavailable::HomeInUse(in_use(&id.short(), &home)),
-        });
+    let connect = async || Ok(Service::connect(&home).await);
+    let access = match reach(&home, Home::open, connect).await? {
+        Reached::Free(home) => Access::Free(home),
+        Reached::Node(service) => Access::Node(service),
+        Reached::Busy if followed => return Err(Unavailable::Followed { home, id }),
+        Reached::Busy => {
+            let (job, home) = (id.short(), home.display());
+            let message = format!("job {job} is saved in {home}, which another process uses");
+            let hint = "end that process first: `essaim stop`, or Ctrl-C where it runs";
+            return Err(Unavailable::HomeInUse(Fail::new(message, hint)));
+        }
     };
     let files = match &access {
         Access::Free(home) => SavedJob::find(home, id).map_err(Fail::from)?.map(|it| it.files()),
@@ -124,9 +145,7 @@ async fn unfinished(options: &NodeOptions, prefix: &str) -> Result<JobRecord, Un
     let prefix = job_prefix(prefix)?;
     let Catalog { jobs, silences } = Catalog::read(&options.homes()?, &prefix).await?;
     if jobs.get(1).is_some_and(|job| job.is_stored) {
-        return Err(
-            Fail::new(format!("several jobs begin with {prefix}"), "give more digits").into()
-        );
+        return Err(ambiguous(&prefix).into());
     }
     match (jobs.into_iter().next(), silences.into_iter().next()) {
         (Some(JobRecord { is_stored: false, outcome: Some(outcome), home, .. }), _) => {
@@ -140,6 +159,12 @@ async fn unfinished(options: &NodeOptions, prefix: &str) -> Result<JobRecord, Un
             Err(Unavailable::Unknown(Fail::new(format!("there is no job {prefix}"), hint)))
         }
     }
+}
+
+/// Tells the user that the peers are asked for a job that is not stored on this machine.
+pub fn report_asking(console: Console, job: &str) {
+    let message = format!("essaim: asking the swarm for job {job}");
+    console.report(message, "asking", json!({ "job": job }));
 }
 
 /// Reads an author's secret key from a file.

@@ -11,6 +11,6 @@ mod results;
 pub use attach::attach;
 pub use cancel::cancel;
 pub use ended::{ending, remedy, result};
-pub use find::job_prefix;
+pub use find::{ambiguous, job_prefix};
 pub use list::list;
 pub use results::results;
