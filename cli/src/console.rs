@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use essaim_jobs::{Diagnostic, printable};
 use essaim_service::report::{Event, Observer, Reporter, Wants, Writer};
+use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
 use crate::fail::{self, Fail};
 use crate::stdio;
-use crate::terminal::{OutputWriter, can_show_bar, print_message, remove_bar};
+use crate::terminal::{OutputWriter, can_show_bar, print_message, remove_bar, start_bar};
 
 /// Settings for the amount and the format of a command's messages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -108,6 +109,11 @@ impl Console {
     /// text.
     pub fn shows_bar(self) -> bool {
         self.can_show_bar && !self.quiet && !self.json
+    }
+
+    /// Starts the command's progress bar. It is hidden unless a bar can be shown.
+    pub fn bar(self) -> ProgressBar {
+        if self.shows_bar() { start_bar() } else { ProgressBar::hidden() }
     }
 }
 

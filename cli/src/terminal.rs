@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use ::console::{Term, colors_enabled_stderr, is_dumb, set_colors_enabled};
 use essaim_jobs::printable;
-use indicatif::{ProgressBar, ProgressDrawTarget, TermLike};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 
 use crate::stdio::StdWriter;
 
@@ -44,6 +44,11 @@ pub fn start_bar() -> ProgressBar {
     // A command has one bar at most.
     let _ = BAR.set(bar.clone());
     bar
+}
+
+/// Returns the style of a progress bar with the layout `template`.
+pub fn bar_style(template: &str) -> ProgressStyle {
+    ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
 }
 
 /// Removes the progress bar, if the command has one.

@@ -16,7 +16,7 @@ use essaim_jobs::{Diagnostic, printable_line};
 use essaim_run::{
     Choices, Invocation, Purpose, RunOptions, check_writable, find_program, read_files,
 };
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde::Serialize;
 
 use self::swarm::LocalSwarm;
@@ -27,7 +27,10 @@ use crate::fail::Fail;
 use crate::interrupts::{Interrupts, while_building};
 use crate::node::NodeOptions;
 use crate::programs;
-use crate::terminal::start_bar;
+use crate::terminal::bar_style;
+
+/// Layout of the progress bar.
+const BAR: &str = "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed} · {msg}";
 
 /// Measures the built-in workloads or a given program, and reports the results.
 ///
@@ -36,9 +39,7 @@ use crate::terminal::start_bar;
 /// an error if a signal stops the command.
 pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result<(), Fail> {
     if bench.list {
-        let lines = workloads::ALL
-            .iter()
-            .map(|workload| format!("{:<12} {}\n", workload.name, workload.about));
+        let lines = workloads::ALL.iter().map(|it| format!("{:<12} {}\n", it.name, it.about));
         return print(&lines.collect::<String>());
     }
     if cfg!(debug_assertions) {
@@ -62,7 +63,7 @@ pub async fn bench(console: Console, node: &NodeOptions, bench: Bench) -> Result
     // If a file were refused after the measurement, the results would be lost.
     let (csv, html) = (bench.csv.as_deref(), bench.html.as_deref());
     check_reports(csv.into_iter().chain(html), own.as_ref())?;
-    let bar = bar(console);
+    let bar = console.bar().with_style(bar_style(BAR));
     let progress = |progress: Progress<'_>| show(console, &bar, progress);
     if bench.with_peers {
         let report = peers::measure(console, node, &bench, own.as_ref(), &progress).await;
@@ -128,7 +129,8 @@ fn options(bench: &Bench) -> Options {
     }
 }
 
-/// Builds the program if necessary, and returns its options with the result cache disabled.
+/// Builds the program if necessary, and returns its options without the result cache, and
+/// without a limit on its real time.
 async fn prepared(console: Console, node: &NodeOptions, run: &Run) -> Result<RunOptions, Fail> {
     if run.http.address.is_some() {
         let hint = "leave it out; --html FILE writes a report";
@@ -142,17 +144,7 @@ async fn prepared(console: Console, node: &NodeOptions, run: &Run) -> Result<Run
     }
     let reporter = console.reporter();
     let program = while_building(&program, find_program(&reporter, &program, options.simd)).await?;
-    Ok(RunOptions { program, cache: false, ..options })
-}
-
-fn bar(console: Console) -> ProgressBar {
-    if !console.shows_bar() {
-        return ProgressBar::hidden();
-    }
-    let style = ProgressStyle::with_template(
-        "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed} · {msg}",
-    );
-    start_bar().with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
+    Ok(RunOptions { program, cache: false, wall: None, ..options })
 }
 
 /// Shows the progress of the benchmark: on the bar or, without a bar, as messages.

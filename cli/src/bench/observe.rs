@@ -12,54 +12,44 @@ use tokio::task::block_in_place;
 
 use crate::fail::Fail;
 
-/// Node that runs jobs for a measurement.
-pub struct Observer<'a> {
-    pub author: &'a Service,
-    /// Number of cores for which the chunks are sized.
-    pub cores: u16,
-    /// Time after which a job is cancelled, if any.
-    pub within: Option<Duration>,
-}
-
 /// Result and timing of one job.
 pub struct Observed {
     pub observation: Observation,
     pub bottleneck: Option<Bottleneck>,
 }
 
-impl Observer<'_> {
-    pub fn new(author: &Service, cores: u16) -> Observer<'_> {
-        Observer { author, cores, within: None }
-    }
-
-    /// Runs a job once, and deletes it afterwards.
-    ///
-    /// # Errors
-    /// Returns an error if the input cannot be split, or the job fails or takes too long.
-    pub async fn observe(&self, options: &RunOptions, answer: Answer) -> Result<Observed, Fail> {
-        let Observer { author, cores, within } = *self;
-        let (began, mut options) = (Instant::now(), options.clone());
-        // An input that arrives while the job runs could not be measured again.
-        (options.wall, options.detach, options.output.is_kept) = (within, false, true);
-        let plan = block_in_place(|| {
-            // Messages about each round would disturb the progress bar.
-            let invocation = Invocation::new(options, Reporter::default())?;
-            Plan::new(invocation, &author.home(), &|| cores.into())
-        })?;
-        let (splitting, (seen, mut watched)) = (began.elapsed(), oneshot::channel());
-        let reader: Reader = Box::new(move |mut queue, _| {
-            drop(queue.next().map(|job| seen.send((arrivals(&job, began + splitting), job))));
-            Ok(())
-        });
-        let run = plan.submit(author, Some(reader)).await?;
-        let id = run.job();
-        let chunks = run.end().await?.chunks;
-        let (arrivals, job) = watched.try_recv().map_err(|error| Fail::of(&error, "report it"))?;
-        let answer = block_in_place(|| answer.of((0..chunks).map(|chunk| output(&job, chunk))))?;
-        author.home().forget(id)?;
-        let observation = Observation { splitting, chunks, arrivals, answer };
-        Ok(Observed { observation, bottleneck: author.bottleneck(id).await })
-    }
+/// Runs a job once on the node `author`, with chunks that are sized for `cores`, and deletes it
+/// afterwards.
+///
+/// # Errors
+/// Returns an error if the input cannot be split, or the job fails or takes too long.
+pub async fn observe(
+    author: &Service,
+    cores: u16,
+    options: &RunOptions,
+    answer: Answer,
+) -> Result<Observed, Fail> {
+    let (began, mut options) = (Instant::now(), options.clone());
+    // An input that arrives while the job runs could not be measured again.
+    (options.detach, options.output.is_kept) = (false, true);
+    let plan = block_in_place(|| {
+        // Messages about each round would disturb the progress bar.
+        let invocation = Invocation::new(options, Reporter::default())?;
+        Plan::new(invocation, &author.home(), &|| cores.into())
+    })?;
+    let (splitting, (seen, mut watched)) = (began.elapsed(), oneshot::channel());
+    let reader: Reader = Box::new(move |mut queue, _| {
+        drop(queue.next().map(|job| seen.send((arrivals(&job, began + splitting), job))));
+        Ok(())
+    });
+    let run = plan.submit(author, Some(reader)).await?;
+    let id = run.job();
+    let chunks = run.end().await?.chunks;
+    let (arrivals, job) = watched.try_recv().map_err(|error| Fail::of(&error, "report it"))?;
+    let answer = block_in_place(|| answer.of((0..chunks).map(|chunk| output(&job, chunk))))?;
+    author.home().forget(id)?;
+    let observation = Observation { splitting, chunks, arrivals, answer };
+    Ok(Observed { observation, bottleneck: author.bottleneck(id).await })
 }
 
 /// Records the arrival time of each result of a job. Blocks until every chunk has a result or the

@@ -17,7 +17,7 @@ use essaim_run::RunOptions;
 use essaim_service::Service;
 use tokio::task::block_in_place;
 
-use super::observe::{Observed, Observer};
+use super::observe::{Observed, observe};
 use super::peers_report::{Machine, Report, Run, Workload};
 use super::swarm::{job_of, scratch_home};
 use crate::args::bench::{Bench, Own};
@@ -63,24 +63,12 @@ pub async fn measure(
     }
     let mut interrupts = Interrupts::listen();
     let (dir, home) = scratch_home()?;
-    let node = options
-        .start(
-            home,
-            Kind::Process,
-            node::Machine { cpus: cores, lends: false, sandbox: Kind::Process }.terms(),
-        )
-        .await?;
+    let machine = node::Machine { cpus: cores, lends: false, sandbox: Kind::Process };
+    let node = options.start(home, machine.sandbox, machine.terms()).await?;
     let service = Service::start(node.clone(), &options.swarm, None)?;
     node::report_unreached(console, node.net());
-    let trial = Trial {
-        node: &node,
-        service: &service,
-        options,
-        bench,
-        scratch: dir.path(),
-        cores,
-        progress,
-    };
+    let (node, scratch) = (&node, dir.path());
+    let trial = Trial { node, service: &service, options, bench, scratch, cores, progress };
     let measured = interrupts.during(trial.all(own)).await;
     service.shutdown().await;
     interrupts.release();
@@ -188,19 +176,15 @@ impl Trial<'_> {
     /// Returns the seconds of a job with one chunk that only reads `bytes` bytes.
     async fn transfer(&self, bytes: usize) -> Result<f64, Fail> {
         // A peer has the input of an earlier job in its cache.
-        let seed = self
-            .node
-            .net()
-            .node()
-            .0
-            .iter()
-            .fold(bytes as u64, |sum, byte| sum.rotate_left(7) ^ u64::from(*byte));
+        let me = self.node.net().node();
+        let seed =
+            me.0.iter().fold(bytes as u64, |sum, byte| sum.rotate_left(7) ^ u64::from(*byte));
         let prepared = block_in_place(|| Prepared::transfer(bytes, seed, self.scratch))
             .map_err(super::failed)?;
         let mut job = options_of(&prepared, Trust::Own);
         job.input.block = NonZeroU64::new(2 * bytes as u64);
-        let observer = Observer { within: Some(ANSWER), ..Observer::new(self.service, 1) };
-        let Observed { observation, .. } = observer.observe(&job, prepared.answer).await?;
+        job.wall = Some(ANSWER);
+        let Observed { observation, .. } = observe(self.service, 1, &job, prepared.answer).await?;
         Ok(observation.arrivals.last().map_or(0.0, |last| last.at.as_secs_f64()))
     }
 
@@ -226,17 +210,14 @@ impl Trial<'_> {
         for &peers in counts {
             let chosen = &machines[..peers.into()];
             self.node.only_with(chosen.iter().map(|machine| machine.node)).await;
-            (self.progress)(Progress::Case(&format!(
-                "{name} with {}",
-                count(peers.into(), "peer")
-            )));
+            let case = format!("{name} with {}", count(peers.into(), "peer"));
+            (self.progress)(Progress::Case(&case));
             let cores = chosen.iter().fold(self.cores, |sum, it| sum.saturating_add(it.cores));
-            let observer = Observer::new(self.service, cores);
             // Not counted: the machines fetch and compile the program.
-            observer.observe(job, answer).await?;
+            observe(self.service, cores, job, answer).await?;
             let mut rounds = Vec::new();
             for _ in 0..self.bench.rounds {
-                rounds.push(observer.observe(job, answer).await?);
+                rounds.push(observe(self.service, cores, job, answer).await?);
                 (self.progress)(Progress::Round);
             }
             self.warn_of_lost(chosen).await;

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use super::observe::Observer;
+use super::observe::observe;
 use crate::fail::{Fail, with_hint};
 use crate::node::NodeOptions;
 
@@ -63,21 +63,11 @@ impl LocalSwarm {
         };
         let exe = std::env::current_exe().map_err(|error| failed(error.to_string()))?;
         let mut command = Command::new(exe);
-        command.args([
-            "join",
-            "--json",
-            "--cpus",
-            "1",
-            // The native threads have this priority, too.
-            "--nice",
-            "0",
-            "--no-mdns",
-            "--on-battery",
-            // No other machine can connect.
-            "--unconfined",
-            "--listen",
-            "127.0.0.1:0",
-        ]);
+        command.args(["join", "--json", "--cpus", "1", "--no-mdns", "--on-battery"]);
+        // The native threads have this priority, too.
+        command.args(["--nice", "0"]);
+        // No other machine can connect.
+        command.args(["--unconfined", "--listen", "127.0.0.1:0"]);
         command.arg("--swarm").arg(self.options.swarm.to_string());
         command.arg("--home").arg(self.dir.path().join(format!("worker{}", self.workers.len())));
         for address in self.author.net().addresses() {
@@ -85,12 +75,9 @@ impl LocalSwarm {
         }
         // The settings of the machine's owner do not apply to these nodes.
         command.env("XDG_CONFIG_HOME", self.dir.path()).env_remove("ESSAIM_CONFIG");
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true);
-        let mut child = command.spawn().map_err(|error| failed(error.to_string()))?;
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut child =
+            command.kill_on_drop(true).spawn().map_err(|error| failed(error.to_string()))?;
         let stderr = child.stderr.take().ok_or_else(|| failed("it has no stderr".into()))?;
         let mut lines = BufReader::new(stderr).lines();
         let line = tokio::time::timeout(START_TIMEOUT, lines.next_line()).await;
@@ -154,7 +141,7 @@ impl Swarm for LocalSwarm {
         peers: u16,
         answer: Answer,
     ) -> Result<Observation, Diagnostic> {
-        Ok(Observer::new(&self.service, peers).observe(job, answer).await?.observation)
+        Ok(observe(&self.service, peers, job, answer).await?.observation)
     }
 }
 

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::Diagnostic;
 use essaim_run::{JobView, summary};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::json;
 
 use crate::console::Console;
 use crate::format::{count, duration, rate, size};
 use crate::rate::Rate;
-use crate::terminal::start_bar;
+use crate::terminal::bar_style;
 
 /// Interval between two progress reports if there is no progress bar.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
@@ -26,7 +26,6 @@ const SPINNER: &str = "{spinner:.cyan} {pos} of {len} chunks so far · {elapsed}
 pub struct ProgressView {
     console: Console,
     bar: ProgressBar,
-    has_bar: bool,
     began: Instant,
     last_line: Instant,
     reported_alone: bool,
@@ -47,13 +46,10 @@ impl ProgressView {
     /// Starts the progress display. `lends` is true if this node works on the job. `copies` is the
     /// number of machines that must run each chunk. `earlier` chunks had run before this command.
     pub fn new(console: Console, lends: bool, copies: u8, earlier: u32) -> ProgressView {
-        let has_bar = console.shows_bar();
-        let bar = if has_bar { start_bar() } else { ProgressBar::hidden() };
         let now = Instant::now();
         ProgressView {
             console,
-            bar,
-            has_bar,
+            bar: console.bar(),
             began: now,
             last_line: now,
             reported_alone: false,
@@ -82,14 +78,9 @@ impl ProgressView {
         if state.is_unchecked && !std::mem::replace(&mut self.reported_unchecked, true) {
             let message = "no other machine can check the results of a peer, so they are believed";
             let hint = "with --cpus 1, this machine checks; --trust own does not wait for a check";
-            let fields = json!({ "message": message, "hint": hint });
-            self.console.report(
-                format!("essaim: {}", Diagnostic::new(message, hint)),
-                "unchecked",
-                fields,
-            );
+            self.console.warn(&Diagnostic::new(message, hint), "unchecked");
         }
-        if !self.has_bar && self.last_line.elapsed() > LINE_INTERVAL {
+        if !self.console.shows_bar() && self.last_line.elapsed() > LINE_INTERVAL {
             self.last_line = Instant::now();
             self.report_line(state);
         }
@@ -99,32 +90,20 @@ impl ProgressView {
         let template = if state.read.is_some() { SPINNER } else { BAR };
         if template != self.template {
             self.template = template;
-            let style = ProgressStyle::with_template(template)
-                .unwrap_or_else(|_| ProgressStyle::default_bar());
-            self.bar.set_style(style);
+            self.bar.set_style(bar_style(template));
         }
         self.bar.set_length(u64::from(state.chunks));
         self.bar.set_position(u64::from(state.sealed));
         self.rate.observe(self.began.elapsed(), state.sealed.max(self.earlier).into());
         self.bar.set_prefix(self.speed(state).unwrap_or_default());
-        let workers = self.describe_workers(state);
-        let combined = state
-            .combined
-            .map_or_else(String::new, |(done, of)| format!("combined {done} of {of} · "));
-        let failed = match state.failed {
-            0 => String::new(),
-            n => format!("{n} failed · "),
-        };
-        let held_back = match state.held_back {
-            0 => failed,
-            n => format!("{failed}{} being checked · ", count(n, "result")),
-        };
-        self.bar.set_message(match state.read {
-            Some(bytes) => {
-                format!("{} · {held_back}{combined}{workers}", self.read_speed(bytes))
-            }
-            None => format!("{held_back}{combined}{workers}"),
-        });
+        let parts = [
+            state.read.map(|bytes| self.read_speed(bytes)),
+            (state.failed > 0).then(|| format!("{} failed", state.failed)),
+            (state.held_back > 0).then(|| count(state.held_back, "result") + " being checked"),
+            state.combined.map(|(done, of)| format!("combined {done} of {of}")),
+            Some(self.describe_workers(state)),
+        ];
+        self.bar.set_message(parts.into_iter().flatten().collect::<Vec<_>>().join(" · "));
     }
 
     /// Formats the speed in chunks per second and the remaining time, once they are known.
@@ -233,42 +212,33 @@ impl ProgressView {
             "delays": state.delays.fields(),
         });
         let now = if self.has_had_peers { "any more" } else { "yet" };
-        let message = match (self.lends, connected) {
-            (true, _) if self.copies > 1 => Diagnostic::new(
+        let (copies, peers) = (self.copies, count(connected as u64, "peer"));
+        let idle = "and this machine lends nothing (--cpus 0)";
+        let (message, hint) = match (self.lends, connected) {
+            (true, _) if copies > 1 => (
                 format!(
-                    "essaim: no peer works on this {now}, and each chunk needs {} machines \
-                     (--copies){delays}",
-                    self.copies
+                    "no peer works on this {now}, and each chunk needs {copies} machines \
+                     (--copies){delays}"
                 ),
                 "run `essaim join` on other machines, or name a peer with --peer ADDR",
             ),
-            (true, _) => Diagnostic::new(
-                format!("essaim: no peer works on this {now}; this machine works alone{delays}"),
-                "",
-            ),
-            (false, _) if let Some(browsers) = state.delays.of_browsers() => Diagnostic::new(
-                format!(
-                    "essaim: nobody works on this, and this machine lends nothing (--cpus 0){delays}"
-                ),
-                browsers.text.hint.clone(),
-            ),
-            (false, 0) => Diagnostic::new(
-                format!(
-                    "essaim: no peer is connected {now}, and this machine lends nothing (--cpus 0)"
-                ),
+            (true, _) => {
+                (format!("no peer works on this {now}; this machine works alone{delays}"), "")
+            }
+            (false, _) if let Some(browsers) = state.delays.of_browsers() => {
+                (format!("nobody works on this, {idle}{delays}"), browsers.text.hint.as_str())
+            }
+            (false, 0) => (
+                format!("no peer is connected {now}, {idle}"),
                 "run `essaim join` on another machine or in another terminal, or name a peer with \
                  --peer ADDR",
             ),
-            (false, n) => Diagnostic::new(
-                format!(
-                    "essaim: {} connected, but none works on this {now}, and this machine lends \
-                     nothing (--cpus 0){delays}",
-                    count(n as u64, "peer")
-                ),
+            (false, _) => (
+                format!("{peers} connected, but none works on this {now}, {idle}{delays}"),
                 "run `essaim peers` to see which peers lend cores",
             ),
         };
-        self.console.report(message, "alone", fields);
+        self.console.report(format!("essaim: {}", Diagnostic::new(message, hint)), "alone", fields);
     }
 
     /// Removes the progress bar from the terminal.
