@@ -35,16 +35,17 @@ enum State {
     Unassigned,
 }
 
-impl State {
-    const ALL: [State; 6] = [
-        State::Sealed,
-        State::Partial,
-        State::Running,
-        State::Held,
-        State::Unassigned,
-        State::Failed,
-    ];
+/// States in the order of the map's legend, each with its name there.
+const LEGEND: [(State, &str); 6] = [
+    (State::Sealed, "done"),
+    (State::Partial, "partly"),
+    (State::Running, "running"),
+    (State::Held, "waiting"),
+    (State::Unassigned, "unassigned"),
+    (State::Failed, "failed, retried"),
+];
 
+impl State {
     fn of(cell: &CellSnapshot) -> State {
         match cell {
             cell if cell.failed > 0 => State::Failed,
@@ -64,18 +65,6 @@ impl State {
             State::Partial => '▒',
             State::Held => '░',
             State::Unassigned => '·',
-        }
-    }
-
-    /// Returns the name of a state, for the legend of the chunk map.
-    fn label(self) -> &'static str {
-        match self {
-            State::Failed => "failed, retried",
-            State::Running => "running",
-            State::Sealed => "done",
-            State::Partial => "partly",
-            State::Held => "waiting",
-            State::Unassigned => "unassigned",
         }
     }
 
@@ -112,13 +101,10 @@ pub fn lines(cells: &[CellSnapshot], width: usize, height: usize) -> Vec<Line<'s
 
 /// Draws the legend of the chunk map.
 pub fn legend() -> Line<'static> {
-    let entry = |state: State| {
-        [
-            Span::styled(state.shape().to_string(), state.style(None)),
-            Span::raw(format!(" {}  ", state.label())),
-        ]
+    let entry = |(state, name): (State, &str)| {
+        [Span::styled(state.shape().to_string(), state.style(None)), format!(" {name}  ").into()]
     };
-    Line::from_iter(State::ALL.into_iter().flat_map(entry))
+    Line::from_iter(LEGEND.into_iter().flat_map(entry))
 }
 
 /// Merges several adjacent chunk ranges into one. The holder of the most waiting chunks becomes the

@@ -126,28 +126,15 @@ fn draw_jobs(frame: &mut Frame<'_>, area: Rect, view: &View) {
         Constraint::Length(8),
         Constraint::Length(15),
     ];
-    let head = ["JOB", "NAME", "", "DONE", "", "PER SEC", ""].map(str::to_owned);
-    let [job, name, whose, done, percent, per, left] = head;
-    let head = [
-        Cell::new(job),
-        name.into(),
-        whose.into(),
-        right(done).into(),
-        percent.into(),
-        right(per).into(),
-        left.into(),
-    ];
+    let head = ["JOB".into(), "NAME".into(), "".into(), right("DONE"), "".into(), right("PER SEC")];
     let table = Table::new(view.model.jobs.iter().map(row), widths)
         .header(Row::new(head).style(HEAD))
         .row_highlight_style(Style::new().add_modifier(Modifier::BOLD))
         .highlight_symbol("▸")
         .highlight_spacing(ratatui::widgets::HighlightSpacing::Always)
         .block(part(" jobs "));
-    frame.render_stateful_widget(
-        table,
-        area,
-        &mut TableState::new().with_selected(view.position()),
-    );
+    let mut selected = TableState::new().with_selected(view.position());
+    frame.render_stateful_widget(table, area, &mut selected);
 }
 
 fn right(text: impl Into<String>) -> Line<'static> {
@@ -160,10 +147,8 @@ fn draw_map(frame: &mut Frame<'_>, area: Rect, job: &Job) {
     frame.render_widget(block, area);
     let [map, legend] =
         Layout::vertical([Constraint::Fill(1), Constraint::Length(1)]).areas(inside);
-    frame.render_widget(
-        Paragraph::new(chunk_map::lines(&job.snapshot.cells, map.width.into(), map.height.into())),
-        map,
-    );
+    let lines = chunk_map::lines(&job.snapshot.cells, map.width.into(), map.height.into());
+    frame.render_widget(Paragraph::new(lines), map);
     frame.render_widget(chunk_map::legend(), legend);
 }
 
@@ -195,21 +180,17 @@ fn draw_peers(frame: &mut Frame<'_>, area: Rect, model: &Model, job: &Job) {
             member.sealed.map_or_else(|| "–".to_owned(), |sealed| sealed.to_string()),
             if member.alive { speed } else { "silent".into() },
         ];
-        let row = Row::new(
-            [Cell::new(Line::from_iter(name))]
-                .into_iter()
-                .chain(cells.map(|cell| right(cell).into())),
-        );
+        let row = Row::new([Line::from_iter(name)].into_iter().chain(cells.map(right)));
         if member.alive { row } else { row.style(QUIET) }
     };
     let room = usize::from(area.height).saturating_sub(2);
     let hidden = job.snapshot.members.len().saturating_sub(room) + job.snapshot.more;
     let more = if hidden > 0 { format!(", {hidden} more") } else { String::new() };
-    let head = ["CORES", "RUN", "HOLD", "DONE", "RATE"].map(|word| Cell::new(right(word)));
+    let head = ["CORES", "RUN", "HOLD", "DONE", "RATE"].map(right);
     let names = peer_width(job).min(area.width.saturating_sub(COUNTS)).max(SHORTEST);
     let widths = [names, 5, 3, 7, 7, 7].map(Constraint::Length);
     let table = Table::new(job.snapshot.members.iter().enumerate().take(room).map(row), widths)
-        .header(Row::new([Cell::new("   MACHINE")].into_iter().chain(head)).style(HEAD))
+        .header(Row::new([Line::from("   MACHINE")].into_iter().chain(head)).style(HEAD))
         .block(part(format!(" machines, * here{more} ")));
     frame.render_widget(table, area);
 }
@@ -222,8 +203,7 @@ fn draw_rates(frame: &mut Frame<'_>, area: Rect, job: &Job) {
     let [bars, wire] = Layout::vertical([Constraint::Fill(1), Constraint::Length(1)]).areas(inside);
     let from = job.rates.len().saturating_sub(bars.width.into());
     let data: Vec<u64> = job.rates[from..].iter().map(|rate| (rate * RATE_STEPS) as u64).collect();
-    frame
-        .render_widget(Sparkline::default().data(&data).style(Style::new().fg(Color::Green)), bars);
+    frame.render_widget(Sparkline::default().data(&data).green(), bars);
     let traffic = &job.snapshot.traffic;
     let all = size(traffic.bytes_in + traffic.bytes_out);
     let text = format!("messages {}/s ({all})", size(job.bytes_rate as u64));
@@ -246,13 +226,11 @@ fn draw_nothing(frame: &mut Frame<'_>, area: Rect, model: &Model) {
 
 fn draw_help(frame: &mut Frame<'_>) {
     let keys = KEYS.map(|(key, what)| Line::from_iter([format!(" {key:<8}").bold(), what.into()]));
-    let area = frame.area();
-    let box_ = area.centered(Constraint::Length(36), Constraint::Length(keys.len() as u16 + 2));
-    frame.render_widget(Clear, box_);
-    frame.render_widget(
-        Paragraph::new(keys.to_vec()).block(Block::bordered().title(" keys ")),
-        box_,
-    );
+    let area =
+        frame.area().centered(Constraint::Length(36), Constraint::Length(keys.len() as u16 + 2));
+    let help = Paragraph::new(keys.to_vec()).block(Block::bordered().title(" keys "));
+    frame.render_widget(Clear, area);
+    frame.render_widget(help, area);
 }
 
 #[cfg(test)]

@@ -115,11 +115,7 @@ fn events() -> mpsc::Receiver<Event> {
     let (sender, events) = mpsc::channel(WAITING_EVENTS);
     // The thread ends with the process, because a blocking read cannot be interrupted.
     std::thread::spawn(move || {
-        while let Ok(event) = event::read() {
-            if sender.blocking_send(event).is_err() {
-                return;
-            }
-        }
+        while event::read().is_ok_and(|event| sender.blocking_send(event).is_ok()) {}
     });
     events
 }

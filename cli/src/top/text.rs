@@ -1,6 +1,6 @@
 //! Plain-text output of `essaim top`, for use in a pipe.
 
-use std::fmt::Write;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use essaim_node::MemberSnapshot;
@@ -15,23 +15,10 @@ const MAP: (usize, usize) = (64, 4);
 
 /// Formats all nodes and jobs as plain text. The text ends with a line break.
 pub fn of(model: &Model) -> String {
-    let mut out = String::new();
-    for node in &model.nodes {
-        line(&mut out, &of_node(node));
-    }
-    for home in &model.no_answer {
-        line(&mut out, &format!("the node in {} does not answer", home.display()));
-    }
-    for job in &model.jobs {
-        of_job(&mut out, job);
-    }
-    out
-}
-
-/// Appends `text` as a line, without its trailing spaces.
-fn line(out: &mut String, text: &str) {
-    // Writing to a string cannot fail.
-    let _ = writeln!(out, "{}", text.trim_end());
+    let silent = |home: &PathBuf| format!("the node in {} does not answer", home.display());
+    let nodes = model.nodes.iter().map(of_node).chain(model.no_answer.iter().map(silent));
+    let lines = nodes.chain(model.jobs.iter().flat_map(of_job));
+    lines.map(|line| line.trim_end().to_owned() + "\n").collect()
 }
 
 fn of_node(node: &Node) -> String {
@@ -49,30 +36,24 @@ fn of_node(node: &Node) -> String {
     )
 }
 
-fn of_job(out: &mut String, job: &Job) {
+/// Returns the lines about a job: its progress, its map and its machines.
+fn of_job(job: &Job) -> Vec<String> {
     let snapshot = &job.snapshot;
     let (here, chunks) = (snapshot.sealed, count(snapshot.chunks.into(), "chunk"));
-    line(
-        out,
-        &format!(
-            "job  {}  {}  {}: {here} of {chunks}, {}{}",
-            short(&snapshot.job),
-            snapshot.name,
-            state(job),
-            known_rate(job).map_or_else(String::new, |rate| format!("{rate} per second, ")),
-            eta(job)
-        ),
-    );
-    for drawn in chunk_map::lines(&snapshot.cells, MAP.0, MAP.1) {
-        line(out, &format!("  {drawn}"));
-    }
+    let rate = known_rate(job).map_or_else(String::new, |rate| format!("{rate} per second, "));
+    let progress = format!("{here} of {chunks}, {rate}{}", eta(job));
+    let (id, name) = (short(&snapshot.job), &snapshot.name);
+    let mut lines = vec![format!("job  {id}  {name}  {}: {progress}", state(job))];
+    lines
+        .extend(chunk_map::lines(&snapshot.cells, MAP.0, MAP.1).iter().map(|it| format!("  {it}")));
     for member in &snapshot.members {
         let peer = label_of(&member.peer, &member.name);
-        line(out, &format!("  machine {peer}  {}", of_member(member)));
+        lines.push(format!("  machine {peer}  {}", of_member(member)));
     }
     if snapshot.more > 0 {
-        line(out, &format!("  and {}", count(snapshot.more as u64, "more machine")));
+        lines.push(format!("  and {}", count(snapshot.more as u64, "more machine")));
     }
+    lines
 }
 
 fn of_member(member: &MemberSnapshot) -> String {
