@@ -62,11 +62,8 @@ impl Guard {
         let host = self.check_host(request, connection.local)?;
         if !METHODS.contains(request.method()) {
             let message = format!("the method {} is not allowed", request.method());
-            return Err(Problem::new(
-                StatusCode::METHOD_NOT_ALLOWED,
-                message,
-                "use GET, POST or DELETE",
-            ));
+            let hint = "use GET, POST or DELETE";
+            return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, message, hint));
         }
         if request.version() < Version::HTTP_11 {
             // Without chunks, a response that was cut off looks complete.

@@ -89,15 +89,12 @@ impl Record {
             self.segment.as_ref().filter(|_| given_up > 0).map(|it| it.outputs.divided().len());
         let given_up = given_up.saturating_sub(divided.unwrap_or(0) as u32);
         let progress = Progress { sealed, given_up, ..Progress::default() };
+        let summary = JobSummary::new(job, &self.manifest, &progress, true);
         Some(JobInfo {
             rate: rate.per_second().unwrap_or(0.0),
             eta_seconds: rate.seconds_for(left.into()),
             machines,
-            ..JobInfo::new(
-                JobSummary::new(job, &self.manifest, &progress, true),
-                JobState::Running,
-                true,
-            )
+            ..JobInfo::new(summary, JobState::Running, true)
         })
     }
 }
@@ -276,11 +273,8 @@ impl Monitor {
     fn read(&self, job: JobId) -> Result<Segment, Problem> {
         let read = || self.saved(job)?.read().map_err(|error| Problem::of_disk(&error));
         let (row, inputs, outputs) = tokio::task::block_in_place(read)?;
-        Ok(Segment {
-            manifest: row.manifest.body.into(),
-            inputs: inputs.into(),
-            outputs: outputs.into(),
-        })
+        let manifest = row.manifest.body.into();
+        Ok(Segment { manifest, inputs: inputs.into(), outputs: outputs.into() })
     }
 }
 
@@ -343,13 +337,8 @@ pub fn gone(job: JobId) -> Problem {
 }
 
 fn describe(node: &Node, swarm: &SwarmName, accepts_jobs: bool, is_leaving: bool) -> NodeInfo {
-    let status = NodeStatus::new(
-        node,
-        swarm.as_str(),
-        node.home().dir(),
-        &node.status().borrow(),
-        is_leaving,
-    );
+    let home = node.home().dir();
+    let status = NodeStatus::new(node, swarm.as_str(), home, &node.status().borrow(), is_leaving);
     NodeInfo {
         reachable: reachability::describe(&status.reachability, status.address.as_deref()),
         status,

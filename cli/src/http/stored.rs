@@ -33,12 +33,8 @@ impl Stored {
     pub fn read(&mut self, home: &Home, running: &[JobId]) -> Result<(), StoreError> {
         let describe = |saved: &SavedJob| match self.0.get(&saved.id()) {
             _ if running.contains(&saved.id()) => {
-                let summary = JobSummary::new(
-                    saved.id(),
-                    &saved.row().manifest.body,
-                    &Progress::default(),
-                    true,
-                );
+                let manifest = &saved.row().manifest.body;
+                let summary = JobSummary::new(saved.id(), manifest, &Progress::default(), true);
                 Ok(JobRecord::stored(summary, home.dir()))
             }
             // Counting the outputs of a large job takes long, and an ended job gets no more. The home

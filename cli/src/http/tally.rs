@@ -61,7 +61,7 @@ pub struct Worker {
 }
 
 /// Running totals of one job.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Tally {
     /// Number of chunks per range.
     pub width: u32,
@@ -88,19 +88,8 @@ impl Tally {
     /// Creates the empty totals of a job with `chunks` chunks.
     pub fn new(chunks: u32) -> Tally {
         let width = chunks.div_ceil(CELLS).max(1);
-        Tally {
-            width,
-            ranges: vec![Range::default(); chunks.div_ceil(width) as usize],
-            workers: Vec::new(),
-            sealed: 0,
-            given_up: 0,
-            cpu_micros: 0,
-            samples: Vec::new(),
-            step: 0.25,
-            began: None,
-            seconds: 0.0,
-            rate: Rate::default(),
-        }
+        let ranges = vec![Range::default(); chunks.div_ceil(width) as usize];
+        Tally { width, ranges, step: 0.25, ..Tally::default() }
     }
 
     /// Counts the chunks that have become final since the last call with the same outputs.
@@ -110,11 +99,8 @@ impl Tally {
         outputs.for_each_after(counted, add);
     }
 
-    fn add(
-        &mut self,
-        SealedChunk { chunk, worker, failed, cpu_micros }: SealedChunk<'_>,
-        tab: Option<(NodeId, String)>,
-    ) {
+    fn add(&mut self, sealed: SealedChunk<'_>, tab: Option<(NodeId, String)>) {
+        let SealedChunk { chunk, worker, failed, cpu_micros } = sealed;
         let (tab, name) = tab.unzip();
         let worker = tab.as_ref().or(worker).filter(|_| !failed).and_then(|node| self.index(node));
         let range = &mut self.ranges[(chunk / self.width) as usize];

@@ -9,9 +9,8 @@ use essaim_store::SavedJobExt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{JobPath, Shared};
+use super::{JobPath, Reply, Shared};
 use crate::http::monitor::fatal_chunks;
-use crate::http::problem::Problem;
 use crate::http::tally::{Range, Sample, Worker};
 use crate::peer_label::peer_name;
 
@@ -47,11 +46,8 @@ impl Machine {
         let peer = node.to_string();
         let tab =
             tab.clone().or_else(|| tabs.iter().find(|it| it.tab == peer).map(TabReport::label));
-        Machine {
-            peer,
-            tab: tab.is_some(),
-            name: tab.or_else(|| peer_name(node)).unwrap_or_default(),
-        }
+        let name = tab.clone().or_else(|| peer_name(node)).unwrap_or_default();
+        Machine { peer, name, tab: tab.is_some() }
     }
 }
 
@@ -159,10 +155,7 @@ pub struct Member {
     get, path = "/jobs/{job}/map", tag = "chunks", params(JobPath),
     responses((status = 200, description = "Map of the chunks.", body = ChunkMap))
 )]
-pub async fn show_map(
-    State(api): Shared,
-    Path(path): Path<JobPath>,
-) -> Result<Json<ChunkMap>, Problem> {
+pub async fn show_map(State(api): Shared, Path(path): Path<JobPath>) -> Reply<ChunkMap> {
     let job = api.monitor.find(&path.job).await?.summary.job;
     let fatal = fatal_chunks(api.monitor.outcome(job).await.as_ref());
     let record = api.monitor.record(job).await?;
@@ -183,10 +176,8 @@ pub async fn show_map(
         counts.holder = counts.holder.and_then(|member| *holders.get(member)?);
         let is_here = |chunk: &&u32| chunk.saturating_sub(first_chunk) / width == at;
         counts.failed += fatal.iter().filter(is_here).count() as u32;
-        let given_up = range
-            .given_up
-            .checked_sub(divided.iter().filter(|chunk| chunk / width == at).count() as u32);
-        let given_up = given_up.filter(|count| *count > 0);
+        let divided = divided.iter().filter(|chunk| chunk / width == at).count() as u32;
+        let given_up = range.given_up.checked_sub(divided).filter(|count| *count > 0);
         Cell { counts: with_sealed(counts, range.sealed), given_up, worker: range.worker }
     };
     let tabs = api.monitor.node.tabs().status().tabs;
@@ -212,10 +203,7 @@ fn with_sealed(mut cell: CellSnapshot, sealed: u32) -> CellSnapshot {
     get, path = "/jobs/{job}/activity", tag = "jobs", params(JobPath),
     responses((status = 200, description = "Work that the job has received.", body = Activity))
 )]
-pub async fn show_activity(
-    State(api): Shared,
-    Path(path): Path<JobPath>,
-) -> Result<Json<Activity>, Problem> {
+pub async fn show_activity(State(api): Shared, Path(path): Path<JobPath>) -> Reply<Activity> {
     let job = api.monitor.find(&path.job).await?.summary.job;
     let bottleneck = api.monitor.node.bottleneck(job).await.map(|found| found.to_string());
     let record = api.monitor.record(job).await?;

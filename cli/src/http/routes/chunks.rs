@@ -9,7 +9,7 @@ use essaim_store::{OutputParts, RunsExt, SealedOutput, Written};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{ChunkPath, JobPath, Shared};
+use super::{ChunkPath, JobPath, Reply, Shared};
 use crate::explain::{Explanation, check_chunk};
 use crate::http::api::Api;
 use crate::http::monitor::fatal_chunks;
@@ -121,10 +121,8 @@ impl Chunks {
     fn output(&self, index: u32) -> Option<SealedOutput> {
         let outputs = &self.segment.outputs;
         let output = outputs.standing_for(index, outputs.get(index)?).pop()?;
-        Some(SealedOutput {
-            worker: outputs.runs().tab(index).map_or(output.worker, |(id, _)| id),
-            ..output
-        })
+        let worker = outputs.runs().tab(index).map_or(output.worker, |(id, _)| id);
+        Some(SealedOutput { worker, ..output })
     }
 
     fn state(&self, index: u32, output: Option<&SealedOutput>) -> ChunkState {
@@ -159,17 +157,13 @@ impl Chunks {
         let (mut chunks, mut matching) = (Vec::new(), std::collections::HashMap::new());
         for index in filter.from.unwrap_or(0).saturating_sub(first)..count {
             let output = self.output(index);
-            let mut is_of = |peer: &String, output: &SealedOutput| {
-                *matching
-                    .entry(output.worker)
-                    .or_insert_with(|| output.worker.to_string().starts_with(peer))
+            let is_of = |peer: &String| {
+                output.as_ref().is_some_and(|SealedOutput { worker, .. }| {
+                    *matching.entry(*worker).or_insert_with(|| worker.to_string().starts_with(peer))
+                })
             };
-            if filter.state.is_some_and(|state| state != self.state(index, output.as_ref()))
-                || filter
-                    .peer
-                    .as_ref()
-                    .is_some_and(|peer| !output.as_ref().is_some_and(|output| is_of(peer, output)))
-            {
+            let has_state = |state| state == self.state(index, output.as_ref());
+            if !(filter.state.is_none_or(has_state) && filter.peer.as_ref().is_none_or(is_of)) {
                 continue;
             }
             if chunks.len() == limit {
@@ -190,7 +184,7 @@ pub async fn list_chunks(
     State(api): Shared,
     Path(path): Path<JobPath>,
     Query(filter): Query<Filter>,
-) -> Result<Json<ChunkPage>, Problem> {
+) -> Reply<ChunkPage> {
     let limit = filter.limit.unwrap_or(PAGE);
     if !(1..=MAX_PAGE).contains(&limit) {
         let hint =
@@ -209,10 +203,7 @@ pub async fn list_chunks(
         body = ChunkStory
     ))
 )]
-pub async fn show_chunk(
-    State(api): Shared,
-    Path(path): Path<ChunkPath>,
-) -> Result<Json<ChunkStory>, Problem> {
+pub async fn show_chunk(State(api): Shared, Path(path): Path<ChunkPath>) -> Reply<ChunkStory> {
     let job = api.monitor.find(&path.job).await?;
     let index = index_of(&job.summary, path.chunk)?;
     let findings = explain(&api, &job, Some(path.chunk)).await?;
@@ -223,12 +214,8 @@ pub async fn show_chunk(
             output.as_ref().and_then(|output| output.written().ok()).unwrap_or_default();
         let files =
             files.into_iter().map(|(path, file)| OutputFile { path, bytes: file.len() }).collect();
-        ChunkStory {
-            chunk: chunks.describe(index, output.as_ref()),
-            stderr: printable(&stderr),
-            files,
-            findings,
-        }
+        let chunk = chunks.describe(index, output.as_ref());
+        ChunkStory { chunk, stderr: printable(&stderr), files, findings }
     };
     Ok(Json(tokio::task::spawn_blocking(story).await?))
 }
@@ -245,7 +232,7 @@ pub async fn explain_job(
     State(api): Shared,
     Path(path): Path<JobPath>,
     Query(subject): Query<Subject>,
-) -> Result<Json<Vec<Explanation>>, Problem> {
+) -> Reply<Vec<Explanation>> {
     explain(&api, &api.monitor.find(&path.job).await?, subject.chunk).await.map(Json)
 }
 

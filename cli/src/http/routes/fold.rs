@@ -29,10 +29,8 @@ pub async fn fold(api: Arc<Api>, segment: Segment) -> Result<Blob, Problem> {
     if segment.outputs.sealed().len() < segment.manifest.chunks.into() {
         let message =
             format!("job {} has stopped, and a fold needs the results of all chunks", job.short());
-        return Err(Problem::conflict(
-            message,
-            "with from=0&partial=true, the outputs are not folded",
-        ));
+        let hint = "with from=0&partial=true, the outputs are not folded";
+        return Err(Problem::conflict(message, hint));
     }
     let is_stored = api.monitor.find(&job.to_string()).await?.stored;
     let (permit, stopper) = (Arc::clone(&api.folds).acquire_owned().await, Stopper::default());

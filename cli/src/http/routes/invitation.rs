@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 
-use super::Shared;
+use super::{Reply, Shared};
 use crate::http::api::Api;
 use crate::http::problem::Problem;
 use crate::invite::{self, Invitation, Terms, Wish};
@@ -14,7 +14,7 @@ use crate::invite::{self, Invitation, Terms, Wish};
     get, path = "/invitation", tag = "node",
     responses((status = 200, description = "The link and the browsers.", body = Invitation))
 )]
-pub async fn show_invitation(State(api): Shared) -> Result<Json<Invitation>, Problem> {
+pub async fn show_invitation(State(api): Shared) -> Reply<Invitation> {
     ask(&api, Wish::Show).await
 }
 
@@ -25,7 +25,7 @@ pub async fn show_invitation(State(api): Shared) -> Result<Json<Invitation>, Pro
     post, path = "/invitation", tag = "node",
     responses((status = 200, description = "The link and the browsers.", body = Invitation))
 )]
-pub async fn invite_browsers(State(api): Shared) -> Result<Json<Invitation>, Problem> {
+pub async fn invite_browsers(State(api): Shared) -> Reply<Invitation> {
     ask(&api, Wish::Open(Terms::default())).await
 }
 
@@ -34,11 +34,11 @@ pub async fn invite_browsers(State(api): Shared) -> Result<Json<Invitation>, Pro
     delete, path = "/invitation", tag = "node",
     responses((status = 200, description = "The browsers that have worked.", body = Invitation))
 )]
-pub async fn revoke_invitation(State(api): Shared) -> Result<Json<Invitation>, Problem> {
+pub async fn revoke_invitation(State(api): Shared) -> Reply<Invitation> {
     ask(&api, Wish::Revoke).await
 }
 
-async fn ask(api: &Api, wish: Wish) -> Result<Json<Invitation>, Problem> {
+async fn ask(api: &Api, wish: Wish) -> Reply<Invitation> {
     let answer = invite::ask(api.monitor.node.home().dir(), &wish).await;
     let answer = answer.map_err(|fail| Problem::of(StatusCode::CONFLICT, &fail))?;
     answer.map(Json).ok_or_else(|| Problem::conflict("the node is leaving", "start it again"))

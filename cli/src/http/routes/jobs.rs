@@ -11,7 +11,7 @@ use essaim_service::control;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::{JobPath, Shared};
+use super::{JobPath, Reply, Shared};
 use crate::http::api::{Api, to_the_end};
 use crate::http::problem::Problem;
 use crate::http::state::{JobInfo, JobState};
@@ -49,7 +49,7 @@ pub async fn show_job(
     State(api): Shared,
     Path(path): Path<JobPath>,
     Query(waiting): Query<Waiting>,
-) -> Result<Json<JobInfo>, Problem> {
+) -> Reply<JobInfo> {
     let job = api.monitor.find(&path.job).await?.summary.job;
     after_end(&api, job, Duration::from_secs(waiting.wait.unwrap_or(0).into())).await
 }
@@ -59,10 +59,7 @@ pub async fn show_job(
     post, path = "/jobs/{job}/cancel", tag = "jobs", params(JobPath),
     responses((status = 200, description = "New state of the job.", body = JobInfo))
 )]
-pub async fn cancel_job(
-    State(api): Shared,
-    Path(path): Path<JobPath>,
-) -> Result<Json<JobInfo>, Problem> {
+pub async fn cancel_job(State(api): Shared, Path(path): Path<JobPath>) -> Reply<JobInfo> {
     let job = in_state(&api, &path, JobState::Running).await?;
     let Some(home) = api.monitor.other_home(job).await else {
         api.monitor.node.cancel(job).await;
@@ -83,10 +80,7 @@ pub async fn cancel_job(
         body = JobInfo
     ))
 )]
-pub async fn detach_job(
-    State(api): Shared,
-    Path(path): Path<JobPath>,
-) -> Result<Json<JobInfo>, Problem> {
+pub async fn detach_job(State(api): Shared, Path(path): Path<JobPath>) -> Reply<JobInfo> {
     api.check_open()?;
     let job = in_state(&api, &path, JobState::Running).await?;
     api.monitor.check_own(job).await?;
@@ -99,10 +93,7 @@ pub async fn detach_job(
     post, path = "/jobs/{job}/attach", tag = "jobs", params(JobPath),
     responses((status = 200, description = "New state of the job.", body = JobInfo))
 )]
-pub async fn attach_job(
-    State(api): Shared,
-    Path(path): Path<JobPath>,
-) -> Result<Json<JobInfo>, Problem> {
+pub async fn attach_job(State(api): Shared, Path(path): Path<JobPath>) -> Reply<JobInfo> {
     to_the_end(async move {
         let _opening = api.opening.lock().await;
         api.check_open()?;
@@ -135,10 +126,8 @@ pub async fn remove_job(
         // Peers may be working on a detached job, and only its author can tell them to stop.
         if [JobState::Running, JobState::Detached].contains(&info.state) {
             let message = format!("job {} is {}", job.short(), info.state.name());
-            return Err(Problem::conflict(
-                message,
-                "cancel it; a detached job has to be attached first",
-            ));
+            let hint = "cancel it; a detached job has to be attached first";
+            return Err(Problem::conflict(message, hint));
         }
         if info.stored {
             tokio::task::block_in_place(|| api.monitor.node.forget(job))
@@ -158,14 +147,12 @@ async fn in_state(api: &Api, path: &JobPath, wanted: JobState) -> Result<JobId, 
     }
     let message =
         format!("job {} is {}, and not {}", summary.job.short(), state.name(), wanted.name());
-    Err(Problem::conflict(
-        message,
-        if state == JobState::Detached { "attach it first" } else { "" },
-    ))
+    let hint = if state == JobState::Detached { "attach it first" } else { "" };
+    Err(Problem::conflict(message, hint))
 }
 
 /// Returns the state of a job when the node has left it, or after the time `longest`.
-async fn after_end(api: &Api, job: JobId, longest: Duration) -> Result<Json<JobInfo>, Problem> {
+async fn after_end(api: &Api, job: JobId, longest: Duration) -> Reply<JobInfo> {
     let is_running = |info: &JobInfo| info.summary.job == job && info.state == JobState::Running;
     let ended = async {
         api.left(job).await;

@@ -5,7 +5,21 @@ use axum::http::header;
 use axum::response::IntoResponse;
 
 use super::Shared;
-use crate::http::state::{self, JobInfo, JobState};
+use crate::http::state::JobState::{Cancelled, Detached, Done, Failed, Running};
+use crate::http::state::{self, JobInfo};
+
+/// Name and description of a metric of a job, and the function that reads its value.
+type JobMetric = (&'static str, &'static str, fn(&JobInfo) -> u32);
+
+/// Metrics of each running job.
+const OF_JOB: [JobMetric; 4] = [
+    ("job_chunks", "Number of chunks in a running job.", |job| job.summary.chunks),
+    ("job_chunks_sealed", "Number of its chunks with a final result.", |job| job.summary.sealed),
+    ("job_chunks_failed", "Number of its chunks that have failed for good.", |job| {
+        job.summary.failed
+    }),
+    ("job_machines", "Number of machines that work on it.", |job| job.machines),
+];
 
 /// Returns the metrics of the node and its running jobs, for Prometheus.
 #[utoipa::path(
@@ -19,62 +33,34 @@ pub async fn read_metrics(State(api): Shared) -> impl IntoResponse {
 
 fn text(state: &state::State) -> String {
     let (status, lending) = (&state.node.status, &state.node.status.lending);
-    let one = |value: f64| vec![(String::new(), value)];
     let in_state = |wanted| state.jobs.iter().filter(move |job| job.state == wanted);
-    let per_job = |of: fn(&JobInfo) -> f64| {
-        in_state(JobState::Running)
-            .map(|job| (format!("{{id=\"{}\"}}", job.summary.job), of(job)))
-            .collect()
-    };
-    let states = [
-        JobState::Running,
-        JobState::Detached,
-        JobState::Done,
-        JobState::Failed,
-        JobState::Cancelled,
-    ];
-    let jobs =
-        states.map(|it| (format!("{{state=\"{}\"}}", it.name()), in_state(it).count() as f64));
-    let metrics = [
-        ("cores", "Maximum number of cores that the node lends.", one(lending.cpus.into())),
-        ("cores_lent", "Number of cores that the node lends now.", one(lending.lent.into())),
-        ("paused", "1 if the owner has paused the node.", one(u8::from(status.paused).into())),
-        ("peers_connected", "Number of connected peers.", one(lending.connected as f64)),
-        (
-            "chunks_run_total",
-            "Number of chunks that the node has run.",
-            one(lending.chunks_run as f64),
-        ),
-        (
-            "chunks_failed_total",
-            "Number of these chunks that have failed.",
-            one(lending.chunks_failed as f64),
-        ),
-        ("jobs", "Number of the user's jobs in each state.", jobs.into()),
-        (
-            "job_chunks",
-            "Number of chunks in a running job.",
-            per_job(|job| job.summary.chunks.into()),
-        ),
-        (
-            "job_chunks_sealed",
-            "Number of its chunks with a final result.",
-            per_job(|job| job.summary.sealed.into()),
-        ),
-        (
-            "job_chunks_failed",
-            "Number of its chunks that have failed for good.",
-            per_job(|job| job.summary.failed.into()),
-        ),
-        ("job_machines", "Number of machines that work on it.", per_job(|job| job.machines.into())),
+    let of_node: [(&str, &str, u64); 6] = [
+        ("cores", "Maximum number of cores that the node lends.", lending.cpus.into()),
+        ("cores_lent", "Number of cores that the node lends now.", lending.lent.into()),
+        ("paused", "1 if the owner has paused the node.", status.paused.into()),
+        ("peers_connected", "Number of connected peers.", lending.connected as u64),
+        ("chunks_run_total", "Number of chunks that the node has run.", lending.chunks_run),
+        ("chunks_failed_total", "Number of these chunks that have failed.", lending.chunks_failed),
     ];
     let mut text = String::new();
-    for (name, help, values) in metrics {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        text += &format!("# HELP essaim_{name} {help}\n# TYPE essaim_{name} {kind}\n");
-        text.extend(
-            values.into_iter().map(|(labels, value)| format!("essaim_{name}{labels} {value}\n")),
-        );
+    for (name, help, value) in of_node {
+        text += &format!("{}essaim_{name} {value}\n", heading(name, help));
+    }
+    text += &heading("jobs", "Number of the user's jobs in each state.");
+    for it in [Running, Detached, Done, Failed, Cancelled] {
+        text += &format!("essaim_jobs{{state=\"{}\"}} {}\n", it.name(), in_state(it).count());
+    }
+    for (name, help, of) in OF_JOB {
+        text += &heading(name, help);
+        for job in in_state(Running) {
+            text += &format!("essaim_{name}{{id=\"{}\"}} {}\n", job.summary.job, of(job));
+        }
     }
     text
+}
+
+/// Returns the lines that precede the values of a metric.
+fn heading(name: &str, help: &str) -> String {
+    let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+    format!("# HELP essaim_{name} {help}\n# TYPE essaim_{name} {kind}\n")
 }

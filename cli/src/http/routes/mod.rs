@@ -60,6 +60,9 @@ struct Document;
 /// State that a request gets.
 type Shared = axum::extract::State<Arc<Api>>;
 
+/// Answer to a request: JSON, or the reason why the request has failed.
+type Reply<T> = Result<axum::Json<T>, Problem>;
+
 /// Any bytes.
 #[derive(ToSchema)]
 #[schema(value_type = String, format = Binary)]

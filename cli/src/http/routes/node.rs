@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use essaim_node::{WorkReport, own_peers, reputations, runs_here};
 use essaim_service::control::{self, LendingRequest};
 
-use super::Shared;
+use super::{Reply, Shared};
 use crate::http::api::Api;
 use crate::http::problem::Problem;
 use crate::http::state::NodeInfo;
@@ -70,7 +70,7 @@ pub async fn resume_node(State(api): Shared) -> Json<NodeInfo> {
     post, path = "/node/finish", tag = "node",
     responses((status = 200, description = "Last state of the node.", body = NodeInfo))
 )]
-pub async fn finish_node(State(api): Shared) -> Result<Json<NodeInfo>, Problem> {
+pub async fn finish_node(State(api): Shared) -> Reply<NodeInfo> {
     api.check_open()?;
     api.monitor.service.finish();
     Ok(apply(&api, LendingRequest::Finish).await)
@@ -89,7 +89,7 @@ async fn apply(api: &Api, request: LendingRequest) -> Json<NodeInfo> {
     get, path = "/peers", tag = "node",
     responses((status = 200, description = "Peers, sorted by identifier.", body = Vec<PeerReport>))
 )]
-pub async fn list_peers(State(api): Shared) -> Result<Json<Vec<PeerReport>>, Problem> {
+pub async fn list_peers(State(api): Shared) -> Reply<Vec<PeerReport>> {
     let mut latest = api.peers.lock().await;
     if let Some((_, peers)) = latest.as_ref().filter(|(at, _)| at.elapsed() < PEERS_KEPT) {
         return Ok(Json(peers.clone()));

@@ -17,7 +17,7 @@ use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::printable_line;
 use essaim_node::Segment;
 use essaim_store::{OutputParts, Outputs, SealedOutput};
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -78,24 +78,17 @@ pub async fn read_output(
     let to = wanted.to.map_or(job.chunks, |to| to.saturating_sub(job.first_chunk).min(job.chunks));
     let name = format!("{}.out", job.job.short());
     if to < from {
-        return Err(Problem::invalid(
-            "the range of chunks ends before it begins",
-            "exchange `from` and `to`",
-        ));
+        let message = "the range of chunks ends before it begins";
+        return Err(Problem::invalid(message, "exchange `from` and `to`"));
     }
     if segment.manifest.options.reduces && (wanted.from, wanted.to) == (None, None) {
         wait_until(|| segment.outputs.is_closed()).await;
         check(&segment, from..to, is_partial)?;
         let (outputs, folded) = (Arc::clone(&segment.outputs), fold(api, segment).await?);
-        return download(&name, Reader::of(outputs, folded).pieces()).await;
+        return download(&name, Reader::of(outputs, folded)).await;
     }
     check(&segment, from..to, is_partial)?;
-    download(
-        &name,
-        Reader { outputs: segment.outputs, chunks: from..to, rest: VecDeque::new(), is_partial }
-            .pieces(),
-    )
-    .await
+    download(&name, Reader::new(segment.outputs, from..to, is_partial)).await
 }
 
 /// Returns what the program has printed for one chunk, or one of the chunk's output files.
@@ -122,9 +115,7 @@ pub async fn read_chunk_output(
     })?;
     let name = format!("{}-{chunk}.out", job.job.short());
     let Some(file) = &part.file else {
-        let reader =
-            Reader { outputs, chunks: index..index + 1, rest: VecDeque::new(), is_partial: false };
-        return download(&name, reader.pieces()).await;
+        return download(&name, Reader::new(outputs, index..index + 1, false)).await;
     };
     let files = output.written().map_err(|error| unreadable(&error))?.files;
     let found = files.into_iter().find_map(|(path, blob)| (path == *file).then_some(blob));
@@ -132,7 +123,7 @@ pub async fn read_chunk_output(
     let found = found.ok_or_else(|| {
         Problem::not_found(message, "the description of the chunk lists its files")
     })?;
-    download(&name, Reader::of(outputs, found).pieces()).await
+    download(&name, Reader::of(outputs, found)).await
 }
 
 /// Checks that no chunk is known to stay without an output, unless the client accepts that.
@@ -148,10 +139,8 @@ fn check(segment: &Segment, mut chunks: Range<u32>, is_partial: bool) -> Result<
 }
 
 fn no_output(chunk: u32) -> Problem {
-    Problem::conflict(
-        format!("chunk {chunk} has no output, because it has failed or the job has stopped"),
-        PARTIAL,
-    )
+    let reason = "because it has failed or the job has stopped";
+    Problem::conflict(format!("chunk {chunk} has no output, {reason}"), PARTIAL)
 }
 
 /// Returns the error for an output that cannot be read. A peer may have sent nonsense.
@@ -165,16 +154,11 @@ fn unreadable(error: &io::Error) -> Problem {
 
 /// Returns bytes of a program as a file, which no browser shows or runs. An error before the first
 /// byte is the response.
-async fn download(
-    name: &str,
-    pieces: impl Stream<Item = Result<Bytes, Problem>> + Send + 'static,
-) -> Result<Response, Problem> {
-    let mut pieces = Box::pin(pieces.fuse());
+async fn download(name: &str, reader: Reader) -> Result<Response, Problem> {
+    let mut pieces = Box::pin(reader.pieces().fuse());
     let first = pieces.next().await.transpose()?;
     let pieces = stream::iter(first.map(Ok)).chain(pieces);
-    let body = Body::from_stream(
-        pieces.map(|piece| piece.map_err(|_| io::Error::other("an output is missing"))),
-    );
+    let body = Body::from_stream(pieces.map_err(|_| io::Error::other("an output is missing")));
     let disposition = format!("attachment; filename=\"{name}\"");
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream"),
@@ -203,6 +187,11 @@ struct Reader {
 }
 
 impl Reader {
+    /// Creates a reader of the outputs of the chunks with the given indices.
+    fn new(outputs: Arc<Outputs>, chunks: Range<u32>, is_partial: bool) -> Reader {
+        Reader { outputs, chunks, rest: VecDeque::new(), is_partial }
+    }
+
     /// Creates a reader of nothing but `blob`.
     fn of(outputs: Arc<Outputs>, blob: Blob) -> Reader {
         Reader { outputs, chunks: 0..0, rest: [blob].into(), is_partial: false }

@@ -144,17 +144,10 @@ impl Observer for Warnings {
 
 /// Converts a request into the description of a job, and the options that it has in words.
 fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<(JobSpec, Given), Problem> {
-    if job
-        .args
-        .iter()
-        .chain(&job.options)
-        .chain(job.values.iter().flatten())
-        .any(|word| word.contains('\0'))
-    {
-        return Err(Problem::invalid(
-            "an argument, an option or a value has a zero byte",
-            "pass such bytes in a file",
-        ));
+    let mut words = job.args.iter().chain(&job.options).chain(job.values.iter().flatten());
+    if words.any(|word| word.contains('\0')) {
+        let message = "an argument, an option or a value has a zero byte";
+        return Err(Problem::invalid(message, "pass such bytes in a file"));
     }
     let kinds = [!job.inputs.is_empty(), job.range.is_some(), !job.values.is_empty()];
     let options = job_options(&job.options);
@@ -165,10 +158,8 @@ fn spec(api: &Api, job: NewJob, names: &mut Names) -> Result<(JobSpec, Given), P
         Some(hash) => names.add(&job.program.name, hash)?,
         // A path would name a file of this machine.
         None if is_native && job.program.name.contains(['/', '\\']) => {
-            return Err(Problem::invalid(
-                "the name of a command has no slash",
-                "upload the program, and give its hash",
-            ));
+            let hint = "upload the program, and give its hash";
+            return Err(Problem::invalid("the name of a command has no slash", hint));
         }
         None if is_native => job.program.name.clone().into(),
         None => installed(api, &job.program.name)?,

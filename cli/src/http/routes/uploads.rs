@@ -47,17 +47,13 @@ pub async fn upload_file(
     let of_disk = |error| Problem::of_disk(&error);
     let most = free_bytes(api.monitor.node.home().dir()).map_err(of_disk)? / 2;
     let check = |bytes: u64| {
-        let message = || {
-            format!("the file has more than {}, which is half of the free disk space", size(most))
-        };
-        let too_long = || {
-            Problem::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                message(),
-                "free some disk space, or use `essaim run`, which reads files in place",
-            )
-        };
-        (bytes <= most).then_some(()).ok_or_else(too_long)
+        if bytes <= most {
+            return Ok(());
+        }
+        let message =
+            format!("the file has more than {}, which is half of the free disk space", size(most));
+        let hint = "free some disk space, or use `essaim run`, which reads files in place";
+        Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, message, hint))
     };
     check(body.size_hint().lower())?;
     let (mut upload, mut pieces, mut bytes) =
@@ -78,11 +74,8 @@ pub async fn upload_file(
 
 /// Returns the error for a body that has not arrived within [`BODY_TIMEOUT`].
 pub fn too_slow() -> Problem {
-    Problem::new(
-        StatusCode::REQUEST_TIMEOUT,
-        "the body of the request has not arrived",
-        "send the request again",
-    )
+    let message = "the body of the request has not arrived";
+    Problem::new(StatusCode::REQUEST_TIMEOUT, message, "send the request again")
 }
 
 #[derive(Deserialize, IntoParams)]
