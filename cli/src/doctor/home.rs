@@ -1,5 +1,6 @@
 //! Checks of a node's home folder: access, key permissions, and free disk space.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use essaim_base::saved::whole::{self, SHORT_BYTES};
@@ -94,12 +95,8 @@ pub fn checks(dir: &Path, limit: u64) -> Vec<Check> {
     checks.push(match free_bytes(dir) {
         Ok(free) => disk(dir, free, limit),
         Err(error) => {
-            let hint = "check that disk, or name another folder with --home DIR";
-            Check::bad(
-                "disk",
-                format!("cannot determine the free space for {}: {error}", dir.display()),
-                hint,
-            )
+            let message = format!("cannot determine the free space for {}: {error}", dir.display());
+            Check::bad("disk", message, "check that disk, or name another folder with --home DIR")
         }
     });
     checks
@@ -124,11 +121,7 @@ fn used(dir: &Path) -> Check {
                 .map_or_else(String::new, |process| format!(" (process {process})"));
             Check::ok("home", format!("a node of yours runs in {}{by}", dir.display()))
         }
-        Err(error) => {
-            let hint = error.hint();
-            let fail = Fail::of(&error, "");
-            Check::bad("home", fail.to_string(), hint)
-        }
+        Err(error) => Check::bad("home", Fail::of(&error, "").to_string(), error.hint()),
     }
 }
 
@@ -140,42 +133,8 @@ fn is_open(dir: &Path) -> bool {
 
 /// Checks that the node's secret keys are valid, and that only this user can read them.
 fn keys(dir: &Path) -> Vec<Check> {
-    let check = |name: &str| {
-        let path = dir.join(name);
-        let (shown, restrict) = (path.display(), restricting_command(&path));
-        let access = match access_of_others(&path) {
-            Ok(access) => access,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
-            Err(error) => {
-                let hint = format!("check the owner and the permissions of {}", dir.display());
-                return Some(Check::bad("keys", format!("cannot inspect {shown}: {error}"), hint));
-            }
-        };
-        if let Some(access) = access {
-            let message = format!("other users can read or write {shown} ({access})");
-            return Some(Check::bad(
-                "keys",
-                message,
-                format!(
-                    "run `{restrict}`; if another user may have read the key, move the file \
-                     away"
-                ),
-            ));
-        }
-        match whole::read(&path, SHORT_BYTES) {
-            Ok(key) if key.len() == 32 => None,
-            Err(error) if error.kind() != std::io::ErrorKind::InvalidData => {
-                let hint = format!("make yourself the owner with `chown`, and run `{restrict}`");
-                Some(Check::bad("keys", format!("cannot read {shown}: {error}"), hint))
-            }
-            _ => Some(Check::bad(
-                "keys",
-                format!("{shown} is not a key"),
-                "move the file away; the next node creates a new key",
-            )),
-        }
-    };
-    let bad: Vec<Check> = ["node.key", "author.key"].into_iter().filter_map(check).collect();
+    let problems = ["node.key", "author.key"].into_iter().filter_map(|name| key_problem(dir, name));
+    let bad: Vec<_> = problems.map(|(message, hint)| Check::bad("keys", message, hint)).collect();
     if bad.is_empty() {
         vec![Check::ok("keys", "no other user can read them, or there are none yet")]
     } else {
@@ -183,21 +142,43 @@ fn keys(dir: &Path) -> Vec<Check> {
     }
 }
 
+/// Returns the problem of the key file `name` in the folder `dir`, and its hint.
+fn key_problem(dir: &Path, name: &str) -> Option<(String, String)> {
+    let path = dir.join(name);
+    let (shown, restrict) = (path.display(), restricting_command(&path));
+    match access_of_others(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(error) => Some((
+            format!("cannot inspect {shown}: {error}"),
+            format!("check the owner and the permissions of {}", dir.display()),
+        )),
+        Ok(Some(access)) => Some((
+            format!("other users can read or write {shown} ({access})"),
+            format!("run `{restrict}`; if another user may have read the key, move the file away"),
+        )),
+        Ok(None) => match whole::read(&path, SHORT_BYTES) {
+            Ok(key) if key.len() == 32 => None,
+            Err(error) if error.kind() != ErrorKind::InvalidData => Some((
+                format!("cannot read {shown}: {error}"),
+                format!("make yourself the owner with `chown`, and run `{restrict}`"),
+            )),
+            _ => Some((
+                format!("{shown} is not a key"),
+                "move the file away; the next node creates a new key".to_owned(),
+            )),
+        },
+    }
+}
+
 /// Checks that there is enough free disk space for the folder `dir`.
 fn disk(dir: &Path, free: u64, limit: u64) -> Check {
     let message = format!("{} free on the disk of {}", size(free), dir.display());
     if free < NO_SPACE {
-        Check::bad(
-            "disk",
-            message,
-            "free some space, or name a folder on another disk with --home DIR",
-        )
+        let hint = "free some space, or name a folder on another disk with --home DIR";
+        Check::bad("disk", message, hint)
     } else if free < LITTLE_SPACE {
-        Check::warning(
-            "disk",
-            message,
-            "free some space: inputs, outputs and data are stored there",
-        )
+        let hint = "free some space: inputs, outputs and data are stored there";
+        Check::warning("disk", message, hint)
     } else if free < limit {
         let hint = format!(
             "blobs of other nodes may occupy {} there: allow less with --disk SIZE, or free some \

@@ -57,23 +57,18 @@ fn memory(available: u64, lent: u64) -> Check {
 fn limits(limit: impl Fn(Resource) -> Option<u64>, threads: &io::Result<()>) -> Check {
     let message = format!("inherited limits: {}", ulimits::list(&limit));
     let low = ulimits::low(limit);
-    let mut hints: Vec<String> = low.iter().map(LowLimit::advice).collect();
-    if let Err(error) = threads {
-        hints.insert(
-            0,
-            format!(
-                "raise `ulimit -u`, or the limit of this container, or end other programs: the \
-                 threads of a node cannot start ({error})"
-            ),
-        );
-    }
+    let no_threads = threads.as_ref().err().map(|error| {
+        format!(
+            "raise `ulimit -u`, or the limit of this container, or end other programs: the threads \
+             of a node cannot start ({error})"
+        )
+    });
+    let hints: Vec<_> = no_threads.into_iter().chain(low.iter().map(LowLimit::advice)).collect();
     let hint = hints.join("; ");
     if threads.is_err() || low.iter().any(|low| low.is_harsh) {
         Check::bad("limits", message, hint)
-    } else if low.is_empty() {
-        Check::ok("limits", message)
     } else {
-        Check::warning("limits", message, hint)
+        Check::advised("limits", message, &hint)
     }
 }
 
@@ -81,29 +76,20 @@ fn limits(limit: impl Fn(Resource) -> Option<u64>, threads: &io::Result<()>) -> 
 /// node that runs here, if there is one.
 fn cores(all: u16, on_battery: bool, lent: Option<(u16, Option<LendingLimit>)>) -> Check {
     let cores = count(u64::from(all), "core");
-    match lent {
-        Some((lent, Some(why))) => {
-            let hint = "`essaim status` prints more; `essaim resume`, --hours, --when and \
-                        --on-battery change it";
-            Check::warning(
-                "cores",
-                format!("{cores}, of which the node here lends {lent}: {}", reason(why)),
-                hint,
-            )
-        }
-        Some((lent, None)) => {
-            Check::ok("cores", format!("{cores}, of which the node here lends {lent}"))
-        }
-        None if on_battery => {
-            let hint = "connect this machine to power, or run `essaim join --on-battery`";
-            Check::warning(
-                "cores",
-                format!("{cores}, on battery power: `essaim join` would lend none"),
-                hint,
-            )
-        }
-        None => Check::ok("cores", format!("{cores}; `essaim join` lends all of them")),
-    }
+    let (lends, hint) = match lent {
+        Some((lent, Some(why))) => (
+            format!(", of which the node here lends {lent}: {}", reason(why)),
+            "`essaim status` prints more; `essaim resume`, --hours, --when and --on-battery \
+             change it",
+        ),
+        Some((lent, None)) => (format!(", of which the node here lends {lent}"), ""),
+        None if on_battery => (
+            ", on battery power: `essaim join` would lend none".to_owned(),
+            "connect this machine to power, or run `essaim join --on-battery`",
+        ),
+        None => ("; `essaim join` lends all of them".to_owned(), ""),
+    };
+    Check::advised("cores", cores + &lends, hint)
 }
 
 /// Readings of the wall clock and the monotonic clock, taken at the same time.

@@ -48,6 +48,11 @@ impl Check {
         Check { name, state: State::Warning, message: message.into(), hint: hint.into() }
     }
 
+    /// Returns a warning if there is a hint, and otherwise a result without a problem.
+    fn advised(name: &'static str, message: String, hint: &str) -> Check {
+        if hint.is_empty() { Check::ok(name, message) } else { Check::warning(name, message, hint) }
+    }
+
     fn bad(name: &'static str, message: impl Into<String>, hint: impl Into<String>) -> Check {
         Check { name, state: State::Bad, message: message.into(), hint: hint.into() }
     }

@@ -51,11 +51,8 @@ pub async fn checks(console: Console, options: &NodeOptions, home: &Path) -> Vec
         Ok(node) => node,
         Err(fail) => {
             let (message, hint) = fail.parts();
-            return vec![Check::bad(
-                "ports",
-                message,
-                format!("{hint}; a running node of yours may use the port"),
-            )];
+            let hint = format!("{hint}; a running node of yours may use the port");
+            return vec![Check::bad("ports", message, hint)];
         }
     };
     let addresses = node.net().addresses();
@@ -178,40 +175,23 @@ fn reach(addresses: &[Multiaddr], known: &Reachability, outside: Option<&str>) -
         Reachability::Unreachable => OUTSIDE_HINT,
         Reachability::Unknown => return reach_by(addresses),
     };
-    let message = describe(known, outside);
-    if hint.is_empty() {
-        Check::ok("reach", message)
-    } else {
-        Check::warning("reach", message, hint)
-    }
+    Check::advised("reach", describe(known, outside), hint)
 }
 
 /// Estimates from the addresses of this machine if peers in other networks can reach it.
 fn reach_by(addresses: &[Multiaddr]) -> Check {
     let ips: Vec<IpAddr> = addresses.iter().filter_map(ip).collect();
-    let public: Vec<String> =
-        ips.iter().filter(|ip| is_public(**ip)).map(ToString::to_string).collect();
-    if let Some(first) = public.first() {
-        return Check::ok(
-            "reach",
-            format!(
-                "{first} is a public address: without a firewall, every peer can reach this machine"
-            ),
-        );
+    if let Some(ip) = ips.iter().find(|ip| is_public(**ip)) {
+        let effect = "without a firewall, every peer can reach this machine";
+        return Check::ok("reach", format!("{ip} is a public address: {effect}"));
     }
-    let (message, hint) = if ips.iter().all(IpAddr::is_loopback) {
-        (
-            "only processes on this machine can connect",
-            "omit --listen, or give an address of the local network",
-        )
-    } else {
-        (
-            "this machine has only addresses of a local network: peers elsewhere cannot dial it, \
-             but it can dial them",
-            OUTSIDE_HINT,
-        )
-    };
-    Check::warning("reach", message, hint)
+    if ips.iter().all(IpAddr::is_loopback) {
+        let hint = "omit --listen, or give an address of the local network";
+        return Check::warning("reach", "only processes on this machine can connect", hint);
+    }
+    let message = "this machine has only addresses of a local network: peers elsewhere cannot dial \
+                   it, but it can dial them";
+    Check::warning("reach", message, OUTSIDE_HINT)
 }
 
 /// Checks that the search found peers that lend cores. `has_place` is true if there is a folder in
@@ -232,11 +212,8 @@ fn peers(connected: usize, lending: usize, mdns: bool, has_place: bool) -> Check
     if lending > 0 {
         Check::ok("peers", message)
     } else if connected > 0 {
-        Check::warning(
-            "peers",
-            message + scope,
-            "run `essaim join` on another machine to lend its cores",
-        )
+        let hint = "run `essaim join` on another machine to lend its cores";
+        Check::warning("peers", message + scope, hint)
     } else {
         let hint = "run `essaim join` on another machine, with the same --swarm; name a peer in \
                     another network with --peer ADDR; in a local network, allow UDP port 5353 \

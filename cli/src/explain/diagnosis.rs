@@ -18,6 +18,7 @@ pub fn sentence(found: &Finding) -> String {
     let place = format!("{} {who}", if found.here { "on" } else { "at" });
     let since = found.seconds.map_or_else(String::new, |seconds| format!(" for {}", time(seconds)));
     let errors = if found.words.is_some() { "; its standard error ends with" } else { "" };
+    let is_tabs = |peer: &String| NodeId::parse(peer).map(Worker::from) == Some(Worker::Tabs);
     let mut text = match found.cause {
         Cause::LimitReached if found.is_of_fold() => {
             format!("folding the outputs failed: `reduce` reached its limit of {}", limit(found))
@@ -47,12 +48,7 @@ pub fn sentence(found: &Finding) -> String {
         },
         Cause::DiskFull => format!("the disk of {who} is full"),
         Cause::OtherVersion => format!("{who} runs another version of essaim"),
-        Cause::Refuses
-            if found
-                .peers
-                .iter()
-                .any(|it| NodeId::parse(it).map(Worker::from) == Some(Worker::Tabs)) =>
-        {
+        Cause::Refuses if found.peers.iter().any(is_tabs) => {
             "invited browsers do not take part in the job".to_owned()
         }
         Cause::Refuses => format!("{who} does not take part in the job"),
@@ -115,7 +111,7 @@ pub fn hint(found: &Finding, job: &str) -> String {
     if let Some(hint) = &found.hint {
         return hint.clone();
     }
-    match found.cause {
+    let hint = match found.cause {
         Cause::NoPeers => {
             "run `essaim join` on another machine to lend its cores, and name that machine here \
              with --peer ADDR; with --cpus N, or after `essaim resume`, this machine works too; \
@@ -143,7 +139,7 @@ pub fn hint(found: &Finding, job: &str) -> String {
              machine"
         }
         Cause::DiskFull if found.peers.is_empty() => {
-            return format!("free some disk space, then continue with `essaim attach {job}`");
+            &format!("free some disk space, then continue with `essaim attach {job}`")
         }
         Cause::DiskFull => {
             "free some disk space on that machine, or allow more with --disk SIZE there"
@@ -174,21 +170,16 @@ pub fn hint(found: &Finding, job: &str) -> String {
             "wait, and run `essaim explain` again later"
         }
         Cause::Detached if found.number == Some(0) => {
-            return format!(
-                "`essaim attach {job}` prints them, `essaim cancel {job}` deletes them"
-            );
+            &format!("`essaim attach {job}` prints them, `essaim cancel {job}` deletes them")
         }
-        Cause::Detached => {
-            return format!(
-                "`essaim attach {job}` gets the remaining outputs, `essaim cancel {job}` ends the \
-                 job"
-            );
-        }
+        Cause::Detached => &format!(
+            "`essaim attach {job}` gets the remaining outputs, `essaim cancel {job}` ends the job"
+        ),
         Cause::Done if found.chunk.is_some() => "nothing needs to be done",
         Cause::NotFinished => "the next line tells why the job ended",
-        Cause::Done | Cause::Cancelled | Cause::SomeFailed => return remedy(found.cause, None),
-    }
-    .to_owned()
+        Cause::Done | Cause::Cancelled | Cause::SomeFailed => &remedy(found.cause, None),
+    };
+    hint.to_owned()
 }
 
 /// Lists the names of the peers involved in a job's problem. At most four names are listed, and
