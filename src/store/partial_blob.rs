@@ -14,8 +14,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
-use bao_tree::io::outboard::PreOrderOutboard;
-use bao_tree::io::sync::OutboardMut;
+use bao_tree::blake3::Hash;
+use bao_tree::io::sync::Outboard;
+use bao_tree::{BaoTree, TreeNode};
 use blob_exchange::Layout;
 use bytes::Bytes;
 use easy_ext::ext;
@@ -26,9 +27,6 @@ use essaim_jobs::{BlobRef, IntervalSet};
 use essaim_os::file::{AtOffset, allow_holes, sync};
 
 use super::hash_tree;
-
-/// File with the inner nodes of a blob's hash tree. They are in pre-order, 64 bytes each.
-type Hashes = PreOrderOutboard<File>;
 
 /// A blob that arrives in pieces, which are served to other nodes once they are stored.
 #[derive(Debug)]
@@ -95,7 +93,7 @@ impl PartialBlob {
         let [data, hashes] = &self.paths;
         let open = |path| private_files::options().open(path);
         let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
-        Ok((open(data)?, Hashes { root, tree, data: open(hashes)? }))
+        Ok((open(data)?, Hashes { root, tree, file: open(hashes)? }))
     }
 
     /// Returns the common name of a blob's two files, without an extension.
@@ -183,7 +181,7 @@ impl Pieces for PartialBlob {
         let space = self.space.locked().clone();
         let space = space.and_then(|space| space.upgrade());
         space.map_or(Ok(()), |space| space.grow(bytes.len() as u64)).map_err(disk)?;
-        let (data, mut hashes) = self.files().map_err(disk)?;
+        let (data, hashes) = self.files().map_err(disk)?;
         // Concurrent writes of one piece are harmless, since both have verified, equal bytes.
         data.write_all_at(&bytes, self.layout.range(piece).start).map_err(disk)?;
         for (node, pair) in pairs {
@@ -191,6 +189,43 @@ impl Pieces for PartialBlob {
         }
         self.lock().insert(piece..piece + 1);
         Ok(())
+    }
+}
+
+/// File with the inner nodes of a blob's hash tree. They are in pre-order, 64 bytes each. On Windows,
+/// bao-tree's own type for it would map the file for each read.
+#[derive(Debug)]
+struct Hashes {
+    root: Hash,
+    tree: BaoTree,
+    file: File,
+}
+
+impl Hashes {
+    fn save(&self, node: TreeNode, (left, right): &(Hash, Hash)) -> io::Result<()> {
+        let Some(at) = self.tree.pre_order_offset(node) else { return Ok(()) };
+        let pair: Vec<u8> = [*left.as_bytes(), *right.as_bytes()].concat();
+        self.file.write_all_at(&pair, at * 64)
+    }
+}
+
+impl Outboard for &Hashes {
+    fn root(&self) -> Hash {
+        self.root
+    }
+
+    fn tree(&self) -> BaoTree {
+        self.tree
+    }
+
+    fn load(&self, node: TreeNode) -> io::Result<Option<(Hash, Hash)>> {
+        let Some(at) = self.tree.pre_order_offset(node) else { return Ok(None) };
+        let mut pair = [0; 64];
+        self.file.read_exact_at(&mut pair, at * 64)?;
+        let [mut left, mut right] = [[0; 32]; 2];
+        left.copy_from_slice(&pair[..32]);
+        right.copy_from_slice(&pair[32..]);
+        Ok(Some((Hash::from_bytes(left), Hash::from_bytes(right))))
     }
 }
 
