@@ -185,7 +185,8 @@ impl Store {
 
     /// Returns the identifiers of all saved jobs, including those of other versions of essaim.
     pub(super) fn job_ids(&self) -> Result<Vec<JobId>, StoreError> {
-        self.rows(JOBS, |job, _| Ok(JobId(job)))
+        // A missing table must not look like one without jobs, whose folders would be deleted.
+        all_rows(&self.read()?.open_table(JOBS)?, |job, _| Ok(JobId(job)))
     }
 
     /// Works as [`all_rows`] does, on a snapshot. A table that an older home lacks has no rows.

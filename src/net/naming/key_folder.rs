@@ -94,7 +94,8 @@ impl KeyFolder {
     pub(crate) fn mark(&self) -> [u8; 16] {
         let new: [u8; 16] = rand::random();
         let paths = self.places.iter().map(|place| place.join(MARK));
-        let saved = write_first(paths, |path| private_files::create(path, &new)).and_then(fs::read);
+        let saved = write_first(paths, |path| private_files::create(path, &new));
+        let saved = saved.and_then(|path| whole::read(path, SHORT_BYTES));
         saved.ok().and_then(|saved| saved.try_into().ok()).unwrap_or(new)
     }
 
