@@ -65,7 +65,8 @@ mod tests {
             }
             let source = fs::read_to_string(&path).unwrap();
             let code = source.split("\nmod tests {").next().unwrap();
-            let is_unbounded = ["fs::read(", "fs::read)", "fs::read_to_string"].iter().any(|it| code.contains(it));
+            let is_unbounded =
+                ["fs::read(", "fs::read)", "fs::read_to_string"].iter().any(|it| code.contains(it));
             assert!(!is_unbounded, "{}: use saved::whole", path.display());
             modules += 1;
         }

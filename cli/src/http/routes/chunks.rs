@@ -298,7 +298,8 @@ fn with_api_hint(found: Finding) -> Finding {
 async fn of_output(api: &Api, job: &JobSummary, index: u32) -> Option<Vec<Finding>> {
     let (segment, net) = (api.monitor.segment(job.job).await.ok()?, api.monitor.node.net());
     tokio::task::block_in_place(|| {
-        let mut found = [Finding::of_output(index, &segment.outputs.get(index)?, net.node())];
+        let output = segment.outputs.standing_for(index, segment.outputs.get(index)?).pop()?;
+        let mut found = [Finding::of_output(index, &output, net.node())];
         ChunkLabels::new(segment).complete(&mut found, net.node());
         Some(found.map(|found| found.with_names(net.names())).into())
     })

@@ -5,7 +5,6 @@
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -16,7 +15,7 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::printable_line;
 use essaim_node::Segment;
-use essaim_store::{OutputParts, Outputs, SealedOutput};
+use essaim_store::{OutputParts, SealedOutput};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -84,11 +83,11 @@ pub async fn read_output(
     if segment.manifest.options.reduces && (wanted.from, wanted.to) == (None, None) {
         wait_until(|| segment.outputs.is_closed()).await;
         check(&segment, from..to, is_partial)?;
-        let (outputs, folded) = (Arc::clone(&segment.outputs), fold(api, segment).await?);
-        return download(&name, Reader::of(outputs, folded)).await;
+        let folded = fold(api, segment.clone()).await?;
+        return download(&name, Reader::of(segment, folded)).await;
     }
     check(&segment, from..to, is_partial)?;
-    download(&name, Reader::new(segment.outputs, from..to, is_partial)).await
+    download(&name, Reader::new(segment, from..to, is_partial)).await
 }
 
 /// Returns what the program has printed for one chunk, or one of the chunk's output files.
@@ -107,7 +106,8 @@ pub async fn read_chunk_output(
 ) -> Result<Response, Problem> {
     let job = api.monitor.find(&path.job).await?.summary;
     let (index, chunk) = (index_of(&job, path.chunk)?, path.chunk);
-    let outputs = api.monitor.segment(job.job).await?.outputs;
+    let segment = api.monitor.segment(job.job).await?;
+    let outputs = &segment.outputs;
     let output =
         outputs.get(index).filter(|output| !output.failed || outputs.divided().contains(index));
     let output = output.ok_or_else(|| {
@@ -115,7 +115,7 @@ pub async fn read_chunk_output(
     })?;
     let name = format!("{}-{chunk}.out", job.job.short());
     let Some(file) = &part.file else {
-        return download(&name, Reader::new(outputs, index..index + 1, false)).await;
+        return download(&name, Reader::new(segment, index..index + 1, false)).await;
     };
     let files = output.written().map_err(|error| unreadable(&error))?.files;
     let found = files.into_iter().find_map(|(path, blob)| (path == *file).then_some(blob));
@@ -123,7 +123,7 @@ pub async fn read_chunk_output(
     let found = found.ok_or_else(|| {
         Problem::not_found(message, "the description of the chunk lists its files")
     })?;
-    download(&name, Reader::of(outputs, found)).await
+    download(&name, Reader::of(segment, found)).await
 }
 
 /// Checks that no chunk is known to stay without an output, unless the client accepts that.
@@ -178,7 +178,7 @@ async fn wait_until(is_ready: impl Fn() -> bool) {
 
 /// Reader of the outputs of some chunks.
 struct Reader {
-    outputs: Arc<Outputs>,
+    job: Segment,
     /// Indices of the chunks that have not been begun.
     chunks: Range<u32>,
     /// Unread part of the current output. That of a divided chunk has several blobs.
@@ -188,19 +188,19 @@ struct Reader {
 
 impl Reader {
     /// Creates a reader of the outputs of the chunks with the given indices.
-    fn new(outputs: Arc<Outputs>, chunks: Range<u32>, is_partial: bool) -> Reader {
-        Reader { outputs, chunks, rest: VecDeque::new(), is_partial }
+    fn new(job: Segment, chunks: Range<u32>, is_partial: bool) -> Reader {
+        Reader { job, chunks, rest: VecDeque::new(), is_partial }
     }
 
     /// Creates a reader of nothing but `blob`.
-    fn of(outputs: Arc<Outputs>, blob: Blob) -> Reader {
-        Reader { outputs, chunks: 0..0, rest: [blob].into(), is_partial: false }
+    fn of(job: Segment, blob: Blob) -> Reader {
+        Reader { job, chunks: 0..0, rest: [blob].into(), is_partial: false }
     }
 
     fn pieces(self) -> impl Stream<Item = Result<Bytes, Problem>> {
         stream::try_unfold(self, async |mut reader| {
             while !reader.rest.is_empty() || !reader.chunks.is_empty() {
-                let Reader { outputs, chunks, rest, .. } = &reader;
+                let Reader { job: Segment { outputs, .. }, chunks, rest, .. } = &reader;
                 wait_until(|| {
                     !rest.is_empty() || outputs.is_closed() || outputs.get(chunks.start).is_some()
                 })
@@ -218,7 +218,7 @@ impl Reader {
 
     /// Reads the next bytes that have arrived, at most [`PIECE`]. Blocks for the disk.
     fn read(&mut self) -> Result<Vec<u8>, Problem> {
-        let (mut piece, is_closed) = (Vec::new(), self.outputs.is_closed());
+        let (mut piece, is_closed) = (Vec::new(), self.job.outputs.is_closed());
         for _ in 0..CHUNKS_AT_ONCE {
             if let Some(blob) = self.rest.pop_front() {
                 let read = blob.read(0, PIECE - piece.len()).map_err(|error| unreadable(&error))?;
@@ -230,7 +230,12 @@ impl Reader {
                 break;
             }
             let chunk = self.chunks.start;
-            match self.outputs.get(chunk).map(|output| self.outputs.standing_for(chunk, output)) {
+            match self
+                .job
+                .outputs
+                .get(chunk)
+                .map(|output| self.job.outputs.standing_for(chunk, output))
+            {
                 None if !is_closed => break,
                 Some(parts) if !parts[0].failed => {
                     let printed: io::Result<_> = parts.iter().map(SealedOutput::printed).collect();
@@ -239,7 +244,7 @@ impl Reader {
                 _ if self.is_partial => {}
                 // The client gets the outputs before the missing one.
                 _ if !piece.is_empty() => break,
-                _ => return Err(no_output(self.chunks.start)),
+                _ => return Err(no_output(self.job.number(chunk))),
             }
             self.chunks.start += 1;
         }
