@@ -1,7 +1,6 @@
 //! Folder in which a machine keeps what it knows about private swarms beyond their key files: the
 //! latest pass of each, and the manager's key of those that it has created.
 
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
