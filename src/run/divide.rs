@@ -71,9 +71,10 @@ impl Divider {
         chunk: u32,
         output: Option<SealedOutput>,
     ) -> Vec<Result<SealedOutput, Lost>> {
-        let Some(output) = output else { return vec![Err(Lost)] };
-        let is_failed = output.failed;
-        let mut outputs = segment.outputs.standing_for(chunk, output);
+        let is_failed = output.as_ref().is_some_and(|output| output.failed);
+        let Some(Ok(mut outputs)) = output.map(|it| segment.outputs.standing_for(chunk, it)) else {
+            return vec![Err(Lost)];
+        };
         let mut result = Ok(());
         if let Some(shared) = self.0.as_deref().filter(|_| is_failed) {
             let mut is_whole = true;

@@ -103,7 +103,8 @@ impl Attaching {
             None,
         );
         let followed = Followed::new(job, jobs, Some(writer), reporter);
-        Ok(Followed { began, folds, divider, ..followed }.spawn(service))
+        Ok(Followed { began, folds, divider, failures: Failures::of(&output), ..followed }
+            .spawn(service))
     }
 }
 
@@ -179,9 +180,12 @@ pub fn write(
             if folds {
                 home.record_fold(job.id(), None);
             }
-            let mut failures = Failures::default();
+            let mut failures = Failures::of(output);
             failures.add(&segment, me, false);
             failures.error(true).map_or(Ok(()), Err)
+        }
+        Err(OutputError::JobEnded) if sealed == chunks => {
+            Err(Error::new("the stored parts of a divided chunk cannot be read", rest))
         }
         Err(OutputError::JobEnded) => {
             let (reason, more) = explain_end(segment, output);

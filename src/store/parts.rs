@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use easy_ext::ext;
 use essaim_base::blob::{Blob, PIECE};
+use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{IntervalSet, NodeId};
 use essaim_os::file::{AtOffset, rename};
@@ -82,21 +83,31 @@ pub impl Outputs {
         Ok(Parts { file: Arc::new(file), path })
     }
 
-    /// Returns the outputs that stand for the `output` of a chunk: those of its parts if it was divided,
-    /// and otherwise the output itself. There is at least one.
-    fn standing_for(&self, chunk: u32, output: SealedOutput) -> Vec<SealedOutput> {
-        let open = |dir: &Path| File::open(dir.join(name(chunk))).map(Arc::new).and_then(read).ok();
-        self.runs().dir().filter(|_| output.failed).and_then(open).unwrap_or_else(|| vec![output])
+    /// Returns the outputs that stand for the `output` of a chunk: those of its parts if it is among
+    /// [`OutputParts::divided`], and otherwise the output itself. There is at least one.
+    fn standing_for(&self, chunk: u32, output: SealedOutput) -> io::Result<Vec<SealedOutput>> {
+        let is_divided = output.failed && self.runs().divided.locked().contains(chunk);
+        match self.runs().dir().filter(|_| is_divided) {
+            Some(dir) => read(Arc::new(File::open(dir.join(name(chunk)))?)),
+            None => Ok(vec![output]),
+        }
     }
 
-    /// Returns the chunks that were completed in parts. Reads the disk.
+    /// Returns the chunks that were completed in parts when the outputs were opened, or when
+    /// [`OutputParts::look_for_parts`] was last called. So a reader has the parts of all chunks that it
+    /// does not count as failed.
     fn divided(&self) -> IntervalSet {
-        self.runs().dir().map(divided).unwrap_or_default()
+        self.runs().divided.locked().clone()
     }
 
-    /// Returns the chunks that have failed, and were not completed in parts either. Reads the disk.
+    /// Adds the chunks that were completed in parts since. Reads the disk.
+    fn look_for_parts(&self) {
+        let found = self.runs().dir().map(divided).unwrap_or_default();
+        self.runs().divided.locked().union(&found);
+    }
+
+    /// Returns the chunks that have failed, and were not completed in parts either.
     fn failed(&self) -> IntervalSet {
-        let failed = self.given_up();
-        if failed.is_empty() { failed } else { failed.difference(&self.divided()) }
+        self.given_up().difference(&self.divided())
     }
 }

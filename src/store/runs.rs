@@ -101,6 +101,8 @@ pub struct Runs {
     /// Chunks that have met a limit, and are not in the file yet.
     unsaved: Mutex<IntervalSet>,
     tabs: Mutex<Tabs>,
+    /// Chunks that are known to be completed in parts.
+    pub(super) divided: Mutex<IntervalSet>,
 }
 
 impl Runs {
@@ -108,7 +110,8 @@ impl Runs {
     pub(super) fn open(dir: &Path) -> Runs {
         let times = private_files::options().create(true).truncate(false).open(dir.join(TIMES));
         let tabs = Mutex::new(read(dir, TABS).unwrap_or_default());
-        Runs { dir: Some(dir.to_owned()), times: times.ok(), unsaved: Mutex::default(), tabs }
+        let (unsaved, divided) = (Mutex::default(), Mutex::new(super::parts::divided(dir)));
+        Runs { dir: Some(dir.to_owned()), times: times.ok(), unsaved, tabs, divided }
     }
 
     pub(super) fn dir(&self) -> Option<&Path> {

@@ -42,29 +42,28 @@ pub async fn run<T: Send + 'static>(
     let reader = move || drop(done.send(read(outputs, &to)));
     let thread = std::thread::Builder::new().name("results".into()).spawn(reader);
     let read = async {
-        let read = async {
-            thread.map_err(RunError::no_thread)?;
-            reading.await.unwrap_or(Err(Error::Gone))
-        };
-        let read = tokio::select! {
-            biased;
-            read = read => read,
-            () = results.closed() => Err(Error::Gone),
-            () = swarm.leaving() => Err(Error::Gone),
-        };
-        if read.is_err() || results.is_closed() {
-            stop.stop();
-            step.service.cancel(id).await;
-        }
-        read
+        thread.map_err(RunError::no_thread)?;
+        reading.await.unwrap_or(Err(Error::Gone))
     };
+    // The channel closes when the job ends.
     let report = async {
         while changes.changed().await.is_ok() {
             progress.send_replace(changes.borrow_and_update().clone());
         }
+        Ok(())
     };
-    let (ended, read, ()) = tokio::join!(ending, read, report);
-    let JobEnd { end, fatal, bounds } = ended.map_err(|_| Error::Gone)?;
+    let read = tokio::select! {
+        biased;
+        read = async { tokio::try_join!(read, report) } => read.map(drop),
+        () = results.closed() => Err(Error::Gone),
+        () = swarm.leaving() => Err(Error::Gone),
+    };
+    if read.is_err() {
+        stop.stop();
+        step.service.cancel(id).await;
+    }
+    let JobEnd { end, fatal, bounds } = ending.await.map_err(|_| Error::Gone)?;
+    progress.send_replace(end.progress);
     if let Some(warning) = doubt(&bounds.0) {
         tracing::warn!("{warning}");
     }

@@ -253,7 +253,7 @@ fn of_stored(home: &Path, job: JobId, chunk: u32) -> Option<Finding> {
     let (manifest, inputs, outputs) =
         (Arc::new(row.manifest.body), Arc::new(inputs), Arc::new(outputs));
     let chunk = chunk.checked_sub(manifest.first_chunk)?;
-    let output = outputs.standing_for(chunk, outputs.get(chunk)?).pop()?;
+    let output = outputs.standing_for(chunk, outputs.get(chunk)?).ok()?.pop()?;
     let mut found = [Finding::of_output(chunk, &output, me)];
     ChunkLabels::new(Segment { manifest, inputs, outputs }).complete(&mut found, me);
     let [found] = found;

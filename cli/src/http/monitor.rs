@@ -71,6 +71,10 @@ impl Record {
     fn observe(&mut self, snapshot: Option<JobSnapshot>) {
         self.used = Instant::now();
         self.segment.iter().for_each(|segment| self.tally.count(&segment.outputs));
+        self.segment
+            .iter()
+            .filter(|_| self.tally.given_up > 0)
+            .for_each(|it| it.outputs.look_for_parts());
         let is_new = self.tally.sealed == self.manifest.chunks && self.bound.results() == 0;
         if let Some(segment) = self.segment.as_ref().filter(|_| is_new) {
             self.bound = segment.outputs.bound();

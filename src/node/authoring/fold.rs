@@ -84,7 +84,10 @@ impl<L: Iterator<Item = Segment>> Iterator for Ordered<L> {
                 continue;
             };
             let Some(sealed) = segment.outputs.wait(chunk) else { return Some(Err(Lost)) };
-            self.parts = segment.outputs.standing_for(chunk, sealed).into_iter();
+            let Ok(parts) = segment.outputs.standing_for(chunk, sealed) else {
+                return Some(Err(Lost));
+            };
+            self.parts = parts.into_iter();
             self.segment = Some((segment, chunk + 1));
         }
     }

@@ -60,6 +60,7 @@ impl JobOutcome {
     fn now(segment: Segment, end: LocalEnd) -> JobOutcome {
         let LocalEnd { reason, evidence, is_handed_over, me, names } = end;
         let (manifest, command) = (Arc::clone(&segment.manifest), segment.inputs.command());
+        segment.outputs.look_for_parts();
         let (sealed, failed) = (segment.outputs.sealed(), segment.outputs.failed());
         let unfinished = IntervalSet::from(0..manifest.chunks).difference(&sealed);
         let mut findings = evidence.of_end(reason, &failed, me, Instant::now());

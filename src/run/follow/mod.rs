@@ -20,9 +20,10 @@ use essaim_service::report::{Error, Reporter};
 use essaim_service::{Opened, OpenedExt, Service, StorageExt};
 use essaim_store::RunsExt;
 use essaim_worker::StopFlag;
+use futures::FutureExt;
 use serde_json::json;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, unconstrained};
 use tracing::{Instrument, debug_span};
 
 use self::course::{Course, Event};
@@ -68,6 +69,8 @@ pub struct Followed {
     pub combines: bool,
     /// Divider that the reader uses for chunks that exceed a limit.
     pub divider: Divider,
+    /// List for the failed chunks.
+    pub failures: Failures,
     /// True if the job stays on the disk after its end.
     pub keeps: bool,
     /// True if the job is handed over to its peers as soon as one works on it.
@@ -88,6 +91,7 @@ impl Followed {
             stream: None,
             combines: false,
             divider: Divider::default(),
+            failures: Failures::default(),
             keeps: false,
             detaches: false,
         }
@@ -218,7 +222,7 @@ async fn follow(
         course,
         divider,
         dividing: 0,
-        failures: Failures::default(),
+        failures: followed.failures,
         combines: followed.combines,
         notices: NoticeLog::new(told, me),
         stop,
@@ -351,6 +355,10 @@ impl State<'_> {
                 done = &mut reading, if self.written.is_none() => {
                     let hint = "please report it";
                     let lost = |_| Stop::Left(Error::new("the reader of the outputs stopped", hint));
+                    // A source has told why the reader has failed.
+                    while let Some(news) = unconstrained(self.course.jobs.next()).now_or_never() {
+                        self.handle(news)?;
+                    }
                     self.record_written(done.map_err(lost)?);
                 }
                 Some(order) = orders.recv() => self.obey(order)?,

@@ -16,9 +16,9 @@ use essaim_os::file::AtOffset;
 use essaim_service::report::format::size;
 use essaim_service::report::labels::peer_label;
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{ChunkTimes, SealedOutput};
+use essaim_store::{ChunkTimes, OutputParts, SealedOutput};
 
-use super::{OutputError, not_written};
+use super::{OutputError, not_written, unreadable};
 use crate::options::is_dash;
 use crate::used_files::check_writable;
 
@@ -116,8 +116,11 @@ impl JobLog {
         sealed: &SealedOutput,
         labels: &mut ChunkLabels,
     ) -> Result<(), OutputError> {
-        let (times, result) = (segment.outputs.runs().times(chunk), sealed.failure());
-        let result = result.map_or(Ok(sealed.bytes.len()), Err);
+        let parts =
+            segment.outputs.standing_for(chunk, sealed.clone()).map_err(|it| unreadable(&it))?;
+        let (times, len) =
+            (segment.outputs.runs().times(chunk), parts.iter().map(|it| it.bytes.len()).sum());
+        let result = parts[0].failure().map_or(Ok(len), Err);
         self.write(segment, &Run { chunk, worker: sealed.worker, times, result }, labels)
     }
 

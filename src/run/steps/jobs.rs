@@ -5,7 +5,7 @@ use std::task::Poll;
 
 use coordinator_free::io::Notice;
 use essaim_jobs::{Diagnostic, JobId};
-use essaim_node::{ChunkLabels, End, OutputsBound, Progress, Segment};
+use essaim_node::{Bound, ChunkLabels, End, OutputsBound, Progress, Segment};
 use essaim_service::report::format::count;
 use essaim_service::report::labels::peer_label;
 use essaim_service::report::{Error, Reporter};
@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use tracing::{Instrument, Span, debug, debug_span};
 
 use super::step::{Added, Deleted, JobEnd, Request, Step};
-use super::{Action, Doubt, Entry, Hold, Source, Steps};
+use super::{Action, Doubt, Entry, Hold, Source, Steps, sum};
 
 /// Maximum number of queued requests of the sources.
 const REQUESTS: usize = 16;
@@ -184,6 +184,9 @@ impl Jobs {
                 let job = &mut self.steps.entry(id)?.job;
                 job.opened.outputs.close();
                 job.ended = None;
+                if self.steps.entry(id)?.source == Source::Pushed {
+                    self.steps.on_end(id, End { reason: None, ..sum([]) }, &Bound::default());
+                }
                 return Some(News::NodeEnded);
             }
             Event::Ended(id, Some(end)) => {
@@ -231,10 +234,12 @@ impl Jobs {
                     }
                 }
                 Action::Delete(entry) => {
-                    let Entry { id, source, job: Job { deleted, span, .. }, .. } = *entry;
+                    let Entry { id, source, job: Job { opened, deleted, span, .. }, .. } = *entry;
                     let home = self.service.home();
                     let delete = tokio::task::spawn_blocking(move || {
                         let result = home.forget(id);
+                        // The node of another process would delete a transient job, too.
+                        drop(opened);
                         debug!(parent: &span, "job deleted");
                         let unheard = match deleted {
                             Some(to) => to.send(result).err(),

@@ -51,6 +51,24 @@ fn a_run_that_was_completed_in_parts_is_done_for_every_command() {
         assert!(!explained.contains("fail"), "{explained}");
         assert!(says("results", &[&job]) == text.as_bytes());
         assert!(says("attach", &[&job]) == text.as_bytes());
+        // A file belongs to a whole chunk, and damaged parts are no gap in the output.
+        let results = |words: &[&std::ffi::OsStr]| {
+            run(person.0.at(&home(&person), "results").arg(&job).args(words), b"")
+        };
+        assert_eq!(
+            results(&["--results".as_ref(), person.0.dir.path().join("dir").as_ref()]).status,
+            1
+        );
+        let files =
+            std::fs::read_dir(home(&person).join("past").join(&job)).unwrap().map(|it| it.unwrap());
+        let mut parts = files.filter(|it| it.file_name().to_string_lossy().starts_with("parts-"));
+        std::fs::write(parts.next().unwrap().path(), "cut").unwrap();
+        let damaged = results(&[]);
+        assert!(
+            damaged.status == 1 && damaged.stderr.contains("cannot be read"),
+            "{}",
+            damaged.stderr
+        );
     }
 }
 

@@ -120,7 +120,7 @@ impl Chunks {
     /// is the output of its last part.
     fn output(&self, index: u32) -> Option<SealedOutput> {
         let outputs = &self.segment.outputs;
-        let output = outputs.standing_for(index, outputs.get(index)?).pop()?;
+        let output = outputs.standing_for(index, outputs.get(index)?).ok()?.pop()?;
         let worker = outputs.runs().tab(index).map_or(output.worker, |(id, _)| id);
         Some(SealedOutput { worker, ..output })
     }
@@ -137,7 +137,7 @@ impl Chunks {
     /// Describes a chunk. Blocks.
     fn describe(&mut self, index: u32, output: Option<&SealedOutput>) -> Chunk {
         let outputs = &self.segment.outputs;
-        let parts = outputs.get(index).map(|output| outputs.standing_for(index, output));
+        let parts = outputs.get(index).and_then(|output| outputs.standing_for(index, output).ok());
         let len = |part: &SealedOutput| Some(part.printed().ok().filter(|_| !part.failed)?.len());
         let tab = outputs.runs().tab(index).map(|(_, name)| name);
         Chunk {
@@ -298,7 +298,8 @@ fn with_api_hint(found: Finding) -> Finding {
 async fn of_output(api: &Api, job: &JobSummary, index: u32) -> Option<Vec<Finding>> {
     let (segment, net) = (api.monitor.segment(job.job).await.ok()?, api.monitor.node.net());
     tokio::task::block_in_place(|| {
-        let output = segment.outputs.standing_for(index, segment.outputs.get(index)?).pop()?;
+        let output =
+            segment.outputs.standing_for(index, segment.outputs.get(index)?).ok()?.pop()?;
         let mut found = [Finding::of_output(index, &output, net.node())];
         ChunkLabels::new(segment).complete(&mut found, net.node());
         Some(found.map(|found| found.with_names(net.names())).into())

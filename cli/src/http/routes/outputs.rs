@@ -230,12 +230,9 @@ impl Reader {
                 break;
             }
             let chunk = self.chunks.start;
-            match self
-                .job
-                .outputs
-                .get(chunk)
-                .map(|output| self.job.outputs.standing_for(chunk, output))
-            {
+            let outputs = &self.job.outputs;
+            let parts = outputs.get(chunk).map(|output| outputs.standing_for(chunk, output));
+            match parts.transpose().map_err(|error| unreadable(&error))? {
                 None if !is_closed => break,
                 Some(parts) if !parts[0].failed => {
                     let printed: io::Result<_> = parts.iter().map(SealedOutput::printed).collect();
