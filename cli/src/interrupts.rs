@@ -87,7 +87,7 @@ pub async fn while_building<T>(
         return build.await;
     }
     let mut interrupts = Interrupts::listen();
-    let built = interrupts.during(build).await?;
+    let built = interrupts.during(build).await;
     interrupts.release();
-    Ok(built)
+    built
 }

@@ -335,6 +335,7 @@ impl PeerReport {
             cores_spare: advert.cores_spare,
             cores: advert.cores,
             memory_bytes: advert.memory_bytes,
+            // The peer itself has chosen these texts.
             engine: printable_line(&advert.engine),
             version: printable_line(&advert.version),
             addresses: peer.addresses.iter().map(|it| printable_line(&it.to_string())).collect(),

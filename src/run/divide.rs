@@ -85,7 +85,8 @@ impl Divider {
                 let number = segment.number(chunk);
                 result = division.add(Part { output, number, piece: None, is_retried: false });
                 is_whole = division.is_whole && result.is_ok();
-                match division.parts.map_or(Ok(Vec::new()), |parts| parts.finish(is_whole)) {
+                let finish = |parts: Parts| parts.finish(result.is_ok().then_some(is_whole));
+                match division.parts.map_or(Ok(Vec::new()), finish) {
                     Ok(all) => outputs = all,
                     Err(error) => result = Err(Some(shared.not_stored(&error))),
                 }
@@ -93,6 +94,9 @@ impl Divider {
             let mut divided = shared.divided();
             divided.workers.extend(outputs.last().filter(|_| is_whole).map(|it| it.worker));
             divided.trouble = result.clone().err().flatten().or(divided.trouble.take());
+        } else if outputs[0].failed {
+            let Ok(saved) = segment.outputs.saved_of(chunk) else { return vec![Err(Lost)] };
+            outputs = saved;
         }
         let good = outputs.into_iter().filter(|output| !output.failed).map(Ok);
         good.chain(result.err().map(|_| Err(Lost))).collect()

@@ -8,8 +8,6 @@ use essaim_service::report::format::{self, chunk, count};
 use essaim_service::report::labels::place;
 use essaim_store::OutputParts;
 
-use crate::options::OutputOptions;
-
 /// Maximum number of different errors in an error message.
 const MAX_ERRORS: usize = 10;
 /// Maximum number of further chunks named for each error.
@@ -75,8 +73,6 @@ pub struct Failures {
     is_native: bool,
     /// True if only parts of some chunks have failed.
     has_parts: bool,
-    /// True if each chunk gets a file, which the outputs of its parts cannot fill.
-    needs_whole: bool,
 }
 
 /// Error of one or more chunks.
@@ -94,11 +90,6 @@ struct ChunkError {
 }
 
 impl Failures {
-    /// Begins the list of a run whose outputs go to `output`.
-    pub fn of(output: &OutputOptions) -> Failures {
-        Failures { needs_whole: output.folder.is_some(), ..Failures::default() }
-    }
-
     /// Adds the failed chunks of a finished job. If the run `divides` its chunks, those that have
     /// exceeded a limit are left out. `me` is this machine's node.
     pub fn add(&mut self, segment: &Segment, me: NodeId, divides: bool) {
@@ -106,9 +97,7 @@ impl Failures {
         self.is_native |= segment.manifest.is_native();
         self.folds |= segment.manifest.options.reduces;
         let mut labels = ChunkLabels::new(segment.clone());
-        let failed =
-            if self.needs_whole { segment.outputs.given_up() } else { segment.outputs.failed() };
-        for index in failed.iter() {
+        for index in segment.outputs.failed().iter() {
             if !divides && self.failed.len() >= MAX_READ {
                 self.failed.add(segment.number(index));
                 continue;

@@ -103,8 +103,7 @@ impl Attaching {
             None,
         );
         let followed = Followed::new(job, jobs, Some(writer), reporter);
-        Ok(Followed { began, folds, divider, failures: Failures::of(&output), ..followed }
-            .spawn(service))
+        Ok(Followed { began, folds, divider, ..followed }.spawn(service))
     }
 }
 
@@ -180,7 +179,7 @@ pub fn write(
             if folds {
                 home.record_fold(job.id(), None);
             }
-            let mut failures = Failures::of(output);
+            let mut failures = Failures::default();
             failures.add(&segment, me, false);
             failures.error(true).map_or(Ok(()), Err)
         }

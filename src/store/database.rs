@@ -326,7 +326,8 @@ impl Store {
 
     /// Returns the finished jobs whose outputs are cached.
     pub(super) fn cached_jobs(&self) -> Result<Vec<(JobId, CachedJob)>, StoreError> {
-        self.rows(CACHED_JOBS, |job, past| Ok((JobId(job), decode(past, ROW_BYTES)?)))
+        let table = self.read()?.open_table(CACHED_JOBS)?;
+        all_rows(&table, |job, past| Ok((JobId(job), decode(past, ROW_BYTES)?)))
     }
 
     /// Removes the given cached jobs and their outputs from the database.

@@ -2,7 +2,8 @@
 //! limit.
 //!
 //! Each such chunk has a file in its job's folder. For each part, the file has the worker, the length
-//! of the output in four bytes (little-endian), and the output. It gets its name when it is whole.
+//! of the output in four bytes (little-endian), and the output. It gets its name when all parts have run,
+//! with the extension `.some` if some of them have failed.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -23,15 +24,20 @@ const PREFIX: &str = "parts-";
 /// Length of what precedes an output, in bytes.
 const HEAD_BYTES: usize = 32 + 4;
 
-pub(super) fn name(chunk: u32) -> String {
+fn name(chunk: u32) -> String {
     format!("{PREFIX}{chunk}")
+}
+
+/// Returns the names of the finished files in the folder of a job.
+pub(super) fn files(dir: &Path) -> impl Iterator<Item = String> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| name.starts_with(PREFIX) && !name.ends_with(".new"))
 }
 
 /// Returns the chunks whose parts are in the folder of a job.
 pub(super) fn divided(dir: &Path) -> IntervalSet {
-    let chunk =
-        |entry: fs::DirEntry| entry.file_name().to_str()?.strip_prefix(PREFIX)?.parse().ok();
-    fs::read_dir(dir).into_iter().flatten().flatten().filter_map(chunk).collect()
+    files(dir).filter_map(|name| name[PREFIX.len()..].parse().ok()).collect()
 }
 
 fn read(file: Arc<File>) -> io::Result<Vec<SealedOutput>> {
@@ -63,11 +69,12 @@ impl Parts {
         offsets.try_for_each(|at| self.file.write_all(&bytes.read(at, PIECE)?))
     }
 
-    /// Returns the outputs. If they are those of all parts (`is_whole`), the job keeps them.
-    pub fn finish(self, is_whole: bool) -> io::Result<Vec<SealedOutput>> {
-        if is_whole {
+    /// Returns the outputs. The job keeps them if all parts have run. `is_whole` then says if none has
+    /// failed.
+    pub fn finish(self, is_whole: Option<bool>) -> io::Result<Vec<SealedOutput>> {
+        if let Some(is_whole) = is_whole {
             self.file.sync_data()?;
-            rename(&self.path, &self.path.with_extension(""))?;
+            rename(&self.path, &self.path.with_extension(if is_whole { "" } else { "some" }))?;
         }
         if self.file.metadata()?.len() == 0 { Ok(Vec::new()) } else { read(self.file) }
     }
@@ -91,6 +98,12 @@ pub impl Outputs {
             Some(dir) => read(Arc::new(File::open(dir.join(name(chunk)))?)),
             None => Ok(vec![output]),
         }
+    }
+
+    /// Returns the outputs of the other parts of a chunk of which some parts have failed.
+    fn saved_of(&self, chunk: u32) -> io::Result<Vec<SealedOutput>> {
+        let path = self.runs().dir().map(|dir| dir.join(name(chunk)).with_extension("some"));
+        path.filter(|it| it.exists()).map_or(Ok(Vec::new()), |it| read(Arc::new(File::open(it)?)))
     }
 
     /// Returns the chunks that were completed in parts when the outputs were opened, or when

@@ -134,7 +134,7 @@ fn needed(dir: &Path, manifest: &Manifest) -> Vec<String> {
     names.extend(optional.filter(|name| dir.join(name).exists()));
     // Outputs that are printed as they are need no program, and a program can be large.
     names.extend(manifest.options.reduces.then_some(PROGRAM));
-    names.into_iter().map(Into::into).chain(parts::divided(dir).iter().map(parts::name)).collect()
+    names.into_iter().map(Into::into).chain(parts::files(dir)).collect()
 }
 
 /// Creates the folder of a cached job, with hard links to the files `names` in the folder `from`.

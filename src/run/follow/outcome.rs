@@ -114,6 +114,11 @@ fn left(course: &Course, service: &Service) -> Error {
     let (sealed, chunks) = (total.progress.sealed, total.progress.chunks);
     let of = count(u64::from(chunks), "chunk");
     let attach = attach_commands(course);
+    // Earlier jobs are deleted, so the output of `attach` neither replaces nor continues this one.
+    let again = match first.manifest.first_chunk {
+        _ if !course.is_streamed || first.manifest.options.reduces => String::new(),
+        chunk => format!("\nthe output then begins again at chunk {chunk}, not where it has stopped"),
+    };
     if course.has_ended() && total.handed.is_none() && sealed == chunks {
         let names = names(course);
         let (message, rest) = match first.manifest.options.reduces {
@@ -123,7 +128,7 @@ fn left(course: &Course, service: &Service) -> Error {
             ),
             false => (format!("stopped: the output of {names} is not complete yet"), "goes on"),
         };
-        return Error::new(message, format!("{attach} {rest}")).of_kind(ErrorKind::Interrupted);
+        return Error::new(message, format!("{attach} {rest}{again}")).of_kind(ErrorKind::Interrupted);
     }
     let cancel: Vec<String> =
         course.opened().map(|job| format!("`essaim cancel {}`", job.id.short())).collect();
@@ -150,7 +155,7 @@ fn left(course: &Course, service: &Service) -> Error {
             format!("{attach} continues it, {cancel} deletes it"),
         )
     };
-    Error::new(message, hint).of_kind(ErrorKind::Interrupted)
+    Error::new(message, hint + &again).of_kind(ErrorKind::Interrupted)
 }
 
 /// Returns the error for a command that ends before its jobs were handed over to their peers.

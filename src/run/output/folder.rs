@@ -4,7 +4,8 @@
 //! the chunk's input: `000007-0.25`, `000012-photo.jpg`. The message of a failed chunk is in a file
 //! with the extension `.err`, and the end of standard error in one with the extension `.stderr`. If
 //! the job has output files, the name is that of a folder with them, and what the program has
-//! printed is in a file with the extension `.stdout`.
+//! printed is in a file with the extension `.stdout`. The outputs of a divided chunk's parts have their
+//! numbers as extensions: `000007.0001`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use essaim_jobs::bounds;
 use essaim_node::{ChunkLabelsExt, Segment};
 use essaim_os::file::refusal;
 use essaim_service::report::Error;
-use essaim_store::SealedOutput;
+use essaim_store::{OutputParts, SealedOutput};
 
 use super::files::ChunkFiles;
 use super::labels::Labels;
@@ -85,8 +86,20 @@ impl Folder {
         let has_files = !segment.manifest.out_files.is_empty();
         let output = if has_files { &stdout } else { &plain };
         if let Some(failure) = sealed.failure() {
-            let text = failure.diagnostic().indented(0);
-            files.write(&message, &Blob::Memory(text.into()))?;
+            let parts = if segment.outputs.divided().contains(chunk) {
+                files.remove(&message)?;
+                segment.outputs.standing_for(chunk, sealed.clone())
+            } else {
+                files.write(&message, &Blob::Memory(failure.diagnostic().indented(0).into()))?;
+                segment.outputs.saved_of(chunk)
+            };
+            let parts = parts.map_err(|e| unreadable(&e))?;
+            let digits = parts.len().to_string().len().max(4);
+            for (number, part) in (1..).zip(parts) {
+                let path = plain.with_added_extension(format!("{number:0digits$}"));
+                self.earlier.remove(&path);
+                files.write(&path, &part.printed().map_err(|e| unreadable(&e))?)?;
+            }
             return files.remove(output).and_then(|()| files.remove(&stderr));
         }
         let (printed, written) = (sealed.printed().map_err(|e| unreadable(&e))?, sealed.written());

@@ -51,14 +51,15 @@ fn a_run_that_was_completed_in_parts_is_done_for_every_command() {
         assert!(!explained.contains("fail"), "{explained}");
         assert!(says("results", &[&job]) == text.as_bytes());
         assert!(says("attach", &[&job]) == text.as_bytes());
-        // A file belongs to a whole chunk, and damaged parts are no gap in the output.
+        // Each part gets a file, and damaged parts are no gap in the output.
         let results = |words: &[&std::ffi::OsStr]| {
             run(person.0.at(&home(&person), "results").arg(&job).args(words), b"")
         };
-        assert_eq!(
-            results(&["--results".as_ref(), person.0.dir.path().join("dir").as_ref()]).status,
-            1
-        );
+        let dir = person.0.dir.path().join("dir");
+        results(&["--results".as_ref(), dir.as_ref()]).well();
+        let mut paths: Vec<_> = dir.read_dir().unwrap().map(|it| it.unwrap().path()).collect();
+        paths.sort();
+        assert!(paths.iter().flat_map(|it| std::fs::read(it).unwrap()).eq(text.bytes()));
         let files =
             std::fs::read_dir(home(&person).join("past").join(&job)).unwrap().map(|it| it.unwrap());
         let mut parts = files.filter(|it| it.file_name().to_string_lossy().starts_with("parts-"));
@@ -124,9 +125,12 @@ fn one_record_beyond_the_limit_fails_with_its_line() {
     let ran = person.run(&format!("{FUEL} @uneven text"), "");
     assert_eq!((ran.status, ran.stdout), (1, uneven("", "").into()));
     assert!(ran.stderr.contains("(text, line 300101) failed on this machine"), "{}", ran.stderr);
-    let ran = person.run(&format!("{FUEL} --halt never @uneven text"), "");
-    assert_eq!((ran.status, ran.stdout), (1, uneven("", "end\n").into()));
+    let ran = person.run(&format!("{FUEL} --json --halt never @uneven text"), "");
+    assert_eq!((ran.status, &ran.stdout), (1, &uneven("", "end\n").into()));
     assert!(!ran.stderr.contains("--block"), "{}", ran.stderr);
+    let mut results = person.0.at(&person.0.dir.path().join("home"), "results");
+    let again = run(results.arg(ran.event("submitted")["job"].as_str().unwrap()), b"");
+    assert!(again.status == 1 && again.stdout == ran.stdout, "{}", again.stderr);
     let late = person.run("--timeout 300ms @uneven text", "");
     assert!(late.stderr.contains("(text, line 300101) failed on this"), "{}", late.stderr);
     assert!(ran.stderr.contains("`sed -n 300101,300101p text`"), "{}", ran.stderr);
