@@ -224,8 +224,11 @@ impl Inputs {
     /// page of the chunk table shows it.
     #[must_use]
     pub fn mean_bytes(&self) -> u64 {
-        let page = self.table.pages.first().and_then(|_| self.table.blob(0).read(0, Page::MAX_BYTES).ok());
-        let Some(Page(inputs)) = page.and_then(|it| decode(&it, Page::MAX_BYTES).ok()) else { return 0 };
+        let page =
+            self.table.pages.first().and_then(|_| self.table.blob(0).read(0, Page::MAX_BYTES).ok());
+        let Some(Page(inputs)) = page.and_then(|it| decode(&it, Page::MAX_BYTES).ok()) else {
+            return 0;
+        };
         let blobs = inputs.iter().filter_map(ChunkInput::blob);
         let bytes = blobs.map(|blob| blob.len).fold(0, u64::saturating_add);
         bytes.checked_div(inputs.len() as u64).unwrap_or(0)

@@ -2,12 +2,12 @@
 //! limit.
 //!
 //! Each such chunk has a file in its job's folder. For each part, the file has the worker, the length
-//! of the output in four bytes (little-endian), and the output. It gets its name when all parts have run,
-//! with the extension `.some` if some of them have failed.
+//! of the output in eight bytes (little-endian), and the output. It gets its name when all parts have
+//! run, with the extension `.some` if some of them have failed.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use easy_ext::ext;
@@ -17,37 +17,24 @@ use essaim_base::private_files;
 use essaim_jobs::{IntervalSet, NodeId};
 use essaim_os::file::{AtOffset, rename};
 
+use super::runs::{PARTS, divided};
 use super::{Outputs, SealedOutput};
 
-/// Beginning of the name of a file. The index of the chunk follows.
-const PREFIX: &str = "parts-";
 /// Length of what precedes an output, in bytes.
-const HEAD_BYTES: usize = 32 + 4;
+const HEAD_BYTES: usize = 32 + 8;
 
 fn name(chunk: u32) -> String {
-    format!("{PREFIX}{chunk}")
-}
-
-/// Returns the names of the finished files in the folder of a job.
-pub(super) fn files(dir: &Path) -> impl Iterator<Item = String> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| name.starts_with(PREFIX) && !name.ends_with(".new"))
-}
-
-/// Returns the chunks whose parts are in the folder of a job.
-pub(super) fn divided(dir: &Path) -> IntervalSet {
-    files(dir).filter_map(|name| name[PREFIX.len()..].parse().ok()).collect()
+    format!("{PARTS}{chunk}")
 }
 
 fn read(file: Arc<File>) -> io::Result<Vec<SealedOutput>> {
     let (mut outputs, mut offset, end) = (Vec::new(), 0, file.metadata()?.len());
     while offset < end || outputs.is_empty() {
-        let (mut worker, mut len) = ([0; 32], [0; 4]);
+        let (mut worker, mut len) = ([0; 32], [0; 8]);
         file.read_exact_at(&mut worker, offset)?;
         file.read_exact_at(&mut len, offset + 32)?;
-        let (start, len) = (offset + HEAD_BYTES as u64, u32::from_le_bytes(len).into());
-        offset = start + len;
+        let (start, len) = (offset + HEAD_BYTES as u64, u64::from_le_bytes(len));
+        offset = start.saturating_add(len);
         let bytes = Blob::File { file: Arc::clone(&file), offset: start, len };
         outputs.push(SealedOutput { bytes, worker: NodeId(worker), failed: false, cpu: None });
     }
@@ -64,7 +51,7 @@ pub struct Parts {
 impl Parts {
     /// Appends the output of the next part.
     pub fn push(&mut self, SealedOutput { bytes, worker, .. }: &SealedOutput) -> io::Result<()> {
-        self.file.write_all(&[&worker.0[..], &(bytes.len() as u32).to_le_bytes()].concat())?;
+        self.file.write_all(&[&worker.0[..], &bytes.len().to_le_bytes()].concat())?;
         let mut offsets = (0..bytes.len()).step_by(PIECE);
         offsets.try_for_each(|at| self.file.write_all(&bytes.read(at, PIECE)?))
     }

@@ -23,7 +23,7 @@ use super::error::unless_full;
 use super::inputs::{LOCATIONS, NAMES, NOTES, PAGES, PROGRAM};
 use super::layout::{OUTPUTS, PAST, job_dir, unless_missing};
 use super::rows::{CachedJob, JobRow};
-use super::{Store, StoreError, parts, runs};
+use super::{Store, StoreError, runs};
 
 /// Maximum total size of all cached jobs, in bytes. They may use at most the free disk space
 /// divided by the next constant, so that the cache never fills a disk.
@@ -134,7 +134,7 @@ fn needed(dir: &Path, manifest: &Manifest) -> Vec<String> {
     names.extend(optional.filter(|name| dir.join(name).exists()));
     // Outputs that are printed as they are need no program, and a program can be large.
     names.extend(manifest.options.reduces.then_some(PROGRAM));
-    names.into_iter().map(Into::into).chain(parts::files(dir)).collect()
+    names.into_iter().map(Into::into).chain(runs::parts(dir)).collect()
 }
 
 /// Creates the folder of a cached job, with hard links to the files `names` in the folder `from`.

@@ -13,7 +13,7 @@ use easy_ext::ext;
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
-use essaim_jobs::{FailureKind, FailureNote, IntervalSet, JobId, NodeId, decode, encode};
+use essaim_jobs::{FailureKind, FailureNote, IntervalSet, JobId, Manifest, NodeId, decode, encode};
 use essaim_os::file::{AtOffset, sync};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -34,6 +34,8 @@ const ORIGINS: &str = "origins";
 pub(super) const WRONG_BELOW: &str = "wrong-below";
 /// Name of the file with the encoded identifier of the job that this one serves.
 pub(super) const SERVES: &str = "serves";
+/// Beginning of the name of a file with the outputs of a chunk's parts. The index of the chunk follows.
+pub(super) const PARTS: &str = "parts-";
 /// Name of the file with the encoded [`Tabs`].
 const TABS: &str = "tabs";
 /// Name of the file with the encoded evidence that the job has earned about its results.
@@ -110,7 +112,7 @@ impl Runs {
     pub(super) fn open(dir: &Path) -> Runs {
         let times = private_files::options().create(true).truncate(false).open(dir.join(TIMES));
         let tabs = Mutex::new(read(dir, TABS).unwrap_or_default());
-        let (unsaved, divided) = (Mutex::default(), Mutex::new(super::parts::divided(dir)));
+        let (unsaved, divided) = (Mutex::default(), Mutex::new(divided(dir)));
         Runs { dir: Some(dir.to_owned()), times: times.ok(), unsaved, tabs, divided }
     }
 
@@ -340,4 +342,22 @@ pub(super) fn add_limited(dir: &Path, chunks: &IntervalSet) -> io::Result<()> {
 
 fn since_1970() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// True if the job with the folder `dir` only serves another one. Older versions have left that to the
+/// manifest, which does not always show it.
+pub(super) fn is_auxiliary(manifest: &Manifest, dir: &Path) -> bool {
+    manifest.is_auxiliary() || dir.join(SERVES).exists()
+}
+
+/// Returns the names of the finished files with parts in the folder of a job.
+pub(super) fn parts(dir: &Path) -> impl Iterator<Item = String> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| name.starts_with(PARTS) && !name.ends_with(".new"))
+}
+
+/// Returns the chunks whose parts are in the folder of a job.
+pub(super) fn divided(dir: &Path) -> IntervalSet {
+    parts(dir).filter_map(|name| name[PARTS.len()..].parse().ok()).collect()
 }

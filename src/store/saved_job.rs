@@ -25,12 +25,6 @@ use super::{CacheKey, Home, HomeError, Outputs, Store, StoreError, cache_lookup,
 /// Prefix of the folder name of a job that is still being prepared.
 pub(super) const DRAFT: &str = ".draft-";
 
-/// True if the job with the folder `dir` only serves another one. Older versions have left that to the
-/// manifest, which does not always show it.
-pub(super) fn is_auxiliary(row: &JobRow, dir: &Path) -> bool {
-    row.manifest.body.is_auxiliary() || dir.join(super::runs::SERVES).exists()
-}
-
 /// A job stored on disk.
 #[derive(Debug)]
 pub struct SavedJob {
@@ -284,12 +278,12 @@ pub impl SavedJob {
 
     /// Returns the chunks that were completed in parts.
     fn divided(&self) -> IntervalSet {
-        super::parts::divided(&self.dir)
+        super::runs::divided(&self.dir)
     }
 
     /// True if the job only serves another one.
     fn is_auxiliary(&self) -> bool {
-        is_auxiliary(&self.row, &self.dir)
+        super::runs::is_auxiliary(&self.row.manifest.body, &self.dir)
     }
 
     /// True if a command line has submitted the job.

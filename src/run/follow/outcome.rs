@@ -117,7 +117,9 @@ fn left(course: &Course, service: &Service) -> Error {
     // Earlier jobs are deleted, so the output of `attach` neither replaces nor continues this one.
     let again = match first.manifest.first_chunk {
         _ if !course.is_streamed || first.manifest.options.reduces => String::new(),
-        chunk => format!("\nthe output then begins again at chunk {chunk}, not where it has stopped"),
+        chunk => {
+            format!("\nthe output then begins again at chunk {chunk}, not where it has stopped")
+        }
     };
     if course.has_ended() && total.handed.is_none() && sealed == chunks {
         let names = names(course);
@@ -128,7 +130,8 @@ fn left(course: &Course, service: &Service) -> Error {
             ),
             false => (format!("stopped: the output of {names} is not complete yet"), "goes on"),
         };
-        return Error::new(message, format!("{attach} {rest}{again}")).of_kind(ErrorKind::Interrupted);
+        return Error::new(message, format!("{attach} {rest}{again}"))
+            .of_kind(ErrorKind::Interrupted);
     }
     let cancel: Vec<String> =
         course.opened().map(|job| format!("`essaim cancel {}`", job.id.short())).collect();
