@@ -81,7 +81,7 @@ debian() {
         need debootstrap:debootstrap
         # shellcheck disable=SC2016
         mirror=$(apt-get indextargets --format '$(REPO_URI)' | grep -v security | sed -n 1p)
-        debootstrap --variant=minbase --include=systemd-sysv,dbus-user-session,libpam-systemd,procps bookworm "$folder" "$mirror"
+        debootstrap --variant=minbase --include=systemd-sysv,dbus,dbus-user-session,libpam-systemd,procps bookworm "$folder" "$mirror"
         chroot "$folder" useradd --create-home ada
     fi >&2
     echo "$folder"
