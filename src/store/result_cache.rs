@@ -73,8 +73,9 @@ pub(super) fn keep(
         news += if sum.is_some_and(|sum| sum.from_cache) { 0 } else { here };
     })?;
     let dir = job_dir(home, job);
+    let has_outputs = good > 0 || runs::parts(&dir).next().is_some();
     // A native job without outputs still keeps those of older ones from being reused.
-    if (good == 0 && !manifest.is_native()) || runs::is_disputed(&dir) {
+    if (!has_outputs && !manifest.is_native()) || runs::is_disputed(&dir) {
         return Ok(false);
     }
     let names = needed(&dir, manifest);

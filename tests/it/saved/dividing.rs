@@ -137,6 +137,19 @@ fn one_record_beyond_the_limit_fails_with_its_line() {
 }
 
 #[test]
+fn the_parts_are_kept_if_no_chunk_has_succeeded_as_a_whole() {
+    let person = Person::new();
+    let good = "1\n".repeat(1_000);
+    person.save("text", format!("{good}!\nend\n"));
+    let ran = person.run(&format!("{FUEL} --json --halt never @uneven text"), "");
+    let submitted = ran.event("submitted");
+    assert_eq!(submitted["chunks"], 1);
+    let mut results = person.0.at(&person.0.dir.path().join("home"), "results");
+    let again = run(results.arg(submitted["job"].as_str().unwrap()), b"");
+    assert!(again.stdout == format!("{good}end\n").as_bytes(), "{}", again.stderr);
+}
+
+#[test]
 fn a_requested_size_and_a_file_per_chunk_are_not_divided() {
     let person = Person::new();
     person.save("text", uneven("", ""));
