@@ -50,7 +50,7 @@ pub struct NodeOptions {
     /// Maximum upload rate of the node, in bytes per second.
     pub upload: Option<u64>,
     /// Maximum disk space for data from other users' jobs, in bytes.
-    pub disk_bytes: u64,
+    pub disk_bytes: Option<u64>,
     /// File with the key of the swarm, if one is named.
     pub swarm_file: Option<PathBuf>,
     /// Conditions for native programs; `None` allows none.
@@ -293,12 +293,18 @@ impl NodeOptions {
         self.start(home, sandbox::Kind::Process, Terms::always(0, half_memory())).await
     }
 
+    /// Returns the disk space for other people's jobs at a node with the home folder `home`, in bytes.
+    pub fn disk_bytes_in(&self, home: &Path) -> u64 {
+        self.disk_bytes.unwrap_or_else(|| essaim_store::usual_budget(home, self.swarm.is_private()))
+    }
+
     /// Starts a node that lends this machine's cores under the conditions in `terms`.
     ///
     /// # Errors
     /// Returns an error if the node cannot listen or the home cannot be used.
     pub async fn start(&self, home: Home, kind: sandbox::Kind, terms: Terms) -> Result<Node, Fail> {
         let kind = if self.native.is_some() { sandbox::Kind::Process } else { kind };
+        let disk_bytes = self.disk_bytes_in(home.dir());
         let mut sandbox = sandbox::of(kind, &home, &terms).map_err(with_hint)?;
         if let Some(native) = self.native.clone() {
             if !self.swarm.is_private() {
@@ -306,7 +312,7 @@ impl NodeOptions {
             }
             // The settings may contain a key, too.
             let secrets = self.swarm_file.iter().cloned().chain(Settings::read()?.path).collect();
-            let native = NativeTerms { secrets, disk_bytes: self.disk_bytes, ..native };
+            let native = NativeTerms { secrets, disk_bytes, ..native };
             sandbox = sandbox::with_native(sandbox, native, &home);
         }
         let config = Config {
@@ -320,7 +326,7 @@ impl NodeOptions {
             local_dir: loopback_place(),
             shared_files: self.shared_files.clone(),
             upload: self.upload,
-            disk_bytes: self.disk_bytes,
+            disk_bytes,
             terms,
             sandbox,
         };

@@ -8,6 +8,7 @@ use essaim_jobs::{ChunkIndex, ChunkSet, Leaf, NodeId};
 use crate::config::Config;
 use crate::endgame::Endgame;
 use crate::failures::Failures;
+use crate::holders::Holders;
 use crate::invitation::Invitations;
 use crate::seals::Seals;
 use crate::upload::Upload;
@@ -22,6 +23,7 @@ pub(crate) struct Author {
     pub(crate) invitations: Invitations,
     pub(crate) endgame: Endgame,
     pub(crate) upload: Upload,
+    pub(crate) holders: Holders,
     /// Chunks whose accepted outputs are being stored.
     pub(crate) collecting: BTreeSet<ChunkIndex>,
     /// Last output of the job with its worker, while it waits for the sample.
@@ -40,6 +42,7 @@ impl Author {
             invitations: Invitations::new(now, config.resume.sealed.len()),
             endgame: Endgame::Far { at: now, open },
             upload: Upload::default(),
+            holders: Holders::default(),
             collecting: BTreeSet::new(),
             last: None,
             comparing: ChunkSet::new(),

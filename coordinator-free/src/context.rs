@@ -30,6 +30,9 @@ const TO_THE_DEAD: f64 = 0.5;
 /// in case it is alive.
 const MOURNING: Duration = Duration::from_secs(60);
 
+/// Number of bytes of input for which a member gets one more second to show progress.
+const SLOW_LINE: u64 = 4 << 20;
+
 /// Duration of silence after which the author counts as absent.
 const AWAY: Duration = Duration::from_secs(5);
 
@@ -43,6 +46,8 @@ pub(crate) struct Context {
     pub(crate) peers: BTreeMap<NodeId, Peer>,
     /// Start time of the author's absence; used only on the author's most recent node.
     pub(crate) author_absent_since: Duration,
+    /// Mean size of the inputs that members must fetch, in bytes.
+    pub(crate) input_bytes: u64,
     /// Identifier of this member's group.
     pub(crate) group: u64,
     /// Directory of the members of other groups; empty except at the author's node.
@@ -68,6 +73,7 @@ impl Context {
             ledger: Ledger::new(config.job, config.author, config.chunks, config.resume.term),
             peers: BTreeMap::new(),
             author_absent_since: now,
+            input_bytes: 0,
             group: FIRST_GROUP,
             directory: Directory::default(),
             exclusions: Exclusions::default(),
@@ -79,6 +85,11 @@ impl Context {
             outputs: VecDeque::new(),
             config,
         }
+    }
+
+    /// Returns the time in which a member with work must show progress, apart from running a chunk.
+    pub(crate) fn stall(&self) -> Duration {
+        self.config.tuning.stall + Duration::from_secs(self.input_bytes / SLOW_LINE)
     }
 
     /// True if this is the node of the job's author.

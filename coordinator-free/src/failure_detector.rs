@@ -169,8 +169,9 @@ impl FailureDetector {
         let (now, own) = (ctx.now, chunks.longest_flight(ctx.now));
         let known = |micros: u64| if micros == 0 { u64::from(UNKNOWN_MICROS) } else { micros };
         let mine = u64::from(chunks.chunk_micros());
+        let stall = ctx.stall();
         let Context { peers, ledger, directory, config, .. } = ctx;
-        if own >= config.tuning.stall + 2 * Duration::from_micros(known(mine)) {
+        if own >= stall + 2 * Duration::from_micros(known(mine)) {
             // This member makes no progress itself, so it judges nobody: all workers may rest.
             peers.values_mut().for_each(|peer| peer.liveness.expect_progress(now));
             return false;
@@ -186,7 +187,7 @@ impl FailureDetector {
         let mut found = false;
         for (node, peer) in peers.iter_mut().filter(|(node, _)| **node != config.author_node) {
             let chunk = u64::from(peer.load.chunk_micros).clamp(least, most);
-            let limit = config.tuning.stall + 2 * Duration::from_micros(chunk);
+            let limit = stall + 2 * Duration::from_micros(chunk);
             let liveness = &mut peer.liveness;
             if liveness.is_stalled() || !liveness.is_alive() || now < liveness.progress_at() + limit
             {

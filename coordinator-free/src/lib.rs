@@ -37,6 +37,7 @@ mod failure_detector;
 mod failures;
 mod gossip;
 mod groups;
+mod holders;
 mod intervals;
 pub mod invitation;
 pub mod io;

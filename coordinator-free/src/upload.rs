@@ -22,8 +22,6 @@ const PART: f64 = 0.5;
 /// Estimated speed of the author's upload.
 #[derive(Debug, Default)]
 pub(crate) struct Upload {
-    /// Mean size of a chunk's input in bytes; 0 if inputs need not be fetched.
-    pub(crate) input_bytes: f64,
     /// Time at which a member was first given chunks.
     began: Option<Duration>,
     /// Member whose round trip is being measured, and the time at which that began.
@@ -55,17 +53,18 @@ impl Upload {
         }
     }
 
-    /// Records that a member has returned the given number of results.
-    pub(crate) fn on_results(&mut self, now: Duration, results: u64) {
+    /// Records that a member has returned the given number of results whose inputs were sent.
+    pub(crate) fn on_results(&mut self, ctx: &Context, results: u64) {
+        let now = ctx.now;
         let Some(began) = self.began.filter(|began| *began < now) else { return };
-        self.delivered += results as f64 * self.input_bytes;
+        self.delivered += results as f64 * ctx.input_bytes as f64;
         self.speed = self.speed.max(self.delivered / (now - began).as_secs_f64());
     }
 
-    /// Returns the number of further chunks that members may get. `answered` results wait to be
-    /// believed.
+    /// Returns the number of further chunks that members may get. `answered` chunks need
+    /// the line no more.
     pub(crate) fn room(&self, ctx: &Context, own: &Chunks, answered: u64) -> u64 {
-        if self.input_bytes == 0.0 || own.threads() == 0 || own.load().blocked > 0 {
+        if ctx.input_bytes == 0 || own.threads() == 0 || own.load().blocked > 0 {
             return u64::MAX;
         }
         let open = u64::from(ctx.config.chunks) - ctx.ledger.sealed().len();
@@ -76,7 +75,7 @@ impl Upload {
         };
         let alone = open as f64 * chunk.as_secs_f64() / f64::from(own.threads());
         let speed = self.speed.max(WINDOW / ctx.config.tuning.rtt_start.as_secs_f64());
-        let most = ((PART * alone * speed).max(FREE) / self.input_bytes) as u64;
+        let most = ((PART * alone * speed).max(FREE) / ctx.input_bytes as f64) as u64;
         most.saturating_sub(open.saturating_sub(here + answered))
     }
 }

@@ -22,6 +22,7 @@ use essaim::saved::{table, text};
 use essaim::store::{SealedOutput, Written};
 use essaim_guest::codec;
 use essaim_jobs::split::{Block, TextSplitter};
+use essaim_jobs::tree::{Kind, TablePage, Tree};
 use essaim_jobs::{
     BlobRef, IntervalSet, Manifest, NodeId, Page, Receipt, Results, Signed, TerminalFilter,
     archive, bounds, decode, encode,
@@ -55,6 +56,7 @@ pub const TARGETS: &[Target] = &[
     target("manifest", manifest, 8_000),
     target("page", page, 12_000),
     target("archive", archive, 12_000),
+    target("tree", tree, 12_000),
     target("output", output, 12_000),
     target("results", results, 8_000),
     target("receipt", receipt, 8_000),
@@ -132,11 +134,24 @@ fn manifest(bytes: &[u8]) {
 /// Fuzzes the decoder of chunk-table pages, which list the inputs of a job's chunks.
 fn page(bytes: &[u8]) {
     wire::<Page>(bytes, Page::MAX_BYTES);
+    if let Ok(page) = bounded(bytes.len(), || TablePage::decode(bytes)) {
+        assert_eq!(TablePage::decode(&page.encode()).ok(), Some(page));
+    }
 }
 
 /// Fuzzes the decoder of an archive's index, which lists data files.
 fn archive(bytes: &[u8]) {
     wire::<archive::Index>(bytes, archive::INDEX_BYTES);
+}
+
+/// Fuzzes the decoder of a tree of files. No link in a valid one leads out of it.
+fn tree(bytes: &[u8]) {
+    let blob = Blob::Memory(Bytes::copy_from_slice(bytes));
+    let read = || Tree::read(blob.len(), |at, len| blob.read(at, len as usize));
+    for entry in bounded(bytes.len(), read).unwrap_or_default().entries {
+        assert!(entry.path.as_str().split('/').all(|name| !matches!(name, "" | "." | "..")));
+        assert!(!matches!(entry.kind, Kind::Link(target) if target.as_str().starts_with('/')));
+    }
 }
 
 /// Fuzzes the decoder of a chunk's output, which can contain files. Whatever their index promises,

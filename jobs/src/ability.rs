@@ -1,6 +1,8 @@
 //! Optional abilities of nodes. A node advertises those that it has by name, and a manifest lists
 //! those that its job needs ([`crate::Manifest::needs`]). A name never changes its meaning.
 
+/// Ability to work with blobs of more than [`crate::bounds::BLOB_BYTES`].
+pub const LARGE: &str = "large";
 /// Ability to run programs that make symbolic or hard links.
 pub const LINKS: &str = "links";
 /// Ability to fill placeholders with values that are too long for the chunk table.
@@ -9,9 +11,13 @@ pub const LONG_VALUES: &str = "rows";
 pub const MANIFEST_2: &str = "manifest-2";
 /// Ability to understand jobs with a native program ([`crate::native`]).
 pub const NATIVE: &str = "exe";
+/// Ability to give chunks trees of files, and to return such trees.
+pub const TREES: &str = "trees";
 /// Ability to read pieces of blobs that are compressed with Zstandard. No job needs it.
 pub const ZSTD: &str = "zstd";
 
-/// All abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the
-/// first 96 characters of the version text.
+/// Abilities of the release 069a2dda.
 pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];
+/// Abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the first
+/// 96 characters of the version text.
+pub const KNOWN: &[&str] = &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES];

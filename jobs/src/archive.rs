@@ -5,6 +5,7 @@
 use std::io::{self, ErrorKind};
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::bounds::{self, Text};
@@ -38,9 +39,7 @@ impl Index {
     /// Returns the end of the archive, which follows the contents of the files.
     #[must_use]
     pub fn to_end(&self) -> Vec<u8> {
-        let mut end = encode(self);
-        end.extend((end.len() as u64).to_le_bytes());
-        end
+        end_of(self)
     }
 
     /// Reads the index of an archive that has `len` bytes. `read` returns the bytes at an offset of
@@ -50,14 +49,29 @@ impl Index {
     /// Returns the error of `read`, or [`ErrorKind::InvalidData`] if the archive is malformed. The
     /// files must be as long as their contents together.
     pub fn read(len: u64, read: impl Fn(u64, u64) -> io::Result<Bytes>) -> io::Result<Index> {
-        let end = len.checked_sub(TAIL_BYTES).ok_or_else(malformed)?;
-        let index_len = read(end, TAIL_BYTES)?.first_chunk().copied().map(u64::from_le_bytes);
-        let index_len = index_len.filter(|len| *len <= INDEX_BYTES as u64).ok_or_else(malformed)?;
-        let at = end.checked_sub(index_len).ok_or_else(malformed)?;
-        let index: Index = decode(&read(at, index_len)?, INDEX_BYTES).map_err(|_| malformed())?;
+        let (index, at): (Index, u64) = read_end(len, read)?;
         let contents = index.0.iter().try_fold(0_u64, |sum, entry| sum.checked_add(entry.len));
         if contents == Some(at) { Ok(index) } else { Err(malformed()) }
     }
+}
+
+/// Returns the end of a blob with the index `index`.
+pub(crate) fn end_of(index: &impl Serialize) -> Vec<u8> {
+    let mut end = encode(index);
+    end.extend((end.len() as u64).to_le_bytes());
+    end
+}
+
+/// Reads the index at the end of a blob, and returns it with its offset.
+pub(crate) fn read_end<T: DeserializeOwned>(
+    len: u64,
+    read: impl Fn(u64, u64) -> io::Result<Bytes>,
+) -> io::Result<(T, u64)> {
+    let end = len.checked_sub(TAIL_BYTES).ok_or_else(malformed)?;
+    let index_len = read(end, TAIL_BYTES)?.first_chunk().copied().map(u64::from_le_bytes);
+    let index_len = index_len.filter(|len| *len <= INDEX_BYTES as u64).ok_or_else(malformed)?;
+    let at = end.checked_sub(index_len).ok_or_else(malformed)?;
+    Ok((decode(&read(at, index_len)?, INDEX_BYTES).map_err(|_| malformed())?, at))
 }
 
 /// Returns the error for an archive that is malformed.

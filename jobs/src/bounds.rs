@@ -55,8 +55,11 @@ pub const CHUNK_MILLIS: u64 = 7 * 24 * 3_600_000;
 pub const KEEP_SECONDS: u32 = 30 * 24 * 3_600;
 /// Maximum length of an encoded manifest, in bytes.
 pub const MANIFEST_BYTES: usize = 65_536;
-/// Maximum length of one blob, in bytes. A blob is a program, an input, an output, or a page.
+/// Maximum length of a blob that is in memory as a whole, in bytes. A job with a longer one needs the
+/// ability [`crate::ability::LARGE`].
 pub const BLOB_BYTES: u64 = 256 << 20;
+/// Maximum length of any blob, in bytes. A blob is a program, a file, an input, an output, or a page.
+pub const FILE_BYTES: u64 = 2 << 40;
 /// Maximum length of a WebAssembly program, in bytes. Interpreters with their libraries have more
 /// than 100 MB.
 pub const PROGRAM_BYTES: u64 = BLOB_BYTES;
@@ -122,14 +125,14 @@ where
 /// to be fetched.
 ///
 /// # Errors
-/// Returns an error if the length exceeds [`BLOB_BYTES`].
+/// Returns an error if the length exceeds [`FILE_BYTES`].
 pub fn blob_len<'de, D>(deserializer: D) -> Result<u64, D::Error>
 where
     D: Deserializer<'de>,
 {
     let len = u64::deserialize(deserializer)?;
-    if len > BLOB_BYTES {
-        let expected = format!("at most {BLOB_BYTES} bytes");
+    if len > FILE_BYTES {
+        let expected = format!("at most {FILE_BYTES} bytes");
         return Err(D::Error::invalid_value(Unexpected::Unsigned(len), &expected.as_str()));
     }
     Ok(len)

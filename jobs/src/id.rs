@@ -73,7 +73,7 @@ impl BlobId {
 pub struct BlobRef {
     /// Hash of the blob.
     pub id: BlobId,
-    /// Length of the blob, in bytes. A decoded length is at most [`bounds::BLOB_BYTES`].
+    /// Length of the blob, in bytes. A decoded length is at most [`bounds::FILE_BYTES`].
     #[serde(deserialize_with = "bounds::blob_len")]
     pub len: u64,
 }

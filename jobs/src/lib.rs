@@ -32,6 +32,8 @@ pub mod role;
 pub mod sign;
 pub mod split;
 pub mod terminal;
+#[doc(hidden)]
+pub mod tree;
 pub mod wire;
 
 pub use chunk::{ChunkInput, FileName, Page};

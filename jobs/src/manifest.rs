@@ -13,6 +13,7 @@ use crate::options::JobOptions;
 use crate::output::OutFile;
 use crate::role::Role;
 use crate::sign::{Signable, Signed, Verified};
+use crate::tree::{self, TablePage};
 use crate::wire::encode;
 
 /// Version of the manifest of a job that needs no optional ability.
@@ -230,7 +231,12 @@ impl Manifest {
         let names =
             self.data.iter().map(|mount| mount.name.as_str()).filter(|name| !name.is_empty());
         let is_native = self.is_native();
-        let is_part = |name: &&str| is_native && native::layer_of(name).is_some();
+        let has_trees = self.needs().contains(&ability::TREES);
+        let is_part = |name: &&str| {
+            is_native && native::layer_of(name).is_some()
+                || has_trees && name.starts_with(tree::MOUNTS)
+        };
+        let page_bytes = if has_trees { TablePage::MAX_BYTES } else { Page::MAX_BYTES };
         let parts = names.clone().filter(is_part).count().min(bounds::ENVIRONMENT_PARTS);
         let fits = [
             ("native program", !is_native || self.native().is_some()),
@@ -243,8 +249,8 @@ impl Manifest {
             ("number of data files", self.data.len() - parts <= bounds::MOUNTS),
             ("number of output files", self.out_files.len() <= bounds::OUT_FILES),
             ("program's length", self.program.len <= bounds::PROGRAM_BYTES),
-            ("length of a page", self.pages.iter().all(|page| page.len <= Page::MAX_BYTES as u64)),
-            ("length of a data file", self.data.iter().all(|m| m.blob.len <= bounds::BLOB_BYTES)),
+            ("length of a page", self.pages.iter().all(|page| page.len <= page_bytes as u64)),
+            ("length of a data file", self.data.iter().all(|m| m.blob.len <= bounds::FILE_BYTES)),
             ("data names", check_names(names).is_ok()),
         ];
         let wrong = fits.iter().find(|(_, fits)| !fits).map(|(field, _)| *field);

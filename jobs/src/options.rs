@@ -162,7 +162,7 @@ impl JobOptions {
             ("copies", (1..=bounds::COPIES).contains(&self.copies)),
             ("keep time", self.keep_seconds <= bounds::KEEP_SECONDS),
             ("memory limit", memory_bytes <= most),
-            ("output limit", output_bytes <= bounds::BLOB_BYTES),
+            ("output limit", output_bytes <= bounds::FILE_BYTES),
             ("time limit", (1..=bounds::CHUNK_MILLIS).contains(&millis)),
         ];
         checks.iter().find(|(_, fits)| !fits).map(|(name, _)| *name)

@@ -57,7 +57,7 @@ fn bytes(max: usize) -> impl Strategy<Value = Bytes> {
 }
 
 fn blob() -> impl Strategy<Value = BlobRef> {
-    blob_up_to(bounds::BLOB_BYTES)
+    blob_up_to(bounds::FILE_BYTES)
 }
 
 fn blob_up_to(max: u64) -> impl Strategy<Value = BlobRef> {
@@ -300,9 +300,9 @@ fn lists_and_texts_beyond_their_bounds_are_refused() {
 #[test]
 fn a_reference_to_a_blob_that_is_too_long_is_refused() {
     let name = |len| BlobRef { id: BlobId([1; 32]), len };
-    let longest = name(bounds::BLOB_BYTES);
+    let longest = name(bounds::FILE_BYTES);
     assert_eq!(decode(&encode(&longest), 64), Ok(longest));
-    for len in [bounds::BLOB_BYTES + 1, 1 << 50, u64::MAX] {
+    for len in [bounds::FILE_BYTES + 1, 1 << 50, u64::MAX] {
         assert!(decode::<BlobRef>(&encode(&name(len)), 64).is_err(), "{len}");
     }
 }
@@ -351,7 +351,7 @@ fn the_error_for_a_manifest_names_the_field() {
         ("program's length", |m| m.program.len = bounds::PROGRAM_BYTES + 1),
         ("length of a page", |m| m.pages[0].len = Page::MAX_BYTES as u64 + 1),
         ("length of a data file", |m| {
-            let blob = BlobRef { len: bounds::BLOB_BYTES + 1, ..m.program };
+            let blob = BlobRef { len: bounds::FILE_BYTES + 1, ..m.program };
             m.data = vec![Mount { name: Text::try_from("data".to_owned()).unwrap(), blob }];
         }),
         ("data names", |m| {

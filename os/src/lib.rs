@@ -23,10 +23,10 @@ pub mod file {
     use tempfile::NamedTempFile;
 
     pub use crate::system::file::{
-        allow_holes, bytes_on_disk, free_bytes, identify, identify_open, is_device,
-        is_of_this_process, is_pipe, is_regular, lock_holder, open_shared, read_within,
-        remove_folder, rename, successor, sync, sync_open, touched, try_lock, try_lock_shared,
-        unlock,
+        allow_holes, bytes_on_disk, copy_range, free_bytes, identify, identify_open, is_device,
+        is_executable, is_of_this_process, is_pipe, is_regular, lock_holder, open_shared,
+        read_within, remove_folder, rename, set_executable, stamp, successor, symlink, sync,
+        sync_open, touched, try_lock, try_lock_shared, unlock,
     };
     pub use crate::system::names::{
         bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches, with_slashes,
@@ -54,6 +54,17 @@ pub mod file {
         fn read_exact_at(&self, into: &mut [u8], at: u64) -> io::Result<()>;
         /// Writes all of `bytes`.
         fn write_all_at(&self, bytes: &[u8], at: u64) -> io::Result<()>;
+    }
+
+    /// State of a file, which changes whenever the file is written.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+    pub struct Stamp {
+        /// Length of the file, in bytes.
+        pub len: u64,
+        /// Time of the last write, which any program can set.
+        pub written: std::time::Duration,
+        /// Time of the last change, if the system keeps one that no program can set.
+        pub changed: Option<std::time::Duration>,
     }
 
     /// Identity of a file or folder. It is the same under all names of the file.
@@ -118,7 +129,7 @@ pub mod error {
 
 /// Standard input, standard output and standard error.
 pub mod stdio {
-    pub use crate::system::stdio::{Writer, stdin_file, stdin_path, stdout_file};
+    pub use crate::system::stdio::{Writer, stderr_file, stdin_file, stdin_path, stdout_file};
 }
 
 /// Sockets between the processes of this machine, and those that share a port.
@@ -241,6 +252,8 @@ pub mod confine {
         Run {
             /// Maximum memory of a chunk, in bytes.
             memory_bytes: u64,
+            /// Maximum length of the file that is the process's standard error, in bytes.
+            file_bytes: u64,
         },
         /// The sandbox process compiles a program.
         Compile {
@@ -255,7 +268,7 @@ pub mod confine {
         /// Returns the maximum memory of the whole process, in bytes.
         pub(crate) fn most_bytes(self) -> u64 {
             match self {
-                Purpose::Run { memory_bytes } => memory_bytes.saturating_add(OWN_BYTES),
+                Purpose::Run { memory_bytes, .. } => memory_bytes.saturating_add(OWN_BYTES),
                 Purpose::Compile { memory_bytes, .. } => {
                     memory_bytes.saturating_add(OWN_BYTES).min(COMPILE_BYTES)
                 }
@@ -332,7 +345,8 @@ pub mod native {
 /// Means for the tests of other crates, which run on all systems.
 #[doc(hidden)]
 pub mod testing {
-    pub use crate::system::testing::{signal, symlink};
+    pub use crate::system::file::symlink;
+    pub use crate::system::testing::signal;
 }
 
 /// Pages of this process's memory.

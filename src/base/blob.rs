@@ -13,6 +13,10 @@ use essaim_os::file::AtOffset;
 /// Size of each read operation when a whole blob is read, in bytes.
 pub const PIECE: usize = 256 << 10;
 
+/// Length from which a blob is worth remembering, in bytes: its hash, the nodes that hold it, and the
+/// part that has arrived.
+pub const HEAVY_BYTES: u64 = 8 << 20;
+
 /// The bytes of a blob, in memory or in a file. A file is read on demand.
 #[derive(Clone, Debug)]
 pub enum Blob {
@@ -155,7 +159,7 @@ pub const GROUP_BYTES: u64 = 16 << 10;
 #[must_use]
 pub fn encoded_most(layout: &Layout) -> usize {
     let piece = layout.bytes(0);
-    // The tree of a blob of at most 2^32 bytes has at most 18 levels.
+    // The tree of a blob of at most 2^41 bytes has at most 27 levels.
     (piece + 64 * (piece / GROUP_BYTES + 32)) as usize
 }
 

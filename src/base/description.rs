@@ -50,6 +50,8 @@ pub struct Description {
     pub data: Vec<Mount>,
     /// Files written by the program that are part of each chunk's output.
     pub out_files: Vec<OutFile>,
+    /// True if chunks may find trees of files, and leave their output files as one ([`essaim_jobs::tree`]).
+    pub has_trees: bool,
     pub options: JobOptions,
 }
 
@@ -75,6 +77,7 @@ impl Description {
             env: variables.filter(is_seen).map(|(name, it)| (name.into(), it.into())).collect(),
             data: manifest.data.clone(),
             out_files: manifest.out_files.clone(),
+            has_trees: manifest.needs().contains(&ability::TREES),
             options: manifest.options,
             native,
         }
@@ -110,7 +113,10 @@ impl Description {
             created_ms: 0,
             nonce: 0,
         };
-        manifest.needing(&[self.native.map(|_| ability::NATIVE).as_slice(), needs].concat())
+        let trees = self.has_trees.then_some(ability::TREES);
+        manifest.needing(
+            &[self.native.map(|_| ability::NATIVE).as_slice(), needs, trees.as_slice()].concat(),
+        )
     }
 
     /// True if the author lets the members of a private swarm pass the job on to their browsers.
@@ -159,6 +165,7 @@ mod tests {
         let options = JobOptions { keep_seconds: 0, ..JobOptions::default() };
         for description in [
             plain(),
+            Description { has_trees: true, ..plain() },
             Description { native: Some(Native::new(Origin::Worker, "xz".into())), ..plain() },
             Description { purpose: Purpose::Part, first_chunk: first_part(7), options, ..plain() },
             Description { purpose: Purpose::Combine, options, ..plain() },

@@ -5,6 +5,7 @@
 
 pub mod blob;
 pub mod description;
+pub mod holdings;
 pub mod keyed_semaphore;
 pub mod locking;
 pub mod machine;

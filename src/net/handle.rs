@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use easy_ext::ext;
 use essaim_base::blob::Pieces;
+use essaim_base::holdings::Holdings;
 use essaim_jobs::{BlobId, BlobRef, Keypair, NodeId};
 use futures::future::join_all;
 use libp2p::Multiaddr;
@@ -36,7 +37,7 @@ use super::removal::{self, Roll};
 use super::swarm_task::nat_state::NatStatus;
 use super::transferring::blob_fetch::{self, FetchError};
 use super::transferring::direct_messages::{self, SendError};
-use super::transferring::{pieces, upload_limit};
+use super::transferring::{holders, pieces, upload_limit};
 use super::tuning::{CONNECTIONS, DHT, TRANSFERS};
 
 /// Error for greetings (messages to newly connected peers) that are too many or too long.
@@ -54,6 +55,7 @@ pub struct Handle {
     pub(super) client: Client,
     pub(super) outboxes: direct_messages::Outboxes,
     pub(super) fetcher: blob_fetch::Fetcher,
+    pub(super) holdings: Holdings,
     pub(super) exchanges: pieces::Exchanges,
     pub(super) upload: upload_limit::UploadLimit,
     /// Folder in which the swarm's nodes on this machine publish their addresses.
@@ -415,6 +417,21 @@ pub impl Handle {
     async fn add_address_from(&self, witness: NodeId, node: NodeId, addresses: Vec<Multiaddr>) {
         let [witness, peer] = [witness, node].map(addr::peer_id);
         self.client.tell(Command::Hint { witness, peer, addresses }).await;
+    }
+
+    /// Returns what the members of a private swarm have told this node about their blobs.
+    fn holdings(&self) -> &Holdings {
+        &self.holdings
+    }
+
+    /// Asks an author's node for the other holders of a blob, and tells it if this node `holds` the blob.
+    /// A public swarm, a release and a silent node name none.
+    async fn holders(&self, author: NodeId, blob: BlobId, holds: bool) -> Vec<NodeId> {
+        if !self.swarm().is_private() || author == self.node {
+            return Vec::new();
+        }
+        let asked = timeout(TRANSFERS.grace, holders::ask(&self.client, author, blob, holds)).await;
+        asked.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Waits until a peer answers in less than `round_trip`, or until the network has ended.

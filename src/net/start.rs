@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::PathBuf;
 
+use essaim_base::holdings::Holdings;
 use essaim_jobs::NodeId;
 use libp2p::Multiaddr;
 use libp2p::identity::Keypair;
@@ -114,7 +115,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
     let (other_versions, other_versions_now) = watch::channel(Vec::new());
     let outboxes = Outboxes::new(client.clone(), event_queue.clone());
     let upload = UploadLimit::new(config.upload);
-    let packer = Packer::default();
+    let (packer, holdings) = (Packer::default(), Holdings::default());
     let uplink =
         Uplink { node, client: client.clone(), upload: upload.clone(), packer: packer.clone() };
     let exchanges = Exchanges::new(uplink, config.serve_pieces);
@@ -129,6 +130,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
         membership: membership.clone(),
         serve: Serve::clone(&config.serve),
         shared_files: shared_files.clone(),
+        holdings: holdings.clone(),
         exchanges: exchanges.clone(),
         upload: upload.clone(),
         packer,
@@ -176,6 +178,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
             client,
             outboxes,
             fetcher,
+            holdings,
             exchanges,
             upload,
             rendezvous: meeting.map(Into::into),

@@ -13,7 +13,9 @@ use essaim_jobs::{
     AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, JobId, Keypair, Manifest, NodeId,
     Signed,
 };
-use essaim_store::{CachedBlob, FatalFailure, Inputs, Outputs, RunsExt, SealedChunk};
+use essaim_store::{
+    BlobCacheExt, CachedBlob, FatalFailure, Inputs, Outputs, OutputsExt, RunsExt, SealedChunk,
+};
 use essaim_worker::kind;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -49,6 +51,8 @@ pub struct JobState {
     pub description: Description,
     /// Identifier of the job's program in the worker pool.
     pub program: essaim_worker::ProgramId,
+    /// Description of the job for the worker pool. Its limit on outputs can exceed the manifest's.
+    pub spec: essaim_worker::ProgramSpec,
     /// State machine that decides what this node does for the job.
     pub member: Member,
     /// Task that fetches the inputs of chunks before they run.
@@ -227,8 +231,14 @@ pub struct AuthorSide {
     pub work: WorkDone,
     /// Use of the peers' cores and of the lines.
     pub usage: Usage,
+    /// Nodes that hold most bytes of chunks with heavy inputs, each with those chunks.
+    pub holders: Vec<(NodeId, ChunkSet)>,
     /// Members that have received the addresses of others.
     pub acquainted: BTreeSet<NodeId>,
+    /// Mean size of the inputs that members must fetch for a chunk, in bytes.
+    pub input_bytes: u64,
+    /// Members that were told about the job's files, each with the time of that.
+    pub informed: HashMap<NodeId, Instant>,
     /// True if the program printed nothing on a chunk that this node has run, but wrote files, none
     /// of which are output files.
     pub lost_files: bool,
@@ -248,7 +258,11 @@ impl AuthorSide {
             self.outputs.runs().set_evidence(&bound);
         }
         self.outputs.seal(chunk.0);
-        self.collecting.end(chunk);
+        for name in self.collecting.end(chunk) {
+            let outputs = Arc::clone(&self.outputs);
+            // What remains is deleted with the job.
+            tokio::task::spawn_blocking(move || outputs.arriving()?.discard(name));
+        }
     }
 
     /// Counts the work of the node whose output was accepted. `me` is the author's node.

@@ -43,7 +43,7 @@ use essaim_base::machine;
 use essaim_jobs::{AuthorId, JobId, Keypair, NodeId};
 use essaim_net as net;
 use essaim_net::{HandleExt, Internet, KeyFolder};
-use essaim_store::{BlobCache, Blobs, Home, SavedJob, StoreError};
+use essaim_store::{BlobCache, BlobCacheExt, Blobs, BlobsExt, Home, SavedJob, StoreError};
 use essaim_worker::EngineError;
 use essaim_worker::native::Host;
 use essaim_worker::process::Protection;
@@ -137,7 +137,8 @@ impl Node {
         let keypair = Keypair::from_seed(&seed);
         let author = config.home.keypair("author")?;
         let cache = BlobCache::new(&config.home.blobs_dir(), config.disk_bytes)
-            .map_err(StoreError::from)?;
+            .map_err(StoreError::from)?
+            .for_private_swarm(config.swarm.is_private().then(|| config.swarm.id()));
         let blobs = Arc::new(Blobs::new(config.home.dir().to_owned(), cache));
         let (served, given) = (Arc::clone(&blobs), Arc::clone(&blobs));
         let shared_files = config.shared_files(&blobs)?;
@@ -166,6 +167,7 @@ impl Node {
             keys,
         )
         .await?;
+        net.holdings().restore(&blobs.hashes().holders());
         if seeks_peers {
             let helpers =
                 essaim_store::read_helpers(config.home.dir(), &swarm, &search).into_iter();

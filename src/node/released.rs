@@ -66,6 +66,7 @@ impl TryFrom<Submission> for NewJob {
             native,
             purpose,
             first_chunk,
+            has_trees: false,
             argv,
             values,
             invoke,

@@ -10,7 +10,8 @@ use essaim_worker::{Engine, EngineConfig, Sandbox, Workers};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use super::running::prefetch::{InputBudgets, Prefetch, PrefetchConfig};
+use super::running::prefetch::{Prefetch, PrefetchConfig};
+use super::running::table::InputBudgets;
 use super::*;
 use crate::sandbox;
 
@@ -110,6 +111,7 @@ async fn the_inputs_of_dropped_chunks_are_not_fetched_any_further() {
             ..Description::default().manifest(BlobRef::of(b"program"), &[]).unwrap()
         }),
         source: node.source().await,
+        witnesses: Default::default(),
         budgets: InputBudgets::new(1 << 20),
         pool: Arc::new(Workers::new(Sandbox::Threads(engine, 1), drop).unwrap()),
         lost,

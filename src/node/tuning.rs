@@ -112,6 +112,8 @@ pub struct Tuning {
     /// Time after which a download fails if no new piece of the blob arrives. The download of a
     /// patient source goes on.
     pub download_patience: Duration,
+    /// Time without a piece after which a download turns from the other holders of a blob to its author.
+    pub holder_patience: Duration,
     /// Minimum and maximum interval between DHT queries for nodes that have a blob. A download
     /// queries the DHT if no piece arrives or too few holders are known. The interval doubles after
     /// each query.
@@ -162,6 +164,7 @@ pub static TUNING: LazyLock<Tuning> = timers!(Tuning {
     refresh_holders_every: Duration::from_secs(1),
     propose_again_after: Duration::from_secs(60),
     download_patience: Duration::from_secs(60),
+    holder_patience: Duration::from_secs(5),
     seek_holders_every: (Duration::from_secs(3), Duration::from_secs(60)),
     relayed_after: Duration::from_secs(1),
     ask_new_peers_every: Duration::from_secs(1),

@@ -282,6 +282,15 @@ pub enum Added {
         #[serde(deserialize_with = "bounds::seq::<_, _, FELLOWS>")]
         fellows: Vec<Fellow>,
     },
+    /// Facts about the files of a job that its manifest lacks, from the author's node.
+    Files {
+        /// Identifier of the job.
+        job: JobId,
+        /// True if outputs may exceed the manifest's limit. Only a private swarm heeds that.
+        is_unbounded: bool,
+        /// Mean size of a chunk's inputs, in bytes.
+        input_bytes: u64,
+    },
 }
 
 /// Member of a job, with its network addresses.

@@ -10,8 +10,7 @@ use essaim_jobs::archive::{Entry, INDEX_BYTES, Index};
 use essaim_jobs::bounds;
 use essaim_os::file::{FileId, identify};
 use essaim_service::Storage;
-use essaim_service::report::Error;
-use essaim_service::report::format::count;
+use essaim_service::report::{Error, format};
 use essaim_store::{Draft, FileNumber};
 
 use super::files::{StoredInput, check_length, not_stored, unreadable};
@@ -82,7 +81,7 @@ pub fn list(
 
 /// Returns the error for a job with too many data files.
 pub fn too_many() -> Error {
-    let most = count(bounds::DATA_FILES as u64, "data file");
+    let most = format::count(bounds::DATA_FILES as u64, "data file");
     let hint = "leave out what the program does not need, or pack several files into one";
     Error::new(format!("at most {most} and folders are allowed"), hint).wrong_use()
 }
@@ -100,26 +99,41 @@ pub fn not_utf8(file: &Path) -> Error {
     Error::new(message, hint).wrong_use()
 }
 
+/// Lengths of the contents of an archive, and of the entries in its index, in bytes.
+#[derive(Default)]
+struct Filling(u64, u64);
+
+impl Filling {
+    /// Counts a file. Returns true if it begins the next archive, since this one has no room for it.
+    fn begins_next(&mut self, item: &Item) -> bool {
+        let alone = Filling(item.len, item.path.len() as u64 + ENTRY_BYTES);
+        let both = Filling(self.0 + alone.0, self.1 + alone.1);
+        let index_bytes = both.1 + ENTRY_BYTES;
+        let fits = both.0 + index_bytes <= bounds::BLOB_BYTES && index_bytes <= INDEX_BYTES as u64;
+        *self = if fits { both } else { alone };
+        !fits
+    }
+}
+
+/// Returns the number of the archives for some files. Returns `None` if a file is too long for one.
+pub fn count(items: &[Item]) -> Option<usize> {
+    let mut filling = Filling::default();
+    let count =
+        usize::from(!items.is_empty()) + items.iter().filter(|it| filling.begins_next(it)).count();
+    items.iter().all(|item| item.len <= FILE_BYTES).then_some(count)
+}
+
 /// Archive that is being written.
 struct Archive {
     file: StoredInput,
     index: Index,
-    /// Maximum length of the encoded index, in bytes.
-    index_bytes: u64,
 }
 
 impl Archive {
     fn new(draft: &mut Draft) -> io::Result<Archive> {
         let (number, file) = draft.scratch()?;
         let file = StoredInput { number, file, len: 0, is_copy: true };
-        Ok(Archive { file, index: Index::default(), index_bytes: ENTRY_BYTES })
-    }
-
-    /// True if the archive has room for a file. An empty archive has room for any file.
-    fn fits(&self, item: &Item) -> bool {
-        let index_bytes = self.index_bytes + item.path.len() as u64 + ENTRY_BYTES;
-        self.file.len + item.len + index_bytes <= bounds::BLOB_BYTES
-            && index_bytes <= INDEX_BYTES as u64
+        Ok(Archive { file, index: Index::default() })
     }
 
     /// Writes the index, and returns the complete archive.
@@ -143,11 +157,9 @@ pub fn pack(
 ) -> Result<Vec<StoredInput>, Error> {
     let not_stored = |error| not_stored(home.dir(), &error);
     let (mut complete, mut archive) = (Vec::new(), Archive::new(draft).map_err(not_stored)?);
+    let mut filling = Filling::default();
     for item in items {
-        if item.len > FILE_BYTES {
-            return Err(too_long(&item.path, item.len, FILE_BYTES));
-        }
-        if !archive.fits(&item) {
+        if filling.begins_next(&item) {
             let next = Archive::new(draft).map_err(not_stored)?;
             complete.push(std::mem::replace(&mut archive, next).finish().map_err(not_stored)?);
         }
@@ -158,7 +170,6 @@ pub fn pack(
             check_length(name, copied.map_err(not_stored)?, item.len)?;
         }
         archive.file.len += item.len;
-        archive.index_bytes += item.path.len() as u64 + ENTRY_BYTES;
         let path = item.path.try_into().map_err(|error| {
             Error::new(error, "give its folder a shorter name with --data NAME=FILE")
         })?;

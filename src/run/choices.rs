@@ -7,6 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
 use essaim_base::description::is_command_line;
+use essaim_jobs::Limits;
 use essaim_service::report::Error;
 
 use crate::options::RunOptions;
@@ -24,13 +25,38 @@ pub struct Choices {
 pub struct More {
     /// Share of the strangers' results that the wrong ones must be shown to stay below.
     pub wrong_below: Option<f64>,
+    /// Paths of the files and folders that chunks find, with placeholders.
+    pub inputs: Vec<String>,
+    /// True if chunks find or return trees of files.
+    pub has_trees: bool,
+    /// True if the user has set the limit on a chunk's output.
+    pub limits_output: bool,
     /// True if a command line has started the run. The same one then continues an unfinished job.
     pub is_of_command: bool,
 }
 
+impl More {
+    pub(crate) fn add_input(&mut self, path: String) {
+        self.inputs.push(path);
+        self.has_trees = true;
+    }
+}
+
+impl Choices {
+    /// True if chunks are to get files that arguments or values name.
+    #[must_use]
+    pub fn names_own_files(&self) -> bool {
+        !self.more.inputs.is_empty() || self.input.per_file && self.input.values_per_chunk.is_some()
+    }
+}
+
 impl From<RunOptions> for Choices {
     fn from(released: RunOptions) -> Choices {
-        let more = More { is_of_command: is_command_line(&released.command), ..More::default() };
+        let more = More {
+            is_of_command: is_command_line(&released.command),
+            limits_output: released.limits.output_bytes != Limits::default().output_bytes,
+            ..More::default()
+        };
         Choices { released, more }
     }
 }

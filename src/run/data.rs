@@ -2,20 +2,22 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use essaim_jobs::manifest::check_names;
+use essaim_jobs::tree::{self, Tree};
 use essaim_jobs::{BlobRef, Mount, bounds};
 use essaim_service::Storage;
-use essaim_service::report::format::size;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::{Draft, FileNumber};
-use essaim_worker::DataFile;
+use essaim_worker::{DataFile, Handle};
 
 use super::archive::{self, Item, not_utf8};
-use super::files::{OpenInput, StoredInput, check_length, not_stored, unreadable};
+use super::files::{OpenInput, StoredInput, hash, not_stored, unreadable};
+use super::trees::{Known, Large, Listing};
 use crate::options::DataOption;
 
 /// Maximum number of data files that are sent one by one. More are packed into archives, like all
@@ -31,6 +33,10 @@ pub struct Data {
     pub mounted: Vec<DataFile>,
     /// Name and size in bytes of each file and folder given with `--data`.
     pub listed: Vec<(String, u64)>,
+    /// Tree for all chunks. It has the files of `--in`, and those that fit into no archive.
+    pub tree: Tree,
+    /// Distinct times of the files in the tree, the latest first.
+    pub times: Vec<SystemTime>,
     /// Location of each data file and archive on this machine.
     locations: Vec<Location>,
     /// Folder for archives, and for copies, for example of pipes. The jobs of the run share its
@@ -43,32 +49,32 @@ pub struct Data {
 struct Location {
     blob: BlobRef,
     file: Arc<File>,
-    /// Path of the user's file. `None` for an archive or a copy.
-    path: Option<PathBuf>,
-    /// Number of the file in [`Data::copies`].
-    number: FileNumber,
+    /// Path of the user's file, or else the number of an archive or a copy in [`Data::copies`].
+    place: Result<PathBuf, FileNumber>,
 }
 
 impl Data {
-    /// Opens and hashes the data files of a run, and adds them to the job in preparation. Blocks.
+    /// Opens and hashes the data files of a run, and adds them to the job in preparation. `listing`
+    /// has further files for all chunks. Blocks.
     ///
     /// # Errors
     /// Returns an error if there are too many files, if a file cannot be read or is too long, or if
     /// two names clash.
     pub fn open(
-        options: &[DataOption],
+        (options, mut listing): (&[DataOption], Listing),
         reporter: &Reporter,
         home: &Storage,
         draft: &mut Draft,
     ) -> Result<Data, Error> {
         let mut data = Data::default();
-        if options.is_empty() {
+        if options.is_empty() && listing.is_empty() {
             return Ok(data);
         }
         let not_stored = |error| not_stored(home.dir(), &error);
         let mut copies = home.draft().map_err(not_stored)?;
         let files = options.iter().filter(|option| !option.file.is_dir()).count();
-        let mut items = Vec::new();
+        let (mut items, mut packed) = (Vec::new(), Vec::new());
+        data.listed.extend((!listing.is_empty()).then(|| ("of --in".to_owned(), listing.bytes())));
         for DataOption { name, file } in options {
             let name = name.clone().map_or_else(|| own_name(file), Ok)?;
             let mut open = |path: &Path| open(path, reporter, home, &mut copies);
@@ -77,22 +83,31 @@ impl Data {
                 archive::list(file, &name, &mut open, &mut items, &[])?;
                 let bytes = items[before..].iter().map(|item| item.len).sum();
                 data.listed.push((format!("{name}/"), bytes));
+                packed.push((name, file));
                 continue;
             }
             let input = open(file)?;
             data.listed.push((name.clone(), input.len));
             if files <= SINGLE_FILES {
-                data.add(name, Some(file.as_path()), input)?;
+                data.add(name, Some(file.as_path()), input, draft)?;
             } else {
+                packed.push((name.clone(), file));
                 items.push(Item { path: name, file: Some(input.number), len: input.len });
             }
         }
-        data.check_names(&items)?;
+        items.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+        if archive::count(&items).is_none_or(|count| data.mounts.len() + count > bounds::MOUNTS) {
+            items.clear();
+            packed.into_iter().try_for_each(|(name, file)| listing.add(file, &name))?;
+        }
+        data.check_names(&items, &listing)?;
         if !items.is_empty() {
-            items.sort_unstable_by(|one, other| one.path.cmp(&other.path));
-            for archive in data.pack(items, home, &mut copies)? {
-                data.add(String::new(), None, archive)?;
+            for archive in archive::pack(items, home, &mut copies)? {
+                data.add(String::new(), None, archive, draft)?;
             }
+        }
+        if !listing.is_empty() {
+            data.add_tree(&listing, home, &mut copies)?;
         }
         data.copies = Some(copies);
         data.add_to(draft).map_err(not_stored)?;
@@ -100,13 +115,13 @@ impl Data {
     }
 
     /// Checks the names and the number of all data files, including those to be packed.
-    fn check_names(&self, items: &[Item]) -> Result<(), Error> {
+    fn check_names(&self, items: &[Item], listing: &Listing) -> Result<(), Error> {
         let names = self.mounts.iter().map(|data| data.name.as_str());
         let packed = items.iter().map(|item| match item.file {
             Some(_) => item.path.as_str(),
             None => item.path.trim_end_matches('/'),
         });
-        let count = check_names(names.chain(packed)).map_err(|name| {
+        let count = check_names(names.chain(packed).chain(listing.names())).map_err(|name| {
             let hint = "give it another name with --data NAME=FILE, such as model/weights.bin; \
                         names are unique, and have at most 64 parts of 255 bytes, none of them `.` \
                         or `..`";
@@ -115,47 +130,52 @@ impl Data {
         if count > bounds::DATA_FILES { Err(archive::too_many()) } else { Ok(()) }
     }
 
-    /// Packs files into as many archives as a job can have.
-    fn pack(
-        &self,
-        items: Vec<Item>,
+    /// Adds the tree for all chunks.
+    fn add_tree(
+        &mut self,
+        listing: &Listing,
         home: &Storage,
         copies: &mut Draft,
-    ) -> Result<Vec<StoredInput>, Error> {
-        let free = bounds::MOUNTS - self.mounts.len();
-        let most = free as u64 * bounds::BLOB_BYTES;
-        let bytes = items.iter().map(|item| item.len).sum();
-        let too_long = || {
-            let message = format!(
-                "the data files have {}, and this job has space for {}",
-                size(bytes),
-                size(most)
-            );
-            Error::new(message, "leave out what the program does not need")
-        };
-        if bytes > most {
-            return Err(too_long());
+    ) -> Result<(), Error> {
+        let not_stored = |error| not_stored(home.dir(), &error);
+        let (number, file) = copies.scratch().map_err(not_stored)?;
+        self.times = listing.times();
+        let limits = (&self.times[..], bounds::ENVIRONMENT_PARTS - 1);
+        let (tree, large) = listing.pack((&file, home.dir()), limits, &mut Known::new(), copies)?;
+        let len = file.metadata().map_err(not_stored)?.len();
+        let name = |part: usize| format!("{}{part}", tree::MOUNTS);
+        self.add(name(0), None, StoredInput { number, file, len, is_copy: true }, copies)?;
+        for (part, Large { blob, path }) in (1..).zip(large) {
+            let file = File::open(&path).map_err(|error| unreadable(path.as_os_str(), &error))?;
+            self.mount(name(part), Location { blob, file: Arc::new(file), place: Ok(path) })?;
         }
-        let archives = archive::pack(items, home, copies)?;
-        if archives.len() > free { Err(too_long()) } else { Ok(archives) }
+        self.tree = tree;
+        Ok(())
     }
 
     /// Adds a data file, or an archive without a name.
-    fn add(&mut self, name: String, path: Option<&Path>, input: StoredInput) -> Result<(), Error> {
+    fn add(
+        &mut self,
+        name: String,
+        path: Option<&Path>,
+        input: StoredInput,
+        draft: &Draft,
+    ) -> Result<(), Error> {
         let StoredInput { number, file, len, is_copy } = input;
         let shown = path.map_or(OsStr::new("the packed data files"), Path::as_os_str);
-        let unreadable = |error| unreadable(shown, &error);
-        // The part that another program appends meanwhile does not count.
-        let blob = BlobRef::of_reader((&*file).take(len)).map_err(unreadable)?;
-        check_length(shown, blob.len, len)?;
-        let mounted = DataFile::of(name.clone(), Arc::clone(&file)).map_err(unreadable)?;
+        let blob = hash(shown, &file, len, draft)?;
+        let place = path.filter(|_| !is_copy).map(Path::to_owned).ok_or(number);
+        self.mount(name, Location { blob, file, place })
+    }
+
+    fn mount(&mut self, name: String, location: Location) -> Result<(), Error> {
+        let (blob, file) = (location.blob, Handle::new(Arc::clone(&location.file)));
+        self.mounted.push(DataFile { name: name.clone(), len: blob.len, file });
         let name = name
             .try_into()
             .map_err(|error| Error::new(error, "give it a shorter name with --data NAME=FILE"))?;
         self.mounts.push(Mount { name, blob });
-        self.mounted.push(DataFile { len, ..mounted });
-        let path = path.filter(|_| !is_copy).map(Path::to_owned);
-        self.locations.push(Location { blob, file, path, number });
+        self.locations.push(location);
         Ok(())
     }
 
@@ -165,10 +185,10 @@ impl Data {
     /// Returns an error if the disk is full.
     pub fn add_to(&self, draft: &mut Draft) -> io::Result<()> {
         let Some(copies) = &self.copies else { return Ok(()) };
-        for Location { blob, file, path, number } in &self.locations {
-            let number = match path {
-                Some(path) => draft.file(path, Arc::clone(file))?,
-                None => draft.share(copies, *number)?,
+        for Location { blob, file, place } in &self.locations {
+            let number = match place {
+                Ok(path) => draft.file(path, Arc::clone(file))?,
+                Err(number) => draft.share(copies, *number)?,
             };
             draft.data(*blob, number);
         }
@@ -183,7 +203,7 @@ fn open(
     home: &Storage,
     copies: &mut Draft,
 ) -> Result<StoredInput, Error> {
-    let most = bounds::BLOB_BYTES;
+    let most = bounds::FILE_BYTES;
     let input = OpenInput::open(path.as_os_str())?.store(most, reporter, home, copies)?;
     if input.len > most {
         return Err(archive::too_long(path.display(), input.len, most));
@@ -205,7 +225,7 @@ mod tests {
 
     fn check(paths: impl Iterator<Item = String>) -> Result<(), Error> {
         let items: Vec<Item> = paths.map(|path| Item { path, file: None, len: 0 }).collect();
-        Data::default().check_names(&items)
+        Data::default().check_names(&items, &Listing::default())
     }
 
     #[test]

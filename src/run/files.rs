@@ -12,13 +12,14 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use essaim_base::saved::packing::{FREE_BYTES, MAX_RATIO, Packing};
+use essaim_jobs::BlobRef;
 use essaim_os::error::is_out_of_files;
 use essaim_os::file::{AtOffset, is_device, is_regular, read_within, with_slashes};
 use essaim_os::stdio::stdin_file;
 use essaim_service::Storage;
 use essaim_service::report::format::size;
 use essaim_service::report::{Error, Reporter};
-use essaim_store::{Draft, FileNumber};
+use essaim_store::{Draft, DraftExt, FileNumber};
 use serde_json::json;
 
 /// Number of bytes to read from a file at a time.
@@ -331,6 +332,18 @@ fn not_unpacked(name: &OsStr, packing: Packing, error: &io::Error) -> Error {
     }
     let hint = format!("`{command} -t` tests whether the file is damaged or incomplete");
     Error::new(format!("cannot unpack {shown} ({command}): {error}"), hint)
+}
+
+/// Returns the name of the first `len` bytes of the input `name`. The part that another program appends
+/// meanwhile does not count.
+///
+/// # Errors
+/// Returns an error if the file cannot be read, or has become shorter.
+pub fn hash(name: &OsStr, file: &Arc<File>, len: u64, draft: &Draft) -> Result<BlobRef, Error> {
+    draft.name_of(file, len).map_err(|error| {
+        let now = file.metadata().map_or(len, |about| about.len());
+        check_length(name, now, len).err().unwrap_or_else(|| unreadable(name, &error))
+    })
 }
 
 /// Checks that a file has not become shorter while it was read. `read` is the number of bytes read,

@@ -16,7 +16,7 @@ use essaim_service::report::{Error, Reporter};
 use essaim_store::Home;
 
 use super::files::{check, metadata};
-use super::input::{Method, file_names};
+use super::input::{self, InPaths, Method, file_names};
 use super::{inner_names, native, program, writes};
 use crate::choices::{Choices, More};
 use crate::compile;
@@ -51,6 +51,7 @@ pub struct Invocation {
     /// Method for splitting the input into chunks.
     pub(super) method: Method,
     pub(super) more: More,
+    pub(super) in_paths: InPaths,
     /// Options of the run.
     pub options: RunOptions,
     pub reporter: Reporter,
@@ -88,6 +89,7 @@ impl Invocation {
             sources.push((Purpose::Program, options.program.clone()));
         }
         sources.extend(options.data.iter().map(|data| (Purpose::Data, data.file.clone())));
+        sources.extend(self.in_paths.all().map(|path| (Purpose::Input, Path::new(".").join(path))));
         sources.extend(options.input.files_from.iter().map(|list| (Purpose::List, list.into())));
         let words = options.input.values.iter().flatten().map(|word| word.as_encoded_bytes());
         for List { source, .. } in parameter_lists(words).unwrap_or_default() {
@@ -132,14 +134,14 @@ impl Invocation {
 pub impl Invocation {
     /// Works as [`Invocation::new`] does, with all options.
     fn of(choices: Choices, reporter: Reporter) -> Result<Invocation, Error> {
-        let Choices { released: mut options, more } = choices;
+        let Choices { released: mut options, mut more } = choices;
         let began = Instant::now();
         check_words(&options)?;
         let native = options.is_native.then(|| native::describe(&options)).transpose()?;
         if native.is_none() {
             check_program(&options.program)?;
         }
-        let method = Method::of(&mut options, &reporter)?;
+        let method = input::method(&mut options, &mut more, &reporter)?;
         if method.reads_files() {
             let mut named = options.input.files.iter().filter(|name| *name != "-");
             named.try_for_each(|name| check(name, NO_INPUT))?;
@@ -154,7 +156,15 @@ pub impl Invocation {
         for data in &options.data {
             metadata(data.file.as_os_str(), NO_DATA)?;
         }
+        if more.has_trees && (options.output.folder.is_some() || options.output.is_kept) {
+            // The files of `--return` go where all others do.
+            options
+                .out_files
+                .iter_mut()
+                .for_each(|it| _ = it.destination.take_if(|to| *to == it.path));
+        }
         let mut invocation = Invocation {
+            in_paths: InPaths::of(&more.inputs, &method, &files)?,
             program: options.program.clone(),
             native,
             script: None,

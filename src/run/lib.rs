@@ -40,6 +40,7 @@ mod steps;
 pub mod stored;
 mod table;
 mod template;
+mod trees;
 mod trial;
 mod used_files;
 pub mod values;

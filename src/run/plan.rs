@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use essaim_base::description::Description;
 use essaim_jobs::native::Native;
-use essaim_jobs::{BlobId, Halt, JobOptions, Limits, Trust, encode};
+use essaim_jobs::{BlobId, Halt, JobOptions, Limits, Trust, bounds, encode};
 use essaim_os::stdio::stdin_path;
 use essaim_service::Storage;
 use essaim_service::report::format::{count, size};
@@ -21,12 +21,13 @@ use super::choices::Choices;
 use super::combine::CombinePolicy;
 use super::data::Data;
 use super::files::not_stored;
-use super::input::{self, Cut};
+use super::input::{self, Cut, OwnFiles};
 use super::invocation::Invocation;
 use super::output::folded_in_order;
 use super::program::CheckedProgram;
 use super::remembered::Remembered;
 use super::template::JobTemplate;
+use super::trees::Listing;
 use super::trial::{Threads, Trial};
 use super::writes;
 use crate::options::{OutputOptions, ReducePlace, RunOptions, is_dash};
@@ -76,7 +77,14 @@ impl Plan {
         program.name = options.arg0.clone().or(script).unwrap_or(program.name);
         let limits = options.limits;
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
-        let data = Data::open(&data, reporter, home, &mut draft)?;
+        let common = Listing::of(&invocation.in_paths.common, options.is_native)?;
+        let has_warned = input::warn_of_moved(&common, reporter);
+        let data = Data::open((&data, common), reporter, home, &mut draft)?;
+        let too_long =
+            || Error::new("an argument is too long", "give the paths of --in without `..`");
+        let args = args.iter().map(|arg| data.tree.relocate(arg).ok_or_else(too_long));
+        let args = args.collect::<Result<Vec<_>, _>>()?;
+        let has_trees = invocation.more.has_trees || !data.tree.entries.is_empty();
         let seed = BlobId::of(&program.bytes).0;
         let values = method.values_for(&args, &options.out_files);
         let spec = ProgramSpec {
@@ -90,6 +98,7 @@ impl Plan {
             seed,
             limits,
             native: invocation.native.clone(),
+            has_trees,
             ..ProgramSpec::default()
         };
         let work = encode(&(
@@ -119,7 +128,16 @@ impl Plan {
             work,
             ends_at_failure,
         };
-        let cut = input::cut(reporter, options, &files, &method, &trial, home, &mut draft)?;
+        let own_files = OwnFiles {
+            paths: &invocation.in_paths.own,
+            is_native: options.is_native,
+            common: &data.times,
+            known: Default::default(),
+            added: Default::default(),
+            has_warned,
+        };
+        let cut =
+            input::cut(reporter, options, (&files, own_files), &method, &trial, home, &mut draft)?;
         let folds = folds(options, &program)?;
         let combine = combine(options, &program, folds)?;
         let has_chunk_files = options.output.folder.is_some() || !options.out_files.is_empty();
@@ -137,6 +155,7 @@ impl Plan {
             env: options.env.clone(),
             data: data.mounts.clone(),
             out_files: options.out_files.clone(),
+            has_trees,
             options: JobOptions { reduces: folds, ..options.of_job() },
             ..Description::default()
         };
@@ -236,6 +255,11 @@ fn folds(options: &RunOptions, program: &CheckedProgram) -> Result<bool, Error> 
         return Err(Error::new(message, hint).wrong_use());
     }
     let folds = can && !options.no_reduce && options.output.can_fold();
+    if folds && options.limits.output_bytes > bounds::BLOB_BYTES {
+        let (name, most) = (&program.name, size(bounds::BLOB_BYTES));
+        let message = format!("the program {name} combines outputs of at most {most}");
+        return Err(Error::new(message, "lower --max-output, or add --no-reduce").wrong_use());
+    }
     if folds && options.output.unordered {
         return Err(folded_in_order(&program.name, "--no-reduce prints the outputs as they are"));
     }

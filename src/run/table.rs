@@ -114,7 +114,7 @@ pub static TABLE: &[Row] = rows! {
     /// Run the program once for every N values after `:::`, instead of once per value
     ///
     /// In the program's arguments, {1} is the first of the N values, {2} the second one, and so on.
-    /// The last run can have fewer values.
+    /// The last run can have fewer values. With --per-file, each run gets N files.
     "max-args": Number "N" [short: "Nn", aliases: &["max-replace-args"], fits: |job| job.has_values],
         positive => |run, it| run.input.values_per_chunk = Some(it);
     /// Split the input into chunks of about SIZE bytes, such as 64KiB [default: chosen
@@ -161,10 +161,20 @@ pub static TABLE: &[Row] = rows! {
     /// `raw`, the bytes of any file are split at line feeds.
     "format": Text "FORMAT" [excludes: &["per-file"], fits: |job| job.is_text],
         format => |run, it| run.input.format = it;
+    /// Give each chunk the file or folder PATH, which can contain placeholders (can be repeated)
+    ///
+    /// The program finds it under the same path, as in `--in {}_R1.fq --in {}_R2.fq`. A machine gets
+    /// only the files of its chunks, and each file once. Folders keep empty folders, the executable
+    /// bit, links within them, and the order of their files' times. GNU parallel's --transferfile and
+    /// --basefile are other names for this option.
+    "in": Texts "PATH" [after: "data", aliases: &["transferfile", "tf", "basefile", "bf"]],
+        path => |run, it| run.more.add_input(it);
+    /// Give each chunk the files that its values name; the same as `--in {}`
+    "transfer": Switch, switch => |run, on| if on { run.more.add_input("{}".to_owned()) };
     /// Tell the program that its own name is NAME, instead of the name of its file
     ///
     /// Some programs behave differently under another name. Lists and messages show the name, too.
-    "arg0": Text "NAME" [after: "data"], program_name => |run, it| run.arg0 = Some(it);
+    "arg0": Text "NAME", program_name => |run, it| run.arg0 = Some(it);
     /// Set an environment variable for the program (can be repeated)
     "env": Texts "NAME=VALUE", variable => |run, it| run.env.push(it);
     /// Call the exported function NAME of the program instead of its main function
@@ -191,9 +201,10 @@ pub static TABLE: &[Row] = rows! {
         chunk_memory => |run, it| run.limits.memory_bytes = it;
     /// Stop the program with an error if it prints more than SIZE for one chunk of the input
     ///
-    /// The files that --out-file and --collect save count, too.
+    /// The files that --out-file and --collect save count, too. In a private swarm, only the disks
+    /// set a limit by default, unless results are checked or combined into one.
     "max-output": Size "SIZE" [default: "64MiB", aliases: &["output"]],
-        chunk_output => |run, it| run.limits.output_bytes = it;
+        chunk_output => |run, it| (run.limits.output_bytes, run.more.limits_output) = (it, true);
     /// Limit the program to N WebAssembly instructions for each chunk of the input
     ///
     /// Unlike --timeout, this limit has the same effect on every machine. The program runs more
@@ -260,6 +271,15 @@ pub static TABLE: &[Row] = rows! {
     ///
     /// DIR and PATH are as for --out-file. There may be no files.
     "collect": Texts "[DIR=]PATH", out_folder => |run, it| run.out_files.push(it);
+    /// Save the file or folder that the program writes to PATH under the same path on this machine
+    ///
+    /// PATH can contain placeholders, as in `--return {.}.mp4`. Folders keep what they do with --in. The
+    /// option can be repeated.
+    "return": Texts "PATH", returned => |run, it| { run.out_files.push(it); run.more.has_trees = true };
+    /// Do the same as `--transfer --return PATH`
+    "trc": Texts "PATH", returned => |run, it| { run.out_files.push(it); run.more.add_input("{}".to_owned()) };
+    /// Do nothing: the files of a chunk are always removed after it
+    "cleanup": Switch, switch => |_, _| ();
     /// Print all outputs one after another, even if the program can combine them into one result
     "no-reduce": Switch [after: "reduce"], switch => |run, on| run.no_reduce = on;
     /// Let the other machines of a private swarm pass the job on to the browsers that they invite

@@ -53,7 +53,10 @@ impl JobTemplate {
         }
         let options = &self.options;
         let (is_fresh, wrong_below) = (options.is_fresh(), options.more.wrong_below);
-        draft.set_demands(Demands { is_fresh, wrong_below, serves });
+        let is_bounded = options.more.limits_output
+            || self.folds
+            || self.description.options.are_results_checked();
+        draft.set_demands(Demands { is_fresh, wrong_below, serves, is_unbounded: !is_bounded });
         if !options.command.is_empty() {
             draft.set_command(&options.command);
         }

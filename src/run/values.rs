@@ -64,7 +64,7 @@ pub fn chunk_memory(text: &str) -> Result<u64, Error> {
 
 /// Parses the limit on the length of a chunk's output.
 pub fn chunk_output(text: &str) -> Result<u64, Error> {
-    limited_bytes(text, 1..=bounds::BLOB_BYTES)
+    limited_bytes(text, 1..=bounds::FILE_BYTES)
 }
 
 /// Parses a number of bytes, such as `65536` or `64KiB`.
@@ -162,6 +162,20 @@ pub fn out_file(text: &str) -> Result<OutFile, Error> {
         return Err(Error::new("a name of a file does not end with a slash", hint));
     }
     kept(destination, path.to_owned())
+}
+
+/// Parses the value of `--in`.
+pub fn path(text: &str) -> Result<String, Error> {
+    if text.is_empty() {
+        Err(wrong("write the path of a file or folder, such as {}.bam"))
+    } else {
+        Ok(text.to_owned())
+    }
+}
+
+/// Parses the value of `--return`, which is the path for the program and on this machine.
+pub fn returned(text: &str) -> Result<OutFile, Error> {
+    kept(Some(text), path(text)?)
 }
 
 /// Parses the value of `--collect`, which is `PATH` or `DIR=PATH`.

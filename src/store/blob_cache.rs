@@ -2,24 +2,41 @@
 //! in use, and blobs of past use. The least recently used blobs are evicted for new data; a blob in
 //! use is never evicted. A blob that is only served to peers is not in use. The cache shares the
 //! budget of `--disk` with everything else that the node stores for other people.
+//!
+//! To know the hash of a blob of past use is not enough to get it, or to learn that it is here. A file
+//! beside the blob lists those for whom it was stored: authors, or private swarms.
 
-use std::collections::HashMap;
-use std::fs::{self};
-use std::io;
+mod own;
+
+use std::collections::{HashMap, HashSet};
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::SystemTime;
+use std::{fs, io};
 
-use essaim_base::blob::Pieces;
+use easy_ext::ext;
+use essaim_base::blob::{HEAVY_BYTES, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
+use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::{AuthorId, BlobRef};
-use essaim_os::file::bytes_on_disk;
+use essaim_os::file::{bytes_on_disk, free_bytes};
 
-use super::disk_budget::DiskBudget;
+use super::disk_budget::{DiskBudget, fits};
+use super::hashes::touch;
+use super::layout::unless_missing;
 use super::partial_blob::{self, PartialBlob};
+
+pub(super) use own::NewBlob;
+
+/// Extension of the file that lists those for whom a blob was stored, with 32 bytes each.
+const OWNERS: &str = "for";
+/// Maximum number of the latest entries in such a file.
+const MAX_OWNERS: usize = 64;
+/// Number of the cache's files for which one more blob is opened without a look at all of them.
+const FILES_PER_LOOK: usize = 256;
 
 /// Disk cache for large blobs from other nodes.
 #[derive(Debug)]
@@ -29,14 +46,18 @@ pub struct BlobCache {
     pub(super) budget: DiskBudget,
     /// Upper bound for the total size of all data of other people, in bytes.
     stored_bytes: AtomicU64,
+    /// Size of the blobs that could be evicted at the latest look at them, in bytes.
+    idle_bytes: AtomicU64,
     state: Mutex<State>,
+    /// Lock of the thread that copies a file out of an output.
+    extracting: Mutex<()>,
 }
 
 /// A cached blob in use. The cache does not evict the blob while this value exists.
 #[derive(Debug)]
 pub struct CachedBlob {
     blob: Arc<PartialBlob>,
-    _space: Arc<Space>,
+    space: Arc<Space>,
 }
 
 /// Disk space of a cached blob in use, which is free again when this value is dropped. The space
@@ -76,6 +97,11 @@ struct State {
     /// Blobs in use, and those served to peers, by the name of the blob's files. A blob that is
     /// needed again thus keeps its sessions with peers.
     open: HashMap<String, Weak<PartialBlob>>,
+    /// Heavy blobs that this process has opened, by the same names. One that was verified need not be read
+    /// again.
+    heavy: HashMap<String, Arc<PartialBlob>>,
+    /// Number of the blobs that may be opened before the next look at all files.
+    unchecked: usize,
     /// Authors for whom blobs were stored, by the name of the blob's files. A blob of an earlier
     /// process has no entry.
     payers: HashMap<String, AuthorId>,
@@ -84,9 +110,25 @@ struct State {
 impl State {
     /// Deletes the files of a blob that is not in use.
     fn remove(&mut self, blob: &Idle) -> io::Result<()> {
-        self.payers.remove(&blob.stem);
-        self.open.remove(&blob.stem);
-        blob.paths.iter().try_for_each(fs::remove_file)
+        self.forget(&blob.stem);
+        blob.paths.iter().try_for_each(|path| unless_missing(fs::remove_file(path)))
+    }
+
+    fn add(&mut self, blob: &Arc<PartialBlob>) {
+        let stem = PartialBlob::stem(&blob.name());
+        self.heavy
+            .extend((blob.name().len >= HEAVY_BYTES).then(|| (stem.clone(), Arc::clone(blob))));
+        self.open.insert(stem, Arc::downgrade(blob));
+    }
+
+    fn forget(&mut self, stem: &str) {
+        self.payers.remove(stem);
+        self.open.remove(stem);
+        self.heavy.remove(stem);
+    }
+
+    fn in_use(&self, name: BlobRef) -> Option<Arc<CachedBlob>> {
+        self.in_use.get(&name)?.upgrade()
     }
 }
 
@@ -107,12 +149,15 @@ impl BlobCache {
     /// Returns the system's error if the folder cannot be created.
     pub fn new(dir: &Path, max_bytes: u64) -> io::Result<BlobCache> {
         private_files::folder(dir)?;
+        own::remove_unfinished(dir)?;
         Ok(BlobCache {
             dir: dir.to_owned(),
             budget: DiskBudget::new(max_bytes),
             // The blobs of earlier processes have not been counted yet.
             stored_bytes: AtomicU64::new(u64::MAX / 2),
+            idle_bytes: AtomicU64::new(0),
             state: Mutex::default(),
+            extracting: Mutex::default(),
         })
     }
 
@@ -161,6 +206,7 @@ impl BlobCache {
         payer: Option<AuthorId>,
         name: BlobRef,
     ) -> io::Result<Arc<CachedBlob>> {
+        let _extracted = self.extract(payer, name);
         let cached = self.open_unread(payer, name)?;
         // A large blob takes seconds, so the lock is released first.
         cached.verify();
@@ -174,17 +220,39 @@ impl BlobCache {
         name: BlobRef,
     ) -> io::Result<Arc<CachedBlob>> {
         let mut state = self.state.locked();
-        if let Some(cached) = state.in_use.get(&name).and_then(Weak::upgrade) {
-            return Ok(cached);
+        if let Some(cached) = state.in_use(name) {
+            return self.add_owner(payer, name).map(|()| cached);
         }
         self.check(payer, name.len)?;
+        if !self.is_for(payer, name) {
+            self.remove_files(&mut state, name)?;
+        }
         let blob = self.open_files(&mut state, name)?;
         let space = Arc::new(Space { cache: Arc::clone(self), payer });
         let stored = bytes_on_disk(&blob.paths[0], &fs::metadata(&blob.paths[0])?);
         self.budget.reserve(payer, stored, &space)?;
+        let cached = self.pin(&mut state, blob, space)?;
+        // The length is only a claim, so nothing is evicted for it unless the disk itself is too full.
+        let missing = if name.len < HEAVY_BYTES { 0 } else { name.len - stored };
+        let is_short = missing > 0 && missing > self.free_bytes();
+        if is_short || state.unchecked == 0 {
+            self.evict(&mut state, payer, if is_short { missing } else { 0 })?;
+        }
+        state.unchecked = state.unchecked.saturating_sub(1);
+        if is_short { fits(missing, self.free_bytes()).map(|()| cached) } else { Ok(cached) }
+    }
+
+    /// Marks a blob as in use, and records for whom. `space` counts what is stored of it.
+    fn pin(
+        &self,
+        state: &mut State,
+        blob: Arc<PartialBlob>,
+        space: Arc<Space>,
+    ) -> io::Result<Arc<CachedBlob>> {
+        let (name, payer) = (blob.name(), space.payer);
+        self.add_owner(payer, name)?;
         blob.occupy(Arc::<Space>::downgrade(&space));
-        self.evict(&mut state, payer, Some(name))?;
-        let cached = Arc::new(CachedBlob { blob, _space: space });
+        let cached = Arc::new(CachedBlob { blob, space });
         state.in_use.insert(name, Arc::downgrade(&cached));
         state.payers.extend(payer.map(|payer| (PartialBlob::stem(&name), payer)));
         Ok(cached)
@@ -193,17 +261,56 @@ impl BlobCache {
     /// Returns the blob `name` without reading it, and records its use. Creates missing files.
     fn open_files(&self, state: &mut State, name: BlobRef) -> io::Result<Arc<PartialBlob>> {
         let stem = PartialBlob::stem(&name);
+        let _verified = state.heavy.remove(&stem).filter(|blob| blob.is_untouched());
         let open = state.open.get(&stem).and_then(Weak::upgrade);
         let blob = match open.filter(|_| self.contains(name)) {
             Some(blob) => blob,
             None => Arc::new(PartialBlob::create(&self.dir, name)?),
         };
-        // Many file systems keep no access times, so the modification time records the use.
-        let _ = private_files::options()
-            .open(&blob.paths[0])
-            .and_then(|file| file.set_modified(SystemTime::now()));
-        state.open.insert(stem, Arc::downgrade(&blob));
+        touch(&blob.paths[1]);
+        state.add(&blob);
         Ok(blob)
+    }
+
+    fn path(&self, name: BlobRef, extension: &str) -> PathBuf {
+        self.dir.join(PartialBlob::stem(&name)).with_extension(extension)
+    }
+
+    /// Deletes the files of a blob that is not in use.
+    fn remove_files(&self, state: &mut State, name: BlobRef) -> io::Result<()> {
+        state.forget(&PartialBlob::stem(&name));
+        let paths = ["part", "tree", OWNERS].map(|extension| self.path(name, extension));
+        paths.iter().try_for_each(|path| unless_missing(fs::remove_file(path)))
+    }
+
+    /// Returns the entry for an author in a list of owners. This node's user needs none.
+    fn owner(&self, payer: Option<AuthorId>) -> Option<[u8; 32]> {
+        self.budget.private.or(payer.map(|author| author.0))
+    }
+
+    /// Returns those for whom a blob was stored. The blobs of the releases have no such list.
+    fn owners(&self, name: BlobRef) -> Option<Vec<[u8; 32]>> {
+        Some(whole::read(self.path(name, OWNERS), SHORT_BYTES).ok()?.as_chunks().0.to_vec())
+    }
+
+    /// False if the blob `name` was stored only for others than `payer`.
+    fn is_for(&self, payer: Option<AuthorId>, name: BlobRef) -> bool {
+        self.owner(payer).zip(self.owners(name)).is_none_or(|(owner, all)| all.contains(&owner))
+    }
+
+    fn add_owner(&self, payer: Option<AuthorId>, name: BlobRef) -> io::Result<()> {
+        let (mut all, owner) =
+            (self.owners(name).unwrap_or_default(), self.owner(payer).unwrap_or_default());
+        if all.contains(&owner) {
+            return Ok(());
+        }
+        all.push(owner);
+        let latest = &all[all.len().saturating_sub(MAX_OWNERS)..];
+        private_files::write(&self.path(name, OWNERS), latest.as_flattened())
+    }
+
+    fn free_bytes(&self) -> u64 {
+        free_bytes(&self.dir).unwrap_or(u64::MAX)
     }
 
     /// Reserves space for data that are about to be stored, and evicts blobs if necessary. The
@@ -237,7 +344,7 @@ impl BlobCache {
     /// Evicts blobs if the `bytes` bytes that were just reserved for `file` need their space.
     fn make_room<T>(&self, payer: Option<AuthorId>, bytes: u64, file: &Arc<T>) -> io::Result<()> {
         if self.stored_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > self.max_bytes() {
-            let made_room = self.evict(&mut self.state.locked(), payer, None);
+            let made_room = self.evict(&mut self.state.locked(), payer, 0);
             made_room.inspect_err(|_| self.budget.give_back(bytes, file))?;
         }
         Ok(())
@@ -246,7 +353,7 @@ impl BlobCache {
     /// True if the cache has at least a part of the blob `name`. Reads none of its bytes.
     #[must_use]
     pub fn contains(&self, name: BlobRef) -> bool {
-        self.dir.join(format!("{}.part", PartialBlob::stem(&name))).exists()
+        self.path(name, "part").exists()
     }
 
     /// Returns the blob `name` for other nodes, if the cache contains at least a part of it. The
@@ -266,24 +373,21 @@ impl BlobCache {
 
     /// Removes the least recently used blobs from the cache until all data fit the budget. An
     /// author that has more than half of the budget loses blobs of its own first, so that one
-    /// author cannot evict the blobs of all others. The blob `opening` stays. Also removes the
-    /// files of blobs of which nothing has arrived.
-    fn evict(
-        &self,
-        state: &mut State,
-        payer: Option<AuthorId>,
-        opening: Option<BlobRef>,
-    ) -> io::Result<()> {
+    /// author cannot evict the blobs of all others. The disk is to have `wanted` free bytes, if
+    /// that is possible. Also removes the files of blobs of which nothing has arrived.
+    fn evict(&self, state: &mut State, payer: Option<AuthorId>, wanted: u64) -> io::Result<()> {
         state.open.retain(|_, blob| blob.strong_count() > 0);
         state.in_use.retain(|_, cached| cached.strong_count() > 0);
-        let in_use: Vec<String> =
-            state.in_use.keys().chain(&opening).map(PartialBlob::stem).collect();
+        let in_use: HashSet<String> = state.in_use.keys().map(PartialBlob::stem).collect();
         let idle = self.idle(&state.payers, &in_use)?.into_iter();
+        state.unchecked = 3 * (idle.len() + in_use.len()) / FILES_PER_LOOK;
         let (mut idle, empty): (Vec<Idle>, Vec<Idle>) = idle.partition(|idle| idle.bytes > 0);
         empty.iter().try_for_each(|idle| state.remove(idle))?;
         idle.sort_by_key(|idle| std::cmp::Reverse(idle.used));
-        let most = self.max_bytes().saturating_sub(self.budget.used());
         let mut bytes: u64 = idle.iter().map(|idle| idle.bytes).sum();
+        let short = if wanted == 0 { 0 } else { wanted.saturating_sub(self.free_bytes()) };
+        let most = self.max_bytes().saturating_sub(self.budget.used());
+        let most = most.min(bytes.checked_sub(short).unwrap_or(bytes));
         let is_own = |idle: &Idle| payer.is_some() && idle.payer == payer;
         let in_use_by_payer = payer.map_or(0, |payer| self.budget.used_by(payer));
         while bytes > most {
@@ -294,18 +398,23 @@ impl BlobCache {
             bytes -= oldest.bytes;
             state.remove(&oldest)?;
         }
+        self.idle_bytes.store(bytes, Ordering::Relaxed);
         self.stored_bytes.store(bytes + self.budget.used(), Ordering::Relaxed);
         Ok(())
     }
 
     /// Returns the cached blobs that are not in use.
-    fn idle(&self, payers: &HashMap<String, AuthorId>, in_use: &[String]) -> io::Result<Vec<Idle>> {
+    fn idle(
+        &self,
+        payers: &HashMap<String, AuthorId>,
+        in_use: &HashSet<String>,
+    ) -> io::Result<Vec<Idle>> {
         let mut found: HashMap<String, Idle> = HashMap::new();
         for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
             let path = entry.path();
             let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            if in_use.contains(&stem) {
+            if in_use.contains(&stem) || stem.starts_with(own::UNFINISHED) {
                 continue;
             }
             let about = entry.metadata()?;
@@ -316,10 +425,57 @@ impl BlobCache {
                 bytes: 0,
                 used: SystemTime::UNIX_EPOCH,
             });
-            idle.bytes += bytes_on_disk(&path, &about);
+            if path.extension().is_none_or(|extension| extension != OWNERS) {
+                idle.bytes += bytes_on_disk(&path, &about);
+            }
             idle.used = idle.used.max(about.modified()?);
             idle.paths.push(path);
         }
         Ok(found.into_values().collect())
+    }
+
+    /// Returns a blob for any peer that asks: one that is in use, or one of the private swarm.
+    pub(super) fn served(self: &Arc<BlobCache>, name: BlobRef) -> Option<Arc<PartialBlob>> {
+        let _extracted = self.budget.private.and_then(|_| self.extract(None, name));
+        let is_in_use = self.state.locked().in_use(name).is_some();
+        let is_open = is_in_use || self.budget.private.is_some() && self.is_for(None, name);
+        is_open.then(|| self.find(name)).flatten()
+    }
+}
+
+#[ext(BlobCacheExt)]
+pub impl BlobCache {
+    /// Makes this the cache of a node in a private swarm, whose authors share all space and all blobs.
+    fn for_private_swarm(mut self, swarm: Option<[u8; 32]>) -> BlobCache {
+        self.budget.private = swarm;
+        self
+    }
+
+    /// True if a job of `author` would find at least a part of the blob `name`.
+    fn has_for(&self, author: AuthorId, name: BlobRef) -> bool {
+        self.contains(name) && self.is_for(Some(author), name)
+    }
+
+    /// Returns the space that the budget and the disk itself have for the data of `payer`, in bytes.
+    fn room_for(&self, payer: Option<AuthorId>) -> u64 {
+        let on_disk = self.free_bytes().saturating_add(self.idle_bytes.load(Ordering::Relaxed));
+        payer.map_or(on_disk, |author| self.left_for(author).min(on_disk))
+    }
+
+    /// Returns the bytes that have arrived of the incomplete heavy blobs in use by `payer`, and their
+    /// total length.
+    fn arriving(&self, payer: Option<AuthorId>) -> (u64, u64) {
+        let all: Vec<_> = self.state.locked().in_use.values().filter_map(Weak::upgrade).collect();
+        let heavy = all.iter().filter(|it| it.space.payer == payer && it.name().len >= HEAVY_BYTES);
+        let lengths = heavy.filter_map(|blob| Some((blob.arrived()?, blob.name().len)));
+        lengths
+            .filter(|(here, len)| here < len)
+            .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+    }
+
+    /// Deletes a blob, unless it is in use. Blocks.
+    fn discard(&self, name: BlobRef) -> io::Result<()> {
+        let mut state = self.state.locked();
+        if state.in_use(name).is_some() { Ok(()) } else { self.remove_files(&mut state, name) }
     }
 }

@@ -20,7 +20,7 @@ use essaim_jobs::{AuthorId, BlobId, BlobRef, JobId};
 use essaim_os::file::AtOffset;
 
 use super::disk_budget::{SEGMENT_BYTES, segment_bytes};
-use super::{BlobCache, CompleteBlob, Inputs, KeptJob};
+use super::{BlobCache, CachedBlob, CompleteBlob, Hashes, Inputs, KeptJob};
 
 /// Maximum size of a blob kept in memory, in bytes. For a small blob, two system calls would cost
 /// more than memory does.
@@ -56,8 +56,16 @@ struct State {
 /// A stored blob with its reference count. `put` adds a use, and `forget` removes one.
 #[derive(Debug)]
 struct StoredBlob {
-    blob: Blob,
+    content: Content,
     uses: u32,
+}
+
+/// Bytes of a stored blob.
+#[derive(Debug)]
+pub(super) enum Content {
+    Open(Blob),
+    /// Complete blob in the cache, whose file is opened when it is needed.
+    Cached(Arc<CachedBlob>),
 }
 
 /// Writer for one blob that arrives in parts. It holds reserved space in a temporary file, and the
@@ -104,14 +112,14 @@ impl Blobs {
     }
 
     /// Returns the stored pieces of the blob `name`, for exchange with other nodes. Returns none if
-    /// the blob is unknown. Reads the blob once.
+    /// the blob is unknown, or not for any peer that asks. May read the blob once.
     #[must_use]
     pub fn pieces(&self, name: BlobRef) -> Option<Arc<dyn Pieces>> {
-        if let Some(partial) = self.cache.find(name) {
+        if let Some(partial) = self.cache.served(name) {
             return Some(partial);
         }
         let blob = self.find(&name.id)?;
-        Some(Arc::new(CompleteBlob::new(name, blob).ok()?))
+        Some(Arc::new(CompleteBlob::with(&self.hashes(), name, blob)?))
     }
 
     /// Returns the blob with the hash `id`, if it is stored completely.
@@ -119,7 +127,10 @@ impl Blobs {
     pub fn find(&self, id: &BlobId) -> Option<Blob> {
         let state = self.state.locked();
         if let Some(stored) = state.known.get(id) {
-            return Some(stored.blob.clone());
+            return match &stored.content {
+                Content::Open(blob) => Some(blob.clone()),
+                Content::Cached(cached) => cached.blob(),
+            };
         }
         let jobs: Vec<Arc<Inputs>> = state.jobs.values().cloned().collect();
         let kept: Vec<Arc<KeptJob>> = state.kept.iter().filter_map(Weak::upgrade).collect();
@@ -175,7 +186,7 @@ impl Blobs {
             written.inspect_err(|_| self.release(&file, offset, name.len))?;
             Blob::File { file, offset, len: name.len }
         };
-        self.add_use(name.id, blob);
+        self.add_use(name.id, Content::Open(blob));
         Ok(name)
     }
 
@@ -210,7 +221,7 @@ impl Blobs {
         let name = BlobRef { id: BlobId(*hasher.finalize().as_bytes()), len: hasher.count() };
         // The use is counted first. Otherwise, an equal blob could be forgotten in between.
         let blob = Blob::File { file: Arc::clone(&file), offset, len: name.len };
-        if self.add_use(name.id, blob) > 1 {
+        if self.add_use(name.id, Content::Open(blob)) > 1 {
             self.release(&file, offset, name.len);
         }
         name
@@ -252,7 +263,8 @@ impl Blobs {
         if let Some(stored) = state.known.get_mut(id) {
             stored.uses -= 1;
             if stored.uses == 0
-                && let Some(StoredBlob { blob: Blob::Memory(bytes), .. }) = state.known.remove(id)
+                && let Some(StoredBlob { content: Content::Open(Blob::Memory(bytes)), .. }) =
+                    state.known.remove(id)
             {
                 state.in_memory -= bytes.len();
             }
@@ -294,11 +306,12 @@ impl Blobs {
         }
     }
 
-    /// Adds one to a blob's reference count, and returns the count. Keeps `blob` only if it is new.
-    fn add_use(&self, id: BlobId, blob: Blob) -> u32 {
+    /// Adds one to a blob's reference count, and returns the count. Keeps only a new `content`.
+    pub(super) fn add_use(&self, id: BlobId, content: Content) -> u32 {
         let mut state = self.state.locked();
-        let in_memory = if let Blob::Memory(bytes) = &blob { bytes.len() } else { 0 };
-        let stored = state.known.entry(id).or_insert(StoredBlob { blob, uses: 0 });
+        let in_memory =
+            if let Content::Open(Blob::Memory(bytes)) = &content { bytes.len() } else { 0 };
+        let stored = state.known.entry(id).or_insert(StoredBlob { content, uses: 0 });
         stored.uses += 1;
         let uses = stored.uses;
         if uses == 1 {
@@ -310,6 +323,16 @@ impl Blobs {
 
 #[ext(BlobsExt)]
 pub impl Blobs {
+    /// Returns the hashes of the user's files.
+    fn hashes(&self) -> Hashes {
+        Hashes::of(&self.dir)
+    }
+
+    /// True if this process has stored the blob itself, so that nobody else can have changed it.
+    fn has_put(&self, id: &BlobId) -> bool {
+        self.state.locked().known.contains_key(id)
+    }
+
     /// Serves the blobs in the files of another person's job to other nodes, as long as `files`
     /// exists.
     fn serve_kept(&self, files: &Arc<KeptJob>) {

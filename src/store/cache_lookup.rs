@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::{iter, mem};
 
 use essaim_base::private_files;
+use essaim_jobs::tree::TablePage;
 use essaim_jobs::{BlobId, IntervalSet, JobId, Limits, Manifest, NodeId, bounds, encode};
 use essaim_os::file::AtOffset;
 
@@ -42,13 +43,17 @@ const SCRIPT_BYTES: u64 = 1 << 20;
 /// Number of the new job's chunk with the same input, for each chunk of a cached job.
 type Places = Vec<Option<u32>>;
 
-/// Returns the hash of each chunk's input.
+/// Returns the hash of all inputs of each chunk in a page.
+fn page_hashes(table: &Table, number: usize) -> io::Result<Vec<BlobId>> {
+    let TablePage { inputs, trees } = table.page(number)?;
+    let hash = |(at, input)| BlobId::of(&encode(&(input, trees.get::<usize>(at))));
+    Ok(inputs.iter().enumerate().map(hash).collect())
+}
+
+/// Returns the hash of all inputs of each chunk.
 fn input_hashes(table: &Table) -> io::Result<Vec<BlobId>> {
-    let mut hashes = Vec::new();
-    for number in 0..table.pages.len() {
-        hashes.extend(table.page(number)?.iter().map(|input| BlobId::of(&encode(input))));
-    }
-    Ok(hashes)
+    let pages = (0..table.pages.len()).map(|number| page_hashes(table, number));
+    Ok(pages.collect::<io::Result<Vec<_>>>()?.concat())
 }
 
 /// Returns the places of a cached job's chunks among the `chunks` of the new one. If they `may_move`,
@@ -67,7 +72,9 @@ fn places(ours: &Table, theirs: &Table, chunks: u32, may_move: bool) -> io::Resu
         let are_same = if one == other {
             vec![true; bounds::PAGE_CHUNKS]
         } else {
-            iter::zip(ours.page(number)?, theirs.page(number)?).map(|(a, b)| a == b).collect()
+            iter::zip(page_hashes(ours, number)?, page_hashes(theirs, number)?)
+                .map(|(a, b)| a == b)
+                .collect()
         };
         for (chunk, is_same) in (number * bounds::PAGE_CHUNKS..places.len()).zip(are_same) {
             places[chunk] = is_same.then_some(chunk as u32);

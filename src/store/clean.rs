@@ -12,7 +12,7 @@ use essaim_jobs::JobId;
 use essaim_os::file::{bytes_on_disk, try_lock};
 
 use super::http_files::UPLOADS;
-use super::layout::{BLOBS, COMPILED, HTTP, JOBS, KEPT, PAST, STORE, jobs_in};
+use super::layout::{BLOBS, COMPILED, HASHES, HTTP, JOBS, KEPT, PAST, STORE, jobs_in};
 use super::{Home, HomeError, result_cache};
 use crate::HomeExt;
 
@@ -97,14 +97,16 @@ impl Cleaning {
             return done;
         } else if only.is_none() {
             self.unfinished.kept += size(&dir.join(JOBS)) + size(&dir.join(KEPT));
-            for (space, folder) in [
-                (&mut self.blobs, dir.join(BLOBS)),
-                (&mut self.uploads, dir.join(HTTP).join(UPLOADS)),
-                (&mut self.compiled, dir.join(COMPILED)),
+            for (space, folders) in [
+                (&mut self.blobs, &[dir.join(BLOBS), dir.join(HASHES)][..]),
+                (&mut self.uploads, &[dir.join(HTTP).join(UPLOADS)]),
+                (&mut self.compiled, &[dir.join(COMPILED)]),
             ] {
-                match home {
-                    Ok(_) => done = done.and(space.free(&folder, self.is_dry)),
-                    Err(_) => space.kept += size(&folder),
+                for folder in folders {
+                    match home {
+                        Ok(_) => done = done.and(space.free(folder, self.is_dry)),
+                        Err(_) => space.kept += size(folder),
+                    }
                 }
             }
         }

@@ -1,32 +1,30 @@
 //! A complete blob whose pieces are served from its original file. Usually, the file belongs to the
 //! author.
 
-use std::io::{self, Read};
+use std::io;
 
-use bao_tree::io::outboard::PostOrderMemOutboard;
-use bao_tree::io::sync::{ReadAt, outboard_post_order};
+use bao_tree::io::outboard::PostOrderOutboard;
+use bao_tree::io::sync::ReadAt;
 use blob_exchange::Layout;
 use bytes::Bytes;
 use essaim_base::blob::{Blob, PieceError, Pieces};
-use essaim_jobs::{BlobRef, IntervalSet};
+use essaim_jobs::{BlobRef, IntervalSet, bounds};
 
-use super::hash_tree;
+use super::{Hashes, hash_tree};
 
-/// Size of each read operation while a blob's hash tree is computed, in bytes.
-const READ_BYTES: usize = 256 << 10;
-
-/// A complete blob, with its hash tree in memory. The tree has 0.4 % of the blob's bytes.
+/// A complete blob with its hash tree, which has 0.4 % of the blob's bytes.
 #[derive(Debug)]
 pub struct CompleteBlob {
     name: BlobRef,
     layout: Layout,
     blob: Blob,
-    hashes: PostOrderMemOutboard,
+    /// Inner nodes of the tree, in post-order.
+    hashes: Blob,
 }
 
 impl CompleteBlob {
-    /// Computes the hash tree of `blob`, and verifies that the root hash matches `name`. Reads the
-    /// blob once.
+    /// Computes the hash tree of `blob` in memory, and verifies that the root hash matches `name`.
+    /// Reads the blob once.
     ///
     /// # Errors
     /// Returns the system's error, and [`io::ErrorKind::InvalidData`] if the bytes do not match
@@ -35,14 +33,23 @@ impl CompleteBlob {
         let other =
             || io::Error::new(io::ErrorKind::InvalidData, "the blob's bytes do not match its hash");
         let layout = Layout::of(name.len).filter(|_| blob.len() == name.len).ok_or_else(other)?;
-        let tree = hash_tree::of(name);
-        let mut data = Vec::with_capacity(tree.outboard_size() as usize);
-        let reader = io::BufReader::with_capacity(READ_BYTES, Reader { blob: &blob, at: 0 });
-        let root = outboard_post_order(reader, tree, &mut data)?;
-        if root != hash_tree::root(name) {
+        let mut hashes = Vec::with_capacity(hash_tree::of(name).outboard_size() as usize);
+        if hash_tree::in_post_order(&blob, &mut hashes)? != name {
             return Err(other());
         }
-        Ok(CompleteBlob { name, layout, blob, hashes: PostOrderMemOutboard { root, tree, data } })
+        Ok(CompleteBlob { name, layout, blob, hashes: Blob::Memory(hashes.into()) })
+    }
+
+    /// Returns a blob with its saved tree. Without one, the tree is computed, and saved if it is too
+    /// large for memory. Each piece is verified when it is sent.
+    pub(super) fn with(saved: &Hashes, name: BlobRef, blob: Blob) -> Option<CompleteBlob> {
+        let layout = Layout::of(name.len).filter(|_| blob.len() == name.len)?;
+        let hashes = match saved.tree(name) {
+            Some(tree) => tree,
+            None if name.len <= bounds::BLOB_BYTES => return CompleteBlob::new(name, blob).ok(),
+            None => saved.save_tree(&blob).ok().and_then(|_| saved.tree(name))?,
+        };
+        Some(CompleteBlob { name, layout, blob, hashes })
     }
 }
 
@@ -60,26 +67,14 @@ impl Pieces for CompleteBlob {
     }
 
     fn encode(&self, piece: u32) -> io::Result<Bytes> {
-        hash_tree::encode(&self.layout, piece, At(&self.blob), &self.hashes).map(Bytes::from)
+        let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
+        let hashes = PostOrderOutboard { root, tree, data: At(&self.hashes) };
+        hash_tree::encode(&self.layout, piece, At(&self.blob), hashes).map(Bytes::from)
     }
 
     fn write(&self, _: u32, _: &[u8]) -> Result<(), PieceError> {
         // Every piece is here already.
         Ok(())
-    }
-}
-
-/// Reads a blob sequentially.
-struct Reader<'a> {
-    blob: &'a Blob,
-    at: u64,
-}
-
-impl Read for Reader<'_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let read = self.blob.read_at(into, self.at)?;
-        self.at += read as u64;
-        Ok(read)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Budget of the disk space that a node lends to other people (option `--disk`).
 //!
-//! Each author gets at most half of what the others leave. So there is always some space for one
+//! In a public swarm, each author gets at most half of what the others leave. So there is always some space for one
 //! more author, even if others take all they can and never return. The rule comes from buffers that
 //! several queues share: dynamic thresholds (Choudhury and Hahne, 1998). Only stored data count,
 //! and no promises: anybody could announce data that never arrive.
@@ -12,7 +12,12 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use essaim_base::locking::Locking;
 use essaim_jobs::AuthorId;
+use essaim_os::file::bytes_on_disk;
 
+use super::layout::BLOBS;
+
+/// Least size of the budget unless the machine's owner sets one, in bytes.
+const USUAL_BYTES: u64 = 10 << 30;
 /// Part of an author's share below which the author's free space counts as used up. Chunks that are
 /// running already need the rest for their outputs.
 const RESERVE: u64 = 32;
@@ -23,9 +28,9 @@ pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// Error for data that exceed the budget or an author's share of it. The disk itself has space.
+/// Error for data that exceed the budget or an author's share of it, or the free space of the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{bytes} bytes exceed the {left} bytes that --disk leaves to this author")]
+#[error("{bytes} bytes exceed the {left} bytes that its disk and --disk leave to this author")]
 pub struct NoRoom {
     /// Length of the data, in bytes.
     pub bytes: u64,
@@ -46,6 +51,8 @@ impl NoRoom {
 pub(super) struct DiskBudget {
     /// Size of the budget, in bytes.
     pub(super) max_bytes: u64,
+    /// Identifier of the swarm if it is private. One author may then use all of the budget.
+    pub(super) private: Option<[u8; 32]>,
     /// Space in use, one entry per file.
     uses: Mutex<Vec<Use>>,
 }
@@ -68,7 +75,7 @@ impl Use {
 
 impl DiskBudget {
     pub(super) fn new(max_bytes: u64) -> DiskBudget {
-        DiskBudget { max_bytes, uses: Mutex::default() }
+        DiskBudget { max_bytes, private: None, uses: Mutex::default() }
     }
 
     /// Checks that there is space for `bytes` more bytes of the author `payer`. Reserves nothing.
@@ -114,7 +121,8 @@ impl DiskBudget {
         bytes: u64,
         file: &Arc<T>,
     ) -> io::Result<()> {
-        let half = (self.max_bytes / 2).saturating_sub(self.used_by(payer));
+        let half = if self.private.is_some() { self.max_bytes } else { self.max_bytes / 2 };
+        let half = half.saturating_sub(self.used_by(payer));
         let mut uses = self.live();
         fits(bytes, self.left(&uses, None).min(half))?;
         let file: Weak<T> = Arc::downgrade(file);
@@ -156,7 +164,7 @@ impl DiskBudget {
     fn left(&self, uses: &[Use], payer: Option<AuthorId>) -> u64 {
         let all: u64 = uses.iter().map(|used| used.bytes).sum();
         let free = self.max_bytes.saturating_sub(all);
-        if payer.is_none() {
+        if payer.is_none() || self.private.is_some() {
             return free;
         }
         let own = uses.iter().filter(|used| used.payer == payer);
@@ -172,7 +180,7 @@ impl DiskBudget {
 }
 
 /// Returns an error if `bytes` bytes do not fit into the `left` bytes of an author.
-fn fits(bytes: u64, left: u64) -> io::Result<()> {
+pub(super) fn fits(bytes: u64, left: u64) -> io::Result<()> {
     if bytes > left {
         return Err(io::Error::new(ErrorKind::StorageFull, NoRoom { bytes, left }));
     }
@@ -190,6 +198,18 @@ const SEGMENTS: u64 = 64;
 /// `disk_bytes` bytes.
 pub(super) fn segment_bytes(disk_bytes: u64) -> u64 {
     (disk_bytes / SEGMENTS).min(SEGMENT_BYTES)
+}
+
+/// Returns the budget of a node in the home folder `home` whose owner has set none, in bytes. In a
+/// private swarm, it is at least half of what the cache could use.
+#[must_use]
+pub fn usual_budget(home: &Path, is_private: bool) -> u64 {
+    let cached = || {
+        let files = home.join(BLOBS).read_dir().into_iter().flatten().flatten();
+        files.filter_map(|it| Some(bytes_on_disk(&it.path(), &it.metadata().ok()?))).sum::<u64>()
+    };
+    let room = if is_private { free_bytes(home).unwrap_or(0).saturating_add(cached()) } else { 0 };
+    USUAL_BYTES.max(room / 2)
 }
 
 /// Returns the free space on the disk that contains a folder, in bytes. Counts only the space that

@@ -4,14 +4,16 @@
 mod parcel;
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use easy_ext::ext;
+use essaim_base::blob::Blob;
 use essaim_base::private_files;
-use essaim_jobs::{BlobRef, ChunkInput, FileName, JobId, Page, bounds, encode};
+use essaim_jobs::tree::{TablePage, TreeRef};
+use essaim_jobs::{BlobRef, ChunkInput, FileName, JobId, bounds, encode};
 use essaim_os::file::{AtOffset, rename, sync, try_lock};
 use tempfile::TempDir;
 
@@ -20,7 +22,7 @@ use super::inputs::{BlobLocation, FileNumber, Files};
 use super::layout::{AUTHOR_KEY, JOBS};
 use super::rows::JobRow;
 use super::saved_job::{self, SavedJob};
-use super::{CacheKey, Home, StoreError, inputs};
+use super::{CacheKey, Hashes, Home, StoreError, inputs};
 
 pub use self::parcel::{DraftParcel, DraftParcelExt};
 
@@ -78,6 +80,8 @@ pub struct Demands {
     pub wrong_below: Option<f64>,
     /// Job whose chunks this one divides, or whose outputs it combines.
     pub serves: Option<JobId>,
+    /// True if the limit on the outputs is only the default, which is for strangers and for releases.
+    pub is_unbounded: bool,
 }
 
 /// What a draft knows about its job, and has not written to its folder yet. Clients send it to their
@@ -107,8 +111,9 @@ struct Contents {
 pub struct Draft {
     /// Files of the home's HTTP server, among which are the uploads.
     http: HttpFiles,
+    hashes: Hashes,
     pages: BufWriter<File>,
-    page: Vec<ChunkInput>,
+    page: TablePage,
     files: Files,
     scratches: u32,
     copies: Option<Copies>,
@@ -139,7 +144,8 @@ impl Draft {
             files: Files::of(dir.path().to_owned(), Vec::new()),
             dir,
             http: HttpFiles::of(home),
-            page: Vec::new(),
+            hashes: Hashes::of(home),
+            page: TablePage::default(),
             scratches: 0,
             copies: None,
             contents: Contents::default(),
@@ -271,17 +277,19 @@ impl Draft {
         if content.len() <= bounds::INLINE_INPUT {
             return self.push_inline(content);
         }
-        let copies = match &mut self.copies {
-            Some(copies) => copies,
-            None => {
-                let (number, file) = self.scratch()?;
-                self.copies.insert(Copies { number, file, end: 0 })
-            }
-        };
+        let copies = self.copies()?;
         let (number, offset) = (copies.number, copies.end);
         copies.file.write_all_at(content, offset)?;
         copies.end += content.len() as u64;
         self.push(content, number, offset)
+    }
+
+    fn copies(&mut self) -> io::Result<&mut Copies> {
+        let copies = match self.copies.take() {
+            Some(copies) => copies,
+            None => self.scratch().map(|(number, file)| Copies { number, file, end: 0 })?,
+        };
+        Ok(self.copies.insert(copies))
     }
 
     /// Adds a chunk that is a part of a text, as [`Draft::push`] does. Messages about the chunk can
@@ -328,12 +336,12 @@ impl Draft {
     fn add(&mut self, input: ChunkInput) -> io::Result<()> {
         self.contents.chunks += 1;
         self.contents.bytes += input.bytes();
-        self.page.push(input);
-        if self.page.len() == bounds::PAGE_CHUNKS { self.end_page() } else { Ok(()) }
+        self.page.inputs.push(input);
+        if self.page.inputs.len() == bounds::PAGE_CHUNKS { self.end_page() } else { Ok(()) }
     }
 
     fn end_page(&mut self) -> io::Result<()> {
-        let page = encode(&Page(std::mem::take(&mut self.page)));
+        let page = std::mem::take(&mut self.page).encode();
         self.contents.page_refs.push(BlobRef::of(&page));
         self.pages.write_all(&page)
     }
@@ -344,7 +352,7 @@ impl Draft {
     /// # Errors
     /// Returns the system's error if the disk is full.
     pub fn pages(&mut self) -> io::Result<Vec<BlobRef>> {
-        if !self.page.is_empty() {
+        if !self.page.inputs.is_empty() {
             self.end_page()?;
         }
         Ok(self.contents.page_refs.clone())
@@ -390,6 +398,7 @@ impl Draft {
         write(inputs::CUTTING, cutting)?;
         write(super::runs::WRONG_BELOW, demands.wrong_below.as_ref().map(encode))?;
         write(super::runs::SERVES, demands.serves.as_ref().map(encode))?;
+        write(super::runs::UNBOUNDED, demands.is_unbounded.then(Vec::new))?;
         self.pages.flush()?;
         for entry in fs::read_dir(self.dir.path())? {
             sync(&entry?.path())?;
@@ -416,6 +425,42 @@ pub impl Draft {
     /// True if the input of a chunk is too long for the chunk table, and no whole file.
     fn has_blobs(&self) -> bool {
         self.contents.has_blobs
+    }
+
+    /// Returns the file to which the blob of the next chunk's tree is to be written, at its position.
+    fn begin_tree(&mut self) -> io::Result<Arc<File>> {
+        let Copies { file, end, .. } = self.copies()?;
+        (&**file).seek(SeekFrom::Start(*end)).map(|_| Arc::clone(file))
+    }
+
+    /// Gives the next chunk the tree that was written since [`DraftExt::begin_tree`]. `blobs` are the
+    /// tree's others, which [`Draft::data`] has added. Either all chunks have trees, or none.
+    fn end_tree(&mut self, blobs: &[BlobRef]) -> io::Result<()> {
+        let Copies { number, file, end } = self.copies()?;
+        let (offset, len) = (*end, (&**file).stream_position()? - *end);
+        let blob = Blob::File { file: Arc::clone(file), offset, len };
+        let tree = if len <= bounds::INLINE_INPUT as u64 {
+            ChunkInput::Inline(blob.read(0, len as usize)?)
+        } else {
+            *end += len;
+            let location = BlobLocation { blob: blob.name()?, file: *number, offset };
+            self.contents.locations.push(location);
+            ChunkInput::Blob(location.blob)
+        };
+        let bytes = blobs.iter().map(|blob| blob.len).sum();
+        self.contents.bytes += len + bytes;
+        self.page.trees.push(TreeRef { tree, blobs: blobs.len() as u16, bytes });
+        Ok(())
+    }
+
+    /// True if a blob of the job is too long for the releases.
+    fn is_large(&self) -> bool {
+        self.contents.locations.iter().any(|it| it.blob.len > bounds::BLOB_BYTES)
+    }
+
+    /// Returns the name of the first `len` bytes of one of the user's files. Blocks.
+    fn name_of(&self, file: &Arc<File>, len: u64) -> io::Result<BlobRef> {
+        self.hashes.name(&Blob::File { file: Arc::clone(file), offset: 0, len })
     }
 
     /// Stores how the input was cut. A chunk that exceeds a limit then does not end the job, since

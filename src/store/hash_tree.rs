@@ -1,23 +1,52 @@
 //! Verification of individual pieces of a blob, using the blob's BLAKE3 hash tree. The root of the
 //! tree is the blob's identifier. Storage of bytes and hashes is the caller's task.
 
-use std::io::{self, Cursor};
+use std::io::{self, BufReader, Cursor, Read, Write};
 
 use bao_tree::blake3::Hash;
 use bao_tree::io::BaoContentItem;
-use bao_tree::io::sync::{DecodeResponseIter, Outboard, ReadAt, encode_ranges_validated};
+use bao_tree::io::sync::{
+    DecodeResponseIter, Outboard, OutboardMut, ReadAt, encode_ranges_validated, outboard,
+    outboard_post_order,
+};
 use bao_tree::{BaoTree, BlockSize, ChunkNum, ChunkRanges, TreeNode};
 use blob_exchange::Layout;
-use essaim_base::blob::{GROUP_BYTES, encoded_most};
-use essaim_jobs::BlobRef;
+use essaim_base::blob::{Blob, GROUP_BYTES, PIECE, encoded_most};
+use essaim_jobs::{BlobId, BlobRef};
 
 /// Two sibling hashes in a hash tree, with their parent node.
 pub(super) type Pair = (TreeNode, (Hash, Hash));
 
 /// Returns the structure of a blob's hash tree, without the hashes.
 pub(super) fn of(name: BlobRef) -> BaoTree {
+    of_len(name.len)
+}
+
+pub(super) fn of_len(len: u64) -> BaoTree {
     // A BLAKE3 chunk has 2^10 bytes.
-    BaoTree::new(name.len, BlockSize::from_chunk_log(GROUP_BYTES.ilog2() as u8 - 10))
+    BaoTree::new(len, BlockSize::from_chunk_log(GROUP_BYTES.ilog2() as u8 - 10))
+}
+
+/// Reads a blob, writes the inner nodes of its tree in post-order, and returns its name.
+pub(super) fn in_post_order(blob: &Blob, to: impl Write) -> io::Result<BlobRef> {
+    let root = outboard_post_order(reader(blob), of_len(blob.len()), to)?;
+    Ok(BlobRef { id: BlobId(*root.as_bytes()), len: blob.len() })
+}
+
+/// Reads a blob, passes the inner nodes of its tree to `to`, and returns its name.
+pub(super) fn compute(blob: &Blob, to: impl OutboardMut) -> io::Result<BlobRef> {
+    let root = outboard(reader(blob), of_len(blob.len()), to)?;
+    Ok(BlobRef { id: BlobId(*root.as_bytes()), len: blob.len() })
+}
+
+fn reader(blob: &Blob) -> impl Read {
+    struct Reader<'a>(&'a Blob, u64);
+    impl Read for Reader<'_> {
+        fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+            self.0.read_at(into, self.1).inspect(|read| self.1 += *read as u64)
+        }
+    }
+    BufReader::with_capacity(PIECE, Reader(blob, 0))
 }
 
 pub(super) fn root(name: BlobRef) -> Hash {

@@ -12,8 +12,11 @@ use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, TABLE_BYTES};
-use essaim_jobs::{BlobId, BlobRef, ChunkInput, Manifest, Page, decode};
+use essaim_jobs::tree::{TablePage, Tree};
+use essaim_jobs::{BlobId, BlobRef, ChunkInput, Manifest};
 use essaim_os::file::AtOffset;
+
+use super::Hashes;
 
 pub(super) const PROGRAM: &str = "program";
 pub(super) const PAGES: &str = "pages";
@@ -176,13 +179,13 @@ impl Table {
         Blob::File { file: Arc::clone(&self.file), offset, len: self.pages[number].len }
     }
 
-    /// Reads and verifies a page, and returns the inputs of its chunks.
-    pub fn page(&self, number: usize) -> io::Result<Vec<ChunkInput>> {
-        let bytes = self.blob(number).read(0, Page::MAX_BYTES)?;
+    /// Reads and verifies a page.
+    pub fn page(&self, number: usize) -> io::Result<TablePage> {
+        let bytes = self.blob(number).read(0, TablePage::MAX_BYTES)?;
         if !self.pages[number].names(&bytes) {
             return Err(io::Error::new(ErrorKind::InvalidData, "a cached chunk table is corrupt"));
         }
-        decode(&bytes, Page::MAX_BYTES).map(|Page(inputs)| inputs).map_err(io::Error::other)
+        TablePage::decode(&bytes).map_err(io::Error::other)
     }
 }
 
@@ -224,13 +227,12 @@ impl Inputs {
     /// page of the chunk table shows it.
     #[must_use]
     pub fn mean_bytes(&self) -> u64 {
-        let page =
-            self.table.pages.first().and_then(|_| self.table.blob(0).read(0, Page::MAX_BYTES).ok());
-        let Some(Page(inputs)) = page.and_then(|it| decode(&it, Page::MAX_BYTES).ok()) else {
-            return 0;
-        };
-        let blobs = inputs.iter().filter_map(ChunkInput::blob);
-        let bytes = blobs.map(|blob| blob.len).fold(0, u64::saturating_add);
+        let page = self.table.pages.first().and_then(|_| self.table.page(0).ok());
+        let TablePage { inputs, trees } = page.unwrap_or_default();
+        let blobs =
+            inputs.iter().chain(trees.iter().map(|it| &it.tree)).filter_map(ChunkInput::blob);
+        let lengths = blobs.map(|blob| blob.len).chain(trees.iter().map(|tree| tree.bytes));
+        let bytes = lengths.fold(0, u64::saturating_add);
         bytes.checked_div(inputs.len() as u64).unwrap_or(0)
     }
 
@@ -326,6 +328,37 @@ impl Inputs {
 
 #[ext(InputsExt)]
 pub impl Inputs {
+    /// Calls `each` with the index of each chunk that `is_wanted`, and with all blobs of its own. Blocks.
+    fn for_each_chunk(
+        &self,
+        is_wanted: impl Fn(u32) -> bool,
+        mut each: impl FnMut(u32, Vec<BlobRef>),
+    ) -> io::Result<()> {
+        for number in 0..self.table.pages.len() {
+            let TablePage { inputs, trees } = self.table.page(number)?;
+            let first = (number * essaim_jobs::bounds::PAGE_CHUNKS) as u32;
+            for (chunk, input) in (first..).zip(inputs).filter(|(chunk, _)| is_wanted(*chunk)) {
+                let tree = trees.get((chunk - first) as usize);
+                let own = input.blob().into_iter().chain(tree.and_then(|it| it.tree.blob()));
+                let others = match tree.filter(|it| it.blobs > 0).map(|it| &it.tree) {
+                    None => None,
+                    Some(ChunkInput::Inline(bytes)) => Some(Blob::Memory(bytes.clone())),
+                    Some(other) => other.blob().and_then(|name| self.find(&name.id)),
+                };
+                let read =
+                    |blob: Blob| Tree::read(blob.len(), |at, len| blob.read(at, len as usize));
+                let others = others.map(read).transpose()?.unwrap_or_default().blobs;
+                each(chunk, own.chain(others).collect());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the hashes of the home in which the job is.
+    fn hashes(&self) -> Hashes {
+        Hashes::of(self.dir.ancestors().nth(2).unwrap_or(&self.dir))
+    }
+
     /// Returns what [`DraftExt::set_cutting`](super::DraftExt::set_cutting) has stored.
     fn cutting(&self) -> Option<Vec<u8>> {
         whole::read(self.dir.join(CUTTING), TABLE_BYTES).ok()

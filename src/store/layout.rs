@@ -16,6 +16,8 @@ pub(super) const TURN: &str = "turn";
 pub(super) const JOBS: &str = "jobs";
 pub(super) const KEPT: &str = "kept";
 pub(super) const BLOBS: &str = "blobs";
+/// Name of the folder with the hashes of the user's heavy files, and with the record of their holders.
+pub(super) const HASHES: &str = "hashes";
 pub(super) const PAST: &str = "past";
 pub(super) const CONTROL: &str = "control";
 pub(super) const PEERS: &str = "peers";
@@ -42,13 +44,14 @@ pub(super) const SLURM: &str = "slurm";
 /// Name of the file with the work that the node has done.
 pub(super) const HISTORY: &str = "history";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 21] = [
+pub(super) const NAMES: [&str; 22] = [
     STORE,
     LOCK,
     TURN,
     JOBS,
     KEPT,
     BLOBS,
+    HASHES,
     PAST,
     CONTROL,
     PEERS,
@@ -68,6 +71,8 @@ pub(super) const NAMES: [&str; 21] = [
 
 /// Name of the file with the outputs in a job's folder.
 pub(super) const OUTPUTS: &str = "outputs";
+/// Name of the folder in a job's folder for the heavy outputs that are being fetched.
+pub(super) const ARRIVING: &str = "arriving";
 /// Name of the file that contains the seed of the author's key. The file exists only if the job was
 /// submitted with another key than the home's own.
 pub(super) const AUTHOR_KEY: &str = "author.key";

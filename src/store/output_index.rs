@@ -53,7 +53,7 @@ pub(super) struct OutputIndex {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OutputEntry {
     pub offset: u64,
-    pub len: u32,
+    pub len: u64,
     /// Index of the worker that produced the output.
     pub worker: u32,
     /// Processor time of the chunk in microseconds; 0 if unknown.

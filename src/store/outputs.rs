@@ -15,10 +15,10 @@ use essaim_base::private_files;
 use essaim_jobs::{IntervalSet, JobId, NodeId};
 use essaim_os::file::AtOffset;
 
-use super::layout::OUTPUTS;
+use super::layout::{ARRIVING, OUTPUTS};
 use super::output_index::{IndexPart, Output, OutputEntry, OutputIndex, OutputState, Workers};
 use super::rows::{Batch, BatchDigest, Placed};
-use super::{Runs, SealedOutput, Store, StoreError, result_cache};
+use super::{BlobCache, BlobCacheExt, Runs, SealedOutput, Store, StoreError, result_cache};
 
 /// Description of a chunk whose output is final.
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +69,8 @@ pub struct Outputs {
     /// True if later jobs may reuse the outputs.
     cacheable: bool,
     runs: Runs,
+    /// Heavy outputs that are on their way, once there has been one.
+    arriving: Mutex<Option<Arc<BlobCache>>>,
     index: Mutex<OutputIndex>,
     changed: Condvar,
 }
@@ -169,6 +171,7 @@ impl Outputs {
             job,
             cacheable: false,
             runs: Runs::default(),
+            arriving: Mutex::default(),
             index: Mutex::new(index),
             changed: Condvar::new(),
         }
@@ -231,7 +234,7 @@ impl Outputs {
             bytes: Blob::File {
                 file: Arc::clone(&self.file),
                 offset: entry.offset,
-                len: u64::from(entry.len),
+                len: entry.len,
             },
             worker: index.workers.all[entry.worker as usize],
             failed: entry.failed,
@@ -318,7 +321,7 @@ impl Outputs {
                 excluded.push(batch.outputs.len() as u32);
             }
             let len = output.bytes.len();
-            batch.outputs.push((output.chunk, len as u32, workers.number(output.worker)));
+            batch.outputs.push((output.chunk, len, workers.number(output.worker)));
             if piece.len() as u64 + len > PIECE as u64 {
                 self.append(&piece, &mut at, &mut hasher)?;
                 piece.clear();
@@ -442,6 +445,19 @@ pub impl Outputs {
         let entries = vec![OutputEntry::default(); chunks as usize];
         let index = OutputIndex { entries, ..OutputIndex::default() };
         Outputs { runs: Runs::open(dir), ..Outputs::of(Arc::new(file), job, index) }
+    }
+
+    /// Returns the place for heavy outputs on their way, whose pieces outlast this process. Blocks.
+    fn arriving(&self) -> io::Result<Arc<BlobCache>> {
+        let mut arriving = self.arriving.locked();
+        let dir = self.runs.dir().ok_or(io::ErrorKind::NotFound)?.join(ARRIVING);
+        let open = || BlobCache::new(&dir, u64::MAX / 4).map(Arc::new);
+        arriving.clone().map_or_else(open, Ok).inspect(|cache| *arriving = Some(Arc::clone(cache)))
+    }
+
+    /// Returns the bytes that have arrived of the heavy outputs on their way, and their total length.
+    fn arrived(&self) -> (u64, u64) {
+        self.arriving.locked().as_ref().map_or((0, 0), |cache| cache.arriving(None))
     }
 
     /// Returns the outputs that became final after the first `skipped` ones.

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use bao_tree::blake3::Hash;
-use bao_tree::io::sync::Outboard;
+use bao_tree::io::sync::{Outboard, OutboardMut};
 use bao_tree::{BaoTree, TreeNode};
 use blob_exchange::Layout;
 use bytes::Bytes;
@@ -24,7 +24,7 @@ use essaim_base::blob::{Blob, PieceError, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{BlobRef, IntervalSet};
-use essaim_os::file::{AtOffset, allow_holes, sync};
+use essaim_os::file::{AtOffset, Stamp, allow_holes, stamp, sync};
 
 use super::hash_tree;
 
@@ -37,6 +37,8 @@ pub struct PartialBlob {
     pub(super) paths: [PathBuf; 2],
     /// Indices of the stored pieces. Unknown until the files have been read and verified.
     have: OnceLock<Mutex<IntervalSet>>,
+    /// State of the file with the bytes when the blob was found complete.
+    completed: OnceLock<Option<Stamp>>,
     /// Disk space of the blob while it is in use. The cache counts the bytes of other blobs itself.
     space: Mutex<Option<Weak<dyn Space>>>,
 }
@@ -59,14 +61,47 @@ impl PartialBlob {
         let layout = Layout::of(name.len).ok_or(io::ErrorKind::FileTooLarge)?;
         let paths =
             ["part", "tree"].map(|kind| dir.join(format!("{}.{kind}", PartialBlob::stem(&name))));
+        let have = if paths[0].exists() { OnceLock::new() } else { Mutex::default().into() };
         for (path, len) in paths.iter().zip([name.len, hash_tree::of(name).outboard_size()]) {
             let file = private_files::options().create(true).truncate(false).open(path)?;
             // Sparse if the file system supports that: a full disk is noticed when a piece is
             // written.
             allow_holes(&file);
-            file.set_len(len)?;
+            if file.metadata()?.len() != len {
+                file.set_len(len)?;
+            }
         }
-        Ok(PartialBlob { name, layout, paths, have: OnceLock::new(), space: Mutex::default() })
+        let (completed, space) = Default::default();
+        Ok(PartialBlob { name, layout, paths, have, completed, space })
+    }
+
+    /// Opens a blob whose files this process has just written as a whole.
+    pub(super) fn written(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
+        let blob = PartialBlob::create(dir, name)?;
+        let have = Mutex::new((0..blob.layout.pieces()).into());
+        Ok(PartialBlob { have: have.into(), ..blob }).inspect(PartialBlob::verify)
+    }
+
+    /// Writes the hash tree of a blob to a file in the form that this type has, and returns the blob's
+    /// name.
+    pub(super) fn write_tree(blob: &Blob, file: File) -> io::Result<BlobRef> {
+        let tree = hash_tree::of_len(blob.len());
+        hash_tree::compute(blob, Hashes { root: [0; 32].into(), tree, file })
+    }
+
+    /// True if the blob is complete, and nothing has written to its file since.
+    pub(super) fn is_untouched(&self) -> bool {
+        self.completed.get().is_some_and(|then| then.is_some() && *then == self.stamp())
+    }
+
+    /// Returns the state of the file with the bytes, in which a further name changes nothing.
+    fn stamp(&self) -> Option<Stamp> {
+        Some(Stamp { changed: None, ..stamp(&self.paths[0].metadata().ok()?) })
+    }
+
+    /// Returns about the number of the bytes that have arrived. Does not wait for their verification.
+    pub(super) fn arrived(&self) -> Option<u64> {
+        Some((self.have.get()?.locked().len() * self.layout.bytes(0)).min(self.name.len))
     }
 
     /// Reserves disk space for each piece that arrives from now on, as long as `space` exists.
@@ -76,7 +111,9 @@ impl PartialBlob {
 
     /// Reads and verifies all stored bytes. Only the first call does so; others wait for its end.
     pub(super) fn verify(&self) {
-        drop(self.lock());
+        if self.is_complete() {
+            self.completed.get_or_init(|| self.stamp());
+        }
     }
 
     /// Returns the indices of the pieces whose stored bytes are valid.
@@ -104,7 +141,7 @@ impl PartialBlob {
     /// True if every piece of the blob is stored.
     #[must_use]
     pub fn is_complete(&self) -> bool {
-        self.have().len() == u64::from(self.layout.pieces())
+        self.lock().len() == u64::from(self.layout.pieces())
     }
 
     /// Returns the complete blob, if every piece is stored and the file can be opened.
@@ -184,10 +221,9 @@ impl Pieces for PartialBlob {
         let (data, hashes) = self.files().map_err(disk)?;
         // Concurrent writes of one piece are harmless, since both have verified, equal bytes.
         data.write_all_at(&bytes, self.layout.range(piece).start).map_err(disk)?;
-        for (node, pair) in pairs {
-            hashes.save(node, &pair).map_err(disk)?;
-        }
+        hashes.write(&pairs).map_err(disk)?;
         self.lock().insert(piece..piece + 1);
+        self.verify();
         Ok(())
     }
 }
@@ -202,10 +238,27 @@ struct Hashes {
 }
 
 impl Hashes {
-    fn save(&self, node: TreeNode, (left, right): &(Hash, Hash)) -> io::Result<()> {
-        let Some(at) = self.tree.pre_order_offset(node) else { return Ok(()) };
-        let pair: Vec<u8> = [*left.as_bytes(), *right.as_bytes()].concat();
-        self.file.write_all_at(&pair, at * 64)
+    /// Saves nodes, and those that are neighbours in the file with one call.
+    fn write(&self, pairs: &[hash_tree::Pair]) -> io::Result<()> {
+        let placed = |(node, (left, right)): &hash_tree::Pair| {
+            Some((self.tree.pre_order_offset(*node)?, [*left.as_bytes(), *right.as_bytes()]))
+        };
+        let placed: Vec<_> = pairs.iter().filter_map(placed).collect();
+        placed.chunk_by(|(at, _), (next, _)| at + 1 == *next).try_for_each(|row| {
+            let bytes: Vec<u8> =
+                row.iter().flat_map(|(_, pair)| pair.as_flattened()).copied().collect();
+            self.file.write_all_at(&bytes, row[0].0 * 64)
+        })
+    }
+}
+
+impl OutboardMut for Hashes {
+    fn save(&mut self, node: TreeNode, pair: &(Hash, Hash)) -> io::Result<()> {
+        self.write(&[(node, *pair)])
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

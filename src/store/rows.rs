@@ -69,7 +69,7 @@ pub struct Batch {
     /// Offset of the batch in the job's output file, in bytes.
     pub offset: u64,
     /// List of outputs: chunk number, length in bytes, and index of the worker in `workers`.
-    pub outputs: Vec<(u32, u32, u32)>,
+    pub outputs: Vec<(u32, u64, u32)>,
     /// Workers that ran the chunks of the batch.
     pub workers: Vec<NodeId>,
     /// Positions of the permanently failed chunks in `outputs`. They are ascending, and are stored
@@ -81,13 +81,13 @@ pub struct Batch {
 impl Batch {
     /// Returns the offset after the batch in the job's output file, in bytes.
     pub fn end(&self) -> u64 {
-        self.offset + self.outputs.iter().map(|(_, len, _)| u64::from(*len)).sum::<u64>()
+        self.offset + self.outputs.iter().map(|(_, len, _)| len).sum::<u64>()
     }
 
     /// Returns the outputs of the batch, each with its offset.
     pub(super) fn placed(&self) -> impl Iterator<Item = Placed> {
         self.outputs.iter().scan(self.offset, |end, &(chunk, len, worker)| {
-            let offset = std::mem::replace(end, *end + u64::from(len));
+            let offset = std::mem::replace(end, *end + len);
             Some(Placed { chunk, offset, len, worker })
         })
     }
@@ -104,7 +104,7 @@ pub(super) struct Placed {
     pub chunk: u32,
     /// Offset of the output in the file, in bytes.
     pub offset: u64,
-    pub len: u32,
+    pub len: u64,
     /// Index of the worker that produced the output, in the batch's list of workers.
     pub worker: u32,
 }
@@ -112,7 +112,7 @@ pub(super) struct Placed {
 impl Placed {
     /// Returns the offset after the output, in bytes.
     pub fn end(&self) -> u64 {
-        self.offset + u64::from(self.len)
+        self.offset + self.len
     }
 }
 

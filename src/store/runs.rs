@@ -34,6 +34,8 @@ const ORIGINS: &str = "origins";
 pub(super) const WRONG_BELOW: &str = "wrong-below";
 /// Name of the file with the encoded identifier of the job that this one serves.
 pub(super) const SERVES: &str = "serves";
+/// Name of the empty file that a job has if its outputs may exceed the limit in its manifest.
+pub(super) const UNBOUNDED: &str = "unbounded";
 /// Beginning of the name of a file with the outputs of a chunk's parts. The index of the chunk follows.
 pub(super) const PARTS: &str = "parts-";
 /// Name of the file with the encoded [`Tabs`].
@@ -202,6 +204,11 @@ pub impl Runs {
     /// True if [`Runs::add_tab`] was called for the job. Reads the disk.
     fn is_helped(&self) -> bool {
         self.dir.as_ref().is_some_and(|dir| dir.join(HELPED).exists())
+    }
+
+    /// True if the job's user has set no limit on its outputs. Reads the disk.
+    fn is_unbounded(&self) -> bool {
+        self.dir.as_ref().is_some_and(|dir| dir.join(UNBOUNDED).exists())
     }
 
     /// Stores the evidence that the job has earned. An error is only logged.

@@ -20,7 +20,9 @@ use super::home::read_key;
 use super::inputs::{COMMAND, Files, Inputs, NOTES, PROGRAM, shortened};
 use super::layout::{AUTHOR_KEY, JOBS, job_dir, jobs_in, unless_missing};
 use super::rows::JobRow;
-use super::{CacheKey, Home, HomeError, Outputs, Store, StoreError, cache_lookup, result_cache};
+use super::{
+    CacheKey, Hashes, Home, HomeError, Outputs, Store, StoreError, cache_lookup, result_cache,
+};
 
 /// Prefix of the folder name of a job that is still being prepared.
 pub(super) const DRAFT: &str = ".draft-";
@@ -151,7 +153,7 @@ impl SavedJob {
 
     /// True if the job's data files have not changed since the job was submitted. The files are
     /// read in place.
-    fn data_is_unchanged(self) -> bool {
+    fn data_is_unchanged(self, hashes: &Hashes) -> bool {
         let manifest = &self.row.manifest.body;
         // The time is rounded down, and an archive is often packed within the same millisecond.
         let submitted = UNIX_EPOCH + Duration::from_millis(manifest.created_ms.saturating_add(1));
@@ -162,7 +164,7 @@ impl SavedJob {
             let untouched =
                 file.metadata().and_then(|about| about.modified()).is_ok_and(|at| at < submitted);
             // The file may also have changed between its hashing and the submission.
-            untouched && blob.name().ok() == Some(data.blob)
+            untouched && hashes.name(&blob).ok() == Some(data.blob)
         })
     }
 
@@ -236,7 +238,8 @@ impl SavedJob {
     /// Returns an error if the database cannot be written. A file that cannot be deleted is deleted
     /// when the home is opened again.
     pub fn remove(home: &Home, job: JobId) -> Result<(), StoreError> {
-        let is_unchanged = |row| SavedJob::of_row(home, job, row).data_is_unchanged();
+        let hashes = Hashes::of(home.dir());
+        let is_unchanged = |row| SavedJob::of_row(home, job, row).data_is_unchanged(&hashes);
         let is_kept = result_cache::keep(home.store(), home.dir(), job, is_unchanged);
         let is_kept = is_kept.unwrap_or_else(|error| {
             tracing::warn!(%error, "the outputs of a job are not cached");

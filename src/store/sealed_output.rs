@@ -5,10 +5,12 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
+use easy_ext::ext;
 use essaim_base::blob::Blob;
 use essaim_jobs::archive::{Entry, Index, malformed};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{STDERR, STDERR_BYTES, archive_range};
+use essaim_jobs::tree::{ATTRIBUTES, Kind, Tree};
 use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode, legacy};
 
 /// Final (sealed) output of a chunk, stored safely by the author.
@@ -56,9 +58,7 @@ impl SealedOutput {
     /// # Errors
     /// Returns the system's error if the disk cannot be read.
     pub fn printed(&self) -> io::Result<Blob> {
-        let archive = if self.failed { None } else { archive(&self.bytes)? };
-        let end = archive.map_or(self.bytes.len(), |archive| archive.start);
-        Ok(self.bytes.part(0, end))
+        if self.failed { Ok(self.bytes.clone()) } else { printed(&self.bytes) }
     }
 
     /// Returns the parts of the output that the program has not printed. Blocks.
@@ -84,24 +84,47 @@ impl Written {
     /// Returns the system's error if the disk cannot be read, or [`io::ErrorKind::InvalidData`] if
     /// no worker can have made such an output.
     pub fn of(output: &Blob) -> io::Result<Written> {
-        let Some(Range { start, end }) = archive(output)? else { return Ok(Written::default()) };
-        let archive = output.part(start, end - start);
-        let Index(entries) = Index::read(archive.len(), |at, len| archive.read(at, len as usize))?;
-        let paths = entries.iter().map(|entry| entry.path.as_str()).filter(|path| *path != STDERR);
-        check_names(paths).map_err(|_| malformed())?;
-        let (mut written, mut at) = (Written::default(), 0);
-        for Entry { path, len } in entries {
-            let content = archive.part(at, len);
-            at += len;
-            if path.as_str() == STDERR {
-                let bytes = content.read(0, STDERR_BYTES)?;
-                written.stderr = String::from_utf8_lossy(&bytes).into_owned();
-            } else {
-                written.files.push((path.as_str().to_owned(), content));
-            }
-        }
-        Ok(written)
+        parts(output).map(|(written, _)| written)
     }
+}
+
+#[ext(SealedOutputExt)]
+pub impl SealedOutput {
+    /// Works as [`SealedOutput::written`] does. Also returns the tree of the files, which is empty unless
+    /// the job has trees.
+    fn written_tree(&self) -> io::Result<(Written, Tree)> {
+        if self.failed { Ok(Default::default()) } else { parts(&self.bytes) }
+    }
+}
+
+/// Reads the parts of an output that the program has not printed, and the tree of its files.
+fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
+    let Some(Range { start, end }) = archive(output)? else { return Ok(Default::default()) };
+    let archive = output.part(start, end - start);
+    let Index(entries) = Index::read(archive.len(), |at, len| archive.read(at, len as usize))?;
+    let (mut written, mut tree, mut at) = (Written::default(), None, 0);
+    for Entry { path, len } in entries {
+        let content = archive.part(at, len);
+        at += len;
+        if path.as_str() == STDERR {
+            let bytes = content.read(0, STDERR_BYTES)?;
+            written.stderr = String::from_utf8_lossy(&bytes).into_owned();
+        } else if path.as_str() == ATTRIBUTES && tree.is_none() {
+            tree = Some(Tree::read(len, |at, len| content.read(at, len as usize))?);
+        } else {
+            written.files.push((path.as_str().to_owned(), content));
+        }
+    }
+    let tree = tree.unwrap_or_default();
+    let others = tree.entries.iter().filter(|entry| !matches!(entry.kind, Kind::File(..)));
+    let files = written.files.iter().map(|(path, _)| path.as_str());
+    check_names(files.chain(others.map(|entry| entry.path.as_str()))).map_err(|_| malformed())?;
+    Ok((written, tree))
+}
+
+/// Returns the part of an output that the program has printed.
+pub(super) fn printed(output: &Blob) -> io::Result<Blob> {
+    Ok(output.part(0, archive(output)?.map_or(output.len(), |archive| archive.start)))
 }
 
 /// Returns the range of the archive in an output, if there is one.

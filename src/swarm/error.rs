@@ -69,7 +69,7 @@ pub enum Error {
     #[error("a data file cannot have the name {0:?}")]
     DataName(String),
     /// A data file is too large.
-    #[error("{path} has {bytes} bytes; the maximum is {max}", max = bounds::BLOB_BYTES)]
+    #[error("{path} has {bytes} bytes; the maximum is {max}", max = bounds::FILE_BYTES)]
     DataTooLarge {
         /// Path of the data file that is too large.
         path: PathBuf,

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use essaim_base::blob::HEAVY_BYTES;
 use essaim_base::description::Description;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::{BlobRef, JobOptions, Mount, bounds};
@@ -59,10 +60,13 @@ fn mount(name: &str, path: &Path, draft: &mut Draft) -> Result<Mount, Error> {
     let unread = |source| Error::Read { path: path.to_owned(), source };
     let file = Arc::new(File::open(path).map_err(unread)?);
     let number = draft.file(path, Arc::clone(&file)).map_err(unread)?;
-    let blob = BlobRef::of_reader(&*file).map_err(unread)?;
-    if blob.len > bounds::BLOB_BYTES {
-        return Err(Error::DataTooLarge { path: path.to_owned(), bytes: blob.len });
-    }
+    let blob = match file.metadata().map_err(unread)?.len() {
+        bytes if bytes > bounds::FILE_BYTES => {
+            return Err(Error::DataTooLarge { path: path.to_owned(), bytes });
+        }
+        len @ HEAVY_BYTES.. => draft.name_of(&file, len).map_err(unread)?,
+        _ => BlobRef::of_reader(&*file).map_err(unread)?,
+    };
     draft.data(blob, number);
     let name = name.to_owned().try_into().map_err(|_| Error::DataName(name.to_owned()))?;
     Ok(Mount { name, blob })

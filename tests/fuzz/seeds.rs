@@ -11,6 +11,7 @@ use essaim_guest::codec;
 use essaim_jobs::archive::{Entry, Index};
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::output::{STDERR, to_tail};
+use essaim_jobs::tree::{self, Content, Kind, Tree};
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, ChunkInput, ChunkSet, FailureKind, FailureNote, JobId,
     JobOptions, Keypair, Leaf, Limits, Manifest, Mount, NodeId, OutFile, Page, Receipt, Results,
@@ -39,6 +40,7 @@ fn of(name: &str) -> Vec<Vec<u8>> {
         "manifest" => [0, 1, 40].map(|data| encode(&manifest(data))).into(),
         "page" => pages(),
         "archive" => archives().iter().map(encode).collect(),
+        "tree" => trees(),
         "output" => outputs(),
         "results" => [0, 1, 3].map(|leaves| encode(&results(leaves))).into(),
         "receipt" => [0, 1, 3].map(|leaves| encode(&results(leaves).receipt)).into(),
@@ -115,6 +117,20 @@ fn tab_messages() -> Vec<Vec<u8>> {
         [&(head.len() as u32).to_le_bytes(), head.as_bytes(), payload.as_bytes()].concat()
     };
     messages.map(encoded).into()
+}
+
+fn trees() -> Vec<Vec<u8>> {
+    let path = |text: &str| text.to_owned().try_into().unwrap();
+    let entries = [
+        ("a/b", Kind::File(Content::Packed(3), true)),
+        ("a/c", Kind::Link(path("../d"))),
+        ("d", Kind::Folder),
+        ("e", Kind::File(Content::Blob(0), false)),
+    ];
+    let entries = entries.map(|(at, kind)| tree::Entry { path: path(at), age: 7, kind }).into();
+    let tree =
+        Tree { blobs: vec![BlobRef::of(b"e")], entries, moved: vec![(path("/a/"), path("./a/"))] };
+    vec![Tree::default().to_end(), [b"abc".to_vec(), tree.to_end()].concat()]
 }
 
 fn archives() -> [Index; 4] {

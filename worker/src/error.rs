@@ -245,6 +245,12 @@ pub enum Failure {
         /// Maximum memory of one chunk on this machine, in bytes.
         bytes: u64,
     },
+    /// The files of the chunk need more space than this machine has, or gives to a chunk.
+    #[error("this machine has no room for the chunk's files: {message}")]
+    NoRoom {
+        /// Error message of the failed write.
+        message: String,
+    },
     /// The program exceeded the output limit.
     #[error("the program's output is longer than its limit of {bytes} bytes")]
     OutputTooLarge {
@@ -337,6 +343,7 @@ impl Failure {
             Failure::TimedOut { .. }
             | Failure::Slept { .. }
             | Failure::HostMemory { .. }
+            | Failure::NoRoom { .. }
             | Failure::Stopped
             | Failure::Sink { .. }
             | Failure::NotLoaded
@@ -392,6 +399,7 @@ impl Failure {
                 "allow more memory (--memory), or make the chunks smaller (--block)"
             }
             Failure::HostMemory { .. } => "let a machine with more memory run it",
+            Failure::NoRoom { .. } => "make room on its disk, or raise --disk there",
             Failure::OutputTooLarge { .. } => {
                 "allow more output (--max-output), or make the chunks smaller (--block)"
             }
@@ -420,6 +428,19 @@ impl Failure {
 }
 
 impl Failure {
+    /// Returns the failure of a chunk whose files this machine cannot write.
+    pub(crate) fn of_disk(error: &std::io::Error) -> Failure {
+        use std::io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+        match error.kind() {
+            StorageFull | QuotaExceeded | FileTooLarge => {
+                Failure::NoRoom { message: bounded(error) }
+            }
+            _ => Failure::Internal {
+                message: bounded(format!("the chunk's files cannot be written: {error}")),
+            },
+        }
+    }
+
     /// Converts the failure to the form sent to other nodes. The message includes the end of
     /// stderr.
     #[must_use]
@@ -467,6 +488,7 @@ impl Failure {
                 let limit = Limit { resource: Resource::Memory, value: bytes };
                 (FailureKind::PeerMemory, Some(limit))
             }
+            Failure::NoRoom { .. } => (FailureKind::DiskFull, None),
             Failure::Stopped
             | Failure::Sink { .. }
             | Failure::NotLoaded

@@ -3,11 +3,12 @@
 
 use bytes::Bytes;
 use essaim_jobs::Role;
-use essaim_wasi::{Chunk, Input, ProgramSpec};
+use essaim_wasi::{Chunk, Input, Output, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Mode;
 use crate::error::{Failure, ProgramError};
+use crate::meter::Spent;
 
 /// Identifier of a compiled program: its hash and its compilation mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -113,16 +114,13 @@ pub enum Report {
         /// Finished percentage of the chunk's work.
         percent: u8,
     },
-    /// Part of an output that is too long for one message. Sent after the chunk has run; `Finished`
-    /// brings the last part. If a part begins at 0 again, or the chunk fails, the earlier parts are
-    /// void.
+    /// Part of an output that is too long for one message. `Finished` brings the last part. If a part
+    /// begins at 0 again, or the chunk fails, the earlier parts are void.
     Part {
         /// Ticket number that identifies the chunk.
         ticket: u64,
         /// Offset of the part in the chunk's output, in bytes.
         at: u64,
-        /// Length of the chunk's whole output, in bytes.
-        len: u64,
         /// Bytes of one part of the output.
         bytes: Bytes,
     },
@@ -130,6 +128,8 @@ pub enum Report {
     Finished {
         /// Ticket number that identifies the chunk.
         ticket: u64,
+        /// Length of the parts that belong to the output, in bytes.
+        at: u64,
         /// Output of the chunk, except for parts already sent. Files can follow what the program
         /// has printed ([`essaim_jobs::output`]).
         output: Bytes,
@@ -156,4 +156,29 @@ pub enum Report {
         /// Wall-clock running time of the chunk, in microseconds.
         wall_micros: u64,
     },
+}
+
+impl Report {
+    /// Returns the last report about a chunk. An output comes with the fuel that it took.
+    pub(crate) fn last(
+        ticket: u64,
+        result: Result<(Output, Option<u64>), Failure>,
+        Spent { cpu_micros, wall_micros }: Spent,
+    ) -> Report {
+        match result {
+            Ok((Output { passed: at, bytes: output, lost_files, met_limit, .. }, fuel)) => {
+                Report::Finished {
+                    ticket,
+                    at,
+                    output,
+                    cpu_micros,
+                    wall_micros,
+                    fuel,
+                    lost_files,
+                    met_limit,
+                }
+            }
+            Err(failure) => Report::Failed { ticket, failure, cpu_micros, wall_micros },
+        }
+    }
 }

@@ -5,8 +5,6 @@
 //! costs no wake-up. A long chunk is reported as started at the second tick of the epoch, together
 //! with the reports that wait.
 
-use essaim_jobs::Role;
-use essaim_wasi::{Chunk, Input, Output, ProgramSpec, Progress, StopFlag, with_values};
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,14 +12,17 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use essaim_jobs::Role;
+use essaim_wasi::{Chunk, Disk, Input, ProgramSpec, Progress, StopFlag, with_values};
+
 use crate::admission::Lanes;
 use crate::engine::{Engine, Mode};
 use crate::error::{EngineError, Failure, ProgramError, bounded};
 use crate::limits::OnTurn;
 use crate::message::{Compilation, ProgramId, Report, Request};
-use crate::meter::{Meter, Spent};
+use crate::meter::Meter;
 use crate::module::PROGRAM_BYTES;
-use crate::program::{Gave, Program};
+use crate::program::{Hooks, Program};
 use crate::stack::THREAD_STACK_BYTES;
 
 /// Maximum number of programs loaded or being compiled in a worker.
@@ -51,6 +52,8 @@ struct Shared {
     /// Flags that interrupt running chunks, one flag per thread. Changed with the queue locked.
     stops: Vec<StopFlag>,
     report: Box<dyn Fn(Vec<Report>) + Send + Sync>,
+    /// Disk for the files of chunks whose jobs have one.
+    disk: Disk,
 }
 
 #[derive(Default)]
@@ -134,7 +137,8 @@ impl Pool {
         threads: usize,
         report: impl Fn(Vec<Report>) + Send + Sync + 'static,
     ) -> Result<Pool, EngineError> {
-        let shared = Shared::new(engine, threads, report)?;
+        let disk: Disk = Arc::new(|| Ok((Arc::new(tempfile::tempfile()?), u64::MAX)));
+        let shared = Shared::new(engine, threads, disk, report)?;
         let (compiler, programs) = sync_channel(PROGRAMS);
         std::thread::Builder::new()
             .name("essaim-compile".to_owned())
@@ -152,9 +156,10 @@ impl Pool {
         engine: Engine,
         id: ProgramId,
         program: &Program,
+        disk: Disk,
         report: impl Fn(Vec<Report>) + Send + Sync + 'static,
     ) -> Result<Pool, EngineError> {
-        let shared = Shared::new(engine, 1, report)?;
+        let shared = Shared::new(engine, 1, disk, report)?;
         let loading = Loading { program: Some(program.clone()), open: true, held: Vec::new() };
         shared.queue().programs.insert(id, loading);
         Ok(Pool { shared, compiler: None })
@@ -238,6 +243,7 @@ impl Shared {
     fn new(
         engine: Engine,
         threads: usize,
+        disk: Disk,
         report: impl Fn(Vec<Report>) + Send + Sync + 'static,
     ) -> Result<Arc<Shared>, EngineError> {
         let threads = threads.max(1);
@@ -252,6 +258,7 @@ impl Shared {
             }),
             stops: (0..threads).map(|_| StopFlag::default()).collect(),
             report: Box::new(report),
+            disk,
         }))
     }
 
@@ -438,6 +445,7 @@ impl Shared {
         let outbox = Arc::new(Outbox {
             shared: self.clone(),
             pending: Mutex::default(),
+            sending: Mutex::default(),
             progress: Progress::default(),
         });
         let on_turn: OnTurn = {
@@ -449,29 +457,20 @@ impl Shared {
         while let Some(Item { work, chunk }) = self.next(me) {
             let (ticket, stop) = (chunk.ticket, &self.stops[me]);
             outbox.begin(ticket);
-            let (on_turn, progress) = (Some(on_turn.clone()), outbox.progress.clone());
-            let result = with_values(&work.spec, work.role, &chunk).map_err(Failure::from);
-            let result = result.and_then(|job| {
-                work.program.execute(&job, work.role, chunk, stop, on_turn, progress)
-            });
-            let Spent { cpu_micros, wall_micros } = meter.lap();
-            let due = meter.read_at() - sent >= REPORT_EVERY;
-            let report = match result {
-                Ok(Gave {
-                    output: Output { bytes: output, lost_files, met_limit, .. },
-                    fuel,
-                    ..
-                }) => Report::Finished {
-                    ticket,
-                    output,
-                    cpu_micros,
-                    wall_micros,
-                    fuel,
-                    lost_files,
-                    met_limit,
-                },
-                Err(failure) => Report::Failed { ticket, failure, cpu_micros, wall_micros },
+            let parts = Arc::clone(&outbox);
+            let hooks = Hooks {
+                on_turn: Some(on_turn.clone()),
+                progress: outbox.progress.clone(),
+                drain: Some(Box::new(move |at, bytes| {
+                    parts.pass(Report::Part { ticket, at, bytes })
+                })),
+                disk: Some(Arc::clone(&self.disk)),
             };
+            let result = with_values(&work.spec, work.role, &chunk).map_err(Failure::from);
+            let result =
+                result.and_then(|job| work.program.execute(&job, work.role, chunk, stop, hooks));
+            let report = Report::last(ticket, result.map(|it| (it.output, it.fuel)), meter.lap());
+            let due = meter.read_at() - sent >= REPORT_EVERY;
             if outbox.end(report) >= REPORTS || due {
                 outbox.send();
                 sent = Instant::now();
@@ -508,6 +507,8 @@ impl Shared {
 struct Outbox {
     shared: Arc<Shared>,
     pending: Mutex<Pending>,
+    /// Lock of the thread that is sending reports, which must keep their order.
+    sending: Mutex<()>,
     /// Progress of the thread's running chunk.
     progress: Progress,
 }
@@ -557,10 +558,25 @@ impl Outbox {
                 .extend(self.progress.take().map(|percent| Report::Progress { ticket, percent }));
         }
         drop(pending);
-        self.send();
+        // The timer serves all threads, and does not wait for one of them.
+        if let Ok(_sending) = self.sending.try_lock() {
+            self.flush();
+        }
+    }
+
+    /// Sends a part of an output at once.
+    fn pass(&self, part: Report) {
+        let _sending = self.sending.lock();
+        self.pending().reports.push(part);
+        self.flush();
     }
 
     fn send(&self) {
+        let _sending = self.sending.lock();
+        self.flush();
+    }
+
+    fn flush(&self) {
         let reports = std::mem::take(&mut self.pending().reports);
         if !reports.is_empty() {
             (self.shared.report)(reports);

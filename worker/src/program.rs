@@ -1,6 +1,7 @@
 //! Compiled WebAssembly program, and functions that run it. A run is a new sandbox, a call of one
 //! function, and the classification of the result.
 
+use std::borrow::Cow;
 use std::io::{ErrorKind, Write};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -9,8 +10,8 @@ use std::{fmt, iter};
 use bytes::Bytes;
 use essaim_jobs::{Role, Roles};
 use essaim_wasi::{
-    Breach, Chunk, ChunkSpec, Guest, Input, Output, ProgramSpec, Progress, Sink, Source, Stdio,
-    StopFlag,
+    Breach, Chunk, ChunkSpec, Collector, Disk, Drain, Given, Guest, Input, Output, ProgramSpec,
+    Progress, Sink, Source, Stdio, StopFlag,
 };
 use wasmtime::{
     Extern, ExternType, Instance, InstancePre, Module, ModuleExport, Store, Trap, UpdateDeadline,
@@ -63,10 +64,23 @@ pub(crate) struct Gave {
     pub(crate) fuel: Option<u64>,
 }
 
+/// Connections of a run to the worker that makes it.
+#[derive(Default)]
+pub(crate) struct Hooks {
+    /// Function that is called at each tick of the epoch.
+    pub(crate) on_turn: Option<OnTurn>,
+    /// Receiver of the progress that the program reports.
+    pub(crate) progress: Progress,
+    /// Receiver of the parts of a long output.
+    pub(crate) drain: Option<Drain>,
+    /// Disk for the files of a job that has one.
+    pub(crate) disk: Option<Disk>,
+}
+
 impl Gave {
     fn after(self, cpu_micros: u64) -> Outcome {
         let Gave { output: Output { bytes, printed, .. }, stderr, fuel } = self;
-        Outcome { output: bytes.slice(..printed), cpu_micros, stderr, fuel }
+        Outcome { output: bytes.slice(..printed as usize), cpu_micros, stderr, fuel }
     }
 }
 
@@ -148,28 +162,27 @@ impl Program {
     ) -> Result<Outcome, (Failure, u64)> {
         let ChunkSpec { role, chunk } = chunk;
         let chunk = Chunk::new(0, chunk, stdin);
-        measured(|| self.execute(job, role, chunk, stop, None, Progress::default()))
+        measured(|| self.execute(job, role, chunk, stop, Hooks::default()))
     }
 
     /// Runs one chunk on the calling thread, without measuring its CPU time. The thread needs
-    /// [`THREAD_STACK_BYTES`](crate::stack::THREAD_STACK_BYTES) of stack. `on_turn` is called at
-    /// each tick of the epoch; `progress` receives the progress that the program reports.
+    /// [`THREAD_STACK_BYTES`](crate::stack::THREAD_STACK_BYTES) of stack.
     pub(crate) fn execute(
         &self,
         job: &ProgramSpec,
         role: Role,
         chunk: Chunk,
         stop: &StopFlag,
-        on_turn: Option<OnTurn>,
-        progress: Progress,
+        Hooks { on_turn, progress, drain, disk }: Hooks,
     ) -> Result<Gave, Failure> {
-        let Chunk { chunk, file, input, ticket: _ } = chunk;
-        let file = file.map(|name| (name, input.clone()));
-        let sink = Sink::Buffer { bytes: Vec::new(), most: job.limits.output_bytes };
+        let (Chunk { chunk, file, input, tree, ticket: _ }, mut job) = (chunk, Cow::Borrowed(job));
+        let mut given = Given::of_chunk(&tree, &mut job)?;
+        given.extend(file.map(|name| Given::file(&name, input.clone())));
+        let sink = Sink::Output(Collector::new(job.limits.output_bytes, drain));
         let stdio = Stdio::new(input.into(), sink);
         let deadline = thread_cpu().checked_add(Duration::from_millis(job.limits.millis));
         let watch = Watch { stop: stop.clone(), deadline, on_turn };
-        self.guarded(job, ChunkSpec { role, chunk }, file, stdio, (watch, progress))
+        self.guarded(&job, ChunkSpec { role, chunk }, given, stdio, (watch, progress, disk))
     }
 
     /// Runs one chunk whose input and output are streamed in pieces. Memory holds the guest and one
@@ -192,7 +205,7 @@ impl Program {
             Source::Pieces { rest: Box::new(stdin), piece: Bytes::new(), stop: stop.clone() };
         let stdio = Stdio::new(source, Sink::Writer(Box::new(stdout)));
         let watch = Watch { stop: stop.clone(), deadline: None, on_turn: None };
-        measured(|| self.guarded(job, chunk, None, stdio, (watch, Progress::default())))
+        measured(|| self.guarded(job, chunk, Vec::new(), stdio, (watch, Progress::default(), None)))
     }
 
     /// Runs a chunk, and reports a panic as a failure of the chunk. A panic would be a defect of
@@ -201,11 +214,11 @@ impl Program {
         &self,
         job: &ProgramSpec,
         chunk: ChunkSpec,
-        file: Option<(String, Input)>,
+        given: Vec<Given>,
         stdio: Stdio,
-        watch: (Watch, Progress),
+        watch: (Watch, Progress, Option<Disk>),
     ) -> Result<Gave, Failure> {
-        let run = || self.instantiate_and_call(job, chunk, file, stdio, watch);
+        let run = || self.instantiate_and_call(job, chunk, given, stdio, watch);
         catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
             let why = panic.downcast_ref::<String>().map(String::as_str);
             let why = why.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic");
@@ -213,14 +226,14 @@ impl Program {
         })
     }
 
-    /// Runs a chunk in a new sandbox. `file` is the chunk's input as a file, with the file's name.
+    /// Runs a chunk in a new sandbox. `given` are the chunk's own files.
     fn instantiate_and_call(
         &self,
         job: &ProgramSpec,
         chunk: ChunkSpec,
-        file: Option<(String, Input)>,
+        given: Vec<Given>,
         stdio: Stdio,
-        (watch, progress): (Watch, Progress),
+        (watch, progress, disk): (Watch, Progress, Option<Disk>),
     ) -> Result<Gave, Failure> {
         self.check_function(job.invoke.as_deref()).map_err(|_| Failure::NoFunction {
             name: bounded(job.invoke.as_deref().unwrap_or(START)),
@@ -238,9 +251,8 @@ impl Program {
         })?;
         let inner = &self.engine.0;
         let mut guest = Guest::new(job, chunk, stdio, inner.config.memory_bytes, progress);
-        if let Some((name, input)) = file {
-            guest.add_input(&name, input)?;
-        }
+        disk.filter(|_| job.has_disk).into_iter().for_each(|disk| guest.add_disk(disk));
+        given.into_iter().try_for_each(|given| guest.add_input(given))?;
         let mut store = Store::new(&inner.wasmtime, Hosted(guest));
         store.limiter(|hosted| hosted);
         let tank = job.limits.fuel.unwrap_or(u64::MAX);
@@ -267,7 +279,7 @@ impl Program {
         })();
         let fuel = store.get_fuel().ok().map(|left| tank - left);
         let Hosted(guest) = store.data_mut();
-        if guest.memory.has_worn_process() {
+        if guest.has_worn_process() {
             self.engine.wear();
         }
         if let Err(error) = result
@@ -365,6 +377,7 @@ fn failure(
                 message: bounded(format!("its input cannot be read: {error}")),
             }),
             Breach::Sink(error) => Some(Failure::Sink { message: bounded(error) }),
+            Breach::Disk(error) => Some(Failure::of_disk(error)),
             Breach::HostMemory => Some(Failure::HostMemory { bytes: host_memory_bytes }),
             Breach::Pointer => Some(of_trap(error, guest, job, host_memory_bytes)),
         };

@@ -172,7 +172,7 @@ mod processes {
 
     pub const DONE: u8 = 0;
     pub const REFUSED: u8 = 13;
-    const PURPOSE: Purpose = Purpose::Run { memory_bytes: 1 << 30 };
+    const PURPOSE: Purpose = Purpose::Run { memory_bytes: 1 << 30, file_bytes: 0 };
 
     // Kernels on which a process runs. A missing feature is simulated: its system call fails.
     const COMPLETE: &str = "complete";

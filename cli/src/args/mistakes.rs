@@ -59,11 +59,6 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
     ),
     (&["--nice"], "`nice essaim run` lowers the priority of the program on this machine"),
     (
-        &["--transferfile", "--transfer", "--tf", "--basefile", "--bf", "--cleanup"],
-        "--data sends files and folders to all machines, and the input is sent anyway",
-    ),
-    (&["--return", "--trc"], "--out-file saves the files that the program writes"),
-    (
         &["--quote", "--will-cite", "--plain", "--gnu"],
         "leave it out: essaim has no such settings, and no shell changes the program's arguments",
     ),

@@ -93,7 +93,7 @@ pub async fn doctor(console: Console, options: &NodeOptions, repair: bool) -> Re
     }
     let (dir, replaced) = home::dir(options)?;
     print(replaced.into_iter().collect());
-    print(tokio::task::block_in_place(|| home::checks(&dir, options.disk_bytes)));
+    print(tokio::task::block_in_place(|| home::checks(&dir, options.disk_bytes_in(&dir))));
     print(machine::checks(&dir).await);
     print(tokio::task::block_in_place(|| vec![sandbox::check(&dir)]));
     print(network::checks(console, options, &dir).await);

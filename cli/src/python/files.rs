@@ -105,8 +105,8 @@ impl KnownFiles {
         let unread = |error| unread(path, &error);
         let file = Arc::new(File::open(path).map_err(unread)?);
         let about = file.metadata().map_err(unread)?;
-        if about.len() > bounds::BLOB_BYTES {
-            let (len, most) = (size(about.len()), size(bounds::BLOB_BYTES));
+        if about.len() > bounds::FILE_BYTES {
+            let (len, most) = (size(about.len()), size(bounds::FILE_BYTES));
             let message = format!("the data file {name} has {len}; the maximum is {most}");
             return Err(Fail::new(message, "split it into several files"));
         }
@@ -115,7 +115,7 @@ impl KnownFiles {
         }
         let key = (path.to_owned(), about.len(), about.modified().map_err(unread)?);
         let known = self.data.get(&key).copied();
-        let blob = known.map_or_else(|| BlobRef::of_reader(&*file), Ok).map_err(unread)?;
+        let blob = known.map_or_else(|| draft.name_of(&file, about.len()), Ok).map_err(unread)?;
         self.data.insert(key, blob);
         let number = draft.file(path, file).map_err(unread)?;
         draft.data(blob, number);

@@ -130,8 +130,9 @@ impl ProgressView {
             slowed if slowed >= working => text += ", busy with other things",
             slowed => text += &format!(", {slowed} of them busy with other things"),
         }
-        if delays.preparing() > 0 {
-            text += &format!(", {} getting ready", count(delays.preparing() as u64, "peer"));
+        if let Some(doing) = delays.preparation() {
+            text +=
+                &format!(", {} getting ready: {doing}", count(delays.preparing() as u64, "peer"));
         }
         text
     }

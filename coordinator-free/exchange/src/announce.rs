@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use essaim_jobs::NodeId;
 
+use super::message::SPANS;
+use super::piece_set::CHOICE;
 use super::session::Session;
 use super::{Exchange, Message};
 
@@ -34,9 +36,14 @@ impl Exchange {
         let peers: Vec<NodeId> = self.sessions.iter().filter_map(due).collect();
         for peer in peers {
             let Some(session) = self.sessions.get_mut(&peer) else { continue };
-            let pending = session.pending.intervals();
-            session.announced.add(&session.pending);
-            session.pending.clear();
+            let mut pending = session.pending.intervals();
+            if let Some(beyond) = pending.spans().get(SPANS) {
+                pending.remove(beyond.start..pending.end());
+            }
+            for piece in pending.iter() {
+                session.announced.insert(piece);
+                session.pending.remove(piece);
+            }
             session.announced_at = Some(self.now);
             self.send(peer, Message::Have(pending));
         }
@@ -54,7 +61,10 @@ impl Exchange {
     /// Queues piece announcements for a peer, so that the peer always has pieces to request.
     pub(super) fn offer(&mut self, peer: NodeId) {
         while let Some(piece) = self.next_offer(peer) {
-            self.offered[piece as usize] = Some((self.now, self.uploads));
+            self.unoffered.remove(piece);
+            if self.availability[piece as usize] == 0 {
+                self.offered.insert(piece, (self.now, self.uploads));
+            }
             if let Some(session) = self.sessions.get_mut(&peer) {
                 session.pending.insert(piece);
             }
@@ -83,21 +93,17 @@ impl Exchange {
         let fresh = |(at, uploads): (Duration, u64)| {
             self.now.saturating_sub(at) < patience || (served && self.uploads - uploads < turns)
         };
-        let mut candidates = Vec::new();
-        for piece in self.have.without(&session.announced) {
-            if session.theirs.contains(piece) || session.pending.contains(piece) {
-                continue;
-            }
-            let availability = self.availability[piece as usize];
-            match self.offered[piece as usize] {
-                // A peer is fetching the piece.
-                Some(at) if availability == 0 && !self.second_copy && fresh(at) => {}
-                Some(_) if availability == 0 && !self.second_copy => {
-                    candidates.push(((1, 0), piece));
-                }
-                Some(_) => candidates.push(((2, availability), piece)),
-                None => candidates.push(((0, availability), piece)),
-            }
+        let is_news =
+            |piece: &u32| !session.announced.contains(*piece) && !session.pending.contains(*piece);
+        let unoffered = self.unoffered.without(&session.theirs).filter(is_news);
+        let with_cost = |piece: u32| (self.availability[piece as usize], piece);
+        let mut candidates: Vec<_> = unoffered.take(CHOICE).map(with_cost).collect();
+        if candidates.is_empty() {
+            let is_fetched = |piece: &u32| {
+                !self.second_copy && self.offered.get(piece).copied().is_some_and(fresh)
+            };
+            let others = self.have.without(&session.theirs).filter(is_news);
+            candidates.extend(others.filter(|it| !is_fetched(it)).take(CHOICE).map(with_cost));
         }
         self.draw(candidates.into_iter())
     }

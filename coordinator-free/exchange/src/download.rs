@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use essaim_jobs::NodeId;
 
-use super::piece_set::PieceSet;
+use super::piece_set::{CHOICE, PieceSet};
 use super::session::Session;
 use super::{DisconnectReason, Exchange, Message};
 
@@ -44,7 +44,7 @@ impl Exchange {
             let open_requests = &mut self.open_requests[piece as usize];
             open_requests.0 += 1;
             open_requests.1 += u16::from(!session.degraded);
-            self.requested_at[piece as usize] = now;
+            self.requested_at.insert(piece, now);
             batch.push(piece);
         }
         if !batch.is_empty() {
@@ -113,21 +113,21 @@ impl Exchange {
         self.draw(costed.into_iter())
     }
 
-    /// Returns the missing pieces that can be requested from a peer and match the filter `open`.
+    /// Returns the first missing pieces that can be requested from a peer and match the filter `open`.
     /// The peer has them, and they are not yet requested from it.
     fn lacking(&self, peer: NodeId, open: impl Fn(&Exchange, u32) -> bool) -> Vec<u32> {
         let Some(session) = self.sessions.get(&peer) else { return Vec::new() };
         let missing = session.theirs.without(&self.have);
-        missing.filter(|piece| open(self, *piece) && !session.requested.contains(piece)).collect()
+        let is_open = |piece: &u32| open(self, *piece) && !session.requested.contains(piece);
+        missing.filter(is_open).take(CHOICE).collect()
     }
 
     /// Chooses a piece to request from a second peer as well, to finish the download sooner
     /// (endgame). Once every missing piece is requested, it is the piece that is expected last, if
     /// this source is likely to send it much sooner.
     fn endgame(&mut self, peer: NodeId) -> Option<u32> {
-        let is_open =
-            |piece: u32| !self.have.contains(piece) && self.open_requests[piece as usize].0 == 0;
-        if (0..self.layout.pieces()).any(is_open) {
+        let requested = self.requested_at.keys().filter(|piece| !self.have.contains(**piece));
+        if self.have.len() + (requested.count() as u32) < self.layout.pieces() {
             return None;
         }
         let (times, by) = self.tuning.endgame;
@@ -211,8 +211,8 @@ impl Exchange {
             session.meter.stop(now, fade);
         }
         let was_degraded = session.degraded;
-        if requested.is_some() {
-            let took = now.saturating_sub(self.requested_at[piece as usize]);
+        if let Some(at) = requested.and(self.requested_at.get(&piece)) {
+            let took = now.saturating_sub(*at);
             self.download_time = (self.download_time * 7 + took) / 8;
             self.drop_request(piece, was_degraded);
             self.restore(from);
@@ -278,6 +278,9 @@ impl Exchange {
         let open_requests = &mut self.open_requests[piece as usize];
         open_requests.0 -= 1;
         open_requests.1 -= u16::from(!degraded);
+        if open_requests.0 == 0 {
+            self.requested_at.remove(&piece);
+        }
     }
 
     /// Marks silent and slow peers as degraded, and gives degraded peers another chance after a

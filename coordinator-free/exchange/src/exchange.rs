@@ -30,8 +30,8 @@ pub struct Exchange {
     /// Number of open requests for each piece: in total, and to peers that are neither slow nor
     /// silent.
     pub(super) open_requests: Vec<(u16, u16)>,
-    /// Time of the latest request for each piece of the blob.
-    pub(super) requested_at: Vec<Duration>,
+    /// Time of the latest request for each piece that has open requests.
+    pub(super) requested_at: BTreeMap<u32, Duration>,
     /// Moving average of the time between requesting a piece and receiving it.
     pub(super) download_time: Duration,
     /// Moving average of the time that this node takes to send a piece.
@@ -44,8 +44,11 @@ pub struct Exchange {
     /// True if this node had the complete blob from the start. It then super-seeds the blob
     /// (BitTorrent BEP 16).
     pub(super) super_seeds: bool,
-    /// Time of the latest offer of each piece, and the number of uploads started before the offer.
-    pub(super) offered: Vec<Option<(Duration, u64)>>,
+    /// Pieces that a super-seeding node has offered to nobody.
+    pub(super) unoffered: PieceSet,
+    /// Time of the latest offer of each piece that no peer has announced since, and the number of
+    /// uploads started before the offer.
+    pub(super) offered: BTreeMap<u32, (Duration, u64)>,
     /// True if at least one other node is known to have the complete blob. The session with that
     /// node was closed, so no session shows the copy.
     pub(super) second_copy: bool,
@@ -69,17 +72,18 @@ impl Exchange {
             rng: ChaCha8Rng::from_seed(config.seed),
             out: VecDeque::new(),
             super_seeds: have.len() == pieces,
+            unoffered: have.clone(),
             have,
             sessions: BTreeMap::new(),
             banned: VecDeque::new(),
             availability: vec![0; pieces as usize],
             open_requests: vec![(0, 0); pieces as usize],
-            requested_at: vec![Duration::ZERO; pieces as usize],
+            requested_at: BTreeMap::new(),
             download_time: Duration::ZERO,
             upload_time: Duration::ZERO,
             uploads: 0,
             last_credit: 0,
-            offered: vec![None; pieces as usize],
+            offered: BTreeMap::new(),
             second_copy: false,
             downloading: true,
             next_check: Duration::ZERO,
@@ -213,7 +217,8 @@ impl Exchange {
         }
         // Pieces announced only to this peer must be announced to others.
         for piece in session.announced.without(&session.theirs) {
-            self.offered[piece as usize] = None;
+            self.offered.remove(&piece);
+            self.unoffered.insert(piece);
         }
         self.request_all();
         self.offer_all();
@@ -251,6 +256,7 @@ impl Exchange {
         for piece in set.iter().filter(|piece| !session.rejected.contains(*piece)) {
             if session.theirs.insert(piece) {
                 self.availability[piece as usize] += 1;
+                self.offered.remove(&piece);
             }
         }
         let full = session.theirs.len() == self.layout.pieces();

@@ -7,13 +7,12 @@ use std::ops::Range;
 /// pieces for every peer, and that a piece can be passed on after 20 ms at 100 Mbit/s; large enough
 /// that messages and proofs add a thousandth.
 pub const PIECE_BYTES: u64 = 256 << 10;
-/// Maximum number of pieces per blob. A larger blob has pieces of twice the size, or four times,
-/// and so on. So the state kept per peer stays below a few KiB.
+/// Number of pieces beyond which a blob has pieces of twice the size, or four times.
 pub const PIECES: u32 = 4_096;
 /// Maximum size in bytes of a blob that can be exchanged in pieces.
-pub const BLOB_BYTES: u64 = 4 << 30;
-/// Maximum size of a piece of a blob, in bytes.
-pub const PIECE_BYTES_MOST: u64 = BLOB_BYTES / PIECES as u64;
+pub const BLOB_BYTES: u64 = essaim_jobs::bounds::FILE_BYTES;
+/// Maximum size of a piece of a blob, in bytes. Several pieces per peer are in memory.
+pub const PIECE_BYTES_MOST: u64 = 1 << 20;
 
 /// Division of a blob into numbered pieces. All pieces have one size, except the last, which may be
 /// shorter.
@@ -29,7 +28,7 @@ impl Layout {
     #[must_use]
     pub fn of(len: u64) -> Option<Layout> {
         let mut piece_bytes = PIECE_BYTES;
-        while len.div_ceil(piece_bytes) > u64::from(PIECES) {
+        while len.div_ceil(piece_bytes) > u64::from(PIECES) && piece_bytes < PIECE_BYTES_MOST {
             piece_bytes *= 2;
         }
         (len <= BLOB_BYTES).then_some(Layout { len, piece_bytes })

@@ -7,8 +7,10 @@ use serde::{Deserialize, Serialize};
 /// Maximum number of pieces in one [`Message::Request`], [`Message::Cancel`] or
 /// [`Message::Reject`]. Also the maximum number of pieces queued for one requesting peer.
 pub const REQUESTS: usize = 64;
-/// Maximum size of one encoded [`Message`] in bytes. The longest message names every second piece
-/// of [`super::PIECES`], each with a gap and a width of up to three bytes.
+/// Maximum number of intervals in one [`Message::Have`].
+pub(crate) const SPANS: usize = 2_048;
+/// Maximum size of one encoded [`Message`] in bytes. Each interval of the longest message has a gap
+/// and a width of up to three bytes.
 pub const MESSAGE_BYTES: usize = 16 << 10;
 
 /// A message between two peers exchanging a blob. A piece number beyond the layout ends the

@@ -2,6 +2,10 @@
 
 use essaim_jobs::IntervalSet;
 
+/// Maximum number of pieces among which one is chosen. The choice then takes no longer for a large
+/// blob, and its pieces are read and written nearly in order.
+pub(super) const CHOICE: usize = 256;
+
 /// A set of pieces of one blob.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PieceSet {
@@ -56,11 +60,6 @@ impl PieceSet {
             *word |= more;
         }
         self.len = self.words.iter().map(|word| word.count_ones()).sum();
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.words.fill(0);
-        self.len = 0;
     }
 
     pub(super) fn intervals(&self) -> IntervalSet {

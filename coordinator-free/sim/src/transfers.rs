@@ -1,10 +1,10 @@
 //! Transfers of inputs and outputs. Each node has an upload and a download, which its transfers
 //! share equally.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use essaim_jobs::ChunkIndex;
+use essaim_jobs::{ChunkIndex, ChunkSet};
 
 use crate::event::Event;
 use crate::world::World;
@@ -47,6 +47,11 @@ struct Transfer {
 #[derive(Debug)]
 pub(crate) struct Transfers {
     pub(crate) lines: Lines,
+    /// Chunks whose inputs each node's disk has, the oldest first, and the most that fit there. The
+    /// other nodes keep none.
+    disks: BTreeMap<usize, (VecDeque<ChunkIndex>, usize)>,
+    /// Chunks whose inputs the author's node believes to be at each node.
+    pub(crate) hints: Vec<(usize, ChunkSet)>,
     /// The transfers, in the order of their requests.
     open: Vec<Transfer>,
     /// Time up to which the transfers' bytes are counted.
@@ -58,6 +63,20 @@ pub(crate) struct Transfers {
 }
 
 impl Transfers {
+    /// Stores the input of a chunk on a node's disk.
+    fn keep(&mut self, node: usize, chunk: ChunkIndex) {
+        if let Some((chunks, room)) = self.disks.get_mut(&node) {
+            chunks.push_back(chunk);
+            chunks.drain(..chunks.len().saturating_sub(*room));
+        }
+    }
+
+    /// Returns the node from which `to` gets the input of a chunk: itself, another holder, or the author's.
+    fn source(&self, to: usize, chunk: ChunkIndex) -> usize {
+        let holders = self.disks.iter().filter(|(_, (chunks, _))| chunks.contains(&chunk));
+        holders.map(|(node, _)| *node).min_by_key(|node| *node != to).unwrap_or(0)
+    }
+
     /// Counts the bytes that have moved until `now`.
     fn advance(&mut self, now: Duration) {
         let seconds = (now - std::mem::replace(&mut self.counted, now)).as_secs_f64();
@@ -102,20 +121,43 @@ impl World {
     #[must_use]
     pub fn with_lines(mut self, lines: Lines) -> World {
         let (open, counted) = (Vec::new(), Duration::ZERO);
-        self.transfers = Some(Transfers { lines, open, counted, due: None, uploaded: 0.0 });
+        let (disks, hints) = (BTreeMap::new(), Vec::new());
+        self.transfers =
+            Some(Transfers { lines, disks, hints, open, counted, due: None, uploaded: 0.0 });
         self
     }
 
-    /// Begins to fetch the inputs of chunks from the author's node.
+    /// Gives a node a disk for `room` inputs, to which it has fetched those of `chunks`. The author's
+    /// node believes that it has them all. Follows [`World::with_lines`].
+    #[must_use]
+    pub fn with_holder(mut self, node: usize, chunks: ChunkSet, room: usize) -> World {
+        if let Some(transfers) = &mut self.transfers {
+            transfers.disks.insert(node, (VecDeque::new(), room));
+            chunks.iter().for_each(|chunk| transfers.keep(node, chunk));
+            transfers.hints.push((node, chunks));
+        }
+        self
+    }
+
+    /// Begins to fetch the inputs of chunks that a node lacks.
     pub(crate) fn fetch_inputs(&mut self, to: usize, chunks: &[ChunkIndex]) {
-        let lines = self.transfers.as_ref().map(|transfers| transfers.lines);
-        let Some(Lines { input, .. }) = lines.filter(|lines| to > 0 && lines.input > 0.0) else {
+        let Some(all) = self.transfers.as_ref().filter(|all| to > 0 && all.lines.input > 0.0)
+        else {
             return;
         };
-        let begins = self.now + 2 * self.links.latency(&mut self.rng, 0, to);
-        let fetch =
-            |&chunk| Transfer { from: 0, to, chunk, begins, left: input, speed: 0.0, then: None };
-        self.change_transfers(|open| open.extend(chunks.iter().map(fetch)));
+        let (begins, left) =
+            (self.now + 2 * self.links.latency(&mut self.rng, 0, to), all.lines.input);
+        let fetch = |&chunk| Transfer {
+            from: all.source(to, chunk),
+            to,
+            chunk,
+            begins,
+            left,
+            speed: 0.0,
+            then: None,
+        };
+        let new: Vec<Transfer> = chunks.iter().map(fetch).filter(|it| it.from != to).collect();
+        self.change_transfers(|open| open.extend(new));
     }
 
     /// True if a node is still fetching the input of a chunk.
@@ -159,10 +201,13 @@ impl World {
         }
         let mut arrived = Vec::new();
         self.change_transfers(|open| arrived.extend(open.extract_if(.., |it| it.left == 0.0)));
-        for Transfer { to, then, .. } in arrived {
+        for Transfer { to, chunk, then, .. } in arrived {
             match then {
                 Some(event) => self.queue.at(self.now, event),
-                None => self.start(to),
+                None => {
+                    self.transfers.iter_mut().for_each(|all| all.keep(to, chunk));
+                    self.start(to);
+                }
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use essaim_jobs::Trust;
+use essaim_jobs::{ChunkIndex, ChunkSet, Trust};
 use essaim_sim::event::{Cut, Fault};
 use essaim_sim::net::Weather;
 use essaim_sim::scenario::{Peer, Scenario};
@@ -246,4 +246,41 @@ fn the_cases_of_the_lab_are_near_their_ideal() {
     ];
     rows.iter().for_each(|(name, ratio, _)| eprintln!("{name}: {ratio:.2}"));
     assert!(rows.iter().all(|(_, ratio, most)| ratio <= most), "{rows:?}");
+}
+
+/// Runs 24 chunks of 500 MB on a LAN with three peers. Each holder has chunks, and room for so many.
+fn with_holders(threads: u16, seconds: f64, holders: &[(usize, ChunkSet, usize)]) -> Outcome {
+    let mut scenario = scenario(LAN, 3, Trust::Own, (24, seconds));
+    scenario.peers[0].threads = threads;
+    let lines = Lines { input: 500e6, output: 0.0, up: 125e6, down: 125e6 };
+    let world = World::new(1, scenario, false).with_lines(lines);
+    let add = |world: World, (node, chunks, room)| world.with_holder(node, chunks, room);
+    holders.iter().cloned().fold(world, add).run().expect("the job ends")
+}
+
+fn thirds(room: usize) -> Vec<(usize, ChunkSet, usize)> {
+    let third = |node| (0..24).filter(|n| n % 3 + 1 == node as u32).map(ChunkIndex).collect();
+    (1..=3).map(|node| (node, third(node), room)).collect()
+}
+
+#[test]
+fn chunks_run_where_their_inputs_are() {
+    for (threads, ideal) in [(0, 8.0), (1, 6.0)] {
+        let outcome = with_holders(threads, 1.0, &thirds(24));
+        let seconds = outcome.makespan.as_secs_f64();
+        assert!(outcome.uploaded == 0 && seconds < ideal + 1.5, "{threads}: {seconds} {outcome:?}");
+    }
+}
+
+#[test]
+fn long_chunks_do_not_wait_for_their_only_holder() {
+    let outcome = with_holders(0, 60.0, &[(1, ChunkSet::from(0..24), 24)]);
+    let seconds = outcome.makespan.as_secs_f64();
+    assert!(outcome.uploaded == 0 && seconds < 1.1 * 8.0 * 60.0, "{seconds} {}", outcome.uploaded);
+}
+
+#[test]
+fn a_wrong_belief_about_holders_costs_little() {
+    let [believing, unaware] = [&thirds(0)[..], &[]].map(|all| with_holders(0, 1.0, all).makespan);
+    assert!(believing.div_duration_f64(unaware) < 1.1, "{believing:?} {unaware:?}");
 }

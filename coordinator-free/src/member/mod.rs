@@ -20,8 +20,6 @@ use std::time::Duration;
 
 use essaim_jobs::{ChunkIndex, ChunkSet, Leaf, NodeId, Signed, bounds};
 
-pub use chunk_map::Cell;
-
 use crate::author::Author;
 use crate::chunks::Chunks;
 use crate::config::Config;
@@ -37,6 +35,8 @@ use crate::takeover::Takeover;
 use crate::verification::Stranger;
 use crate::work_stealing::WorkStealing;
 use assigning::Orders;
+
+pub use chunk_map::Cell;
 
 /// Time that a restarted author waits for earlier results before assigning chunks again.
 const RETURN: Duration = Duration::from_secs(2);
@@ -225,11 +225,18 @@ impl Member {
         self.outbox.limited.add(chunk);
     }
 
-    /// Tells the author's member the mean size of the inputs that other members must fetch, in
-    /// bytes. It then gives them no more chunks than its upload can deliver in time.
+    /// Tells the member the mean size of the inputs that members must fetch, in bytes. It waits longer
+    /// for their progress. The author's member gives them no more chunks than its upload can deliver
+    /// in time.
     pub fn set_input_bytes(&mut self, mean: u64) {
+        self.ctx.input_bytes = mean;
+    }
+
+    /// Tells the author's member that `node` has most bytes of the inputs of `chunks`. That node gets
+    /// them first, unless results are checked: no member may then choose its chunks.
+    pub fn add_holder(&mut self, node: NodeId, chunks: ChunkSet) {
         if let Some(author) = &mut self.author {
-            author.upload.input_bytes = mean as f64;
+            author.holders.add(self.ctx.now, node, chunks);
         }
     }
 
@@ -245,8 +252,15 @@ impl Member {
     #[must_use]
     pub fn upload_room(&self) -> u64 {
         self.author.as_ref().map_or(u64::MAX, |author| {
-            author.upload.room(&self.ctx, &self.chunks, author.verification.checks().held)
+            let answered = author.verification.checks().held + author.holders.open(&self.ctx);
+            author.upload.room(&self.ctx, &self.chunks, answered)
         })
+    }
+
+    /// True if a member that is known to hold inputs can take chunks, whatever the upload.
+    #[must_use]
+    pub fn has_holders(&self) -> bool {
+        self.author.as_ref().is_some_and(|author| author.holders.has_work(&self.chunks))
     }
 
     /// Returns the next action for the node to carry out. Outputs are to be carried out in order.

@@ -51,7 +51,7 @@ impl Member {
         if let Some(author) = &mut self.author {
             let asked = receipt.chunks.difference(&unasked);
             author.verification.answered(self.ctx.now, from, &asked, threads);
-            author.upload.on_results(self.ctx.now, asked.len());
+            author.upload.on_results(&self.ctx, author.holders.sent(&asked));
             let open = asked.difference(self.ctx.ledger.sealed());
             self.ctx.run_reports.add(from, receipt, &open);
         }

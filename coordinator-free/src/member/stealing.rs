@@ -51,7 +51,7 @@ impl Member {
         let given = welcome
             && match self.ctx.is_supervised() {
                 true => self.assign(from, ask, &load),
-                false => has_room && self.give(from, ask, &load),
+                false => self.give(from, ask, &load, has_room),
             };
         if given {
             return Ok(());
@@ -70,7 +70,11 @@ impl Member {
 
     /// Answers a request for work with a share of the queue, or with copies of chunks that run too
     /// long. The copies are given if the queue is empty. Returns false if there is nothing to give.
-    fn give(&mut self, to: NodeId, ask: u64, load: &Load) -> bool {
+    /// Unless the upload `has_room`, the member gets only chunks whose inputs it holds.
+    fn give(&mut self, to: NodeId, ask: u64, load: &Load, has_room: bool) -> bool {
+        if !has_room && !self.has_holders() {
+            return false;
+        }
         let fresh = self.chunks.fresh(self.ctx.now);
         let mut barred = work_stealing::barred(&self.ctx, to, &fresh);
         if self.ctx.is_author() && self.chunks.threads() > 0 && load.chunk_micros == 0 {
@@ -79,8 +83,15 @@ impl Member {
         }
         let (most, is_front) = work_stealing::from_front(&self.ctx, &self.chunks, to, load);
         let wanted = self.stealing.share(&self.ctx, &self.chunks, to, load).min(most);
+        let mut chunks = ChunkSet::new();
+        if let Some(author) = &mut self.author {
+            chunks = author.holders.take(&self.ctx, &mut self.chunks, to, wanted, &barred);
+            barred.union(&author.holders.kept(&self.ctx, &self.chunks, to));
+        }
         let wanted = wanted.min(self.upload_room());
-        let mut chunks = self.chunks.take_next(if is_front { wanted } else { 0 }, &barred);
+        if chunks.is_empty() {
+            chunks = self.chunks.take_next(if is_front { wanted } else { 0 }, &barred);
+        }
         if chunks.is_empty() {
             let (tail, stop) = self.chunks.split(wanted, &barred);
             self.ctx.stop(stop);
@@ -91,6 +102,9 @@ impl Member {
             self.reserve(to, ask, chunks.clone());
             self.ctx.send(to, Message::Grant { ask, chunks });
             return true;
+        }
+        if !has_room {
+            return false;
         }
         let chunks = work_stealing::duplicates(&self.ctx, &mut self.chunks, load, &barred);
         if !chunks.is_empty() {

@@ -233,7 +233,7 @@ impl Verification {
     /// that others are to run. The patience grows with each member that did not answer for a chunk,
     /// because the chunk may take longer than is known.
     pub(crate) fn end_overdue_leases(&mut self, ctx: &Context) -> ChunkSet {
-        let least = ctx.config.tuning.stall + self.time_of(2.0);
+        let least = ctx.stall() + self.time_of(2.0);
         let overdue = |(node, member): (&NodeId, &super::Conduct)| {
             let first = member.leased.first()?;
             let expired = self.ballots.get(&first).map_or(0, |ballot| ballot.expired);

@@ -6,6 +6,7 @@ use std::process::{Child, Command};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::confine::Purpose;
+
 #[cfg(linux)]
 pub(super) use linux::{NEWEST as NEWEST_LANDLOCK, give_up_root, unprivileged};
 
@@ -80,7 +81,7 @@ pub fn give_up_rights(purpose: Purpose) -> Result<Option<i32>, String> {
     limit(Resource::Data, purpose.most_bytes())
         .or_else(|why| if cfg!(linux) { Err(why) } else { Ok(()) })?;
     match purpose {
-        Purpose::Run { .. } => limit(Resource::Fsize, 0)?,
+        Purpose::Run { file_bytes, .. } => limit(Resource::Fsize, file_bytes)?,
         Purpose::Compile { seconds, .. } => {
             limit(Resource::Fsize, COMPILED_BYTES)?;
             limit(Resource::Cpu, seconds)?;
@@ -283,6 +284,9 @@ mod linux {
             libc::SYS_exit_group,
         ] {
             rules.insert(call, Vec::new());
+        }
+        if matches!(purpose, Purpose::Run { file_bytes: 1.., .. }) {
+            rules.insert(libc::SYS_pwrite64, Vec::new());
         }
         // Refused by a filter of its own.
         let opening: BTreeMap<_, _> = OPENING.iter().map(|call| (*call, Vec::new())).collect();

@@ -13,7 +13,7 @@ use rustix::event::{
 use rustix::fs::{Mode, OFlags};
 use tempfile::{Builder, NamedTempFile};
 
-use crate::file::{AtOffset, FileId};
+use crate::file::{AtOffset, FileId, Stamp};
 
 impl AtOffset for File {
     #[inline]
@@ -90,6 +90,21 @@ pub fn remove_folder(path: &Path) -> io::Result<()> {
 pub fn successor(path: &Path, folder: &Path, prefix: &str) -> io::Result<NamedTempFile> {
     let mode = fs::metadata(path).map_or(Permissions::from_mode(0o666), |it| it.permissions());
     Builder::new().prefix(prefix).permissions(mode).tempfile_in(folder)
+}
+
+/// Copies up to `len` bytes of a file from offset `at` on to the position of another one, and returns
+/// their number. Some disks then share the bytes. The caller copies the rest, and meets any error.
+#[allow(unused_mut, unused_variables, reason = "only Linux has the call")]
+pub fn copy_range(from: &File, at: u64, to: &File, len: u64) -> u64 {
+    let mut next = at;
+    #[cfg(linux)]
+    loop {
+        let left = (at + len - next).min(1 << 30) as usize;
+        if rustix::fs::copy_file_range(from, Some(&mut next), to, None, left).unwrap_or(0) == 0 {
+            break;
+        }
+    }
+    next - at
 }
 
 /// Does nothing: the parts of a file that were never written occupy no space in any case.
@@ -178,6 +193,33 @@ pub fn is_of_this_process(path: &Path) -> bool {
 /// Returns the length of a file in bytes, without the parts that were never written.
 pub fn bytes_on_disk(_path: &Path, about: &Metadata) -> u64 {
     about.len().min(about.blocks() * 512)
+}
+
+/// Creates a symbolic link.
+pub fn symlink(target: impl AsRef<Path>, link: impl AsRef<Path>) -> io::Result<()> {
+    std::os::unix::fs::symlink(target, link)
+}
+
+/// True if the owner of a file may run it.
+pub fn is_executable(about: &Metadata) -> bool {
+    about.mode() & 0o100 != 0
+}
+
+/// Lets those who may read a file run it, or nobody.
+pub fn set_executable(file: &File, is_executable: bool) -> io::Result<()> {
+    let mode = file.metadata()?.mode() & 0o666;
+    file.set_permissions(Permissions::from_mode(if is_executable {
+        mode | (mode & 0o444) >> 2
+    } else {
+        mode
+    }))
+}
+
+/// Returns the state of a file. Times are counted from 1970.
+pub fn stamp(about: &Metadata) -> Stamp {
+    let time = |seconds: i64, nanos: i64| Duration::new(seconds as u64, nanos as u32);
+    let changed = Some(time(about.ctime(), about.ctime_nsec()));
+    Stamp { len: about.len(), written: time(about.mtime(), about.mtime_nsec()), changed }
 }
 
 /// Returns the time at which a file was last written, or got a new name.

@@ -75,6 +75,11 @@ pub fn stdout_file() -> io::Result<File> {
     stdout().try_clone_to_owned().map(File::from)
 }
 
+/// Opens standard error as a file.
+pub fn stderr_file() -> io::Result<File> {
+    rustix::stdio::stderr().try_clone_to_owned().map(File::from)
+}
+
 /// Returns a path of the file from which standard input is redirected, if there is one.
 pub fn stdin_path() -> Option<PathBuf> {
     #[cfg(target_os = "macos")]

@@ -26,7 +26,7 @@ use windows_sys::Win32::System::Pipes::PeekNamedPipe;
 
 use super::error::is_among;
 use super::{check, names, private, wide};
-use crate::file::{AtOffset, FileId};
+use crate::file::{AtOffset, FileId, Stamp};
 
 /// Upper half of the offset of the byte that stands for a whole file in locks. Windows refuses to
 /// read and write locked bytes, and no file is that long.
@@ -298,6 +298,40 @@ pub fn bytes_on_disk(path: &Path, about: &Metadata) -> u64 {
 /// Returns the time at which a file was last written.
 pub fn touched(about: &Metadata) -> SystemTime {
     about.modified().unwrap_or(UNIX_EPOCH)
+}
+
+/// Returns 0: the caller copies all bytes.
+pub fn copy_range(_from: &File, _at: u64, _to: &File, _len: u64) -> u64 {
+    0
+}
+
+/// Creates a symbolic link. That needs an administrator, or the developer mode.
+pub fn symlink(target: impl AsRef<Path>, link: impl AsRef<Path>) -> io::Result<()> {
+    let link = link.as_ref();
+    let is_folder = link.with_file_name("").join(&target).is_dir();
+    if is_folder {
+        std::os::windows::fs::symlink_dir(target, link)
+    } else {
+        std::os::windows::fs::symlink_file(target, link)
+    }?;
+    // Wine reports success, and creates nothing.
+    link.symlink_metadata().map(drop)
+}
+
+/// Returns false: only its name makes a file executable.
+pub fn is_executable(_about: &Metadata) -> bool {
+    false
+}
+
+/// Does nothing: only its name makes a file executable.
+pub fn set_executable(_file: &File, _is_executable: bool) -> io::Result<()> {
+    Ok(())
+}
+
+/// Returns the state of a file. Times are counted from 1970.
+pub fn stamp(about: &Metadata) -> Stamp {
+    let written = touched(about).duration_since(UNIX_EPOCH).unwrap_or_default();
+    Stamp { len: about.len(), written, changed: None }
 }
 
 /// Returns the space that this user may still use on the disk of a file or folder, in bytes.

@@ -1,9 +1,6 @@
-//! Signals and links for tests.
+//! Signals for tests.
 
-use std::io;
-use std::os::windows::fs::{symlink_dir, symlink_file};
 use std::os::windows::io::AsRawHandle;
-use std::path::Path;
 use std::ptr::{null, null_mut, without_provenance};
 
 use windows_sys::Win32::System::Console::{CTRL_BREAK_EVENT, CTRL_C_EVENT, CTRL_CLOSE_EVENT};
@@ -36,13 +33,4 @@ pub fn signal(process: u32, signal: &str) -> bool {
         let event = without_provenance(event as usize);
         owned(CreateRemoteThread(process, null(), 0, start, event, 0, null_mut())).is_ok()
     }
-}
-
-/// Creates a symbolic link. That needs an administrator, or the developer mode.
-pub fn symlink(target: impl AsRef<Path>, link: impl AsRef<Path>) -> io::Result<()> {
-    let link = link.as_ref();
-    let is_folder = link.with_file_name("").join(&target).is_dir();
-    if is_folder { symlink_dir(target, link) } else { symlink_file(target, link) }?;
-    // Wine reports success, and creates nothing.
-    link.symlink_metadata().map(drop)
 }

@@ -56,10 +56,12 @@ pub enum Kind {
     Removal,
     /// Signs of life that keep a connection open.
     Tether,
+    /// A question about the holders of a blob, and the answer.
+    Holders,
 }
 
 /// Each kind of stream, in the order of [`Kind`], with the word in the name of its protocol.
-const KINDS: [(Kind, &str); 9] = [
+const KINDS: [(Kind, &str); 10] = [
     (Kind::Hello, "hello"),
     (Kind::Direct, "direct"),
     (Kind::Blob, "blob"),
@@ -69,6 +71,7 @@ const KINDS: [(Kind, &str); 9] = [
     (Kind::Place, "place"),
     (Kind::Removal, "removal"),
     (Kind::Tether, "tether"),
+    (Kind::Holders, "holders"),
 ];
 
 /// Names of all of essaim's protocols in one swarm, by [`Kind`]. Accepts incoming streams for them.

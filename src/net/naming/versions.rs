@@ -15,7 +15,7 @@ pub const UPGRADE: &str = "upgrade essaim on the machine with the older version"
 /// of essaim, that of its manifests, and the node's optional abilities.
 #[must_use]
 pub fn agent() -> String {
-    let abilities = ability::ALL.join(",");
+    let abilities = ability::KNOWN.join(",");
     format!("essaim/{} manifest/{VERSION} can/{abilities}", env!("CARGO_PKG_VERSION"))
 }
 
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn a_peer_needs_the_same_manifest_version_and_all_abilities_of_the_job() {
         let can = |agent: &str, needs: &[&str]| obstacle(agent, needs).is_none();
-        assert!(can(&agent(), &ability::ALL) && can("essaim/0.1.0 manifest/7 name/a", &[]));
+        assert!(can(&agent(), ability::KNOWN) && can("essaim/0.1.0 manifest/7 name/a", &[]));
         assert!(can("essaim/9 manifest/7 later/word can/x,links name/a", &["links"]));
         assert!(!can("essaim/0.1.0 manifest/7 name/links", &["links"]));
         assert!(!can("essaim/9 manifest/7 can/links-2", &["links"]));

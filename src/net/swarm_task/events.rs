@@ -10,13 +10,12 @@ use futures::FutureExt;
 use libp2p::core::ConnectedPoint;
 use libp2p::core::transport::PortUse;
 use libp2p::gossipsub::{self, MessageAcceptance};
-use libp2p::identify;
 use libp2p::kad::{
     self, AddProviderResult, GetClosestPeersError, GetClosestPeersOk, GetProvidersOk,
     InboundRequest, QueryResult, QueryStats,
 };
 use libp2p::swarm::{ConnectionId, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Stream, mdns, ping, relay};
+use libp2p::{Multiaddr, PeerId, Stream, identify, mdns, ping, relay};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tracing::Instrument;
@@ -35,7 +34,7 @@ use crate::naming::peer_names::span;
 use crate::naming::reach::{self, Reach};
 use crate::naming::{addr, versions};
 use crate::transferring::event_queue::Event;
-use crate::transferring::{blob_fetch, direct_messages};
+use crate::transferring::{blob_fetch, direct_messages, holders};
 use crate::tuning::TRANSFERS;
 use crate::{limits, removal};
 
@@ -501,7 +500,10 @@ impl SwarmTask {
             }
             (Kind::Tether, _) => tether::answer(stream).boxed(),
             (Kind::Place, Some(shared)) => shared.clone().answer(stream).boxed(),
-            (Kind::Place, None) => return,
+            (Kind::Holders, _) if parts.name.is_private() => {
+                holders::answer(stream, peer.node, parts.holdings.clone()).boxed()
+            }
+            (Kind::Place | Kind::Holders, _) => return,
             _ => cpu_adverts::answer(stream, self.advert.clone()).boxed(),
         };
         let answer = async move {

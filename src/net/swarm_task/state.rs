@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet, VecDeque};
 
 use bytes::Bytes;
+use essaim_base::holdings::Holdings;
 use essaim_jobs::NodeId;
 use futures::StreamExt;
 use futures::channel::oneshot;
@@ -51,6 +52,7 @@ pub struct Parts {
     pub membership: Membership,
     pub serve: Serve,
     pub shared_files: Option<SharedFiles>,
+    pub holdings: Holdings,
     pub exchanges: Exchanges,
     pub upload: UploadLimit,
     pub packer: Packer,

@@ -8,6 +8,7 @@
 pub mod blob_fetch;
 pub mod direct_messages;
 pub mod event_queue;
+pub(crate) mod holders;
 pub mod local_files;
 pub mod packing;
 pub mod pieces;

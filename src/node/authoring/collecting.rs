@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use essaim_base::keyed_semaphore::KeyedSemaphore;
-use essaim_jobs::{ChunkIndex, NodeId};
+use essaim_jobs::{BlobRef, ChunkIndex, NodeId};
 use futures::future::{AbortHandle, AbortRegistration};
 use tokio::sync::Semaphore;
 
@@ -21,8 +21,9 @@ const PLACES_PER_WORKER: usize = 2;
 pub struct CollectingPlaces {
     all: Arc<Semaphore>,
     own: Arc<Semaphore>,
-    /// Handles that stop the fetches of each chunk that is not sealed yet.
-    fetches: HashMap<ChunkIndex, Vec<AbortHandle>>,
+    /// Handles that stop the fetches of each chunk that is not sealed yet, each with the output if it
+    /// arrives in pieces.
+    fetches: HashMap<ChunkIndex, Vec<(AbortHandle, Option<BlobRef>)>>,
     by_worker: KeyedSemaphore<NodeId>,
 }
 
@@ -50,15 +51,16 @@ impl CollectingPlaces {
     }
 
     /// Registers a fetch of a chunk's output.
-    pub fn begin(&mut self, chunk: ChunkIndex) -> AbortRegistration {
+    pub fn begin(&mut self, chunk: ChunkIndex, in_pieces: Option<BlobRef>) -> AbortRegistration {
         let (stop, stopped) = AbortHandle::new_pair();
-        self.fetches.entry(chunk).or_default().push(stop);
+        self.fetches.entry(chunk).or_default().push((stop, in_pieces));
         stopped
     }
 
-    /// Stops all fetches for a chunk that is sealed.
-    pub fn end(&mut self, chunk: ChunkIndex) {
-        self.fetches.remove(&chunk).iter().flatten().for_each(AbortHandle::abort);
+    /// Stops all fetches for a chunk that is sealed. Returns the outputs whose pieces are needless now.
+    pub fn end(&mut self, chunk: ChunkIndex) -> Vec<BlobRef> {
+        let fetches = self.fetches.remove(&chunk).into_iter().flatten();
+        fetches.inspect(|(stop, _)| stop.abort()).filter_map(|(_, name)| name).collect()
     }
 }
 

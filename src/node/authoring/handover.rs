@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use essaim_base::blob::Blob;
-use essaim_jobs::{BlobRef, IntervalSet, JobId, Manifest, NodeId, Page, bounds, decode, encode};
+use essaim_jobs::{BlobRef, IntervalSet, JobId, Manifest, NodeId, bounds, decode, encode};
 use essaim_net as net;
-use essaim_store::{Blobs, CachedBlob, Inputs, KeptJob, Output, Outputs, SealedOutput};
+use essaim_store::{Blobs, CachedBlob, Inputs, InputsExt, KeptJob, Output, Outputs, SealedOutput};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -26,6 +26,8 @@ const COPIES: usize = 4;
 const ROUNDS: usize = 4;
 /// Maximum size of a bundle of outputs, in bytes. The limit also applies to the list of bundles.
 const MAX_BYTES: usize = bounds::BLOB_BYTES as usize;
+/// Maximum length of an output in a bundle, in bytes. The rest is for its chunk and its worker.
+const OUTPUT_BYTES: u64 = bounds::BLOB_BYTES - 64;
 /// Approximate maximum size of a bundle with several outputs, in bytes.
 const BUNDLE_BYTES: usize = 4 << 20;
 
@@ -98,8 +100,10 @@ impl Handover {
     pub async fn run(mut self) -> Result<Handed, String> {
         let Segment { manifest, inputs, outputs } = self.segment.clone();
         // Chunks that were given up are left out, so that an author without its disk tries them
-        // again.
-        let sealed = outputs.sealed().difference(&outputs.given_up());
+        // again. So are those whose outputs fit into no bundle.
+        let fits =
+            |chunk: &u32| outputs.get(*chunk).is_some_and(|it| it.bytes.len() <= OUTPUT_BYTES);
+        let sealed = outputs.sealed().difference(&outputs.given_up()).iter().filter(fits).collect();
         let store = Arc::clone(&self.blobs);
         let listed = tokio::task::spawn_blocking(move || {
             let blobs = needed(&manifest, &inputs, &sealed)
@@ -211,19 +215,10 @@ fn needed(
 ) -> std::io::Result<Vec<BlobRef>> {
     let mut blobs = vec![manifest.program];
     blobs.extend(manifest.data.iter().map(|mount| mount.blob));
-    let mut chunk = 0;
-    for name in &manifest.pages {
-        let Some(blob) = inputs.find(&name.id) else { continue };
-        let page = blob.read(0, name.len as usize)?;
-        let page: Page = decode(&page, Page::MAX_BYTES).map_err(std::io::Error::other)?;
-        blobs.push(*name);
-        for input in page.0 {
-            if !sealed.contains(chunk) {
-                blobs.extend(input.blob());
-            }
-            chunk += 1;
-        }
-    }
+    blobs.extend(manifest.pages.iter().filter(|page| inputs.find(&page.id).is_some()));
+    inputs.for_each_chunk(|chunk| !sealed.contains(chunk), |_, own| blobs.extend(own))?;
+    let mut seen = BTreeSet::new();
+    blobs.retain(|blob| seen.insert(*blob));
     Ok(blobs)
 }
 

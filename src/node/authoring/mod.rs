@@ -5,6 +5,7 @@ pub mod bound;
 pub mod collecting;
 pub mod fold;
 pub mod handover;
+pub mod holders;
 pub mod job_handle;
 pub mod own_nodes;
 pub mod owners;

@@ -67,7 +67,8 @@ impl Config {
             Sandbox::Processes(config) => {
                 let cache_bytes = config.cache_bytes.min(self.disk_bytes);
                 let native = config.native.filter(|_| self.swarm.is_private());
-                Sandbox::Processes(ProcessConfig { cache_bytes, native, ..config })
+                let disk = (self.home.dir().to_owned(), self.disk_bytes);
+                Sandbox::Processes(ProcessConfig { cache_bytes, native, disk, ..config })
             }
             threads @ Sandbox::Threads(..) => threads,
         }

@@ -273,7 +273,8 @@ fn needs_near_peers(state: &JobState) -> bool {
     let (member, author) = (&state.member, state.author.as_ref());
     let is_large = || author.is_some_and(|author| author.inputs.mean_bytes() > SMALL_INPUT);
     let is_loading = member.load().threads == 0;
-    member.invitation().needed == 0 && (is_loading && is_large() || member.upload_room() == 0)
+    member.invitation().needed == 0
+        && (is_loading && is_large() || member.upload_room() == 0 && !member.has_holders())
 }
 
 /// True if some round trips to peers are known, and none of them is shorter than `near`.

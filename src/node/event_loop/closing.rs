@@ -56,6 +56,7 @@ impl EventLoop {
         let tickets = state.member.at_worker().map(|chunk| ticket(state.number, chunk)).collect();
         self.ctx.node.pool.submit(Request::Stop { tickets });
         self.payers.set(state.number, None);
+        self.ctx.node.witnesses.end_job(state.number);
         self.programs.release(&self.ctx, &state);
         self.tabs.on_close(&mut self.ctx, state.number);
         if self.leaving && statement.is_none() {
@@ -76,6 +77,7 @@ impl EventLoop {
         if let Some(mut author) = author {
             // Reputation and work are recorded at once, because the next job may begin at once.
             self.accounts.record_end(&self.ctx, &mut author, &member).await;
+            super::files::save_holders(&self.ctx).await;
             // The outcome of a combine job is a part of the outcome of its run.
             if let Some(segment) = segment {
                 fellows::remember_helpers(&self.ctx, &author).await;

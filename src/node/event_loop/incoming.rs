@@ -4,14 +4,15 @@ use coordinator_free::io::Input;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, decode};
 use essaim_net::{Event, Topic};
-use essaim_store::{NoRoom, WriteResult as Stored};
+use essaim_store::{BlobCacheExt, NoRoom, WriteResult as Stored};
 use essaim_worker::{ProgramError, ProgramId};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, info, warn};
 
 use super::context::TaskEvent;
 use super::{
-    EventLoop, absent_author, accounts, diagnoses, fellows, outputs, restoring, saving, spans,
+    EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, restoring,
+    saving, spans,
 };
 use crate::authoring::handover::{Answer, CustodyReply};
 use crate::observing::diagnosis::Cause;
@@ -19,6 +20,7 @@ use crate::observing::diagnosis::standby::StandbyNotice;
 use crate::running::prefetch::LostInput;
 use crate::running::reports::PoolEvent;
 use crate::running::source::Lack;
+use crate::running::witnesses;
 use crate::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
 
 impl EventLoop {
@@ -29,6 +31,7 @@ impl EventLoop {
                 ctx.peers.on_up(peer);
                 self.standby.repeat(peer);
                 ctx.jobs.on_connected(peer);
+                files::on_connected(ctx, peer);
                 ctx.input_all(ctx.peers.origin(peer));
                 ctx.input_all(Input::Up(peer));
                 self.ends.send_close(ctx, peer);
@@ -66,8 +69,14 @@ impl EventLoop {
     }
 
     async fn on_direct(&mut self, from: NodeId, message: &[u8]) {
-        if let Some(Added::Fellows { job, fellows }) = Added::read(message) {
-            return fellows::on_fellows(&self.ctx, from, job, fellows).await;
+        match Added::read(message) {
+            Some(Added::Fellows { job, fellows }) => {
+                return fellows::on_fellows(&self.ctx, from, job, fellows).await;
+            }
+            Some(Added::Files { job, is_unbounded, input_bytes }) => {
+                return files::on_facts(&mut self.ctx, from, job, is_unbounded, input_bytes);
+            }
+            None => {}
         }
         match Direct::read(message) {
             Ok(direct) => {
@@ -98,6 +107,7 @@ impl EventLoop {
                 absent_author::on_custody_answer(&self.ctx, job, Answer { node: from, reply });
             }
             Direct::Member { job, message: inner } => {
+                files::inform(&mut self.ctx, job, from);
                 fellows::acquaint(&mut self.ctx, job, from).await;
                 self.on_message(job, from, *inner, bytes);
             }
@@ -159,6 +169,7 @@ impl EventLoop {
                     author.lost_files = true;
                 }
             }
+            PoolEvent::Gained { number, blobs } => files::on_gained(&mut self.ctx, number, blobs),
             PoolEvent::MetLimit { number, chunk } => {
                 if let Some(state) = self.ctx.jobs.numbered_mut(number) {
                     state.member.met_limit(chunk);
@@ -211,9 +222,15 @@ impl EventLoop {
             TaskEvent::Fetched { announcement, assets } => {
                 self.on_assets(*announcement, assets).await;
             }
-            TaskEvent::StillFetching { job, author, bytes } => {
+            TaskEvent::StillFetching { job, author, payer, bytes } => {
                 if self.ctx.jobs.is_joining(&job) {
-                    let notice = StandbyNotice::fetching(bytes);
+                    let arriving = self.ctx.node.blobs.cache().arriving(Some(payer));
+                    let notice = StandbyNotice::transferring("a data file", arriving);
+                    let notice = notice.unwrap_or_else(|| StandbyNotice::fetching(bytes));
+                    joining::report_later(
+                        &self.ctx,
+                        TaskEvent::StillFetching { job, author, payer, bytes },
+                    );
                     self.standby.send(&self.ctx, author, Some(job), Some(&notice));
                 }
             }
@@ -276,8 +293,7 @@ impl EventLoop {
         let note = match lack {
             Lack::Missing(_) => FailureNote::new(FailureKind::InputMissing, lack, ""),
             Lack::InputFile(_) => {
-                let hint = "run the command again; input files must not change until it has ended";
-                FailureNote::new(FailureKind::InputMissing, lack, hint)
+                FailureNote::new(FailureKind::InputMissing, lack, witnesses::HINT)
             }
             Lack::Disk(_) => {
                 let hint = "make room on its disk, or let it have more with --disk SIZE";

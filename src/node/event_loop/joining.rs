@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use coordinator_free::invitation::{Candidate, joining_time, lot};
 use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, ManifestError, NodeId};
+use essaim_store::{BlobCacheExt, NoRoom};
 use libp2p::Multiaddr;
 use tracing::{debug, info, warn};
 
@@ -133,11 +134,13 @@ impl EventLoop {
             // The next announcement of the job starts another attempt.
             Err(lack) => {
                 warn!(%lack, "cannot join a job");
-                let cause = match lack {
-                    Lack::Missing(_) | Lack::InputFile(_) => Cause::DataMissing,
-                    Lack::Disk(_) => Cause::DiskFull,
+                let notice = match &lack {
+                    Lack::Disk(error) if let Some(error) = NoRoom::of(error) => {
+                        StandbyNotice::no_room("the job's data files", error)
+                    }
+                    Lack::Disk(_) => StandbyNotice::of(Cause::DiskFull, &lack, ""),
+                    _ => StandbyNotice::of(Cause::DataMissing, &lack, ""),
                 };
-                let notice = StandbyNotice::of(cause, &lack, "");
                 let author = announcement.location().node;
                 self.standby.send(&self.ctx, author, Some(job), Some(&notice));
                 let name = printable(&announcement.manifest().name);
@@ -197,7 +200,7 @@ async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool 
     let data = manifest.data.iter().map(|mount| mount.blob.len);
     let (program, data) = (manifest.program.len, data.fold(0, u64::saturating_add));
     let joining = if manifest.is_native() {
-        let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().contains(**blob);
+        let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().has_for(manifest.author, **blob);
         let all = manifest.data.iter().map(|mount| &mount.blob).chain([&manifest.program]);
         joining_time(0, all.filter(|blob| !is_here(blob)).map(|blob| blob.len).sum())
     } else if ctx.node.pool.is_compiled(program_of(manifest, None)) {
@@ -264,8 +267,13 @@ fn report_fetching(ctx: &Context, announcement: &VerifiedAnnouncement, author: N
     let (job, manifest) = (announcement.location().job, announcement.manifest());
     let data = manifest.data.iter().map(|mount| mount.blob.len);
     let bytes = data.fold(manifest.program.len, u64::saturating_add);
+    report_later(ctx, TaskEvent::StillFetching { job, author, payer: manifest.author, bytes });
+}
+
+/// Passes an event to the event loop once a transfer has taken long enough to be reported.
+pub(super) fn report_later(ctx: &Context, event: TaskEvent) {
     ctx.tasks.spawn_event(async move {
         tokio::time::sleep(TUNING.preparing_after).await;
-        Some(TaskEvent::StillFetching { job, author, bytes })
+        Some(event)
     });
 }

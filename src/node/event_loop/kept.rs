@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator_free::io::Input;
 use essaim_jobs::AuthorId;
+use essaim_store::BlobCacheExt;
 use tokio::time::Instant;
 
 use super::context::Context;
@@ -53,7 +54,7 @@ fn run_postponed(ctx: &mut Context) {
     for state in ctx.jobs.states_mut().filter(|state| !state.postponed.is_empty()) {
         let author = state.manifest.author;
         failed.push((state.location.job, state.postponed.take_overdue(now)));
-        let left = left.entry(author).or_insert_with(|| cache.left_for(author));
+        let left = left.entry(author).or_insert_with(|| cache.room_for(Some(author)));
         let fitting = state.postponed.take_fitting(left);
         if !fitting.is_empty() {
             // The queue has room, because the core's window still counts these chunks.

@@ -31,6 +31,7 @@ mod cores;
 mod diagnoses;
 mod ends;
 mod fellows;
+mod files;
 mod history;
 mod incoming;
 mod joining;
@@ -81,8 +82,8 @@ use crate::lending::claims::Claims;
 use crate::lending::governor::{Governor, Lent, OwnerRequest, watch_machine};
 use crate::lending::power::Power;
 use crate::observing::status::Status;
-use crate::running::prefetch::InputBudgets;
 use crate::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
+use crate::running::table::InputBudgets;
 use crate::since_1970;
 use crate::tabs::port::{TabEvent, TabPort};
 use crate::tuning::TUNING;
@@ -159,6 +160,7 @@ impl EventLoop {
         let payers = Payers::default();
         let (reporter, reports, disk) =
             Reporter::new(Arc::clone(&blobs), payers.clone(), gauges.clone());
+        let witnesses = reporter.witnesses.clone();
         let (native, reporter) = (sandbox.native(), Arc::new(reporter));
         let (port, tab_events, tab_status) = TabPort::new();
         let tabs = Tabs::new(port.events.clone(), tab_status, Arc::clone(&reporter));
@@ -174,7 +176,9 @@ impl EventLoop {
             let lent = watch_machine(governor, workers, parts.requests, power, guard, crowded);
             lent.map_err(|error| EngineError::Thread { message: error.to_string() })?
         };
-        let input_budgets = InputBudgets::new(blobs.cache().max_bytes());
+        // An author's share of the disk is twice as large in a private swarm.
+        let shares = if config.swarm.is_private() { 2 } else { 1 };
+        let input_budgets = InputBudgets::new(blobs.cache().max_bytes().saturating_mul(shares));
 
         let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
@@ -189,6 +193,7 @@ impl EventLoop {
                 store: Arc::clone(store),
                 ownership: Signed::sign(Ownership { swarm, node: me }, author),
                 pool,
+                witnesses,
                 engine_tag: essaim_worker::tag(),
                 alarm,
                 cpus: terms.cpus,

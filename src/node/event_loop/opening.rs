@@ -8,8 +8,8 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tuning};
 use essaim_base::description::Description;
-use essaim_jobs::native::Native;
-use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, NodeId, Signed};
+use essaim_jobs::native::{Native, layer_of};
+use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
 use essaim_store::{BlobsExt, InputsExt, KeptJob, RunsExt};
 use essaim_worker::Author;
 use tokio::sync::watch;
@@ -18,7 +18,7 @@ use tracing::{Instrument, info, warn};
 
 use super::context::Context;
 use super::restoring::{self, Dormant};
-use super::{EventLoop, outputs, spans};
+use super::{EventLoop, files, outputs, spans};
 use crate::failure::NodeFailure;
 use crate::job::{AuthorSide, JobState};
 use crate::lending::admission::native_refusal;
@@ -30,6 +30,7 @@ use crate::running::assets::{Assets, program_of, spec_of};
 use crate::running::postponed::Postponed;
 use crate::running::prefetch::{Prefetch, PrefetchConfig};
 use crate::running::source::{Holders, Source};
+use crate::running::witnesses::Witness;
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
 /// Maximum number of queued requests to prefetch inputs for one job. The core's window of chunks is
@@ -146,9 +147,20 @@ impl EventLoop {
             native_refusal(self.ctx.node.native.as_deref(), native, cores, author.is_some());
         let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
         let mut spec = spec_of(&manifest, description.clone(), assets.data);
-        if author.is_some() {
+        if let Some(author) = &author {
             spec.author = Author::Own;
+            let data = manifest.data.iter().filter(|it| layer_of(it.name.as_str()).is_none());
+            let witness = |Mount { blob, .. }: &Mount| {
+                Some(Witness::unverified(*blob, author.inputs.find(&blob.id)?))
+            };
+            self.ctx.node.witnesses.watch((number, None), data.filter_map(witness).collect());
         }
+        let mut wide = spec.clone();
+        files::widen(
+            &self.ctx,
+            &mut wide,
+            author.as_ref().is_some_and(|it| it.outputs.runs().is_unbounded()),
+        );
         let keep = self.ctx.node.admission.keep(&manifest.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
         let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
@@ -174,6 +186,7 @@ impl EventLoop {
         let mut state = JobState {
             number,
             program: program_of(&manifest, native),
+            spec: wide,
             description,
             manifest,
             member,
@@ -200,7 +213,7 @@ impl EventLoop {
             author,
         };
         if will_run {
-            self.programs.load(&self.ctx, &state, &assets.program, &spec);
+            self.programs.load(&self.ctx, &state, &assets.program);
         }
         self.tabs.on_open(&self.ctx, &state, assets.program, spec);
         if let Some(dormant) = dormant {
@@ -285,7 +298,10 @@ fn new_member(
         tuning,
     };
     let mut member = Member::new(config, ctx.node.now());
-    member.set_input_bytes(author.map_or(0, |author| author.inputs.mean_bytes()));
+    member.set_input_bytes(author.map_or(0, |author| author.input_bytes));
+    for (node, chunks) in author.iter().flat_map(|author| &author.holders) {
+        member.add_holder(*node, chunks.clone());
+    }
     if author.is_some_and(|author| author.inputs.cutting().is_some()) {
         member.bear_limits();
     }
@@ -306,6 +322,7 @@ fn start_prefetch(
         source: Source { blobs, net, holders, shared: true, payer },
         budgets: ctx.tasks.input_budgets.clone(),
         pool: Arc::clone(&ctx.node.pool),
+        witnesses: ctx.node.witnesses.clone(),
         lost: ctx.tasks.lost_sender.clone(),
         window: BATCHES,
     };

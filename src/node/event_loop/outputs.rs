@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::{Input, Notice, Output, RunReport};
-use essaim_base::blob::Blob;
+use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_jobs::{
     BlobId, BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, Leaf, Limits, NodeId, Receipt,
     bounds, encode,
 };
 use essaim_net::SLOWEST;
-use essaim_store::{Blobs, KeptResult, KeptRun, Output as Collected, Outputs, Written};
+use essaim_store::{Blobs, KeptResult, KeptRun, Output as Collected, Outputs, OutputsExt, Written};
 use essaim_worker::Request;
 use futures::future::Abortable;
 use tokio::task::spawn_blocking;
@@ -122,7 +122,7 @@ fn copy(ctx: &mut Context, job: JobId, chunk: ChunkIndex, worker: NodeId, leaf: 
         return;
     }
     let Leaf::Blob(name) = leaf else { return on_copied(ctx, job, chunk, leaf) };
-    if !is_promised(&state.manifest.options.limits, name) {
+    if !is_promised(&state.spec.limits, name) {
         return;
     }
     let Some(queued) = ctx.tasks.queue_copy() else { return };
@@ -149,7 +149,7 @@ fn collect(
     leaf: Leaf,
     run: &RunReport,
 ) {
-    let Some(author) = ctx.jobs.author_mut(&job) else { return };
+    let Some(JobState { author: Some(author), spec, .. }) = ctx.jobs.get_mut(&job) else { return };
     if author.handing.is_some() {
         // The outputs that are being handed over must not change. The members keep this one,
         // too.
@@ -180,12 +180,14 @@ fn collect(
         Leaf::Failed(note) => {
             outputs.put(output(Blob::Memory(encode(&note).into()), true, None));
         }
-        Leaf::Blob(name) if !is_promised(&author.manifest.body.options.limits, name) => {
+        Leaf::Blob(name) if !is_promised(&spec.limits, name) => {
             ctx.input(job, Input::Collected { chunk, worker, safe: false });
         }
         Leaf::Blob(name) => {
             let (own, all) = author.collecting.of(worker, ctx.node.me);
-            let stopped = author.collecting.begin(chunk);
+            let is_far = worker != ctx.node.me && !ctx.node.net.is_local(&worker);
+            let in_pieces = Some(name).filter(|_| is_far && name.len >= HEAVY_BYTES);
+            let stopped = author.collecting.begin(chunk, in_pieces);
             let net = ctx.node.net.sharing(Arc::clone(&all));
             let source = Source::only(&ctx.node.blobs, &net, worker, None);
             let fetch = async move {
@@ -195,8 +197,14 @@ fn collect(
                 let permit = all.acquire_owned().await.ok();
                 let slowest = TUNING.collected_within + Duration::from_secs(name.len / SLOWEST);
                 let late = || Lack::Missing("it sends its output too slowly".to_owned());
-                let found = timeout(slowest, source.find(name)).await;
-                let found = found.unwrap_or_else(|_| Err(late())).map(|(bytes, _)| bytes);
+                let fetched = async {
+                    if in_pieces.is_none() {
+                        return Ok(source.find(name).await?.0);
+                    }
+                    let arriving = outputs.arriving().map_err(Lack::Disk)?;
+                    Ok(source.download_to(&arriving, name).await?.1)
+                };
+                let found = timeout(slowest, fetched).await.unwrap_or_else(|_| Err(late()));
                 let found = match found {
                     Ok(bytes) => checked(bytes).await,
                     lack => lack,
@@ -290,7 +298,7 @@ fn stored_blob(leaf: &Leaf) -> Option<BlobId> {
 
 /// True if a job's limits allow an output of this length. A longer one is not fetched.
 fn is_promised(limits: &Limits, output: BlobRef) -> bool {
-    output.len <= limits.output_bytes.min(bounds::BLOB_BYTES)
+    output.len <= limits.output_bytes.min(bounds::FILE_BYTES)
 }
 
 /// Returns an output that a worker has sent, unless no program can have such an output. The author
@@ -323,10 +331,10 @@ mod tests {
         let limits = Limits { output_bytes: 5_000, ..Limits::default() };
         let output = |len| BlobRef { len, ..BlobRef::of(b"an output") };
         assert!(is_promised(&limits, output(5_000)));
-        for len in [5_001, bounds::BLOB_BYTES, 1 << 50] {
+        for len in [5_001, bounds::FILE_BYTES, 1 << 50] {
             assert!(!is_promised(&limits, output(len)), "{len}");
         }
         let unlimited = Limits { output_bytes: u64::MAX, ..limits };
-        assert!(!is_promised(&unlimited, output(bounds::BLOB_BYTES + 1)));
+        assert!(!is_promised(&unlimited, output(bounds::FILE_BYTES + 1)));
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_base::blob::Pieces;
 use essaim_jobs::BlobRef;
-use essaim_worker::{Input, ProgramId, ProgramSpec, Request};
+use essaim_worker::{Input, ProgramId, Request};
 use tokio::time::Instant;
 
 use super::context::Context;
@@ -48,13 +48,7 @@ impl Programs {
     }
 
     /// Gives a job and its program to the worker pool, unless the pool has the job already.
-    pub(super) fn load(
-        &mut self,
-        ctx: &Context,
-        state: &JobState,
-        bytes: &Input,
-        spec: &ProgramSpec,
-    ) {
+    pub(super) fn load(&mut self, ctx: &Context, state: &JobState, bytes: &Input) {
         if !self.loaded.insert(state.number) {
             return;
         }
@@ -63,7 +57,7 @@ impl Programs {
         self.idle.remove(program);
         self.verified.insert(program, verified.map(|blob| blob.pieces()).collect());
         // The job comes first, because the priority of the compiler depends on its author.
-        ctx.node.pool.submit(Request::Job { job, program, spec: spec.clone() });
+        ctx.node.pool.submit(Request::Job { job, program, spec: state.spec.clone() });
         ctx.node.pool.submit(Request::Load { program, bytes: bytes.clone() });
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use essaim_jobs::{Diagnostic, JobId, ManifestError, NodeId};
+use essaim_store::{BlobCacheExt, OutputsExt};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Span, info};
@@ -65,7 +66,8 @@ impl Standby {
         let delays = own.filter_map(|state| {
             let delay = self.delay(ctx, state);
             // If this node has refused the program, that remains the reason.
-            (state.ready || delay.is_some()).then_some((state.location.job, delay))
+            (state.ready || ctx.node.cpus == 0 || delay.is_some())
+                .then_some((state.location.job, delay))
         });
         for (job, delay) in delays.collect::<Vec<_>>() {
             if let Some(author) = ctx.jobs.author_mut(&job) {
@@ -90,10 +92,22 @@ impl Standby {
             let bytes = state.manifest.program.len;
             return Some(StandbyNotice::compiling(bytes, compilation, is_crowded));
         }
-        if state.is_full {
+        if let Some(shortage) = state.postponed.shortage() {
+            return Some(StandbyNotice::no_room("the files of a chunk", shortage));
+        } else if state.is_full {
             let message = "it keeps as many of the author's results as it can";
             let hint = "it continues once the author has collected some of them";
             return Some(StandbyNotice::of(Cause::DiskFull, message, hint));
+        }
+        let fetching = match &state.author {
+            Some(author) => StandbyNotice::transferring("outputs", author.outputs.arrived()),
+            None => StandbyNotice::transferring(
+                "inputs",
+                ctx.node.blobs.cache().arriving(state.payer()),
+            ),
+        };
+        if fetching.is_some() && state.member.view().members[0].load.running == 0 {
+            return fetching;
         }
         (state.ready && is_crowded).then(StandbyNotice::slowed)
     }

@@ -168,7 +168,7 @@ fn refresh(state: &mut JobState, node: &LocalNode, connected: &HashSet<NodeId>) 
             &view.members,
             node.net.uploaded(),
             author.collecting.is_congested(),
-            state.member.upload_room() == 0,
+            state.member.upload_room() == 0 && !state.member.has_holders(),
         );
         author.progress.send_replace(author.progress(&state.member, connected.len()));
     }

@@ -237,7 +237,7 @@ impl Tabs {
             let is_new = candidate.obstacle.is_none() && !self.chosen.contains_key(number);
             let Some(state) = ctx.jobs.numbered(*number).filter(|_| is_new) else { continue };
             // A node without cores compiles a program only for the checks.
-            programs.load(ctx, state, &candidate.program, &candidate.spec);
+            programs.load(ctx, state, &candidate.program);
             if !state.ready {
                 continue;
             }
@@ -371,6 +371,7 @@ fn carry_out(
     ctx.tasks.spawn_event(async move {
         let finished = |(chunk, answer): &(ChunkIndex, Answer)| Report::Finished {
             ticket: ticket(number, *chunk),
+            at: 0,
             output: Bytes::copy_from_slice(answer.output()),
             cpu_micros: micros,
             wall_micros: micros,

@@ -96,7 +96,7 @@ pub(crate) fn native_refusal(
 
 /// Returns the reason why a node refuses a job that needs an ability of a later version.
 pub(crate) fn lacking_ability(manifest: &Manifest) -> Option<StandbyNotice> {
-    let lacking = manifest.needs().into_iter().find(|need| !ability::ALL.contains(need))?;
+    let lacking = manifest.needs().into_iter().find(|need| !ability::KNOWN.contains(need))?;
     let reason = format!("the job needs the ability `{lacking}`, which this version lacks");
     Some(StandbyNotice::other_version(reason))
 }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use easy_ext::ext;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
-use essaim_jobs::{BlobRef, ChunkInput, NodeId, Page, bounds, decode, printable_line};
+use essaim_jobs::tree::TablePage;
+use essaim_jobs::{BlobRef, ChunkInput, NodeId, bounds, printable_line};
 
 use super::diagnosis::{Cause, Finding};
 use super::text_position::{LineCounter, TextPosition};
@@ -62,7 +63,7 @@ pub struct ChunkLabels {
     /// Names of the input files, if each file is one chunk. They are read when the first label is
     /// needed.
     names: Option<Vec<String>>,
-    pages: VecDeque<(usize, Arc<Page>)>,
+    pages: VecDeque<(usize, Arc<TablePage>)>,
     lines: LineCounter,
 }
 
@@ -168,7 +169,7 @@ impl ChunkLabels {
     /// Returns the input of a chunk, as the chunk table lists it. Reads the disk.
     pub fn input(&mut self, chunk: u32) -> Option<ChunkInput> {
         let page = self.page(chunk as usize / bounds::PAGE_CHUNKS)?;
-        page.0.get(chunk as usize % bounds::PAGE_CHUNKS).cloned()
+        page.inputs.get(chunk as usize % bounds::PAGE_CHUNKS).cloned()
     }
 
     /// Completes findings about chunks of the job, which `me` has made. Adds the inputs of the
@@ -193,13 +194,13 @@ impl ChunkLabels {
         }
     }
 
-    fn page(&mut self, number: usize) -> Option<Arc<Page>> {
+    fn page(&mut self, number: usize) -> Option<Arc<TablePage>> {
         if let Some((_, page)) = self.pages.iter().find(|(known, _)| *known == number) {
             return Some(Arc::clone(page));
         }
         let name = self.segment.manifest.pages.get(number)?;
         let bytes = self.segment.inputs.find(&name.id)?.read(0, name.len as usize).ok()?;
-        let page: Arc<Page> = Arc::new(decode(&bytes, Page::MAX_BYTES).ok()?);
+        let page: Arc<TablePage> = Arc::new(TablePage::decode(&bytes).ok()?);
         if self.pages.len() == MAX_PAGES {
             self.pages.pop_front();
         }

@@ -1,14 +1,15 @@
 //! Assets of a job: the program and the data files needed to run its chunks.
 
 use std::any::Any;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
 use essaim_jobs::native::{Native, layer_of};
-use essaim_jobs::{BlobId, BlobRef, Manifest, bounds, encode};
-use essaim_store::CachedBlob;
+use essaim_jobs::{BlobId, BlobRef, Manifest, encode};
+use essaim_store::{BlobCacheExt, CachedBlob};
 use essaim_worker::native::Layer;
 use essaim_worker::{
     Author, DataFile, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
@@ -39,12 +40,16 @@ impl Assets {
         program: Option<Bytes>,
     ) -> Result<Assets, Lack> {
         let missing = |text: String| Lack::Missing(text);
-        let mut held = Vec::new();
+        let (cache, mut held) = (source.blobs.cache(), Vec::new());
+        let absent = manifest
+            .data
+            .iter()
+            .map(|it| it.blob)
+            .filter(|it| !cache.has_for(manifest.author, *it));
+        let absent: BTreeSet<BlobRef> = absent.collect();
+        cache.check(source.payer, absent.iter().map(|it| it.len).sum()).map_err(Lack::Disk)?;
         let mut data = Vec::with_capacity(manifest.data.len());
         for mount in &manifest.data {
-            if mount.blob.len > bounds::BLOB_BYTES {
-                return Err(missing(format!("its data has a file of {} bytes", mount.blob.len)));
-            }
             let (partial, blob) = source.download(mount.blob).await?;
             let Blob::File { file, .. } = blob else {
                 return Err(missing("its data is not in a file".into()));
@@ -118,7 +123,7 @@ pub fn spec_of(
     description: Description,
     data: Arc<[DataFile]>,
 ) -> ProgramSpec {
-    let Description { name, native, argv, values, invoke, env, .. } = description;
+    let Description { name, native, argv, values, invoke, env, has_trees, .. } = description;
     let (environment, data) = match native {
         Some(_) => {
             let others = data.iter().filter(|file| layer_of(&file.name).is_none());
@@ -141,6 +146,8 @@ pub fn spec_of(
         // every job.
         seed: manifest.program.id.0,
         limits: manifest.options.limits,
+        has_trees,
+        has_disk: false,
         author: Author::Other(manifest.author),
     }
 }

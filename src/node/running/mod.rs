@@ -7,3 +7,5 @@ pub mod postponed;
 pub mod prefetch;
 pub mod reports;
 pub mod source;
+pub mod table;
+pub mod witnesses;

@@ -28,6 +28,11 @@ impl Postponed {
         self.waiting.is_empty()
     }
 
+    /// Returns the least space that a waiting chunk lacks.
+    pub fn shortage(&self) -> Option<NoRoom> {
+        self.waiting.values().map(|(error, _)| *error).min_by_key(|error| error.bytes)
+    }
+
     /// Adds a chunk whose output has found no space.
     pub fn add(&mut self, chunk: ChunkIndex, error: NoRoom, now: Instant) {
         self.running.remove(&chunk);
@@ -63,7 +68,7 @@ impl Postponed {
     pub fn take_overdue(&mut self, now: Instant) -> Vec<(ChunkIndex, Leaf)> {
         let overdue = self.waiting.extract_if(.., |_, (_, until)| *until <= now);
         let failures = overdue.map(|(chunk, (error, _))| {
-            let message = format!("the worker cannot keep the output: {error}");
+            let message = format!("the worker cannot keep the chunk's input or output: {error}");
             (chunk, Leaf::Failed(FailureNote::new(FailureKind::DiskFull, message, HINT)))
         });
         failures.collect()

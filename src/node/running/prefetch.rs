@@ -1,68 +1,28 @@
 //! Prefetch: fetches the inputs of chunks before the worker pool runs them.
 //!
 //! Each job has one task. Inputs named by hash are fetched a few at a time, and inputs that stand
-//! in the chunk table are passed on in batches. Inputs of more than 1 MiB go to the pool as files.
+//! in the chunk table are passed on in batches.
 //! The authors of all jobs share the memory and the disk space for prefetched inputs
 //! ([`InputBudgets`]).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use bytes::Bytes;
-use essaim_base::blob::Blob;
-use essaim_jobs::{BlobRef, ChunkIndex, ChunkInput, FileName, Manifest, Page, bounds, decode};
-use essaim_worker::{Chunk, Input, Request, Stretch, Workers};
+use essaim_jobs::{ChunkIndex, Manifest};
+use essaim_worker::{Chunk, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
-use tokio::sync::{Mutex as AsyncMutex, mpsc};
+use tokio::sync::mpsc;
 use tracing::Instrument;
 
-use super::budget::{Budget, Permit};
-use super::source::{LARGE_BYTES, Lack, Source};
+use super::source::{Lack, Source};
+use super::table::{FETCHES, Fetched, InputBudgets, Table};
+use super::witnesses::Witnesses;
 use crate::failure::Watch;
 use crate::tabs::port::TabEvent;
 
-/// Maximum number of inputs fetched for one job at the same time.
-const FETCHES: usize = 8;
 /// Maximum number of chunks in one request to the worker pool.
 const BATCH: usize = 256;
-/// Maximum total size of all prefetched inputs in memory, in bytes. One author gets at most half of
-/// it. An input in memory has at most 1 MiB.
-const MEMORY_BYTES: u64 = 128 << 20;
-/// Maximum number of prefetched inputs stored in files. Each of them has up to two open files.
-const FILES: u64 = 256;
-
-/// Limits on memory, files and disk space for all prefetched inputs. Each author has a share, since
-/// an input is in use until its chunk ends, which can take days.
-#[derive(Clone, Debug)]
-pub struct InputBudgets {
-    memory: Arc<Budget>,
-    files: Arc<Budget>,
-    disk: Arc<Budget>,
-}
-
-impl InputBudgets {
-    /// Creates the limits on prefetched inputs for a node with a blob cache of `disk_bytes` bytes.
-    /// An author's inputs in use take at most a quarter of the cache. If the author's share of the
-    /// disk is smaller, further inputs wait for space.
-    #[must_use]
-    pub fn new(disk_bytes: u64) -> InputBudgets {
-        InputBudgets {
-            memory: Arc::new(Budget::new(MEMORY_BYTES)),
-            files: Arc::new(Budget::new(FILES)),
-            disk: Arc::new(Budget::new(disk_bytes / 2)),
-        }
-    }
-}
-
-/// Prefetched input in memory, with the permit for its memory.
-struct Guarded(Bytes, #[allow(dead_code, reason = "to be dropped with the bytes")] Permit);
-
-impl AsRef<[u8]> for Guarded {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
 
 /// Chunks whose inputs are still to be fetched, each with a handle that stops its fetch.
 #[derive(Clone, Debug, Default)]
@@ -99,6 +59,8 @@ pub struct PrefetchConfig {
     pub budgets: InputBudgets,
     /// Worker pool that runs the chunks.
     pub pool: Arc<Workers>,
+    /// Watch over the inputs that the pool reads in place.
+    pub witnesses: Witnesses,
     /// Channel for reporting inputs that could not be fetched.
     pub lost: mpsc::Sender<LostInput>,
     /// Maximum number of queued requests to fetch the inputs of chunks. The core's window allows no
@@ -187,12 +149,8 @@ async fn run(
     wanted: Wanted,
     detour: Detour,
 ) {
-    let table = Arc::new(Table {
-        manifest: Arc::clone(&config.manifest),
-        source: config.source.clone(),
-        budgets: config.budgets.clone(),
-        page: AsyncMutex::default(),
-    });
+    let (manifest, source) = (Arc::clone(&config.manifest), config.source.clone());
+    let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     if config.manifest.pages.len() == 1 {
         // The page travels while the member asks for chunks. After a failure, it is asked for again.
         let _ = table.page(0).await;
@@ -210,10 +168,7 @@ async fn run(
         })
         .map(|(chunk, stopped, reserved)| {
             let table = Arc::clone(&table);
-            let fetch = async move {
-                let (file, reserved) = reserved?;
-                Ok((file, table.fetch(reserved).await?))
-            };
+            let fetch = async move { table.fetch(reserved?).await };
             Abortable::new(async move { (chunk, fetch.await) }, stopped)
         })
         .buffered(FETCHES)
@@ -228,13 +183,11 @@ async fn run(
             let is_wanted = wanted.lock().remove(&chunk).is_some();
             match input {
                 _ if !is_wanted => {}
-                Ok((file, input)) => {
-                    chunks.push(Chunk {
-                        ticket: ticket(config.number, chunk),
-                        chunk: config.manifest.first_chunk + chunk.0,
-                        file: file.map(|name| name.as_str().to_owned()),
-                        input,
-                    });
+                Ok(Fetched { file, input, tree, witnesses }) => {
+                    config.witnesses.watch((config.number, Some(chunk)), witnesses);
+                    let ticket = ticket(config.number, chunk);
+                    let chunk = config.manifest.first_chunk + chunk.0;
+                    chunks.push(Chunk { ticket, chunk, file, input, tree });
                 }
                 Err(lack) => {
                     let lost = LostInput { number: config.number, chunk, lack };
@@ -249,84 +202,5 @@ async fn run(
             Some(Ok(place)) => place.send(TabEvent::Fetched(job, chunks)),
             _ => config.pool.submit(Request::Run { job: job.into(), role, chunks }),
         }
-    }
-}
-
-/// Table that lists the inputs of a job's chunks. One page is kept in memory, because chunks mostly
-/// come in rising order.
-struct Table {
-    manifest: Arc<Manifest>,
-    source: Source,
-    budgets: InputBudgets,
-    page: AsyncMutex<Option<(usize, Arc<Page>)>>,
-}
-
-/// Input to be fetched, with the memory or disk space reserved for it.
-enum Reserved {
-    Inline(Bytes),
-    Memory(BlobRef, Permit),
-    File(BlobRef, (Permit, Option<Permit>)),
-}
-
-impl Table {
-    /// Looks up the input of a chunk, and waits until there is enough memory or disk space for it.
-    /// Also returns the name of the input file, if the program needs it.
-    async fn reserve(&self, chunk: ChunkIndex) -> Result<(Option<FileName>, Reserved), Lack> {
-        let chunk = chunk.index();
-        let page = self.page(chunk / bounds::PAGE_CHUNKS).await?;
-        match page.0.get(chunk % bounds::PAGE_CHUNKS) {
-            Some(ChunkInput::Inline(bytes)) => Ok((None, Reserved::Inline(bytes.clone()))),
-            Some(ChunkInput::Blob(blob)) => Ok((None, self.reserve_blob(*blob).await)),
-            Some(ChunkInput::File { name, blob }) => {
-                Ok((Some(name.clone()), self.reserve_blob(*blob).await))
-            }
-            None => Err(Lack::Missing(format!("the job's table has no input for chunk {chunk}"))),
-        }
-    }
-
-    async fn reserve_blob(&self, name: BlobRef) -> Reserved {
-        let (budgets, payer) = (&self.budgets, self.source.payer);
-        if name.len <= LARGE_BYTES {
-            return Reserved::Memory(name, budgets.memory.take(payer, name.len).await);
-        }
-        let file = budgets.files.take(payer, 1).await;
-        // Inputs of this node's own jobs are read in place, not copied to the cache.
-        let is_own = self.source.blobs.find(&name.id).is_some();
-        let disk = if is_own { None } else { Some(budgets.disk.take(payer, name.len).await) };
-        Reserved::File(name, (file, disk))
-    }
-
-    async fn fetch(&self, reserved: Reserved) -> Result<Input, Lack> {
-        match reserved {
-            Reserved::Inline(bytes) => Ok(bytes.into()),
-            Reserved::Memory(name, permit) => {
-                Ok(Bytes::from_owner(Guarded(self.source.fetch(name).await?, permit)).into())
-            }
-            Reserved::File(name, permits) => match self.source.find_input(name).await? {
-                (Blob::Memory(bytes), _) => Ok(bytes.into()),
-                (Blob::File { file, offset, len }, held) => Ok(Input::File(Stretch::new(
-                    file,
-                    offset,
-                    len,
-                    Some(Arc::new((permits, held))),
-                ))),
-            },
-        }
-    }
-
-    async fn page(&self, number: usize) -> Result<Arc<Page>, Lack> {
-        let mut kept = self.page.lock().await;
-        if let Some((at, page)) = &*kept
-            && *at == number
-        {
-            return Ok(Arc::clone(page));
-        }
-        let name = self.manifest.pages[number];
-        let bytes = self.source.fetch(name).await?;
-        let page: Page = decode(&bytes, Page::MAX_BYTES)
-            .map_err(|e| Lack::Missing(format!("the job's table is corrupt: {e}")))?;
-        let page = Arc::new(page);
-        *kept = Some((number, Arc::clone(&page)));
-        Ok(page)
     }
 }

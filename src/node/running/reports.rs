@@ -6,13 +6,16 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use essaim_jobs::{AuthorId, ChunkIndex, Diagnostic, FailureKind, FailureNote, Leaf, bounds};
-use essaim_store::{BlobWriter, Blobs, NoRoom, is_full};
+use essaim_jobs::{
+    AuthorId, BlobRef, ChunkIndex, Diagnostic, FailureKind, FailureNote, Leaf, bounds,
+};
+use essaim_store::{Blobs, NewOutput, NoRoom, is_full};
 use essaim_worker::{Failure, ProgramError, ProgramId, Report};
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, warn};
 
 use super::prefetch::{of_ticket, ticket};
+use super::witnesses::Witnesses;
 use crate::tuning::TUNING;
 
 /// Maximum number of queued report batches from the worker pool. When the queue is full, the pool's
@@ -37,6 +40,8 @@ pub enum PoolEvent {
     Finished { number: u32, finished: Finished },
     /// A program has printed nothing on a chunk, but wrote files, which are lost.
     LostFiles { number: u32 },
+    /// The cache has gained an output of a job, and the files in it.
+    Gained { number: u32, blobs: Vec<BlobRef> },
     /// A chunk has met a limit of its job, and went on. Its result follows.
     MetLimit { number: u32, chunk: ChunkIndex },
     /// The worker pool has run a chunk, but its author's share of the disk has no space for the
@@ -102,12 +107,14 @@ impl Payers {
 pub struct Reporter {
     blobs: Arc<Blobs>,
     payers: Payers,
+    /// Files of this node's user that running chunks read.
+    pub witnesses: Witnesses,
     /// Outputs that have been received only in part so far. If an output could not be stored, its
     /// entry is the error. The key is the chunk's ticket in the worker pool. There is at most one
     /// entry per process.
     ///
     /// All threads of the pool need the lock, so no thread may write to the disk while holding it.
-    coming: Mutex<BTreeMap<u64, Result<BlobWriter, Unstored>>>,
+    coming: Mutex<BTreeMap<u64, Result<NewOutput, Unstored>>>,
     gauges: ProgressGauges,
     /// Current error message if outputs cannot be written to disk.
     trouble: watch::Sender<Option<Diagnostic>>,
@@ -125,8 +132,8 @@ impl Reporter {
     ) -> (Reporter, mpsc::Receiver<Vec<PoolEvent>>, watch::Receiver<Option<Diagnostic>>) {
         let (sender, receiver) = mpsc::channel(WAITING);
         let (trouble, watching) = watch::channel(None);
-        let coming = Mutex::default();
-        (Reporter { blobs, payers, coming, gauges, trouble, sender }, receiver, watching)
+        let (coming, witnesses) = Default::default();
+        (Reporter { blobs, payers, witnesses, coming, gauges, trouble, sender }, receiver, watching)
     }
 
     /// Handles a batch of reports from the worker pool. Blocks the pool's thread while the queue of
@@ -154,9 +161,13 @@ impl Reporter {
     fn convert(&self, reports: Vec<Report>) -> Vec<PoolEvent> {
         let mut done = Vec::new();
         let mut finished = BTreeMap::<u32, Finished>::new();
-        let mut finish = |ticket, leaf, cpu, wall| {
+        let mut finish = |ticket, mut leaf, cpu, wall| {
             let (number, chunk) = of_ticket(ticket);
             let finished = finished.entry(number).or_default();
+            if let Some(note) = self.witnesses.failure((number, Some(chunk)), &self.blobs) {
+                self.void(&mut leaf, note);
+            }
+            self.witnesses.end_chunk(number, chunk);
             finished.results.push((chunk, leaf));
             finished.cpu_micros += cpu;
             finished.wall_micros += wall;
@@ -174,9 +185,13 @@ impl Reporter {
                 Report::Progress { ticket, percent } => {
                     self.gauges.lock().insert(ticket, percent.min(100));
                 }
-                Report::Part { ticket, at, len, bytes } => self.take_part(ticket, at, len, &bytes),
+                Report::Part { ticket, at, bytes } => {
+                    let coming = self.add(ticket, at, &bytes);
+                    self.coming().insert(ticket, coming);
+                }
                 Report::Finished {
                     ticket,
+                    at,
                     output,
                     cpu_micros,
                     wall_micros,
@@ -192,15 +207,16 @@ impl Reporter {
                     if met_limit {
                         done.push(PoolEvent::MetLimit { number, chunk });
                     }
-                    let coming = self.coming().remove(&ticket);
-                    let stored = match coming {
-                        Some(coming) => self.keep_last(coming, &output),
-                        None => self.keep(ticket, &output),
-                    };
-                    let leaf = match stored {
-                        Ok(leaf) => leaf,
+                    let leaf = match self.keep(ticket, at, &output) {
+                        Ok((leaf, blobs)) => {
+                            done.extend(
+                                (!blobs.is_empty()).then_some(PoolEvent::Gained { number, blobs }),
+                            );
+                            leaf
+                        }
                         Err(Unstored::Failed(note)) => Leaf::Failed(note),
                         Err(Unstored::NoRoom(error)) => {
+                            let error = NoRoom { bytes: at + output.len() as u64, ..error };
                             done.push(PoolEvent::NoRoom { number, chunk, error });
                             continue;
                         }
@@ -209,16 +225,21 @@ impl Reporter {
                 }
                 Report::Failed { ticket, failure, cpu_micros, wall_micros } => {
                     self.gauges.lock().remove(&ticket);
-                    self.drop_parts(ticket);
+                    let _void = self.coming().remove(&ticket);
                     // A stopped chunk needs no result.
                     if let Failure::Stopped = failure {
+                        let (number, chunk) = of_ticket(ticket);
+                        self.witnesses.end_chunk(number, chunk);
                         continue;
                     }
                     finish(ticket, Leaf::Failed(failure.note()), cpu_micros, wall_micros);
                 }
             }
         }
-        for (number, finished) in finished {
+        for (number, mut finished) in finished {
+            if let Some(note) = self.witnesses.failure((number, None), &self.blobs) {
+                finished.results.iter_mut().for_each(|(_, leaf)| self.void(leaf, note.clone()));
+            }
             let chunks = finished.results.iter().map(|(chunk, _)| chunk.0);
             debug!(number, chunks = ?chunks.collect::<Vec<_>>(), "ran");
             done.push(PoolEvent::Finished { number, finished });
@@ -226,49 +247,41 @@ impl Reporter {
         done
     }
 
-    /// Converts the output of a chunk into a result that can be sent to peers. A large output is
-    /// stored, and the result only names the blob.
-    fn keep(&self, ticket: u64, output: &Bytes) -> Result<Leaf, Unstored> {
-        if output.len() <= bounds::INLINE_OUTPUT {
-            return Ok(Leaf::Inline(output.clone()));
+    /// Replaces a result by a failure.
+    fn void(&self, leaf: &mut Leaf, note: FailureNote) {
+        if let Leaf::Blob(name) = std::mem::replace(leaf, Leaf::Failed(note)) {
+            self.blobs.forget(&name.id);
+        }
+    }
+
+    /// Converts the output of a chunk into a result that can be sent to peers. `last` is the part of it
+    /// from offset `at` on. A large output is stored, and the result only names the blob. Also returns
+    /// the blobs that the cache has gained.
+    fn keep(&self, ticket: u64, at: u64, last: &Bytes) -> Result<(Leaf, Vec<BlobRef>), Unstored> {
+        if at > 0 {
+            let stored = self.add(ticket, at, last)?.finish();
+            return stored
+                .map(|(name, gained)| (Leaf::Blob(name), gained))
+                .map_err(|it| unstored(&it));
+        }
+        let _void = self.coming().remove(&ticket);
+        if last.len() <= bounds::INLINE_OUTPUT {
+            return Ok((Leaf::Inline(last.clone()), Vec::new()));
         }
         let payer = self.payers.of(ticket);
-        self.write_with_retries(|| self.blobs.put_for(payer, output)).map(Leaf::Blob)
+        let name = self.write_with_retries(|| self.blobs.put_for(payer, last))?;
+        Ok((Leaf::Blob(name), Vec::new()))
     }
 
-    /// Stores one part of a large output that arrives in several parts.
-    fn take_part(&self, ticket: u64, at: u64, len: u64, bytes: &Bytes) {
-        if at == 0 {
-            self.drop_parts(ticket);
-        }
-        let (before, payer) = (self.coming().remove(&ticket), self.payers.of(ticket));
-        let begin = || self.write_with_retries(|| self.blobs.begin_write(payer, len));
-        let coming = before.unwrap_or_else(begin);
-        let coming = coming.and_then(|coming| self.add(coming, bytes));
-        self.coming().insert(ticket, coming);
-    }
-
-    fn add(&self, mut coming: BlobWriter, bytes: &Bytes) -> Result<BlobWriter, Unstored> {
-        let added = self.write_with_retries(|| coming.write(bytes));
-        added.inspect_err(|_| self.blobs.abandon(&coming))?;
-        Ok(coming)
-    }
-
-    /// Stores the last part of a large output, and returns a reference to the complete output.
-    fn keep_last(
-        &self,
-        coming: Result<BlobWriter, Unstored>,
-        last: &Bytes,
-    ) -> Result<Leaf, Unstored> {
-        let complete = self.add(coming?, last)?;
-        Ok(Leaf::Blob(self.blobs.finish(complete)))
-    }
-
-    fn drop_parts(&self, ticket: u64) {
-        let coming = self.coming().remove(&ticket);
-        if let Some(Ok(coming)) = coming {
-            self.blobs.abandon(&coming);
-        }
+    /// Returns the output of a chunk so far, with one more part that begins at offset `at`.
+    fn add(&self, ticket: u64, at: u64, part: &Bytes) -> Result<NewOutput, Unstored> {
+        let before = self.coming().remove(&ticket);
+        let mut output = match before {
+            _ if at == 0 => NewOutput::new(Arc::clone(&self.blobs), self.payers.of(ticket)),
+            Some(before) => before?,
+            None => return Err(unstored(&io::Error::other("its beginning is missing"))),
+        };
+        self.write_with_retries(|| output.add(part)).map(|()| output)
     }
 
     /// Writes to disk, and retries for up to 30 s while the disk is full. Without the pause, a node
@@ -288,26 +301,31 @@ impl Reporter {
                 }
                 Err(error) => error,
             };
-            if let Some(error) = NoRoom::of(&error) {
-                return Err(Unstored::NoRoom(error));
+            if NoRoom::of(&error).is_some() {
+                return Err(unstored(&error));
             }
             tries += 1;
             let trouble = Diagnostic::new(format!("cannot keep an output: {error}"), HINT);
             self.trouble.send_replace(Some(trouble));
-            let is_full = is_full(&error);
-            if !is_full || tries == ROOM_TRIES || self.sender.is_closed() {
-                let message = format!("the worker cannot keep the output: {error}");
-                let kind = if is_full { FailureKind::DiskFull } else { FailureKind::Worker };
-                return Err(Unstored::Failed(FailureNote::new(kind, message, HINT)));
+            if !is_full(&error) || tries == ROOM_TRIES || self.sender.is_closed() {
+                return Err(unstored(&error));
             }
             warn!(%error, tries, "no disk space for an output");
             std::thread::sleep(TUNING.disk_pause);
         }
     }
 
-    fn coming(&self) -> MutexGuard<'_, BTreeMap<u64, Result<BlobWriter, Unstored>>> {
+    fn coming(&self) -> MutexGuard<'_, BTreeMap<u64, Result<NewOutput, Unstored>>> {
         self.coming.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns the reason why an output was not stored after an error.
+fn unstored(error: &io::Error) -> Unstored {
+    let message = format!("the worker cannot keep the output: {error}");
+    let kind = if is_full(error) { FailureKind::DiskFull } else { FailureKind::Worker };
+    let failed = || Unstored::Failed(FailureNote::new(kind, message, HINT));
+    NoRoom::of(error).map_or_else(failed, Unstored::NoRoom)
 }
 
 #[cfg(test)]
@@ -329,8 +347,9 @@ mod tests {
         payers.set(2, Some(AuthorId([2; 32])));
         let (reporter, mut events, trouble) =
             Reporter::new(blobs, payers, ProgressGauges::default());
-        let finished = |number, chunk, bytes| Report::Finished {
+        let finished = |number, chunk, at, bytes| Report::Finished {
             ticket: ticket(number, ChunkIndex(chunk)),
+            at,
             output: vec![1_u8; bytes].into(),
             cpu_micros: 1,
             wall_micros: 1,
@@ -339,13 +358,13 @@ mod tests {
             met_limit: false,
         };
         let (ticket, len) = (ticket(1, ChunkIndex(1)), 2 << 20);
-        let part = Report::Part { ticket, at: 0, len, bytes: vec![1_u8; 1 << 20].into() };
+        let part = Report::Part { ticket, at: 0, bytes: vec![1_u8; 1 << 20].into() };
         // Waiting for space would make the other author wait, too.
         reporter.take(vec![
-            finished(1, 0, 2 << 20),
+            finished(1, 0, 0, 2 << 20),
             part,
-            finished(1, 1, 1 << 20),
-            finished(2, 0, 64 << 10),
+            finished(1, 1, 1 << 20, 1 << 20),
+            finished(2, 0, 0, 64 << 10),
         ]);
         let (mut unstored, mut stored) = (Vec::new(), Vec::new());
         for event in events.try_recv().unwrap() {

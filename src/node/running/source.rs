@@ -3,16 +3,17 @@
 use std::collections::HashSet;
 use std::fs::File;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use essaim_base::blob::{Blob, Pieces};
+use essaim_base::blob::{Blob, HEAVY_BYTES, Pieces};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, NodeId};
-use essaim_net::{self as net, FetchError};
-use essaim_store::{Blobs, CachedBlob};
+use essaim_net::{self as net, FetchError, HandleExt};
+use essaim_store::{BlobCache, BlobCacheExt, Blobs, BlobsExt, CachedBlob};
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use crate::tuning::TUNING;
@@ -23,10 +24,15 @@ const TRIES: u32 = 5;
 /// Size threshold for large blobs, in bytes. A large blob moves in pieces, is never in memory as a
 /// whole, and its holders are found on the DHT.
 pub const LARGE_BYTES: u64 = 1 << 20;
+/// Speed at which a slow disk is read, in bytes per second.
+const READ_RATE: u64 = 100 << 20;
 /// Desired number of nodes that can supply a blob. With fewer, the download asks the DHT for more.
 const ENOUGH: usize = 2;
 /// Maximum number of newly found nodes waiting to be used for a blob's download.
 const SOURCES: usize = 256;
+
+/// Blob, with the handle that keeps it in the cache if it is there.
+pub type Found = (Blob, Option<Arc<CachedBlob>>);
 
 /// Reason why a blob could not be fetched.
 #[derive(Debug, thiserror::Error)]
@@ -151,8 +157,26 @@ impl Source {
     /// # Errors
     /// Returns [`Lack::InputFile`] if the blob is an input of this node's user, and otherwise the
     /// error of the last attempt.
-    pub async fn find(&self, name: BlobRef) -> Result<(Blob, Option<Arc<CachedBlob>>), Lack> {
-        match self.search(name).await {
+    pub async fn find(&self, name: BlobRef) -> Result<Found, Lack> {
+        self.explained(name, self.search(name).await).await
+    }
+
+    /// Returns a blob as [`Source::find_input`] does, but in a file, however small it is.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Source::find`].
+    pub async fn find_file(&self, name: BlobRef) -> Result<Found, Lack> {
+        let found = match self.blobs.find(&name.id) {
+            _ if name.len > LARGE_BYTES => return self.find_input(name).await,
+            Some(blob) => own(&self.blobs, name, blob, false).await.map(|blob| (blob, None)),
+            None => self.download(name).await.map(|(held, blob)| (blob, Some(held))),
+        };
+        self.explained(name, found).await
+    }
+
+    /// Names the file of this node's user that is the reason why a blob is missing, if there is one.
+    async fn explained(&self, name: BlobRef, found: Result<Found, Lack>) -> Result<Found, Lack> {
+        match found {
             // Errors of other people's jobs do not contain the paths of this machine.
             Err(Lack::Missing(reason)) if self.payer.is_none() => {
                 let blobs = Arc::clone(&self.blobs);
@@ -169,7 +193,7 @@ impl Source {
     ///
     /// # Errors
     /// Returns the errors of [`Source::find`].
-    pub async fn find_input(&self, name: BlobRef) -> Result<(Blob, Option<Arc<CachedBlob>>), Lack> {
+    pub async fn find_input(&self, name: BlobRef) -> Result<Found, Lack> {
         let author = self.holders.borrow().author;
         if let Some(author) = author
             && self.net.is_local(&author)
@@ -184,12 +208,12 @@ impl Source {
     }
 
     /// Searches this node's store and the other nodes for a blob, as [`Source::find`] does.
-    async fn search(&self, name: BlobRef) -> Result<(Blob, Option<Arc<CachedBlob>>), Lack> {
+    async fn search(&self, name: BlobRef) -> Result<Found, Lack> {
         let mut pause = TUNING.fetch_pause;
         let mut tries = 0;
         loop {
             if let Some(blob) = self.blobs.find(&name.id) {
-                return Ok((own(name, blob).await?, None));
+                return Ok((own(&self.blobs, name, blob, name.len <= LARGE_BYTES).await?, None));
             }
             if self.shared && name.len > LARGE_BYTES {
                 let (held, blob) = self.download(name).await?;
@@ -210,7 +234,7 @@ impl Source {
                     return Err(Lack::Missing(format!("cannot fetch a blob: {reason}")));
                 }
             }
-            tokio::time::sleep(pause).await;
+            sleep(pause).await;
             pause = (pause * 2).min(TUNING.longest_fetch_pause);
         }
     }
@@ -240,28 +264,94 @@ impl Source {
     /// Returns an error if no piece arrives for 60 s and the source is not patient, or if the blob
     /// cannot be stored.
     pub async fn download(&self, name: BlobRef) -> Result<(Arc<CachedBlob>, Blob), Lack> {
-        let (blobs, payer) = (Arc::clone(&self.blobs), self.payer);
-        let opened = tokio::task::spawn_blocking(move || blobs.cache().open(payer, name))
+        let downloaded = self.download_to(self.blobs.cache(), name).await?;
+        tokio::spawn(self.clone().announce(name));
+        Ok(downloaded)
+    }
+
+    /// Tells the job's author that this node holds a blob, if that is worth remembering.
+    pub async fn announce(self, name: BlobRef) {
+        let author = self.holders.borrow().author;
+        if let Some(author) = author.filter(|_| name.len >= HEAVY_BYTES) {
+            self.net.holders(author, name.id, true).await;
+        }
+    }
+
+    /// Downloads a blob into `cache` as [`Source::download`] does, but tells nobody. Goes on where an
+    /// earlier download has stopped.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Source::download`].
+    pub async fn download_to(
+        &self,
+        cache: &Arc<BlobCache>,
+        name: BlobRef,
+    ) -> Result<(Arc<CachedBlob>, Blob), Lack> {
+        let (opening, payer) = (Arc::clone(cache), self.payer);
+        let opened = tokio::task::spawn_blocking(move || opening.open(payer, name))
             .await
             .map_err(|e| Lack::Missing(e.to_string()))?;
         let partial = opened.map_err(Lack::Disk)?;
+        if self.shared && name.len >= HEAVY_BYTES && !partial.is_complete() {
+            self.spare_author(&partial).await;
+        }
+        while !partial.is_complete() {
+            match self.download_rest(&partial).await {
+                Ok(()) => break,
+                // Two jobs of this node's user can have the same output.
+                Err(Some(FetchError::Elsewhere(_))) => sleep(TUNING.longest_fetch_pause).await,
+                Err(Some(FetchError::Disk { reason, .. })) => {
+                    // Other authors may have used the space meanwhile.
+                    let is_full = cache.room_for(payer) < name.len;
+                    let kind =
+                        if is_full { io::ErrorKind::StorageFull } else { io::ErrorKind::Other };
+                    let room = cache.check(payer, name.len);
+                    return Err(Lack::Disk(
+                        room.err().unwrap_or_else(|| io::Error::new(kind, reason)),
+                    ));
+                }
+                Err(error) => {
+                    let reason = error.map_or("no peer sends a piece".into(), |it| it.to_string());
+                    return Err(Lack::Missing(format!("cannot fetch a blob: {reason}")));
+                }
+            }
+        }
+        let blob = partial.blob().ok_or_else(|| Lack::Missing("a blob is incomplete".into()))?;
+        Ok((partial, blob))
+    }
+
+    /// Downloads from the nodes that the author knows to hold a blob, as long as they send pieces.
+    async fn spare_author(&self, partial: &CachedBlob) {
+        let (name, author) = (partial.name(), self.holders.borrow().author);
+        let Some(author) = author else { return };
         let (sender, sources) = mpsc::channel(SOURCES);
-        let download = self.net.download(name, partial.pieces(), sources);
-        tokio::pin!(download);
+        let mut holders = self.net.holders(author, name.id, false).await;
+        holders.retain(|node| !self.net.is_relayed(node) && sender.try_send(*node).is_ok());
+        drop(sender);
+        if holders.is_empty() {
+            return;
+        }
+        let mut download = pin!(self.net.download(name, partial.pieces(), sources));
+        // A holder may have to read the whole blob before it answers.
+        let patience = TUNING.holder_patience + Duration::from_secs(name.len / READ_RATE);
+        let mut had = None;
+        while had.replace(partial.have().len()) < Some(partial.have().len())
+            && timeout(patience, &mut download).await.is_err()
+        {}
+    }
+
+    /// Downloads the missing pieces of a blob from all nodes that may have them. The error is `None` if
+    /// none has arrived for too long.
+    async fn download_rest(&self, partial: &CachedBlob) -> Result<(), Option<FetchError>> {
+        let (name, (sender, sources)) = (partial.name(), mpsc::channel(SOURCES));
+        let mut download = pin!(self.net.download(name, partial.pieces(), sources));
         let mut refresh = tokio::time::interval(TUNING.refresh_holders_every);
         let (mut had, mut since) = (0, Instant::now());
         let began = Instant::now();
         let (mut named, mut seek) = (NamedHolders::default(), Seek::default());
         while !partial.is_complete() {
             tokio::select! {
-                done = &mut download => done.map_err(|error| match error {
-                    FetchError::Disk { reason, .. } => {
-                        // Other authors may have used the space meanwhile.
-                        let room = self.blobs.cache().check(self.payer, name.len);
-                        Lack::Disk(room.err().unwrap_or_else(|| io::Error::other(reason)))
-                    }
-                    error => Lack::Missing(format!("cannot fetch a blob: {error}")),
-                })?,
+                done = &mut download => return Ok(done?),
                 _ = refresh.tick() => {
                     let holders = self.holders.borrow().clone();
                     let holding = holders.of(&name.id);
@@ -275,17 +365,16 @@ impl Source {
                     if has > had {
                         (had, since) = (has, Instant::now());
                     }
-                    if seek.is_due(began.elapsed(), since.elapsed(), few) {
+                    if self.shared && seek.is_due(began.elapsed(), since.elapsed(), few) {
                         self.seek(name, sender.clone());
                     }
                     if !holders.is_patient && since.elapsed() >= TUNING.download_patience {
-                        return Err(Lack::Missing("cannot fetch a blob: no peer sends a piece".into()));
+                        return Err(None);
                     }
                 }
             }
         }
-        let blob = partial.blob().ok_or_else(|| Lack::Missing("a blob is incomplete".into()))?;
-        Ok((partial, blob))
+        Ok(())
     }
 
     /// Searches the DHT for nodes that have a blob, and passes them to the blob's download.
@@ -366,16 +455,13 @@ impl Seek {
     }
 }
 
-/// Verifies a blob from this node's store, and loads the blob into memory if it is small. Checks
+/// Verifies a blob from this node's store, and copies it into memory first if it `loads`. Checks
 /// the hash, because the file of an input may have changed.
-async fn own(name: BlobRef, blob: Blob) -> Result<Blob, Lack> {
+async fn own(blobs: &Blobs, name: BlobRef, blob: Blob, loads: bool) -> Result<Blob, Lack> {
+    let (hashes, is_put) = (blobs.hashes(), blobs.has_put(&name.id) && blob.len() == name.len);
     let verify = move || {
-        let blob = if name.len <= LARGE_BYTES {
-            Blob::Memory(blob.read(0, name.len as usize)?)
-        } else {
-            blob
-        };
-        Ok(blob.is(&name)?.then_some(blob))
+        let blob = if loads { Blob::Memory(blob.read(0, name.len as usize)?) } else { blob };
+        Ok((is_put || blob.len() == name.len && hashes.name(&blob)? == name).then_some(blob))
     };
     let found: io::Result<_> =
         tokio::task::spawn_blocking(verify).await.unwrap_or_else(|e| Err(io::Error::other(e)));

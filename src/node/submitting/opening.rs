@@ -3,23 +3,26 @@
 use std::sync::Arc;
 
 use easy_ext::ext;
-use essaim_base::blob::Blob;
+use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_base::description::Purpose;
 use essaim_jobs::bounds::{self};
 use essaim_jobs::{
     AuthorId, Keypair, Limits, Manifest, ManifestError, Mount, Signed, ability, encode,
 };
 use essaim_net as net;
+use essaim_net::HandleExt;
 use essaim_store::{
-    CacheKey, Code, Demands, Draft, DraftExt, Inputs, JobRow, RunsExt, SavedJob, SavedJobExt,
-    StoreError,
+    CacheKey, Code, Demands, Draft, DraftExt, Inputs, InputsExt, JobRow, RunsExt, SavedJob,
+    SavedJobExt, StoreError,
 };
 use essaim_worker::{DataFile, Input, Stretch};
 use futures::future::Either;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::submission::{NewJob, SubmitError};
+use crate::authoring::holders::holders;
 use crate::authoring::job_handle::{Job, JobExt, Progress};
 use crate::authoring::reputation::{credible, distrusted};
 use crate::event_loop::Command;
@@ -131,6 +134,14 @@ impl Node {
         let (ended, ending) = oneshot::channel();
         let manifest = Arc::new(row.manifest.body.clone());
         let kind = || EngineKind::new(manifest.options.strict, &essaim_worker::tag());
+        let (input_bytes, holdings) = (inputs.mean_bytes(), self.net.holdings().clone());
+        let (all, done) = (Arc::clone(&inputs), outputs.sealed());
+        let holders = match input_bytes >= HEAVY_BYTES && !holdings.is_empty() {
+            true => {
+                spawn_blocking(move || holders(&all, &holdings, &done)).await.unwrap_or_default()
+            }
+            false => Vec::new(),
+        };
         let author = AuthorSide {
             manifest: row.manifest,
             key,
@@ -157,6 +168,9 @@ impl Node {
             work: Default::default(),
             usage: Default::default(),
             acquainted: Default::default(),
+            input_bytes,
+            holders,
+            informed: Default::default(),
             lost_files: false,
             trouble: None,
             evidence: Default::default(),
@@ -214,8 +228,10 @@ pub impl Node {
         let (chunks, pages) = (draft.chunks() as u32, draft.pages().map_err(StoreError::from)?);
         let has_values = description.values > 0 && description.purpose != Purpose::Combine;
         let long_values = (has_values && draft.has_blobs()).then_some(ability::LONG_VALUES);
-        let needs =
-            [if is_native { &[] } else { needs(&program) }, long_values.as_slice()].concat();
+        let is_large =
+            draft.is_large() || description.options.limits.output_bytes > bounds::BLOB_BYTES;
+        let mut needs = if is_native { Vec::new() } else { needs(&program).to_vec() };
+        needs.extend(long_values.into_iter().chain(is_large.then_some(ability::LARGE)));
         let manifest = Manifest {
             chunks,
             pages,
@@ -305,7 +321,7 @@ pub fn mounted(
         let changed = || SubmitError::Changed(name.as_str().to_owned());
         let Some(found) = inputs.find(&blob.id) else { return Err(changed()) };
         let Blob::File { file, .. } = &found else { return Err(changed()) };
-        if checked && found.name().ok() != Some(*blob) {
+        if checked && inputs.hashes().name(&found).ok() != Some(*blob) {
             return Err(changed());
         }
         let file = DataFile::of(name.as_str().to_owned(), Arc::clone(file));

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use essaim_base::description::Description;
-use essaim_jobs::{BlobId, Diagnostic, Manifest, NodeId, encode};
+use essaim_jobs::{BlobId, Diagnostic, Manifest, NodeId, bounds, encode};
 use essaim_worker::{Input, ProgramSpec, Stretch, for_browsers};
 
 use super::messages::Order;
@@ -32,6 +32,11 @@ pub fn obstacle(job: &Description) -> Option<Diagnostic> {
     let data = job.data.iter().fold(0, |sum: u64, mount| sum.saturating_add(mount.blob.len));
     let (message, hint) = if job.native.is_some() {
         ("a browser cannot run a native program", "run `essaim join --native` on other machines")
+    } else if job.has_trees {
+        (
+            "a browser gets and returns no trees of files",
+            "use --data and --out-file instead of --in and --return",
+        )
     } else if options.limits.fuel.is_some() {
         ("a browser cannot count instructions", "leave out --fuel")
     } else if options.strict {
@@ -40,6 +45,8 @@ pub fn obstacle(job: &Description) -> Option<Diagnostic> {
         ("only a sample of the browsers' results is checked", "leave out --copies and --trust")
     } else if options.limits.memory_bytes > MEMORY_BYTES {
         ("a browser gives a chunk at most 1 GiB of memory", "lower the limit: --memory 1GiB")
+    } else if options.limits.output_bytes > bounds::BLOB_BYTES {
+        ("a browser keeps its outputs in memory", "lower --max-output")
     } else if data > MEMORY_BYTES {
         ("a browser keeps at most 1 GiB of data files", "give the job less --data")
     } else {

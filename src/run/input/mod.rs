@@ -7,6 +7,7 @@ mod form;
 mod lists;
 mod method;
 mod names;
+mod own_files;
 mod parameters;
 mod program_split;
 mod samples;
@@ -32,6 +33,7 @@ use crate::options::RunOptions;
 
 pub use lists::file_names;
 pub use method::Method;
+pub use own_files::{InPaths, OwnFiles, method, warn_of_moved};
 pub use stdin::{FilledDraft, Reader, SegmentSize, Source};
 
 /// Maximum length of one chunk's input, in bytes.
@@ -63,7 +65,7 @@ impl From<SizeChoice> for Cut {
 pub fn cut(
     reporter: &Reporter,
     options: &RunOptions,
-    files: &[OsString],
+    (files, own_files): (&[OsString], OwnFiles<'_>),
     method: &Method,
     trial: &Trial<'_>,
     home: &Storage,
@@ -71,7 +73,7 @@ pub fn cut(
 ) -> Result<Cut, Error> {
     // A detached or dry run needs all of the input before it begins.
     let may_stream = !options.detach && !options.dry_run && !options.output.is_kept;
-    let mut cutter = InputCutter { reporter, may_stream, trial, home, draft };
+    let mut cutter = InputCutter { reporter, may_stream, trial, home, draft, own_files };
     let cut = match method {
         Method::Values(parameters) => cutter.values(parameters)?.into(),
         Method::PerFile => cutter.per_file(files)?.into(),
@@ -108,6 +110,7 @@ struct InputCutter<'a> {
     trial: &'a Trial<'a>,
     home: &'a Storage,
     draft: &'a mut Draft,
+    own_files: OwnFiles<'a>,
 }
 
 impl InputCutter<'_> {

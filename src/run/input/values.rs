@@ -6,20 +6,20 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::path::Path;
 
+use essaim_jobs::FileName;
 use essaim_jobs::bounds::{self, TooLong};
 use essaim_jobs::placeholder::has_placeholder;
 use essaim_jobs::split::{self, InputSize, Parameters};
-use essaim_jobs::{BlobRef, FileName};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_service::report::Error;
 use serde_json::json;
 
 use super::braces::has_value;
 use super::parameters::check_arguments;
-use super::{Cut, InputCutter, MAX_CHUNK_BYTES, split_failed};
+use super::{Cut, InputCutter, split_failed};
 use crate::cutting::Cutting;
 use crate::files::{
-    StoredInput, check_length, name_for_program, namesakes, not_stored, shown, unreadable,
+    StoredInput, check_length, hash, name_for_program, namesakes, not_stored, shown, unreadable,
 };
 use crate::trial::{SizeChoice, SizeQuery};
 
@@ -27,9 +27,10 @@ impl InputCutter<'_> {
     /// Creates one chunk for each combination of values, or for several if `-N` requests it.
     pub(super) fn values(&mut self, parameters: &Parameters) -> Result<SizeChoice, Error> {
         for (chunk, input) in parameters.inputs().map_err(|e| split_failed(&e))?.enumerate() {
-            if chunk == 0 {
+            if chunk == 0 && !self.trial.spec.has_trees {
                 self.report_file(&input);
             }
+            self.own_files.add(self.draft, self.home.dir(), self.reporter)?;
             self.draft.push_copy(&input).map_err(|error| not_stored(self.home.dir(), &error))?;
         }
         Ok(match NonZeroU64::new(parameters.per_chunk()) {
@@ -69,7 +70,7 @@ impl InputCutter<'_> {
         if let Some(file) = values.find(|value| Path::new(value).is_file()) {
             let message = format!(
                 "essaim: {} is a file, and the program gets only its name; to send the file, too, \
-                 add --data with its folder, or name files with --per-file instead of the list",
+                 add --in {{}}, or name files with --per-file instead of the list",
                 shown(&file)
             );
             self.reporter.report(message, "name-only", json!({ "file": shown(&file) }));
@@ -81,27 +82,22 @@ impl InputCutter<'_> {
         split::check_count(names.len() as u64).map_err(|e| split_failed(&e))?;
         let has_namesakes = namesakes(names, |name| Path::new(name).file_name()).is_some();
         for name in names {
-            let StoredInput { number, file, len, .. } = self.store(name, MAX_CHUNK_BYTES)?;
+            let StoredInput { number, file, len, .. } = self.store(name, bounds::FILE_BYTES)?;
             let unreadable = |error| unreadable(name, &error);
             let shown = shown(name);
-            split::check_file(&shown, len, MAX_CHUNK_BYTES).map_err(|e| split_failed(&e))?;
+            split::check_file(&shown, len, bounds::FILE_BYTES).map_err(|e| split_failed(&e))?;
             let label = Path::new(name).file_name().filter(|_| !has_namesakes);
             self.draft.name(&label.unwrap_or(name).to_string_lossy());
             let argument = self.file_argument(name)?;
-            let mut content = Vec::new();
-            (&*file)
-                .take(bounds::INLINE_INPUT as u64 + 1)
-                .read_to_end(&mut content)
-                .map_err(unreadable)?;
-            if content.len() <= bounds::INLINE_INPUT && argument.is_none() {
+            self.own_files.add(self.draft, self.home.dir(), self.reporter)?;
+            if len <= bounds::INLINE_INPUT as u64 && argument.is_none() {
+                let mut content = Vec::new();
+                (&*file).take(len).read_to_end(&mut content).map_err(unreadable)?;
                 check_length(name, content.len() as u64, len)?;
                 self.push_inline(&content)?;
                 continue;
             }
-            let rest = (&*file).take(MAX_CHUNK_BYTES + 1 - content.len() as u64);
-            let blob = BlobRef::of_reader(content.as_slice().chain(rest)).map_err(unreadable)?;
-            check_length(name, blob.len, len)?;
-            split::check_file(&shown, blob.len, MAX_CHUNK_BYTES).map_err(|e| split_failed(&e))?;
+            let blob = hash(name, &file, len, self.draft)?;
             let added = match argument {
                 Some(argument) => self.draft.push_file(argument, blob, number),
                 None => self.draft.push_blob(blob, number, 0),

@@ -8,7 +8,7 @@ use std::{io, iter};
 
 use essaim_node::{ChunkLabels, Lost, Segment};
 use essaim_service::report::{Error, Reporter};
-use essaim_store::SealedOutput;
+use essaim_store::{SealedOutput, SealedOutputExt};
 use serde_json::json;
 
 use super::files::ChunkFiles;
@@ -98,8 +98,8 @@ impl Arrivals {
             self.show(labels, chunk, &sealed.stderr());
         }
         if let Some(to) = self.out_files.as_ref().filter(|_| !sealed.failed) {
-            let files = sealed.written().map_err(|e| unreadable(&e))?.files;
-            to.write_out_files(segment, labels, chunk, &files)?;
+            let (written, tree) = sealed.written_tree().map_err(|e| unreadable(&e))?;
+            to.write_out_files(segment, labels, chunk, (&written.files, &tree))?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use essaim_base::blob::Blob;
 use essaim_base::saved::heading::marked_lines;
 use essaim_jobs::Diagnostic;
 use essaim_node::{Lost, Segment};
-use essaim_service::report::Reporter;
+use essaim_service::report::{Error, Reporter};
 use essaim_store::SealedOutput;
 use serde_json::json;
 
@@ -102,6 +102,11 @@ impl Copier {
             }
         };
         if let Some(table) = &mut self.table {
+            if printed.len() > essaim_jobs::bounds::BLOB_BYTES {
+                let message =
+                    format!("chunk {} has printed too much for a table", segment.number(chunk));
+                return Err(OutputError::Refused(Error::new(message, "leave out --out-csv")));
+            }
             let text = printed.read(0, printed.len() as usize).map_err(|e| unreadable(&e))?;
             let (heading, rows) = text.split_at(heading_bytes);
             return table.add(&mut self.to, self.labels.of(segment), chunk, heading, rows);

@@ -6,15 +6,16 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
-use essaim_jobs::{OutFile, bounds};
+use essaim_jobs::tree::{Entry, Kind, Tree, is_inner};
+use essaim_jobs::{OutFile, ability, bounds};
 use essaim_node::{ChunkLabels, Segment};
-use essaim_os::file::{identify, persist};
+use essaim_os::file::{identify, persist, set_executable, symlink};
 use essaim_service::report::Error;
 
 use super::remarks::Remarks;
@@ -66,13 +67,14 @@ pub struct ChunkFiles {
 
 impl ChunkFiles {
     /// Writes the files of a chunk to the paths that the user has chosen with `--out-file` and
-    /// `--collect`. `files` are all files in the output of the chunk, with their paths.
+    /// `--collect`. `files` are all files in the output of the chunk, with their paths, and
+    /// `tree` has their attributes.
     pub fn write_out_files(
         &self,
         segment: &Segment,
         labels: &mut ChunkLabels,
         chunk: u32,
-        files: &[(String, Blob)],
+        (files, tree): (&[(String, Blob)], &Tree),
     ) -> Result<(), OutputError> {
         for OutFile { path, destination } in &segment.manifest.out_files {
             let Some(destination) = destination else { continue };
@@ -84,35 +86,117 @@ impl ChunkFiles {
             // A value can end with a slash, but the name of a file cannot.
             let destination: PathBuf = self.base.join(destination).components().collect();
             let inside = archive_path(&path);
-            if !path.ends_with('/') {
-                let found = files.iter().find(|(path, _)| *path == inside);
-                let (_, file) = found.ok_or_else(|| unreadable(&malformed()))?;
+            let file = files.iter().find(|(name, _)| *name == inside && !path.ends_with('/'));
+            let is_there = |it: &Entry| Path::new(it.path.as_str()).starts_with(&inside);
+            if let Some((_, file)) = file {
+                let entry = tree.entries.iter().find(|entry| entry.path.as_str() == inside);
+                let entry = entry.filter(|it| {
+                    matches!(it.kind, Kind::File(..)) && !self.is_spared(&destination)
+                });
                 self.write(&destination, file)?;
-                continue;
+                entry
+                    .map_or(Ok(()), |entry| self.restore(&destination, entry, SystemTime::now()))?;
+            } else if path.ends_with('/') || tree.entries.iter().any(is_there) {
+                self.write_tree(&destination, &inside, files, tree)?;
+            } else if tree.entries.is_empty() && !segment.manifest.needs().contains(&ability::TREES)
+            {
+                return Err(unreadable(&malformed()));
             }
-            let folder = if inside.is_empty() { inside } else { inside + "/" };
-            let below =
-                files.iter().filter_map(|(path, it)| Some((path.strip_prefix(&folder)?, it)));
-            self.write_folder(&destination, below)?;
         }
         Ok(())
     }
 
+    /// Writes what an output has in its folder `inside` into `folder`, with the attributes in `tree`.
+    pub fn write_tree(
+        &self,
+        folder: &Path,
+        inside: &str,
+        files: &[(String, Blob)],
+        tree: &Tree,
+    ) -> Result<(), OutputError> {
+        fn below<'a>(path: &'a str, inside: &str) -> Option<&'a str> {
+            let rest = path.strip_prefix(inside)?;
+            if inside.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
+        }
+        let entries =
+            tree.entries.iter().filter_map(|it| Some((below(it.path.as_str(), inside)?, it)));
+        let entries: Vec<_> =
+            entries.filter(|(path, _)| !self.is_spared(&folder.join(path))).collect();
+        let links = entries.iter().filter(|(_, it)| matches!(it.kind, Kind::Link(_)));
+        let links: HashSet<PathBuf> = links.map(|(path, _)| folder.join(path)).collect();
+        let files: Vec<_> =
+            files.iter().filter_map(|(path, it)| Some((below(path, inside)?, it))).collect();
+        self.write_folder(folder, files.iter().copied(), &links)?;
+        let (written, now) =
+            (files.iter().map(|(path, _)| *path).collect::<HashSet<_>>(), SystemTime::now());
+        for (path, entry) in entries {
+            match &entry.kind {
+                Kind::File(..) if !written.contains(path) => return Err(unreadable(&malformed())),
+                Kind::Link(to) if !is_inner(path, to.as_str()) => {
+                    return Err(unreadable(&malformed()));
+                }
+                _ => self.restore(&place_inside(folder, path)?, entry, now)?,
+            }
+        }
+        let is_empty =
+            tree.entries.iter().any(|it| it.path.as_str() == inside && it.kind == Kind::Folder);
+        if is_empty { fs::create_dir_all(folder).map_err(not_written) } else { Ok(()) }
+    }
+
+    /// Gives a written file its attributes, or creates an empty folder or a link. The latest file of its
+    /// output gets the time `now`.
+    fn restore(&self, path: &Path, entry: &Entry, now: SystemTime) -> Result<(), OutputError> {
+        let restored = match &entry.kind {
+            Kind::File(_, is_executable) => {
+                File::options().append(true).open(path).or_else(|_| File::open(path)).and_then(
+                    |file| {
+                        set_executable(&file, *is_executable)?;
+                        file.set_modified(
+                            now - Duration::from_micros(entry.age.min(bounds::DATA_FILES as u64)),
+                        )
+                    },
+                )
+            }
+            Kind::Folder => fs::create_dir_all(path),
+            Kind::Link(target)
+                if fs::read_link(path).is_ok_and(|it| it == Path::new(target.as_str())) =>
+            {
+                Ok(())
+            }
+            Kind::Link(target) => {
+                self.remove(path)?;
+                path.parent()
+                    .map_or(Ok(()), fs::create_dir_all)
+                    .and_then(|()| symlink(target.as_str(), path))
+            }
+        };
+        restored.map_err(|error| {
+            let message = format!("cannot write {}: {error}", path.display());
+            OutputError::Refused(Error::new(
+                message,
+                "choose another folder for the files that the program writes",
+            ))
+        })
+    }
+
     /// Writes files into a folder. Fails if the disk takes two of their paths for the same, as many
-    /// do if only the letter case differs.
-    pub fn write_folder<'a>(
+    /// do if only the letter case differs. `links` belong to the same output.
+    fn write_folder<'a>(
         &self,
         folder: &Path,
         files: impl Iterator<Item = (&'a str, &'a Blob)>,
+        links: &HashSet<PathBuf>,
     ) -> Result<(), OutputError> {
         let identity = |path: &str| identify(&folder.join(path)).ok().map(|(id, _)| id);
         let mut written = Vec::new();
         for (path, content) in files {
-            self.write_inside(folder, path, content)?;
+            self.write(&place_inside(folder, path)?, content)?;
             written.push((path, identity(path), content));
         }
         let own: HashSet<PathBuf> = written.iter().map(|(path, ..)| folder.join(path)).collect();
-        let is_earlier = |path: &PathBuf| !own.contains(path) && self.used.check(path).is_ok();
+        let is_earlier = |path: &PathBuf| {
+            !own.contains(path) && !links.contains(path) && self.used.check(path).is_ok()
+        };
         self.remarks.add_earlier(files_below(folder).filter(is_earlier));
         for (path, id, content) in written {
             let full = folder.join(path);
@@ -126,19 +210,6 @@ impl ChunkFiles {
             }
         }
         Ok(())
-    }
-
-    /// Writes a file into a folder. The machine that has run the chunk has chosen `path`, which
-    /// begins at this folder. Therefore the path may not lead out of the folder, or to a device.
-    fn write_inside(&self, folder: &Path, path: &str, content: &Blob) -> Result<(), OutputError> {
-        path.split('/').try_for_each(check_name).map_err(OutputError::Refused)?;
-        let path = folder.join(path);
-        let mut above = path.ancestors().skip(1).take_while(|above| *above != folder);
-        if let Some(link) = above.find(|above| above.is_symlink()) {
-            let message = format!("{} is a link, and would lead to another folder", link.display());
-            return Err(OutputError::Refused(Error::new(message, "move it to another place")));
-        }
-        self.write(&path, content)
     }
 
     /// Writes a file, unless it has the same content already. Creates the folders that contain it.
@@ -181,6 +252,19 @@ impl ChunkFiles {
         let hint = "choose a new folder for the files of all chunks with the option --results DIR";
         self.used.check(path).map_err(|fail| OutputError::Refused(Error::new(fail.parts().0, hint)))
     }
+}
+
+/// Returns the place of a file in a folder. The machine that has run the chunk has chosen `path`, which
+/// begins at this folder. Therefore the path may not lead out of the folder, or to a device.
+fn place_inside(folder: &Path, path: &str) -> Result<PathBuf, OutputError> {
+    path.split('/').try_for_each(check_name).map_err(OutputError::Refused)?;
+    let path = folder.join(path);
+    let mut above = path.ancestors().skip(1).take_while(|above| *above != folder);
+    if let Some(link) = above.find(|above| above.is_symlink()) {
+        let message = format!("{} is a link, and would lead to another folder", link.display());
+        return Err(OutputError::Refused(Error::new(message, "move it to another place")));
+    }
+    Ok(path)
 }
 
 /// Returns the paths of all files below a folder. Follows no links.
@@ -268,7 +352,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [one, two] = ["1", "2"].map(|text| Blob::Memory(text.into()));
         let write = |other| {
-            ChunkFiles::default().write_folder(dir.path(), [("a", &one), (other, &two)].into_iter())
+            ChunkFiles::default().write_folder(
+                dir.path(),
+                [("a", &one), (other, &two)].into_iter(),
+                &HashSet::new(),
+            )
         };
         assert!(write("b").is_ok() && write("a").is_err());
         let ignores_case = dir.path().join("B").exists();
@@ -285,13 +373,12 @@ mod tests {
         fs::write(other.join("file"), "other").unwrap();
         symlink(&other, out.join("folder")).unwrap();
         symlink(other.join("file"), out.join("file")).unwrap();
-        assert!(is_refused(ChunkFiles::default().write_inside(
-            &out,
-            "folder/new/file",
-            &content("new")
-        )));
-        assert!(ChunkFiles::default().write_inside(&out, "file", &content("new")).is_ok());
-        assert!(ChunkFiles::default().write_inside(&out, "a/b/file", &content("new")).is_ok());
+        let new = content("new");
+        let write = |path| {
+            ChunkFiles::default().write_folder(&out, [(path, &new)].into_iter(), &HashSet::new())
+        };
+        assert!(is_refused(write("folder/new/file")));
+        assert!(write("file").is_ok() && write("a/b/file").is_ok());
         assert_eq!(fs::read(out.join("file")).unwrap(), b"new");
         assert_eq!(fs::read(other.join("file")).unwrap(), b"other");
         assert_eq!(fs::read_dir(&other).unwrap().count(), 1);

@@ -16,7 +16,7 @@ use essaim_jobs::bounds;
 use essaim_node::{ChunkLabelsExt, Segment};
 use essaim_os::file::refusal;
 use essaim_service::report::Error;
-use essaim_store::{OutputParts, SealedOutput};
+use essaim_store::{OutputParts, SealedOutput, SealedOutputExt};
 
 use super::files::ChunkFiles;
 use super::labels::Labels;
@@ -102,12 +102,13 @@ impl Folder {
             }
             return files.remove(output).and_then(|()| files.remove(&stderr));
         }
-        let (printed, written) = (sealed.printed().map_err(|e| unreadable(&e))?, sealed.written());
+        let (printed, written) =
+            (sealed.printed().map_err(|e| unreadable(&e))?, sealed.written_tree());
         if has_files {
             // An earlier job without output files may have left a file with the name of the folder.
             files.remove(&plain)?;
-            let inside = written.as_ref().map_err(unreadable)?.files.iter();
-            files.write_folder(&plain, inside.map(|(path, file)| (path.as_str(), file)))?;
+            let (written, tree) = written.as_ref().map_err(unreadable)?;
+            files.write_tree(&plain, "", &written.files, tree)?;
         }
         files.remove(&message)?;
         // An empty file would say nothing beside the others.
@@ -116,7 +117,7 @@ impl Folder {
         } else {
             files.write(output, &printed)?;
         }
-        let errors = written.unwrap_or_default().stderr;
+        let errors = written.unwrap_or_default().0.stderr;
         if errors.is_empty() {
             files.remove(&stderr)
         } else {

@@ -3,7 +3,9 @@
 mod confinement;
 mod consent;
 mod continuing;
+mod files;
 mod jobs;
+mod large;
 mod losses;
 mod shells;
 

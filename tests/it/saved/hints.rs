@@ -62,20 +62,6 @@ const FOLLOWED: &[(&str, bool, &str, &str, &str)] = &[
     ("--resume-failed --retry-failed", true, "leave it out", "@echo ::: a", "a\n"),
     ("--load --memfree --memsuspend --noswap --delay", true, "leave it out", "@echo ::: a", "a\n"),
     ("--nice", true, "`nice essaim run`", "@echo ::: a", "a\n"),
-    (
-        "--transferfile --transfer --tf --basefile --bf --cleanup",
-        true,
-        "--data",
-        "--data list @cat ::: list",
-        "a\n",
-    ),
-    (
-        "--return --trc",
-        true,
-        "--out-file",
-        "--out-file got=/out @copy -- /dev/stdin /out ::: a",
-        "",
-    ),
     ("--quote --will-cite --plain --gnu", true, "leave it out", "@echo ::: a", "a\n"),
 ];
 

@@ -10,8 +10,9 @@ use essaim_jobs::Roles;
 use essaim_os::channel::{FromParent, to_parent};
 use essaim_os::confine::{self, Purpose};
 use essaim_os::file::AtOffset;
-use essaim_os::stdio::stdout_file;
-use essaim_wasi::{Chunk, Data, DataFile, Handle, Input};
+use essaim_os::process::{Resource, limit};
+use essaim_os::stdio::{stderr_file, stdout_file};
+use essaim_wasi::{Chunk, Data, DataFile, Disk, Handle, Input, PART_BYTES};
 use serde::{Deserialize, Serialize};
 
 use super::frame;
@@ -31,9 +32,6 @@ pub(super) const COMPILE: &str = "compile";
 pub(super) fn only_program() -> ProgramId {
     ProgramId::plain([0; 32])
 }
-/// Maximum number of output bytes in one message from a sandbox process. A longer output is sent in
-/// parts.
-pub(super) const FRAME_OUTPUTS: usize = 1 << 20;
 /// Maximum number of reports in one message from a sandbox process.
 const FRAME_REPORTS: usize = 512;
 
@@ -72,8 +70,9 @@ fn config_of(mode: Mode) -> EngineConfig {
     EngineConfig { threads: 1, interrupt: Interrupt::Process, mode, ..EngineConfig::default() }
 }
 
-/// Runs chunks until the node closes the socket.
-pub(super) fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken> {
+/// Runs chunks until the node closes the socket. Standard error is a file for up to
+/// `file_bytes` bytes of the programs' files.
+pub(super) fn run(mode: Mode, nice: u8, memory_bytes: u64, file_bytes: u64) -> Result<(), Broken> {
     let words = |error: &dyn Display| error.to_string();
     let engine = Unstarted::new(EngineConfig { memory_bytes, ..config_of(mode) })
         .map_err(|error| words(&error))?;
@@ -83,7 +82,11 @@ pub(super) fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken>
         message: bounded(format!("the compiled program cannot be used: {error:#}")),
     })?;
     module.initialize_copy_on_write_image().map_err(|error| words(&error))?;
-    let purpose = Purpose::Run { memory_bytes };
+    let scratch = Arc::new(stderr_file().map_err(|error| words(&error))?);
+    // A write beyond a lower limit of the system would end the process.
+    let file_bytes = file_bytes.min(limit(Resource::FileLength).unwrap_or(u64::MAX));
+    let disk: Disk = Arc::new(move || Ok((scratch.clone(), file_bytes)));
+    let purpose = Purpose::Run { memory_bytes, file_bytes };
     confine::lower_priority(nice)?;
     confine::give_up_rights(purpose)?;
     let engine = engine.start().map_err(|error| words(&error))?;
@@ -109,7 +112,8 @@ pub(super) fn run(mode: Mode, nice: u8, memory_bytes: u64) -> Result<(), Broken>
                 }
             }
         };
-        Pool::of_one(engine, only_program(), &program, report).map_err(|error| words(&error))?
+        Pool::of_one(engine, only_program(), &program, disk, report)
+            .map_err(|error| words(&error))?
     };
     // The first reading of a clock looks up the location of the clock.
     Meter::start();
@@ -158,8 +162,9 @@ pub(super) fn load(engine: &wasmtime::Engine, file: File) -> wasmtime::Result<wa
 /// Attaches an open file to each chunk that reads its input from a file. The files came with the
 /// request.
 fn with_inputs(chunks: &mut [Chunk], from: &mut FromParent) -> Result<(), String> {
-    for chunk in chunks {
-        if let Input::File(stretch) = &mut chunk.input {
+    for input in chunks.iter_mut().flat_map(|it| std::iter::once(&mut it.input).chain(&mut it.tree))
+    {
+        if let Input::File(stretch) = input {
             stretch.file = Handle::new(Arc::new(from.file().ok_or("a file did not come along")?));
         }
     }
@@ -175,35 +180,23 @@ fn with_files(data: &[DataFile], from: &mut FromParent) -> Result<Data, String> 
     data.iter().map(with_file).collect::<Result<Vec<_>, _>>().map(Data::from)
 }
 
-/// Splits reports into messages of at most [`frame::REPORTS_BYTES`]. Thus the node needs no memory
-/// for a whole output.
-pub(super) fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
-    let mut frames = vec![Vec::new()];
-    let mut room = FRAME_OUTPUTS;
-    let mut add = |report, output: usize| {
+/// Splits reports into messages of at most [`frame::REPORTS_BYTES`].
+fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
+    let (mut frames, mut bytes) = (Vec::<Vec<Report>>::new(), 0);
+    for report in reports {
+        let output = match &report {
+            Report::Part { bytes, .. } | Report::Finished { output: bytes, .. } => bytes.len(),
+            _ => 0,
+        };
+        bytes += output;
         // A failure has several KiB of text.
-        let is_full = frames.last().is_some_and(|last| last.len() == FRAME_REPORTS);
-        if output > room || is_full {
-            frames.push(Vec::new());
-            room = FRAME_OUTPUTS;
-        }
-        room -= output;
-        if let Some(last) = frames.last_mut() {
-            last.push(report);
-        }
-    };
-    for mut report in reports {
-        let mut left = 0;
-        if let Report::Finished { ticket, output, .. } = &mut report {
-            let (len, mut at) = (output.len() as u64, 0);
-            while output.len() > FRAME_OUTPUTS {
-                let bytes = output.split_to(FRAME_OUTPUTS);
-                add(Report::Part { ticket: *ticket, at, len, bytes }, FRAME_OUTPUTS);
-                at += FRAME_OUTPUTS as u64;
+        match frames.last_mut().filter(|last| last.len() < FRAME_REPORTS && bytes <= PART_BYTES) {
+            Some(last) => last.push(report),
+            None => {
+                frames.push(vec![report]);
+                bytes = output;
             }
-            left = output.len();
         }
-        add(report, left);
     }
     frames
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::native::Origin;
 use essaim_os::channel::{FILES, ToChild};
-use essaim_wasi::ProgramSpec;
+use essaim_wasi::{Handle, ProgramSpec};
 
 use super::child;
 use super::frame::{self, Reader};
@@ -22,11 +22,10 @@ use crate::message::{Report, Request};
 const BEFORE_SAID: Duration = Duration::from_millis(20);
 /// CPU time beyond its limit in which a native chunk's own watch ends it, and keeps its standard error.
 const NATIVE_GRACE: Duration = Duration::from_secs(2);
+/// Number of bytes that a slow machine copies for a native chunk per second of CPU time.
+const COPY_RATE: u64 = 64 << 20;
 /// Maximum number of jobs stored in a sandbox process. Above it, all of them are sent again.
 const KNOWN_JOBS: usize = 64;
-
-// The data files of a job travel in one message.
-const _: () = assert!(essaim_jobs::bounds::MOUNTS <= FILES);
 
 /// A running sandbox process.
 pub(super) struct Process {
@@ -54,9 +53,9 @@ pub(super) struct Process {
     pub(super) started: Option<(u64, Duration, Duration)>,
     /// Ticket number of the chunk whose start was most recently reported to the node.
     under_way: Option<u64>,
-    /// Progress of an output that arrives in parts. The values are the chunk's ticket number, the
-    /// number of received bytes, and the total number of bytes.
-    parts: Option<(u64, u64, u64)>,
+    /// Progress of an output that arrives in parts. The values are the chunk's ticket number, and
+    /// the number of received bytes.
+    parts: Option<(u64, u64)>,
 }
 
 /// CPU time of a sandbox process, and the time when this value last changed.
@@ -102,7 +101,7 @@ impl Process {
 pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
     let Batch { job, spec, role, chunks, .. } = batch;
     let to = process.node.get_ref();
-    let say = |request: &Request| to.send(&frame::frame(request)?, []);
+    let say = |request: &Request| send_with(to, request, []);
     if process.jobs.get(&job).is_none_or(|sent| sent.as_ptr() != Arc::as_ptr(&spec)) {
         process.serves = spec.native.as_ref().is_some_and(|it| it.origin == Origin::Environment);
         let has_data = !spec.data.files().is_empty();
@@ -110,20 +109,29 @@ pub(super) fn send(process: &mut Process, batch: Batch) -> io::Result<()> {
             process.jobs.drain().try_for_each(|(job, _)| say(&Request::ForgetJob { job }))?;
             process.data_job = has_data.then_some(job);
         }
-        let request = frame::frame(&Request::Job {
-            job,
-            program: child::only_program(),
-            spec: (*spec).clone(),
-        })?;
-        to.send(&request, spec.data.files().iter().filter_map(|data| data.file.file()))?;
+        let request = Request::Job { job, program: child::only_program(), spec: (*spec).clone() };
+        send_with(to, &request, spec.data.files().iter().map(|data| &data.file))?;
         process.jobs.insert(job, Arc::downgrade(&spec));
     }
-    let files: Vec<_> =
-        chunks.iter().filter_map(|chunk| Some(chunk.input.stretch()?.file.clone())).collect();
-    to.send(
-        &frame::frame(&Request::Run { job, role, chunks })?,
-        files.iter().filter_map(essaim_wasi::Handle::file),
-    )
+    let inputs = chunks.iter().flat_map(essaim_wasi::Chunk::inputs);
+    let files: Vec<_> = inputs.filter_map(|input| Some(input.stretch()?.file.clone())).collect();
+    send_with(to, &Request::Run { job, role, chunks }, &files)
+}
+
+/// Sends a request with its open files. Each group of them travels with a byte of the request.
+fn send_with<'a>(
+    to: &ToChild,
+    request: &Request,
+    files: impl IntoIterator<Item = &'a Handle>,
+) -> io::Result<()> {
+    let (frame, files) = (frame::frame(request)?, files.into_iter().filter_map(Handle::file));
+    let files: Vec<_> = files.collect();
+    let (mut bytes, mut files) = (&frame[..], &files[..]);
+    while files.len() > FILES {
+        to.send(&bytes[..1], files[..FILES].iter().copied())?;
+        (bytes, files) = (&bytes[1..], &files[FILES..]);
+    }
+    to.send(bytes, files.iter().copied())
 }
 
 /// Actions resulting from the reports of a sandbox process.
@@ -159,7 +167,10 @@ pub(super) fn sort(
     match report {
         Report::Started { .. } => {
             let spec = &state.window[at].spec;
-            let grace = if spec.native.is_some() { NATIVE_GRACE } else { Duration::ZERO };
+            let data = spec.data.files().iter().map(|data| data.len);
+            let bytes = state.window[at].chunk.inputs().map(|it| it.len()).chain(data).sum::<u64>();
+            let copying = Duration::from_secs(bytes / COPY_RATE);
+            let grace = if spec.native.is_some() { NATIVE_GRACE + copying } else { Duration::ZERO };
             let limit = Duration::from_millis(spec.limits.millis) + grace;
             let base = process.clock.read().saturating_sub(BEFORE_SAID);
             process.started = Some((ticket, base, limit));
@@ -174,9 +185,13 @@ pub(super) fn sort(
             state.recalled.extend(&sorted.recall);
         }
         Report::Progress { .. } => sorted.told.push(report),
-        Report::Part { at: begins, len, ref bytes, .. } => {
-            let most = state.window[at].spec.limits.output_bytes;
-            add_part(process, ticket, begins, len, bytes.len() as u64, most)?;
+        Report::Part { at: begins, ref bytes, .. } => {
+            let end = begins.saturating_add(bytes.len() as u64);
+            let follows = begins == 0 || process.parts == Some((ticket, begins));
+            if !follows || bytes.is_empty() || end > state.window[at].spec.limits.output_bytes {
+                return Err(io::Error::new(io::ErrorKind::InvalidData, "a part that does not fit"));
+            }
+            process.parts = Some((ticket, end));
             if !state.abandoned.contains(&ticket) {
                 sorted.told.push(report);
             }
@@ -201,29 +216,6 @@ pub(super) fn sort(
     Ok(())
 }
 
-/// Checks that a part of a chunk's output directly follows the parts received earlier. The part has
-/// `added` bytes at offset `begins` of `len`; at most `most` bytes are allowed.
-fn add_part(
-    process: &mut Process,
-    ticket: u64,
-    begins: u64,
-    len: u64,
-    added: u64,
-    most: u64,
-) -> io::Result<()> {
-    let so_far = process.parts.filter(|_| begins > 0);
-    let (of, has, whole) = so_far.unwrap_or((ticket, 0, len));
-    let has = has + added;
-    let fits = (of, begins.saturating_add(added), len) == (ticket, has, whole)
-        && has < whole
-        && whole <= most;
-    if !fits || added == 0 {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a part that does not fit"));
-    }
-    process.parts = Some((ticket, has, whole));
-    Ok(())
-}
-
 /// Returns a report that the oldest chunk of a sandbox process has started. `None` if it was
 /// reported before.
 pub(super) fn now_under_way(state: &WorkerState, process: &mut Process) -> Option<Report> {
@@ -235,14 +227,14 @@ pub(super) fn now_under_way(state: &WorkerState, process: &mut Process) -> Optio
 /// Checks that the final report of a chunk matches the received output. Returns the report, or a
 /// failure if the report contradicts the limits or the parts.
 fn validated(process: &mut Process, item: &Item, report: Report) -> Report {
-    let parts = process.parts.take().filter(|(of, ..)| *of == item.chunk.ticket);
-    let (has, whole) = parts.map_or((0, None), |(_, has, whole)| (has, Some(whole)));
+    let parts = process.parts.take();
     match report {
-        Report::Finished { ticket, output, .. }
-            if has + output.len() as u64 > item.spec.limits.output_bytes
-                || whole.is_some_and(|whole| whole != has + output.len() as u64) =>
+        Report::Finished { ticket, at, output, .. }
+            if at > 0 && parts != Some((ticket, at))
+                || at + output.len() as u64 > item.spec.limits.output_bytes =>
         {
-            let message = format!("it gave {} bytes, not what it could", has + output.len() as u64);
+            let len = at.saturating_add(output.len() as u64);
+            let message = format!("it gave {len} bytes, not what it could");
             failed(ticket, Failure::Internal { message })
         }
         // A process for native programs cannot give chunks back, so it gets them one by one.

@@ -29,7 +29,9 @@ pub fn sandbox(words: impl IntoIterator<Item = OsString>) -> ExitCode {
     let mode = words.get(1).and_then(|word| Mode::of_word(word)).unwrap_or_default();
     let nice = number(2).map_or(19, |nice| nice.min(19) as u8);
     match (words.first().map(String::as_str), number(3), number(4), number(5)) {
-        (Some(RUN), Some(memory_bytes), ..) => end(run(mode, nice, memory_bytes)),
+        (Some(RUN), Some(memory_bytes), file_bytes, _) => {
+            end(run(mode, nice, memory_bytes, file_bytes.unwrap_or(0)))
+        }
         (Some(runner::RUN), Some(memory_bytes), ..) => end(runner::run(nice, memory_bytes)),
         (Some(COMPILE), Some(threads), Some(seconds), Some(memory_bytes)) => {
             let done = compile(mode, nice, threads as usize, seconds, memory_bytes);

@@ -83,6 +83,9 @@ pub struct ProcessConfig {
     /// Nice value of the programs of other people, from 0 (the priority of this node) to 19 (the
     /// lowest).
     pub nice: u8,
+    /// Folder for the files that the WebAssembly programs of jobs with a disk write, and the most bytes
+    /// that one chunk may have there.
+    pub disk: (PathBuf, u64),
     /// Consent to native programs. Without it, none run.
     pub native: Option<Arc<Host>>,
 }
@@ -108,6 +111,7 @@ impl ProcessConfig {
             compile_within: Duration::from_secs(600),
             linger: Duration::from_secs(1),
             nice: 19,
+            disk: (std::env::temp_dir(), u64::MAX),
             native: None,
         }
     }

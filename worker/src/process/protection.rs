@@ -40,7 +40,7 @@ impl Protection {
 
     /// Gives up the rights of the calling process, and returns its protection.
     pub(super) fn of_this_process() -> Result<Protection, String> {
-        let purpose = Purpose::Run { memory_bytes: 0 };
+        let purpose = Purpose::Run { memory_bytes: 0, file_bytes: 0 };
         let landlock = confine::give_up_rights(purpose)?;
         let is_root = confine::is_root();
         // This must come last, as it forbids the call above.

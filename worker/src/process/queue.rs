@@ -12,6 +12,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use compiling::Compiling;
 use essaim_jobs::Role;
 use essaim_wasi::{Author, Chunk, Input, ProgramSpec};
 
@@ -21,7 +22,6 @@ use super::shares::{Shares, TURN};
 use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
 use crate::message::ProgramId;
-use compiling::Compiling;
 
 pub(super) use cores::Core;
 
@@ -73,6 +73,14 @@ pub(super) struct Queue {
 pub(super) struct Service {
     pub(super) author: Author,
     pub(super) program: ProgramId,
+    /// True if the process may write a file for the files of its chunks.
+    pub(super) has_disk: bool,
+}
+
+impl Service {
+    fn of(job: &ProgramSpec, program: ProgramId) -> Service {
+        Service { author: job.author, program, has_disk: job.has_disk }
+    }
 }
 
 /// Program that is already compiled, or still being compiled.
@@ -246,7 +254,7 @@ impl Queue {
             self.programs.get_mut(&program).filter(|loading| loading.compiled.is_none());
         for item in items {
             self.waiting += 1;
-            let service = Service { author: item.spec.author, program };
+            let service = Service::of(&item.spec, program);
             match &mut loading {
                 Some(loading) => loading.held.push(item),
                 None => self.ready.push(service, item.bytes(self.memory_bytes), item),
@@ -260,7 +268,7 @@ impl Queue {
         }
         self.waiting += items.len();
         for item in items.into_iter().rev() {
-            let service = Service { author: item.spec.author, program };
+            let service = Service::of(&item.spec, program);
             self.ready.push_front(service, item.bytes(self.memory_bytes), item);
         }
     }
@@ -521,18 +529,20 @@ impl Queue {
         let is_idle = self.workers[worker].window.is_empty();
         let least = if is_idle && (1..SHORT_MICROS).contains(&micros) { 2 } else { 1 };
         let most = most.max(least).min(share.max(1));
-        let mut bytes = first.chunk.input.len();
+        let len = |item: &Item| item.chunk.inputs().map(Input::len).sum::<u64>();
+        let mut bytes = len(&first);
         let mut taken = vec![first];
         // A chunk whose input is a file is a batch by itself.
-        let single = |item: &Item| item.alone || item.chunk.input.stretch().is_some();
+        let single =
+            |item: &Item| item.alone || item.chunk.inputs().any(|it| it.stretch().is_some());
         while (taken.len() as u64) < most && !single(&taken[0]) {
             let fits = |item: &Item| {
                 let is_same_job = Arc::ptr_eq(&item.spec, &taken[0].spec);
                 let alike = is_same_job && item.role == taken[0].role && !single(item);
-                alike && bytes + item.chunk.input.len() <= BATCH_BYTES
+                alike && bytes + len(item) <= BATCH_BYTES
             };
             let Some(item) = self.ready.pop_if(service, memory, now, fits) else { break };
-            bytes += item.chunk.input.len();
+            bytes += len(&item);
             taken.push(item);
         }
         self.waiting -= taken.len();

@@ -118,13 +118,20 @@ fn start(shared: &Shared, worker: usize, batch: &Batch) -> Result<Process, Broke
         true => (runner::RUN, shared.config.total_bytes),
         false => (child::RUN, shared.config.memory_bytes),
     };
-    let words = [purpose.to_owned(), mode, nice.to_string(), memory_bytes.to_string()];
+    let (folder, most) = &shared.config.disk;
+    let file_bytes = if service.has_disk { *most } else { 0 };
+    let numbers = [nice.into(), memory_bytes, file_bytes].map(|number| number.to_string());
+    let words = [&[purpose.to_owned(), mode][..], &numbers].concat();
     let mut command = shared.config.launch.command(&words);
+    if service.has_disk {
+        command.stderr(tempfile::tempfile_in(folder).map_err(cannot)?);
+    }
     let compiled = batch.compiled.try_clone().map_err(cannot)?;
     command.stdin(theirs).stdout(compiled);
     // The command holds the process's end of the socket: once the command is dropped, the stream
     // ends with the process.
-    let mut child = Handle::start(command, Purpose::Run { memory_bytes }, nice).map_err(cannot)?;
+    let mut child =
+        Handle::start(command, Purpose::Run { memory_bytes, file_bytes }, nice).map_err(cannot)?;
     child.is_native = is_native;
     ours.connect(&child.child).map_err(cannot)?;
     let clock = child.clock();

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_jobs::{Role, decode};
 use essaim_wasi::{
-    Breach, Chunk, ChunkSpec, DataFile, Guest, Handle, Input, Memory, Output, ProgramSpec,
-    Progress, Sink, Stdio, calls, with_values,
+    Breach, Chunk, ChunkSpec, Collector, DataFile, Given, Guest, Handle, Memory, Output,
+    ProgramSpec, Progress, Sink, Stdio, calls, with_values,
 };
 
 use self::host::{Data, ProgramMemory};
@@ -141,15 +141,15 @@ extern "C" fn begin_chunk(len: u32, head_len: u32) -> bool {
         let mut input = Bytes::from(host::message(len));
         let head = input.split_to(head_len.min(len) as usize);
         let (chunk, file): (u32, Option<String>) = decode(&head, head.len()).ok()?;
-        let whole = Chunk { ticket: 0, chunk, file, input: Input::Bytes(input) };
+        let whole = Chunk { file, ..Chunk::new(0, chunk, input) };
         let job = with_values(job, role, &whole).ok()?.into_owned();
-        let sink = Sink::Buffer { bytes: Vec::new(), most: job.limits.output_bytes };
+        let sink = Sink::Output(Collector::new(job.limits.output_bytes, None));
         let stdio = Stdio::new(whole.input.clone().into(), sink);
         let spec = ChunkSpec { role, chunk };
         let most = job.limits.memory_bytes - EXCEPTION_BYTES.min(job.limits.memory_bytes / 16);
         let mut guest = Guest::new(&job, spec, stdio, most, Progress::default());
         if let Some(name) = &whole.file {
-            guest.add_input(name, whole.input).ok()?;
+            guest.add_input(Given::file(name, whole.input)).ok()?;
         }
         Some(Running { job, role, guest, memory: ProgramMemory::default(), end: None })
     };

@@ -1,12 +1,14 @@
-//! Content of a file in memory. It is stored in blocks, and only written blocks take memory, so a
-//! file can be much longer than the memory that it uses. Elsewhere, the file shows read-only data
-//! of the job, or zeros.
+//! Content of a file. It is stored in blocks, and only written blocks take memory, so a file can be
+//! much longer than the memory that it uses. Elsewhere, the file shows read-only data of the job, or
+//! zeros. If the chunk has a disk, extents there take the place of many blocks.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 use crate::errno;
 use crate::input::Input;
+use crate::spill::{EXTENT_BYTES, EXTENT_MEMORY, Extent, Spill};
 
 /// Length of a block, in bytes.
 pub(crate) const BLOCK_BYTES: usize = 4_096;
@@ -24,13 +26,25 @@ pub(crate) struct Content {
     is_original: bool,
     /// Written blocks by number. Bytes behind the end of the file are 0.
     blocks: BTreeMap<u64, Box<[u8; BLOCK_BYTES]>>,
+    /// Written extents by number. They hide the data, and no block is where one is. Only contents
+    /// without any are cloned.
+    extents: BTreeMap<u64, Extent>,
+}
+
+/// Space for what a write adds to a file.
+#[derive(Clone, Copy)]
+pub(crate) struct Room<'a> {
+    /// Memory that is left, in bytes.
+    pub(crate) bytes: u64,
+    /// Disk that takes what is written now, unless memory does.
+    pub(crate) disk: Option<&'a Arc<Spill>>,
 }
 
 impl Content {
     /// Returns the content of a file that shows read-only data.
     pub(crate) fn of(data: Input) -> Content {
         let len = data.len();
-        Content { len, data: Some(data), is_original: true, blocks: BTreeMap::new() }
+        Content { len, data: Some(data), is_original: true, ..Content::default() }
     }
 
     /// True if the file is read-only data that nobody has changed or renamed.
@@ -48,9 +62,9 @@ impl Content {
         self.len
     }
 
-    /// Returns the number of blocks in memory.
-    pub(crate) fn blocks(&self) -> u64 {
-        self.blocks.len() as u64
+    /// Returns the memory of all that was written, in bytes.
+    pub(crate) fn memory_bytes(&self) -> u64 {
+        (self.blocks.len() * BLOCK_BYTES) as u64 + self.extents.len() as u64 * EXTENT_MEMORY
     }
 
     /// Reads bytes from offset `at` on, and returns their number. It is less than the length of
@@ -63,44 +77,72 @@ impl Content {
         }
         let (into, end) = (&mut into[..len], at + len as u64);
         read_data(self.data.as_ref(), into, at)?;
+        // Returns the range of `into` that a part of the file covers, and its offset in the part.
+        let overlap = |number: u64, bytes: u64| {
+            let (from, to) = (at.max(number * bytes), end.min((number + 1) * bytes));
+            ((from - at) as usize..(to - at) as usize, from - number * bytes)
+        };
         let block_bytes = BLOCK_BYTES as u64;
         for (number, block) in self.blocks.range(at / block_bytes..end.div_ceil(block_bytes)) {
-            let start = number * block_bytes;
-            let (from, to) = (at.max(start), end.min(start + block_bytes));
-            let range = |offset| (from - offset) as usize..(to - offset) as usize;
-            into[range(at)].copy_from_slice(&block[range(start)]);
+            let (range, start) = overlap(*number, block_bytes);
+            into[range.clone()].copy_from_slice(&block[start as usize..][..range.len()]);
+        }
+        for (number, extent) in self.extents.range(at / EXTENT_BYTES..end.div_ceil(EXTENT_BYTES)) {
+            let (range, start) = overlap(*number, EXTENT_BYTES);
+            extent.read(&mut into[range], start)?;
         }
         Ok(len)
     }
 
     /// Writes bytes from offset `at` on, and returns their number. It is less than the length of
-    /// `bytes` if more than `room` new blocks would be necessary.
-    pub(crate) fn write(&mut self, bytes: &[u8], at: u64, mut room: u64) -> Result<usize, i32> {
+    /// `bytes` if more memory would be necessary than there is room.
+    pub(crate) fn write(&mut self, bytes: &[u8], at: u64, room: Room<'_>) -> Result<usize, i32> {
         let end = at.checked_add(bytes.len() as u64);
         end.filter(|end| *end <= FILE_BYTES).ok_or(errno::FBIG)?;
-        let mut written = 0;
+        let (most, mut written) = (self.memory_bytes().saturating_add(room.bytes), 0);
         while written < bytes.len() {
             let position = at + written as u64;
-            let number = position / BLOCK_BYTES as u64;
-            let start = (position % BLOCK_BYTES as u64) as usize;
-            let block = match self.blocks.entry(number) {
-                Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(_) if room == 0 && written == 0 => return Err(errno::NOSPC),
-                Entry::Vacant(_) if room == 0 => break,
-                Entry::Vacant(entry) => {
-                    let mut block = Box::new([0; BLOCK_BYTES]);
-                    read_data(self.data.as_ref(), &mut *block, number * BLOCK_BYTES as u64)?;
-                    room -= 1;
-                    entry.insert(block)
-                }
-            };
-            let len = (BLOCK_BYTES - start).min(bytes.len() - written);
-            block[start..start + len].copy_from_slice(&bytes[written..written + len]);
-            self.len = self.len.max(position + len as u64);
-            written += len;
+            let room = Room { bytes: most.saturating_sub(self.memory_bytes()), ..room };
+            match self.write_part(&bytes[written..], position, room) {
+                Ok(len) => written += len,
+                Err(errno::NOSPC) if written > 0 => break,
+                Err(error) => return Err(error),
+            }
+            self.len = self.len.max(at + written as u64);
+            self.is_original = false;
         }
-        self.is_original &= written == 0;
         Ok(written)
+    }
+
+    /// Writes as many bytes as belong to one block or extent, and returns their number.
+    fn write_part(&mut self, bytes: &[u8], at: u64, room: Room<'_>) -> Result<usize, i32> {
+        let (number, start) = (at / EXTENT_BYTES, at % EXTENT_BYTES);
+        if let Some(disk) = room.disk.filter(|_| !self.extents.contains_key(&number)) {
+            (room.bytes >= EXTENT_MEMORY).then_some(()).ok_or(errno::NOSPC)?;
+            let first = number * EXTENT_BYTES;
+            let mut content = vec![0; self.len.saturating_sub(first).min(EXTENT_BYTES) as usize];
+            self.read(&mut content, first)?;
+            self.extents.entry(number).or_insert(disk.extent()?).write(&content, 0)?;
+            let blocks = first / BLOCK_BYTES as u64..(first + EXTENT_BYTES) / BLOCK_BYTES as u64;
+            self.blocks.extract_if(blocks, |_, _| true).for_each(drop);
+        }
+        if let Some(extent) = self.extents.get_mut(&number) {
+            let len = ((EXTENT_BYTES - start) as usize).min(bytes.len());
+            return extent.write(&bytes[..len], start).map(|()| len);
+        }
+        let (number, start) = (at / BLOCK_BYTES as u64, (at % BLOCK_BYTES as u64) as usize);
+        let block = match self.blocks.entry(number) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(_) if room.bytes < BLOCK_BYTES as u64 => return Err(errno::NOSPC),
+            Entry::Vacant(entry) => {
+                let mut block = Box::new([0; BLOCK_BYTES]);
+                read_data(self.data.as_ref(), &mut *block, number * BLOCK_BYTES as u64)?;
+                entry.insert(block)
+            }
+        };
+        let len = (BLOCK_BYTES - start).min(bytes.len());
+        block[start..start + len].copy_from_slice(&bytes[..len]);
+        Ok(len)
     }
 
     /// Cuts the file off, or extends it by zeros that take no memory.
@@ -114,6 +156,10 @@ impl Content {
             drop(self.blocks.split_off(&len.div_ceil(BLOCK_BYTES as u64)));
             if let Some(block) = self.blocks.get_mut(&(len / BLOCK_BYTES as u64)) {
                 block[(len % BLOCK_BYTES as u64) as usize..].fill(0);
+            }
+            drop(self.extents.split_off(&len.div_ceil(EXTENT_BYTES)));
+            if let Some(extent) = self.extents.get_mut(&(len / EXTENT_BYTES)) {
+                extent.len = extent.len.min(len % EXTENT_BYTES);
             }
         }
         self.len = len;
@@ -136,4 +182,41 @@ fn read_data(data: Option<&Input>, into: &mut [u8], at: u64) -> Result<(), i32> 
     }
     into[filled..].fill(0);
     Ok(())
+}
+
+#[cfg(all(test, feature = "disk"))]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const SPAN: u64 = 3 * EXTENT_BYTES;
+
+    proptest! {
+        /// Each step is a write of some bytes, to memory or to the disk, or else a new length.
+        #[test]
+        fn a_content_has_the_same_bytes_in_memory_and_on_a_disk(
+            steps in prop::collection::vec((0..SPAN, 0..EXTENT_BYTES as usize, 0..4_u8), 0..12),
+        ) {
+            let disk = Arc::new(Spill::new(Arc::new(|| Ok((Arc::new(tempfile::tempfile()?), 1 << 30)))));
+            let mut model = vec![255; SPAN as usize / 2];
+            let mut content = Content::of(model.clone().into());
+            for (byte, (at, len, kind)) in (1..).zip(steps) {
+                if kind == 0 {
+                    content.set_len(at).unwrap();
+                    model.resize(at as usize, 0);
+                } else if len > 0 {
+                    let room = Room { bytes: u64::MAX, disk: (kind > 1).then_some(&disk) };
+                    prop_assert_eq!(content.write(&vec![byte; len], at, room), Ok(len));
+                    model.resize(model.len().max(at as usize + len), 0);
+                    model[at as usize..][..len].fill(byte);
+                }
+                let mut read = vec![7; model.len() + 1];
+                prop_assert_eq!(content.read(&mut read, 0), Ok(model.len()));
+                prop_assert!(read[..model.len()] == model);
+            }
+        }
+    }
 }

@@ -4,14 +4,14 @@
 use std::io;
 use std::sync::{Arc, OnceLock};
 
-use essaim_jobs::archive::{Entry, Index, malformed};
+use essaim_jobs::archive::malformed;
 use essaim_jobs::bounds;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::WALL_START;
-use crate::content::Content;
 use crate::errno;
-use crate::input::{Handle, Input, Stretch};
+use crate::given::Given;
+use crate::input::Handle;
 use crate::tree::{Device, Folder, NODE_BYTES, NodeData, Tree};
 
 /// Name of the data file that contains the memory image from which a program starts.
@@ -117,47 +117,13 @@ impl Data {
 fn tree_of(files: &[DataFile], memory_bytes: u64) -> io::Result<Tree> {
     let mut tree = Tree::new(WALL_START);
     tree.max_bytes = memory_bytes.min(bounds::DATA_FILES as u64 * NODE_BYTES);
-    for DataFile { name, len, file } in files {
-        let data = Input::File(Stretch::of(file.clone(), *len));
-        if name.is_empty() {
-            add_archive(&mut tree, &data)?;
-        } else {
-            add(&mut tree, name, NodeData::File(Content::of(data)))?;
-        }
-    }
+    // Each name is valid beside the others, and so makes a node. Their number is thus limited.
+    Given::of_job(files, |given| match tree.add_given(given) {
+        Err(errno::NOSPC) => Err(io::ErrorKind::StorageFull.into()),
+        added => added.map_err(|_| malformed()),
+    })?;
     tree.max_bytes = u64::MAX;
     Ok(with_devices(tree))
-}
-
-/// Adds a data file or an empty folder to a tree. Its name must be valid beside the others
-/// ([`essaim_jobs::manifest::check_names`]). So each name makes a node, and their number is
-/// limited.
-fn add(tree: &mut Tree, path: &str, data: NodeData) -> io::Result<()> {
-    if path.split('/').count() > bounds::DATA_DEPTH {
-        return Err(malformed());
-    }
-    match tree.add(path, data) {
-        Ok(_) => Ok(()),
-        Err(errno::NOSPC) => Err(io::ErrorKind::StorageFull.into()),
-        Err(_) => Err(malformed()),
-    }
-}
-
-/// Adds the files of an archive to a tree.
-fn add_archive(tree: &mut Tree, archive: &Input) -> io::Result<()> {
-    let Index(entries) = Index::read(archive.len(), |at, len| archive.part(at, len).bytes())?;
-    let mut at: u64 = 0;
-    for Entry { path, len } in entries {
-        let name = path.as_str().trim_end_matches('/');
-        let data = if name.len() < path.as_str().len() {
-            NodeData::Folder(Folder::default())
-        } else {
-            NodeData::File(Content::of(archive.part(at, len)))
-        };
-        add(tree, name, data)?;
-        at = at.saturating_add(len);
-    }
-    Ok(())
 }
 
 /// Adds the devices and the folder `/tmp` to a tree. A data file can take their place.
@@ -172,6 +138,8 @@ fn with_devices(mut tree: Tree) -> Tree {
 #[cfg(test)]
 mod tests {
     use std::io::Write;
+
+    use essaim_jobs::archive::{Entry, Index};
 
     use super::super::tree::{ROOT, Tree};
     use super::*;

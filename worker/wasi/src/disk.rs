@@ -5,14 +5,38 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use essaim_os::file::AtOffset;
+use essaim_os::file::{AtOffset, copy_range};
 
 use crate::data::DataFile;
-use crate::input::{Handle, Readable};
+use crate::input::{Handle, Input, Readable};
+use crate::spill::Writable;
 
 impl Readable for File {
     fn read_at(&self, into: &mut [u8], at: u64) -> io::Result<usize> {
         AtOffset::read_at(self, into, at)
+    }
+}
+
+impl Writable for File {
+    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        self.write_all_at(bytes, at)
+    }
+}
+
+impl Input {
+    /// Returns the file of the operating system that contains the input, and the input's offset in it.
+    #[must_use]
+    pub fn place(&self) -> Option<(&File, u64)> {
+        self.stretch().and_then(|it| Some((it.file.file()?, it.offset)))
+    }
+
+    /// Appends the input to a file. Where the system can, the bytes do not pass through this process.
+    ///
+    /// # Errors
+    /// Returns the system's error, also if the input has become shorter.
+    pub fn copy_to(&self, to: &File) -> io::Result<()> {
+        let copied = self.place().map_or(0, |(from, at)| copy_range(from, at, to, self.len()));
+        self.part(copied, u64::MAX).write_to(to)
     }
 }
 

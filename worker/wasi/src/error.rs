@@ -24,6 +24,9 @@ pub enum Breach {
     /// The writer of a streamed output has failed.
     #[error("cannot write: {0}")]
     Sink(io::Error),
+    /// The disk of the program's files has failed, or is full.
+    #[error("its files cannot be kept: {0}")]
+    Disk(io::Error),
     /// This machine has less memory than the program may use.
     #[error("no memory at the host")]
     HostMemory,

@@ -2,12 +2,13 @@
 //! ([`Tree`]), which exists from the first use of a file on.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
-use crate::content::Content;
 use crate::data::Data;
 use crate::errno;
-use crate::input::Input;
-use crate::tree::{Device, Inode, Kind, Mode, NodeData, ROOT, Tree};
+use crate::given::Given;
+use crate::spill::Spill;
+use crate::tree::{Device, Inode, Kind, Mode, ROOT, Tree};
 
 /// Maximum number of open file descriptors per program.
 const DESCRIPTORS: usize = 1_024;
@@ -72,6 +73,8 @@ impl Open {
 #[derive(Debug)]
 pub(crate) struct Files {
     data: Data,
+    /// Disk for the contents of files, and their memory from which on it is used.
+    pub(crate) spill: Option<(Arc<Spill>, u64)>,
     /// Files of this program. `None` until the program uses one.
     tree: Option<Tree>,
     /// Open file descriptors by number.
@@ -81,22 +84,27 @@ pub(crate) struct Files {
 impl Files {
     /// Creates the table of open files for a program run.
     pub(crate) fn new(data: &Data) -> Files {
-        Files { data: data.clone(), tree: None, open: Cow::Borrowed(&STANDARD) }
+        Files { data: data.clone(), spill: None, tree: None, open: Cow::Borrowed(&STANDARD) }
     }
 
-    /// Adds the input of the chunk as a file. It takes the place of a data file or an empty folder
-    /// with the same path. Fails if the path leads out of the root folder, or through a file.
-    pub(crate) fn add_input(&mut self, path: &str, input: Input) -> Result<(), i32> {
-        let (tree, path) = (self.tree(), path.trim_start_matches('/'));
-        let replaced = tree.remove_file(ROOT, path).or_else(|_| tree.remove_folder(ROOT, path));
-        if let Ok(replaced) = replaced {
-            tree.forget(replaced);
+    /// Adds an input of the chunk. A file takes the place of a data file or an empty folder with the same
+    /// path. Fails if the path leads out of the root folder, or through a file.
+    pub(crate) fn add_input(&mut self, given: Given) -> Result<(), i32> {
+        let (tree, path) = (self.tree(), given.path.trim_start_matches('/').to_owned());
+        match tree.remove_file(ROOT, &path).or_else(|_| tree.remove_folder(ROOT, &path)) {
+            Ok(replaced) => tree.forget(replaced),
+            Err(errno::NOTEMPTY) if given.kind == essaim_jobs::tree::Kind::Folder => return Ok(()),
+            Err(_) => {}
         }
-        tree.add(path, NodeData::File(Content::of(input))).map(drop)
+        tree.add_given(Given { path, ..given })
     }
 
     pub(crate) fn tree(&mut self) -> &mut Tree {
-        self.tree.get_or_insert_with(|| self.data.tree())
+        self.tree.get_or_insert_with(|| {
+            let mut tree = self.data.tree();
+            tree.spill.clone_from(&self.spill);
+            tree
+        })
     }
 
     /// Returns the memory that counts for the files that the program has changed, in bytes.
@@ -217,12 +225,15 @@ mod tests {
     fn the_input_takes_the_place_of_a_file_or_of_an_empty_folder() {
         let mut files = Files::new(&Data::default());
         for path in ["tmp", "/dev/null", "folder/file"] {
-            assert_eq!(files.add_input(path, Input::from("a photo")), Ok(()), "{path}");
+            assert_eq!(files.add_input(Given::file(path, "a photo".into())), Ok(()), "{path}");
             let file = files.tree().find(ROOT, path.trim_start_matches('/')).unwrap();
             assert_eq!(files.tree().status(file).unwrap().len, 7);
         }
-        assert_eq!(files.add_input("dev", Input::from("a photo")), Err(errno::EXIST));
-        assert_eq!(files.add_input("../file", Input::from("a photo")), Err(errno::NOTCAPABLE));
+        assert_eq!(files.add_input(Given::file("dev", "a photo".into())), Err(errno::EXIST));
+        assert_eq!(
+            files.add_input(Given::file("../file", "a photo".into())),
+            Err(errno::NOTCAPABLE)
+        );
     }
 
     #[test]

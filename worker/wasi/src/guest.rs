@@ -1,6 +1,7 @@
 //! State of one running program: all that the functions of WASI read and change.
 
 use std::iter;
+use std::sync::Arc;
 
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -9,12 +10,16 @@ use crate::clock::Clock;
 use crate::errno::{self, Answer};
 use crate::error::{Breach, ChunkError};
 use crate::files::Files;
-use crate::input::Input;
+use crate::given::Given;
 use crate::limits::MemoryLimit;
 use crate::memory::Memory;
 use crate::progress::Progress;
 use crate::spec::{ChunkSpec, ProgramSpec};
+use crate::spill::{Disk, Spill};
 use crate::stdio::Stdio;
+
+/// Part of a chunk's memory that its files take before they go to its disk, as a divisor.
+const FILES_IN_MEMORY: u64 = 16;
 
 /// State of one running WebAssembly program.
 #[derive(Debug)]
@@ -69,12 +74,32 @@ impl Guest {
         }
     }
 
-    /// Lets the program find the input of its chunk as the file `name`.
+    /// Lets a disk take the contents of the program's files, once they have used a part of its memory.
+    /// The call precedes all that add files.
+    pub fn add_disk(&mut self, disk: Disk) {
+        let from = self.memory.left_for_files() / FILES_IN_MEMORY;
+        self.files.spill = Some((Arc::new(Spill::new(disk)), from));
+    }
+
+    /// True if the program's files have used much memory or a disk, which this process keeps.
+    #[must_use]
+    pub fn has_worn_process(&self) -> bool {
+        self.memory.has_worn_process() || self.files.spill.iter().any(|(disk, _)| disk.is_used())
+    }
+
+    /// Fails if the disk of the program's files has.
+    pub(crate) fn check_disk(&self) -> Result<(), Breach> {
+        let error = self.files.spill.as_ref().and_then(|(disk, _)| disk.take_error());
+        error.map_or(Ok(()), |error| Err(Breach::Disk(error)))
+    }
+
+    /// Lets the program find an input of its chunk.
     ///
     /// # Errors
     /// Returns an error if the path leads out of the root folder, or through a data file.
-    pub fn add_input(&mut self, name: &str, input: Input) -> Result<(), ChunkError> {
-        self.files.add_input(name, input).map_err(|_| {
+    pub fn add_input(&mut self, given: Given) -> Result<(), ChunkError> {
+        let name = given.path.clone();
+        self.files.add_input(given).map_err(|_| {
             ChunkError::Arguments(format!(
                 "the program cannot find its input as `{name}`: its data files are in the way"
             ))
@@ -96,6 +121,7 @@ impl Guest {
 
     /// Counts the memory of the files. `refused` is true if a file found no memory.
     pub(crate) fn count_files(&mut self, refused: bool) -> Result<(), Breach> {
+        self.check_disk()?;
         self.memory.count_files(self.files.used_bytes(), refused)
     }
 }

@@ -4,7 +4,7 @@
 
 use std::any::Any;
 use std::fmt;
-use std::io::{self, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -29,7 +29,7 @@ pub struct Stretch {
     /// another process separately.
     #[serde(skip)]
     pub file: Handle,
-    offset: u64,
+    pub(crate) offset: u64,
     len: u64,
     /// Resource held until the last clone of the file range is dropped.
     #[serde(skip)]
@@ -197,7 +197,10 @@ impl Input {
     pub fn write_to(&self, mut to: impl Write) -> io::Result<()> {
         match self {
             Input::Bytes(bytes) => to.write_all(bytes),
-            Input::File(stretch) => io::copy(&mut Reader { stretch, at: 0 }, &mut to).map(drop),
+            Input::File(stretch) => {
+                let mut reader = BufReader::with_capacity(PIECE, Reader { stretch, at: 0 });
+                io::copy(&mut reader, &mut to).map(drop)
+            }
         }
     }
 
@@ -227,8 +230,7 @@ struct Reader<'a> {
 
 impl Read for Reader<'_> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let most = into.len().min(PIECE);
-        let read = self.stretch.read_at(&mut into[..most], self.at)?;
+        let read = self.stretch.read_at(into, self.at)?;
         self.at += read as u64;
         Ok(read)
     }

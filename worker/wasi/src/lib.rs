@@ -17,6 +17,7 @@
 mod arguments;
 pub mod calls;
 mod clock;
+mod collector;
 mod content;
 mod data;
 mod descriptors;
@@ -25,6 +26,7 @@ mod disk;
 mod errno;
 mod error;
 mod files;
+mod given;
 mod guest;
 mod input;
 mod limits;
@@ -35,20 +37,24 @@ mod paths;
 mod poll;
 mod progress;
 mod spec;
+mod spill;
 mod stdio;
 mod surroundings;
 mod tree;
 
 pub use arguments::with_values;
+pub use collector::{Collector, Drain, PART_BYTES};
 pub use data::{Data, DataFile, Layer};
 pub use error::{Breach, ChunkError};
+pub use given::Given;
 pub use guest::Guest;
 pub use input::{Handle, Input, Readable, Stretch};
 pub use limits::{MemoryLimit, StopFlag};
 pub use memory::{Memory, PAGE_BYTES};
-pub use out_files::{Output, with_archive};
+pub use out_files::{Output, attributes, with_archive};
 pub use progress::Progress;
 pub use spec::{Author, Chunk, ChunkSpec, ProgramSpec};
+pub use spill::{Disk, Writable};
 pub use stdio::{Sink, Source, Stdio, Tail};
 
 /// Name of the WebAssembly module with the functions available to programs.

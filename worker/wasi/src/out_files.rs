@@ -7,8 +7,10 @@ use bytes::Bytes;
 use essaim_jobs::archive::{ArchivePath, Entry, INDEX_BYTES, Index};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{STDERR, TAIL_BYTES, archive_path, is_ambiguous, to_tail};
+use essaim_jobs::tree::{self, ATTRIBUTES, is_inner};
 use essaim_jobs::{Role, bounds};
 
+use crate::collector::Collector;
 use crate::error::ChunkError;
 use crate::guest::Guest;
 use crate::spec::ProgramSpec;
@@ -16,14 +18,21 @@ use crate::tree::{Inode, Kind, ROOT, Tree};
 
 /// Maximum number of written files that the message about a missing one names.
 const NAMED: usize = 3;
+const TOO_LONG: &str = "the path of a file is too long to be kept";
+const TOO_MANY: &str = "the program has written too many files";
+
+/// Files by their paths in the archive of an output.
+type Paths = BTreeMap<String, Inode>;
 
 /// Whole output of a program that has ended.
 #[derive(Debug)]
 pub struct Output {
-    /// Output of the chunk, in the form of [`essaim_jobs::output`].
+    /// Length of the beginning of the output that was passed on, in bytes.
+    pub passed: u64,
+    /// Rest of the output of the chunk, which has the form of [`essaim_jobs::output`].
     pub bytes: Bytes,
     /// Length of the part that the program has printed, in bytes.
-    pub printed: usize,
+    pub printed: u64,
     /// True if the program has printed nothing, and has written files that are lost.
     pub lost_files: bool,
     /// True if the program was refused memory, or if standard error has not fitted into the output.
@@ -41,13 +50,13 @@ impl Output {
         guest: &mut Guest,
         job: &ProgramSpec,
         role: Role,
-        printed: Vec<u8>,
+        printed: Collector,
     ) -> Result<Output, ChunkError> {
         let paths = if role == Role::Map { &job.out_files[..] } else { &[] };
-        let files = if paths.is_empty() {
-            BTreeMap::new()
+        let (files, attributes) = if paths.is_empty() {
+            Default::default()
         } else {
-            let found = find(guest.files.tree(), paths);
+            let found = find(guest.files.tree(), paths, job.has_trees);
             found
                 .map_err(|message| ChunkError::OutFile { message, stderr: guest.stdio.stderr() })?
         };
@@ -55,25 +64,32 @@ impl Output {
         let tree = (!files.is_empty()).then(|| &*guest.files.tree());
         let len = |inode| tree.and_then(|tree| tree.status(inode).ok()).map_or(0, |it| it.len);
         let lengths = files.iter().map(|(path, inode)| (path.clone(), len(*inode))).collect();
-        let read = |path: &str, into: &mut [u8]| {
-            let read = tree.and_then(|tree| tree.read(*files.get(path)?, into, 0).ok());
-            let message = || "this machine cannot read a data file".to_owned();
+        let read = |path: &str, into: &mut [u8], at: u64| {
+            let read = tree.and_then(|tree| tree.read(*files.get(path)?, into, at).ok());
+            let message = || "this machine cannot read a file of the program".to_owned();
             read.map(drop).ok_or_else(|| ChunkError::Unreadable(message()))
         };
-        let (errors, most) = (guest.stdio.stderr_bytes(), job.limits.output_bytes);
-        let output = with_archive(printed, lengths, read, errors, most)?;
+        let output =
+            with_archive(printed, (lengths, attributes), read, guest.stdio.stderr_bytes())?;
+        guest.check_disk().map_err(|breach| ChunkError::Unreadable(breach.to_string()))?;
         Ok(Output { lost_files, met_limit: output.met_limit || guest.memory.refused(), ..output })
     }
 }
 
-/// Finds the output files of a program, and returns them by their paths in the archive. Returns a
-/// message for people if a file is missing or cannot be kept.
-fn find(tree: &Tree, paths: &[String]) -> Result<BTreeMap<String, Inode>, String> {
-    let mut found = Found { tree, files: BTreeMap::new(), seen: 0, path_bytes: 0 };
+/// Finds the output files of a program, and returns them by their paths in the archive. If the output
+/// `is_tree`, also returns that. Returns a message for people if a file is missing or cannot be kept.
+fn find(
+    tree: &Tree,
+    paths: &[String],
+    is_tree: bool,
+) -> Result<(Paths, Option<tree::Tree>), String> {
+    let mut found = Found { tree, files: Paths::new(), seen: 0, path_bytes: 0 };
+    let mut others = BTreeMap::new();
     let mut folders = Vec::new();
     for path in paths {
         let plain = archive_path(path);
-        match (found.at(&plain), path.ends_with('/')) {
+        let at = found.at(&plain);
+        match (at, path.ends_with('/') || is_tree && matches!(at, Some((_, Kind::Folder)))) {
             (Some((file, Kind::File)), false) => drop(found.files.insert(plain, file)),
             (_, false) => return Err(missing(tree, path)),
             // The path of the folder leads through a symbolic link.
@@ -83,22 +99,62 @@ fn find(tree: &Tree, paths: &[String]) -> Result<BTreeMap<String, Inode>, String
             (_, true) => folders.push(if plain.is_empty() { plain } else { plain + "/" }),
         }
     }
-    for entry in tree.written().filter(|_| !folders.is_empty()) {
+    let empty = tree.empty_folders().filter(|folder| is_tree && *folder != ROOT);
+    for entry in tree.written().chain(empty).filter(|_| !folders.is_empty()) {
         let path = tree.path(entry).map_err(|_| too_deep())?;
-        if folders.iter().any(|folder| path.starts_with(folder)) {
-            found.add(path)?;
+        let is_inside =
+            |folder: &&String| path.starts_with(*folder) || folder.strip_suffix('/') == Some(&path);
+        let Some(folder) = folders.iter().filter(is_inside).max_by_key(|it| it.len()) else {
+            continue;
+        };
+        let is_kept = |target: &&str| {
+            is_tree && path.get(folder.len()..).is_some_and(|it| is_inner(it, target))
+        };
+        let link = tree.target(tree.named(entry)).ok().filter(is_kept);
+        match link.and_then(|target| target.to_owned().try_into().ok()) {
+            Some(target) => drop(others.insert(path, tree::Kind::Link(target))),
+            None if tree.list(entry, 0).is_ok() => drop(others.insert(path, tree::Kind::Folder)),
+            None if path.starts_with(folder) => found.add(path)?,
+            None => {}
         }
     }
-    check_names(found.files.keys().map(String::as_str))
-        .map_err(|path| format!("the file `/{path}` cannot be kept because of its name"))?;
-    Ok(found.files)
+    let time = |inode: &Inode| tree.status(*inode).map_or(0, |status| status.times.modified);
+    let files = found
+        .files
+        .iter()
+        .map(|(path, inode)| (path.clone(), time(inode), tree::Kind::File((), false)));
+    others.retain(|path, _| !found.files.contains_key(path));
+    let entries = files.chain(others.into_iter().map(|(path, kind)| (path, 0, kind))).collect();
+    let attributes =
+        attributes(entries, is_tree).map_err(|message| message.replacen('`', "`/", 1))?;
+    Ok((found.files, attributes))
 }
 
-/// Output files that were found so far. An output has no links, so each link stands for a copy of
+/// Checks the entries of an output, each of which comes with the time of its last change. Returns their
+/// tree, if the output `is_tree`.
+///
+/// # Errors
+/// Returns a message for people if the entries cannot be kept.
+pub fn attributes<T: Ord + Copy>(
+    entries: Vec<(String, T, tree::Kind<()>)>,
+    is_tree: bool,
+) -> Result<Option<tree::Tree>, String> {
+    let count = check_names(entries.iter().map(|(path, ..)| path.as_str()))
+        .map_err(|path| format!("the file `{path}` cannot be kept because of its name"))?;
+    if !is_tree {
+        return Ok(None);
+    }
+    let tree = tree::Tree::of_output(entries).ok_or(TOO_LONG)?;
+    // The tree and the end of standard error need entries in the index, too.
+    let fits = count + 2 <= bounds::DATA_FILES && tree.to_end().len() <= INDEX_BYTES;
+    if fits { Ok(Some(tree)) } else { Err(TOO_MANY.to_owned()) }
+}
+
+/// Output files that were found so far. Each link among them stands for a copy of
 /// its target.
 struct Found<'a> {
     tree: &'a Tree,
-    files: BTreeMap<String, Inode>,
+    files: Paths,
     /// Number of the paths that were examined. A few links can make any number of paths.
     seen: usize,
     /// Total length of these paths, in bytes.
@@ -120,7 +176,7 @@ impl Found<'_> {
         // The end of standard error needs an entry in the index, too.
         let count = self.seen.max(self.files.len() + 1);
         if count >= bounds::DATA_FILES || self.path_bytes > INDEX_BYTES / 2 {
-            return Err("the program has written too many files".to_owned());
+            return Err(TOO_MANY.to_owned());
         }
         match self.at(&path) {
             Some((file, Kind::File)) => drop(self.files.insert(path, file)),
@@ -158,30 +214,33 @@ fn missing(tree: &Tree, path: &str) -> String {
 }
 
 /// Appends an archive to what a program has printed, if there are files or `errors`, the end of
-/// standard error. `files` are paths with lengths, and `read` fills a buffer with a file's content.
-/// The output has at most `most` bytes; standard error is left out if it does not fit.
+/// standard error. `files` are paths with lengths, `attributes` is their tree, and `read` fills a buffer from an offset of a file
+/// on. Standard error is left out if it does not fit.
 ///
 /// # Errors
 /// Returns the error of `read`, or an error if a path or the output is too long.
 pub fn with_archive(
-    mut output: Vec<u8>,
-    files: Vec<(String, u64)>,
-    read: impl Fn(&str, &mut [u8]) -> Result<(), ChunkError>,
+    mut output: Collector,
+    (files, attributes): (Vec<(String, u64)>, Option<tree::Tree>),
+    read: impl Fn(&str, &mut [u8], u64) -> Result<(), ChunkError>,
     mut errors: &[u8],
-    most: u64,
 ) -> Result<Output, ChunkError> {
-    let (printed, count, all_errors) = (output.len(), files.len(), errors);
+    let (printed, most, count, all_errors) = (output.len(), output.most, files.len(), errors);
     let stderr = || String::from_utf8_lossy(all_errors).into_owned();
     let entry = |(path, len): (String, u64)| match ArchivePath::try_from(path) {
         Ok(path) => Ok(Entry { path, len }),
         Err(_) => {
-            let message = "the path of a file is too long to be kept".to_owned();
+            let message = TOO_LONG.to_owned();
             Err(ChunkError::OutFile { message, stderr: stderr() })
         }
     };
     let mut index = Index(files.into_iter().map(entry).collect::<Result<_, _>>()?);
+    let attributes = attributes.map(|tree| tree.to_end()).unwrap_or_default();
+    if !attributes.is_empty() {
+        index.0.push(entry((ATTRIBUTES.to_owned(), attributes.len() as u64))?);
+    }
     let total = |index: &Index| {
-        let files = index.0.iter().fold(printed as u64, |sum, it| sum.saturating_add(it.len));
+        let files = index.0.iter().fold(printed, |sum, it| sum.saturating_add(it.len));
         files.saturating_add(index.to_end().len() as u64 + TAIL_BYTES)
     };
     if !errors.is_empty() {
@@ -191,22 +250,23 @@ pub fn with_archive(
             errors = &[];
         }
     }
-    if !index.0.is_empty() || is_ambiguous(&output) {
+    if !index.0.is_empty() || is_ambiguous(&output.rest) {
         if total(&index) > most {
             return Err(ChunkError::OutputTooLarge { bytes: most, stderr: stderr() });
         }
-        output.reserve_exact(total(&index) as usize - printed);
         for entry in &index.0[..count] {
-            let at = output.len();
-            output.resize(at + entry.len as usize, 0);
-            read(entry.path.as_str(), &mut output[at..])?;
+            output.copy(entry.len, |into, at| read(entry.path.as_str(), into, at))?;
         }
-        output.extend_from_slice(errors);
-        output.extend(index.to_end());
-        output.extend(to_tail(printed as u64));
+        output.extend(&[&attributes, errors, &index.to_end(), &to_tail(printed)].concat());
     }
     let met_limit = errors.len() < all_errors.len();
-    Ok(Output { bytes: output.into(), printed, lost_files: false, met_limit })
+    Ok(Output {
+        passed: output.passed,
+        bytes: output.rest.into(),
+        printed,
+        lost_files: false,
+        met_limit,
+    })
 }
 
 #[cfg(test)]
@@ -229,7 +289,7 @@ mod tests {
     fn ended(job: &ProgramSpec, files: &[(&str, &str)], stderr: &str) -> Guest {
         let stdio = Stdio::new(
             Source::Bytes(Bytes::new()),
-            Sink::Buffer { bytes: Vec::new(), most: u64::MAX },
+            Sink::Output(crate::Collector::new(u64::MAX, None)),
         );
         let mut guest = Guest::new(job, ChunkSpec::map(0), stdio, u64::MAX, Progress::default());
         guest.stdio.complain(stderr.as_bytes());
@@ -248,7 +308,7 @@ mod tests {
         let range = range.map_or(output.bytes.len()..output.bytes.len(), |range| {
             range.start as usize..range.end as usize
         });
-        assert_eq!(range.start, output.printed);
+        assert_eq!(range.start as u64, output.printed);
         let text = |bytes| std::str::from_utf8(bytes).unwrap();
         let (printed, archive) = (text(&output.bytes[..range.start]), &output.bytes[range]);
         if archive.is_empty() {
@@ -267,7 +327,9 @@ mod tests {
     }
 
     fn of(guest: &mut Guest, job: &ProgramSpec, printed: &str) -> Result<Output, ChunkError> {
-        Output::of(guest, job, Role::Map, printed.into())
+        let mut output = Collector::new(job.limits.output_bytes, None);
+        assert!(output.add(printed.as_bytes()));
+        Output::of(guest, job, Role::Map, output)
     }
 
     #[test]
@@ -284,7 +346,8 @@ mod tests {
         assert_eq!(parts(&output), ("text", vec![one, three, two, oops]));
         assert!(!output.lost_files);
         // Only a map has output files.
-        let output = Output::of(&mut ended(&job, &files, ""), &job, Role::Combine, Vec::new());
+        let output =
+            Output::of(&mut ended(&job, &files, ""), &job, Role::Combine, Collector::new(0, None));
         let output = output.unwrap();
         assert!(output.bytes.is_empty() && output.lost_files);
     }
@@ -317,7 +380,7 @@ mod tests {
         let input = |job: &ProgramSpec| {
             let mut guest = ended(job, &[], "");
             let bytes = Input::Bytes(Bytes::from_static(b"a photo"));
-            guest.files.add_input("/home/bee.jpg", bytes).unwrap();
+            guest.add_input(crate::Given::file("/home/bee.jpg", bytes)).unwrap();
             guest
         };
         let (named, all) = (job(&["/home/bee.jpg"]), job(&["/"]));

@@ -42,11 +42,15 @@ pub struct ProgramSpec {
     /// Paths of the files written by the program that are part of each chunk's output, or of
     /// folders with such files ([`essaim_jobs::OutFile::path`]).
     pub out_files: Vec<String>,
+    /// True if the output keeps empty folders, inner links, and the attributes of files.
+    pub has_trees: bool,
     /// Seed of the random numbers provided to the job's programs. Each chunk has a stream of its
     /// own.
     pub seed: [u8; 32],
     /// Resource limits of each chunk.
     pub limits: Limits,
+    /// True if the files that a WebAssembly program writes go to a disk, and take little memory.
+    pub has_disk: bool,
     /// Author of the job.
     pub author: Author,
     /// Native program that runs the chunks, instead of WebAssembly.
@@ -105,12 +109,19 @@ pub struct Chunk {
     pub file: Option<String>,
     /// Data that the program reads from standard input.
     pub input: Input,
+    /// Blob of the chunk's tree of files, and then the tree's other blobs. Empty if it has none.
+    pub tree: Vec<Input>,
 }
 
 impl Chunk {
     /// Creates a chunk whose input is not a file with a name.
     #[must_use]
     pub fn new(ticket: u64, chunk: u32, input: impl Into<Input>) -> Chunk {
-        Chunk { ticket, chunk, file: None, input: input.into() }
+        Chunk { ticket, chunk, file: None, input: input.into(), tree: Vec::new() }
+    }
+
+    /// Returns all inputs of the chunk.
+    pub fn inputs(&self) -> impl Iterator<Item = &Input> {
+        std::iter::once(&self.input).chain(&self.tree)
     }
 }

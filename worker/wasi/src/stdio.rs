@@ -1,5 +1,5 @@
 //! Standard streams of a WebAssembly program. Its stdin comes from bytes or from an iterator,
-//! stdout goes to a bounded buffer or to a writer, and stderr goes to a buffer that keeps the end
+//! stdout goes to the chunk's output or to a writer, and stderr goes to a buffer that keeps the end
 //! only.
 
 use std::fmt;
@@ -8,6 +8,7 @@ use std::io::Write;
 use bytes::{Buf, Bytes};
 use essaim_jobs::output::STDERR_BYTES;
 
+use crate::collector::Collector;
 use crate::error::Breach;
 use crate::input::{Input, Stretch};
 use crate::limits::StopFlag;
@@ -74,8 +75,8 @@ impl Source {
 /// Destination of a program's standard output.
 #[allow(missing_docs, missing_debug_implementations, reason = "the variants describe their fields")]
 pub enum Sink {
-    /// Memory buffer for at most `most` bytes of output.
-    Buffer { bytes: Vec<u8>, most: u64 },
+    /// Output of the program's chunk.
+    Output(Collector),
     /// Writer that receives the output. It may block.
     Writer(Box<dyn Write + Send>),
 }
@@ -83,13 +84,7 @@ pub enum Sink {
 impl Sink {
     fn write(&mut self, new: &[u8]) -> Result<(), Breach> {
         match self {
-            Sink::Buffer { bytes, most } => {
-                if bytes.len() as u64 + new.len() as u64 > *most {
-                    return Err(Breach::Output);
-                }
-                bytes.extend_from_slice(new);
-                Ok(())
-            }
+            Sink::Output(output) => output.add(new).then_some(()).ok_or(Breach::Output),
             Sink::Writer(writer) => writer.write_all(new).map_err(Breach::Sink),
         }
     }
@@ -169,12 +164,12 @@ impl Stdio {
         self.stderr.write(bytes);
     }
 
-    /// Returns the collected standard output of the program, and empties the buffer. A writer is
-    /// flushed instead, and nothing is returned.
-    pub fn finish(&mut self) -> Result<Vec<u8>, Breach> {
+    /// Takes what the program has printed. A writer is flushed instead, and the result is empty.
+    pub fn finish(&mut self) -> Result<Collector, Breach> {
+        let empty = Collector::new(u64::MAX, None);
         match &mut self.stdout {
-            Sink::Buffer { bytes, .. } => Ok(std::mem::take(bytes)),
-            Sink::Writer(writer) => writer.flush().map(|()| Vec::new()).map_err(Breach::Sink),
+            Sink::Output(output) => Ok(std::mem::replace(output, empty)),
+            Sink::Writer(writer) => writer.flush().map(|()| empty).map_err(Breach::Sink),
         }
     }
 
@@ -209,7 +204,7 @@ mod tests {
 
     #[test]
     fn the_buffer_takes_its_limit_and_not_a_byte_more() {
-        let mut sink = Sink::Buffer { bytes: Vec::new(), most: 5 };
+        let mut sink = Sink::Output(crate::Collector::new(5, None));
         assert!(sink.write(b"abc").is_ok());
         assert!(matches!(sink.write(b"def"), Err(Breach::Output)));
         assert!(sink.write(b"de").is_ok());

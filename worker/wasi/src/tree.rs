@@ -15,8 +15,9 @@ use std::sync::Arc;
 
 use essaim_jobs::bounds;
 
-use crate::content::{BLOCK_BYTES, Content};
+use crate::content::{Content, Room};
 use crate::errno;
+use crate::spill::Spill;
 
 /// Memory that counts for each file, folder and link in addition to its content, in bytes. Its
 /// node, its name and its entry in a folder take less, also for a folder that had entries itself.
@@ -106,6 +107,8 @@ pub(crate) struct Tree {
     used_bytes: u64,
     /// Maximum of `used_bytes` for operations that need memory.
     pub(crate) max_bytes: u64,
+    /// Disk for the contents of files, and the value of `used_bytes` from which on it takes them.
+    pub(crate) spill: Option<(Arc<Spill>, u64)>,
     /// True if a write has stopped half-way, because the memory for files was used up.
     pub(crate) has_cut_write: bool,
     /// Current time, in nanoseconds since 1970.
@@ -179,6 +182,7 @@ impl Tree {
             next: ROOT + 1,
             used_bytes: 0,
             max_bytes: u64::MAX,
+            spill: None,
             has_cut_write: false,
             now,
         }
@@ -208,7 +212,7 @@ impl Tree {
     /// True if this tree has a file that was written.
     pub(crate) fn has_written(&self) -> bool {
         let is_written = |node: &Node| match &node.data {
-            NodeData::File(content) => node.names() > 0 && content.blocks() > 0,
+            NodeData::File(content) => node.names() > 0 && content.memory_bytes() > 0,
             _ => false,
         };
         self.own.values().any(is_written)
@@ -218,6 +222,16 @@ impl Tree {
     /// Files that only show data of the job are left out.
     pub(crate) fn written(&self) -> impl Iterator<Item = Inode> {
         self.own.iter().filter(|(_, node)| node.is_written()).map(|(inode, _)| *inode)
+    }
+
+    /// Returns the empty folders that were made or changed, in the order of their numbers.
+    pub(crate) fn empty_folders(&self) -> impl Iterator<Item = Inode> {
+        let is_empty =
+            |node: &Node| matches!(&node.data, NodeData::Folder(it) if it.names.is_empty());
+        self.own
+            .iter()
+            .filter(move |(_, it)| it.parent.is_some() && is_empty(it))
+            .map(|(inode, _)| *inode)
     }
 
     /// Returns the path of a file from the root on, such as `folder/file`. Fails if the file was
@@ -295,7 +309,10 @@ impl Tree {
     /// Writes bytes to a file from offset `at` on, and returns their number. It is less than the
     /// length of `bytes` if the memory is full.
     pub(crate) fn write(&mut self, file: Inode, bytes: &[u8], at: u64) -> Result<usize, i32> {
-        let written = self.change(file, |content, room| content.write(bytes, at, room))?;
+        let is_full = |(_, from): &&(_, u64)| self.used_bytes + bytes.len() as u64 > *from;
+        let disk = self.spill.as_ref().filter(is_full).map(|(disk, _)| Arc::clone(disk));
+        let room = |bytes| Room { bytes, disk: disk.as_ref() };
+        let written = self.change(file, |content, left| content.write(bytes, at, room(left)))?;
         self.has_cut_write |= written < bytes.len();
         Ok(written)
     }
@@ -350,8 +367,8 @@ impl Tree {
         }
     }
 
-    /// Changes the content of a file, and counts its memory. `change` receives the number of blocks
-    /// that may be added.
+    /// Changes the content of a file, and counts its memory. `change` receives the memory that is
+    /// left.
     fn change<T>(
         &mut self,
         file: Inode,
@@ -359,7 +376,7 @@ impl Tree {
     ) -> Result<T, i32> {
         let now = self.now;
         self.node_mut(file)?;
-        let room = self.max_bytes.saturating_sub(self.used_bytes) / BLOCK_BYTES as u64;
+        let room = self.max_bytes.saturating_sub(self.used_bytes);
         let node = self.node_mut(file)?;
         let before = bytes_of(node);
         let NodeData::File(content) = &mut node.data else { return Err(errno::INVAL) };
@@ -376,7 +393,7 @@ impl Tree {
 /// Returns the memory that counts for a node, in bytes.
 fn bytes_of(node: &Node) -> u64 {
     match &node.data {
-        NodeData::File(content) => NODE_BYTES + content.blocks() * BLOCK_BYTES as u64,
+        NodeData::File(content) => NODE_BYTES + content.memory_bytes(),
         NodeData::Folder(folder) => NODE_BYTES.max(folder.shared as u64 * ENTRY_BYTES),
         NodeData::Link(target) => NODE_BYTES + target.len() as u64,
         NodeData::Device(_) | NodeData::Alias(_) => NODE_BYTES,

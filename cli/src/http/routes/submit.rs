@@ -117,6 +117,14 @@ async fn submit(
     let reporter = Reporter(warnings.clone());
     let plan = async {
         let mut options = Settings::read()?.choose(spec, given, swarm)?;
+        if options.names_own_files() {
+            let message = "the API does not accept --in, --transfer, --trc and --per-file -N: they name files of this machine";
+            return Err(Fail::new(
+                message,
+                "upload the files, and give them as `inputs` or `data`",
+            )
+            .wrong_use());
+        }
         (options.output.is_kept, options.command) = (true, "POST /api/v1/jobs".to_owned());
         let invocation = block_in_place(|| Invocation::of(options, reporter))?;
         Plan::on(service, invocation).await

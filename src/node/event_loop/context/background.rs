@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use essaim_jobs::{BlobRef, ChunkIndex, JobId, Leaf, NodeId};
+use essaim_jobs::{AuthorId, BlobRef, ChunkIndex, JobId, Leaf, NodeId};
 use essaim_store::WriteResult as Stored;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tracing::Instrument;
@@ -12,8 +12,9 @@ use crate::authoring::handover::Handed;
 use crate::failure::{Alarm, NodeFailure};
 use crate::lending::safekeeping::{Promise, Saved};
 use crate::running::assets::Assets;
-use crate::running::prefetch::{InputBudgets, LostInput};
+use crate::running::prefetch::LostInput;
 use crate::running::source::Lack;
+use crate::running::table::InputBudgets;
 use crate::wire::VerifiedAnnouncement;
 
 /// Maximum number of queued results of background tasks. Tasks wait while the queue is full.
@@ -30,7 +31,7 @@ pub enum TaskEvent {
     Fetched { announcement: Box<VerifiedAnnouncement>, assets: Result<Assets, Lack> },
     /// The program and data of an announced job may still be on their way. They have `bytes` bytes
     /// in total.
-    StillFetching { job: JobId, author: NodeId, bytes: u64 },
+    StillFetching { job: JobId, author: NodeId, payer: AuthorId, bytes: u64 },
     /// The output of a chunk could not be fetched from the worker that ran it.
     Uncollected { job: JobId, chunk: ChunkIndex, worker: NodeId, reason: String },
     /// Outputs were written to this node's disk, or the write failed.

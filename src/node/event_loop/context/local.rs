@@ -16,6 +16,7 @@ use tracing::debug;
 
 use crate::failure::Alarm;
 use crate::lending::admission::Admission;
+use crate::running::witnesses::Witnesses;
 use crate::wire::{Direct, Ownership};
 
 /// Network, storage, worker pool and settings of this node.
@@ -40,6 +41,8 @@ pub struct LocalNode {
     pub ownership: Signed<Ownership>,
     /// Worker pool that runs the chunks.
     pub pool: Arc<Workers>,
+    /// Files of this node's user that the worker pool reads in place.
+    pub witnesses: Witnesses,
     /// Version and architecture of this node's WebAssembly engine.
     pub engine_tag: String,
     /// Alarm that reports the failure of an essential task of the node.

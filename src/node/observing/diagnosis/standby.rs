@@ -9,6 +9,7 @@ use std::fmt::Display;
 use bytesize::ByteSize;
 use essaim_jobs::{Diagnostic, JobId, NodeId};
 use essaim_net::versions;
+use essaim_store::NoRoom;
 use essaim_worker::Compilation;
 use tokio::time::Instant;
 
@@ -51,6 +52,19 @@ impl StandbyNotice {
         let message = format!("fetching the program and its data ({})", size(bytes));
         let hint = "wait; the option --upload of this machine may limit the rate";
         StandbyNotice::of(Cause::Preparing, message, hint)
+    }
+
+    /// Creates a notice that a node is transferring heavy blobs, if `here` of their `all` bytes have arrived.
+    pub(crate) fn transferring(what: &str, (here, all): (u64, u64)) -> Option<StandbyNotice> {
+        let percent = (here * 100).checked_div(all)? as u8 / PERCENT_STEP * PERCENT_STEP;
+        let message = format!("fetching {what} ({}): {percent} %", size(all));
+        Some(StandbyNotice::of(Cause::Preparing, message, "wait: a file is sent to a machine once"))
+    }
+
+    /// Creates a notice that a node has too little disk space for `what`.
+    pub(crate) fn no_room(what: &str, NoRoom { bytes, left }: NoRoom) -> StandbyNotice {
+        let message = format!("it has room for {}, and {what} need {}", size(left), size(bytes));
+        StandbyNotice::of(Cause::DiskFull, message, "make room on its disk, or raise --disk there")
     }
 
     /// Creates a notice that a node is compiling a program of `bytes` bytes. `is_crowded` is true

@@ -46,7 +46,7 @@ fn unpack_one(layer: &Layer, layers: &Path, folder: &Path) -> io::Result<()> {
     check_names(names).map_err(|_| malformed())?;
     let (draft, mut at) = (temporary_folder(layers, "draft")?, 0);
     for (number, entry) in index.0.iter().enumerate() {
-        write_file(&draft.path().join(number.to_string()), &pieces(layer, at, entry.len), true)?;
+        write_file(&draft.path().join(number.to_string()), &pieces(layer, at, entry.len), true, 0)?;
         at += entry.len;
     }
     fs::write(draft.path().join(INDEX), encode(&index))?;

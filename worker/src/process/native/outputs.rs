@@ -1,5 +1,5 @@
 //! Output files of a native chunk whose processes have all ended. As in WebAssembly, a link stands
-//! for a copy of its target. The caller is confined, so no link leads to what the program could not
+//! for a copy of its target, unless a tree keeps it. The caller is confined, so no link leads to what the program could not
 //! have read.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,8 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::bounds;
-use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::archive_path;
+use essaim_jobs::tree::{Kind, Tree, is_inner};
+use essaim_os::file::is_executable;
+use essaim_wasi::{ProgramSpec, attributes};
 
 use super::scratch::Scratch;
 
@@ -18,14 +20,18 @@ const NAMED: usize = 3;
 /// Length of each file in bytes, by its path in the archive of the output.
 pub(super) type Files = BTreeMap<String, u64>;
 
-/// Finds the files at `paths`, and those that the program has written in the folders among them.
-/// Returns a message for people if a file is missing or cannot be kept.
-pub(super) fn find(scratch: &Scratch, paths: &[String]) -> Result<Files, String> {
-    let mut files = Files::new();
-    for path in paths {
+/// Empty folders and inner links, by their paths.
+type Others = BTreeMap<String, Kind<()>>;
+
+/// Finds the output files of a job, and those that the program has written in the folders among them.
+/// Also returns their tree, if the job has one. Returns a message for people if a file is missing or
+/// cannot be kept.
+pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Option<Tree>), String> {
+    let (mut files, mut others) = (Files::new(), Others::new());
+    for path in &job.out_files {
         let plain = archive_path(path);
-        if path.ends_with('/') {
-            add_written(scratch, &plain, &mut files)?;
+        if path.ends_with('/') || job.has_trees && scratch.folder.join(&plain).is_dir() {
+            add_written(scratch, &plain, &mut files, job.has_trees.then_some(&mut others))?;
         } else if let Some(about) =
             fs::metadata(scratch.folder.join(&plain)).ok().filter(|it| it.is_file())
         {
@@ -38,14 +44,21 @@ pub(super) fn find(scratch: &Scratch, paths: &[String]) -> Result<Files, String>
             ));
         }
     }
-    check_names(files.keys().map(String::as_str)).map_err(|path| bad_name(&path))?;
-    Ok(files)
+    let file = |path: &String| {
+        let about = fs::metadata(scratch.folder.join(path)).ok();
+        let kind = Kind::File((), about.as_ref().is_some_and(is_executable));
+        (path.clone(), about.and_then(|about| about.modified().ok()), kind)
+    };
+    others.retain(|path, _| !files.contains_key(path));
+    let entries =
+        files.keys().map(file).chain(others.into_iter().map(|(path, it)| (path, None, it)));
+    attributes(entries.collect(), job.has_trees).map(|tree| (files, tree))
 }
 
 /// Names some of the files that the program has written beside those that are `saved`.
 pub(super) fn unsaved(scratch: &Scratch, saved: &Files) -> Option<String> {
     let mut files = Files::new();
-    let _ = add_written(scratch, "", &mut files);
+    let _ = add_written(scratch, "", &mut files, None);
     // A saved link stands for its target.
     let real = |path: &String| scratch.folder.join(path).canonicalize().ok();
     files.retain(|path, _| !saved.contains_key(path));
@@ -77,15 +90,30 @@ pub(super) fn unfinished<'a>(
 }
 
 /// Adds the files that the program has written in a folder. Leaves out devices, links that lead
-/// nowhere, and links to a folder that contains them.
-fn add_written(scratch: &Scratch, folder: &str, files: &mut Files) -> Result<(), String> {
-    let (mut left, mut seen) = (vec![PathBuf::from(folder)], 0);
+/// nowhere, and links to a folder that contains them. `others` gets empty folders and inner links.
+fn add_written(
+    scratch: &Scratch,
+    root: &str,
+    files: &mut Files,
+    mut others: Option<&mut Others>,
+) -> Result<(), String> {
+    let (mut left, mut seen) = (vec![PathBuf::from(root)], 0);
+    let name = |path: &Path| {
+        path.to_str().map(str::to_owned).ok_or_else(|| bad_name(&path.to_string_lossy()))
+    };
     while let Some(folder) = left.pop() {
         let whole = scratch.folder.join(&folder);
         let Ok(real) = whole.canonicalize().map(|it| it.is_dir().then_some(it)) else { continue };
         let Some(real) = real else { continue };
         let unread = |error| format!("the folder `{}` cannot be read: {error}", folder.display());
-        for entry in fs::read_dir(&whole).map_err(unread)? {
+        let mut entries = fs::read_dir(&whole).map_err(unread)?.peekable();
+        if let Some(others) = &mut others
+            && entries.peek().is_none()
+            && folder != Path::new("")
+        {
+            others.insert(name(&folder)?, Kind::Folder);
+        }
+        for entry in entries {
             let path = folder.join(entry.map_err(unread)?.file_name());
             let is_given = scratch.is_given(&path);
             seen += usize::from(!is_given);
@@ -94,11 +122,24 @@ fn add_written(scratch: &Scratch, folder: &str, files: &mut Files) -> Result<(),
                 return Err("the program has written too many files".to_owned());
             }
             let whole = scratch.folder.join(&path);
+            let inner = || {
+                let (inside, target) = (path.strip_prefix(root).ok()?, fs::read_link(&whole).ok()?);
+                let is_kept =
+                    |it: &&str| inside.to_str().is_some_and(|inside| is_inner(inside, it));
+                // Behind a link that was followed, the steps up would lead elsewhere.
+                let is_direct = scratch.folder.canonicalize().ok()?.join(&folder) == real;
+                target.to_str().filter(is_kept).filter(|_| is_direct)?.to_owned().try_into().ok()
+            };
+            if let Some(others) = &mut others
+                && let Some(target) = inner()
+            {
+                others.extend((!is_given).then_some((name(&path)?, Kind::Link(target))));
+                continue;
+            }
             let is_above = |whole: &Path| whole.canonicalize().is_ok_and(|it| real.starts_with(it));
             match fs::metadata(&whole) {
                 Ok(about) if about.is_file() && !is_given => {
-                    let name = path.to_str().ok_or_else(|| bad_name(&path.to_string_lossy()))?;
-                    files.insert(name.to_owned(), about.len());
+                    files.insert(name(&path)?, about.len());
                 }
                 Ok(about) if about.is_dir() && !is_above(&whole) => left.push(path),
                 _ => {}

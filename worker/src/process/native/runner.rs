@@ -3,20 +3,24 @@
 //! nothing by misleading it.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin};
 use essaim_jobs::output::archive_path;
-use essaim_jobs::{Role, manifest};
+use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
 use essaim_os::file::{AtOffset, try_lock};
 use essaim_os::native::{self as system, Confined, Rules, Running};
 use essaim_os::process::{Death, death, describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
-use essaim_wasi::{Chunk, ChunkError, Input, Output, ProgramSpec, with_archive, with_values};
+use essaim_wasi::{
+    Chunk, ChunkError, Collector, Given, Input, Output, ProgramSpec, Tail, with_archive,
+    with_values,
+};
 
 use super::host::{Order, Place};
 use super::scratch::{self, Scratch};
@@ -24,7 +28,8 @@ use super::watch::{self, Streams, THREADS, Watch};
 use super::{advice, layers, outputs};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
-use crate::process::child::{Broken, Message, framed, next_request};
+use crate::meter::Spent;
+use crate::process::child::{Broken, Message, next_request};
 use crate::process::frame;
 
 pub(crate) use super::host::CHECK;
@@ -66,7 +71,7 @@ struct Runner {
     /// Program that serves many chunks, and the description of its command. It is suspended between
     /// them.
     server: Option<(Running, String)>,
-    node: ToParent,
+    node: Arc<ToParent>,
     /// Lock that keeps [`scratch::sweep`] from the folder.
     _lock: File,
 }
@@ -80,7 +85,7 @@ pub(in crate::process) fn run(nice: u8, memory_bytes: u64) -> Result<(), Broken>
     })?;
     let words = |error: io::Error| error.to_string();
     let mut requests = frame::Reader::new(FromParent::open().map_err(words)?, frame::FRAME_BYTES);
-    frame::write(&runner.node, &Message::Ready).map_err(words)?;
+    frame::write(&*runner.node, &Message::Ready).map_err(words)?;
     // The job's number and description, and the number of the job whose data files are there.
     let (mut jobs, mut filled) = (std::collections::HashMap::new(), None);
     while let Some(request) = next_request(&mut requests)? {
@@ -123,7 +128,7 @@ impl Runner {
         [&tree, &work, &temporary].into_iter().try_for_each(fs::create_dir_all)?;
         layers::link(&layers, &tree)?;
         if native.origin == Origin::Job {
-            scratch::write_file(&tree.join(&native.command), &[executable.into()], true)?;
+            scratch::write_file(&tree.join(&native.command), &[executable.into()], true, 0)?;
         }
         let rules = Rules {
             folder: folder.keep(),
@@ -139,7 +144,8 @@ impl Runner {
         };
         system::keep(&rules.folder, support)?;
         let confined = Confined::new(&rules, support).map_err(io::Error::other)?;
-        let (scratch, temporary, node) = (Scratch::new(rules.work)?, rules.temporary, to_parent()?);
+        let (scratch, temporary, node) =
+            (Scratch::new(rules.work)?, rules.temporary, Arc::new(to_parent()?));
         Ok(Runner {
             native,
             host,
@@ -163,7 +169,7 @@ impl Runner {
     ) -> io::Result<Option<Result<Output, Failure>>> {
         let file = chunk.file.as_deref().map(archive_path);
         system::was_terminated(Duration::ZERO);
-        let result = self.run(job, chunk, file.as_deref(), watch::cpu());
+        let result = self.run(job, chunk, file.as_deref());
         let status = result.as_ref().err().and_then(|failure| failure.note().exit_status());
         let is_void = system::was_terminated(if status == Some(TERMINATED) {
             SIGNALS
@@ -176,9 +182,9 @@ impl Runner {
             system::end_descendants();
             is_clean = scratch::empty(&self.temporary).is_ok();
         }
-        if !(is_clean && self.scratch.restore(file.as_deref()).is_ok()) {
+        if !(is_clean && self.scratch.restore().is_ok()) {
             // The keeper can remove more.
-            frame::write(&self.node, &Message::Worn)?;
+            frame::write(&*self.node, &Message::Worn)?;
             return Ok(Some(if is_void { Err(terminated()) } else { result }));
         }
         Ok((!is_void).then_some(result))
@@ -196,21 +202,9 @@ impl Runner {
         };
         let cpu_micros = watch::cpu().saturating_sub(began).as_micros() as u64;
         let wall_micros = at.elapsed().as_micros() as u64;
-        let report = match result {
-            Ok(Output { bytes: output, lost_files, met_limit, .. }) => Report::Finished {
-                ticket,
-                output,
-                cpu_micros,
-                wall_micros,
-                fuel: None,
-                lost_files,
-                met_limit,
-            },
-            Err(failure) => Report::Failed { ticket, failure, cpu_micros, wall_micros },
-        };
-        framed(vec![report])
-            .into_iter()
-            .try_for_each(|it| frame::write(&self.node, &Message::Reports(it)))
+        let result = result.map(|output| (output, None));
+        let report = Report::last(ticket, result, Spent { cpu_micros, wall_micros });
+        frame::write(&*self.node, &Message::Reports(vec![report]))
     }
 
     /// Runs a chunk whose input is the file `file`, if it has a name.
@@ -219,7 +213,6 @@ impl Runner {
         job: &ProgramSpec,
         chunk: &Chunk,
         file: Option<&str>,
-        began: Duration,
     ) -> Result<Output, Failure> {
         // A program such as ffmpeg takes its standard input for keys that the user presses.
         let input = if has_value_argument(job) { &Input::from("") } else { &chunk.input };
@@ -229,8 +222,21 @@ impl Runner {
         };
         let name =
             file.map(|file| if has_dot(file) { format!("./{file}") } else { file.to_owned() });
-        let job = with_values(job, Role::Map, &Chunk { file: name, ..chunk.clone() })?;
-        self.fill(&job, file.zip(Some(&chunk.input)))?;
+        let mut job = with_values(job, Role::Map, &Chunk { file: name, ..chunk.clone() })?;
+        let mut given = Given::of_chunk(&chunk.tree, &mut job)?;
+        // The same file in the tree has its attributes.
+        let file = file.filter(|file| given.iter().all(|other| other.path != *file));
+        given.extend(file.map(|file| Given::file(file, chunk.input.clone())));
+        let (node, ticket) = (Arc::clone(&self.node), chunk.ticket);
+        // The chunk's last report meets the same error.
+        let say = move |report| drop(frame::write(&*node, &Message::Reports(vec![report])));
+        let files = job.data.files().iter().map(|data| data.len);
+        if chunk.inputs().map(Input::len).chain(files).any(|len| len > bounds::BLOB_BYTES) {
+            // Copies can take longer than a process may be silent.
+            say(Report::Started { ticket });
+        }
+        self.fill(&job, &given)?;
+        let began = watch::cpu();
         let serves = self.native.origin == Origin::Environment;
         let mut command = self.command(&job)?;
         let described = format!("{command:?}");
@@ -247,26 +253,18 @@ impl Runner {
                 self.confined.start(command, name).map_err(|error| self.not_started(&error))?
             }
         };
-        let started = || {
-            let report = Report::Started { ticket: chunk.ticket };
-            // The chunk's last report meets the same error.
-            let _ = frame::write(&self.node, &Message::Reports(vec![report]));
-        };
+        let (pass, started) = (say.clone(), || say(Report::Started { ticket }));
+        let drain = Box::new(move |at, bytes| pass(Report::Part { ticket, at, bytes }));
         let own = self.temporary.parent().unwrap_or(&self.temporary);
         let (limits, memory_bytes, disk) =
             (job.limits, self.memory_bytes, (own, self.host.disk_bytes));
-        let mut streams = Streams::default();
+        let stdout = Collector::new(limits.output_bytes, Some(drain));
+        let mut streams = Streams { stdout, stderr: Tail::default() };
         let watch = Watch { limits, memory_bytes, disk, serves, on_started: &started };
         let Some(status) = watch.follow(&mut program, input, began, &mut streams)? else {
             system::suspend_descendants(std::process::id(), true);
             self.server = Some((program, described));
-            return Ok(with_archive(
-                streams.stdout,
-                Vec::new(),
-                |_, _| Ok(()),
-                &[],
-                limits.output_bytes,
-            )?);
+            return Ok(with_archive(streams.stdout, Default::default(), |_, _, _| Ok(()), &[])?);
         };
         let unfinished = system::files_being_written();
         system::end_descendants();
@@ -280,19 +278,17 @@ impl Runner {
     }
 
     /// Prepares the working folder for a chunk.
-    fn fill(&mut self, job: &ProgramSpec, input: Option<(&str, &Input)>) -> Result<(), Failure> {
+    fn fill(&mut self, job: &ProgramSpec, given: &[Given]) -> Result<(), Failure> {
         let folder = |path: &String| archive_path(path.rsplit_once('/').unwrap_or_default().0);
         let folders: Vec<String> =
             job.out_files.iter().map(folder).filter(|it| !it.is_empty()).collect();
         let folders: Vec<&str> = folders.iter().map(String::as_str).collect();
-        let mut paths = folders.iter().copied().chain(input.map(|(name, _)| name));
+        let mut paths = folders.iter().copied().chain(given.iter().map(|it| it.path.as_str()));
         if let Some(path) = paths.find(|path| manifest::check_names([*path].into_iter()).is_err()) {
             let message = bounded(format!("`{path}` is no path in the chunk's own folder"));
             return Err(Failure::Arguments { message });
         }
-        self.scratch.fill(input, &folders).map_err(|error| Failure::Internal {
-            message: bounded(format!("the chunk's files cannot be written: {error}")),
-        })
+        self.scratch.fill(given, &folders).map_err(|error| Failure::of_disk(&error))
     }
 
     /// Returns the command for a chunk, whose values are among the arguments of `job`.
@@ -362,7 +358,7 @@ impl Runner {
         mut streams: Streams,
         unfinished: &[PathBuf],
     ) -> Result<Output, Failure> {
-        let files = outputs::find(&self.scratch, &job.out_files).map_err(|message| {
+        let (files, attributes) = outputs::find(&self.scratch, job).map_err(|message| {
             Failure::OutFile { message: bounded(message), stderr: streams.stderr.text() }
         })?;
         if let Some(path) = outputs::unfinished(&self.scratch, &files, unfinished) {
@@ -393,22 +389,17 @@ impl Runner {
         }
         let Streams { stdout, stderr } = streams;
         let lost_files = is_empty && lost.is_some();
-        let read = |path: &str, into: &mut [u8]| {
+        let read = |path: &str, into: &mut [u8], at: u64| {
             let read = File::open(self.scratch.folder.join(path))
-                .and_then(|mut file| file.read_exact(into));
+                .and_then(|file| file.read_exact_at(into, at));
             let message = |error| format!("the file `{path}` cannot be read: {error}");
             read.map_err(|error| ChunkError::OutFile {
                 message: message(error),
                 stderr: stderr.text(),
             })
         };
-        let output = with_archive(
-            stdout,
-            files.into_iter().collect(),
-            read,
-            stderr.bytes(),
-            job.limits.output_bytes,
-        )?;
+        let output =
+            with_archive(stdout, (files.into_iter().collect(), attributes), read, stderr.bytes())?;
         Ok(Output { lost_files, ..output })
     }
 }

@@ -7,20 +7,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use essaim_jobs::archive::{Index, malformed};
+use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::check_names;
-use essaim_os::file::{FileId, bytes_on_disk, identify_open, try_lock};
+use essaim_jobs::tree::Kind;
+use essaim_os::file::{FileId, bytes_on_disk, identify_open, symlink, try_lock};
 use essaim_os::native::{create_file, remove_all, stamp};
-use essaim_wasi::{DataFile, Input, Stretch};
+use essaim_wasi::{DataFile, Given, Input};
 
 /// Beginning of the name of each sandbox process's folder.
 pub(super) const PROCESS_FOLDER: &str = "run-";
 /// Time of the files that programs find: the beginning of 2020, as in WebAssembly.
 const WRITTEN: Duration = Duration::from_secs(1_577_836_800);
 
-/// Identity of the content of a data file: the file that contains it, the time of its last change,
-/// and the offset there.
-type Source = (FileId, SystemTime, u64);
+/// Identity of a data file or link: its age, and for a file the one that contains its content, the time
+/// of that one's last change, and the range there.
+type Source = (Option<u64>, Kind<Option<(FileId, SystemTime, u64, u64)>>);
 
 /// Working folder, and what is known of its files. All paths begin at the folder.
 #[derive(Debug)]
@@ -29,80 +30,82 @@ pub(super) struct Scratch {
     /// Permissions of a new folder.
     permissions: Permissions,
     /// Data files of the job, and their sources.
-    data: BTreeMap<PathBuf, (Input, Source)>,
+    data: BTreeMap<PathBuf, (Given, Source)>,
     /// Folders with data files, and empty ones.
     folders: BTreeSet<PathBuf>,
     /// State in which each data file or input was written.
     written: BTreeMap<PathBuf, [i128; 5]>,
+    /// Files of the latest chunk alone.
+    inputs: Vec<PathBuf>,
 }
 
 impl Scratch {
     pub(super) fn new(folder: PathBuf) -> io::Result<Scratch> {
-        let (permissions, (data, folders, written)) =
+        let (permissions, (data, folders, written, inputs)) =
             (fs::metadata(&folder)?.permissions(), Default::default());
-        Ok(Scratch { folder, permissions, data, folders, written })
+        Ok(Scratch { folder, permissions, data, folders, written, inputs })
     }
 
     /// Replaces the data files by those of another job.
     pub(super) fn set_data(&mut self, files: &[DataFile]) -> io::Result<()> {
         let mut all = Vec::new();
-        for DataFile { name, len, file } in files {
-            let (id, about) = identify_open(file.file().ok_or_else(malformed)?)?;
-            let (whole, changed) =
-                (Input::File(Stretch::of(file.clone(), *len)), about.modified()?);
-            if !name.is_empty() {
-                all.push((name.clone(), whole, (id, changed, 0)));
-                continue;
-            }
-            let mut at = 0;
-            for entry in Index::read(*len, |at, len| whole.part(at, len).bytes())?.0 {
-                all.push((
-                    entry.path.as_str().to_owned(),
-                    whole.part(at, entry.len),
-                    (id, changed, at),
-                ));
-                at += entry.len;
-            }
-        }
-        check_names(all.iter().map(|(name, ..)| name.trim_end_matches('/')))
-            .map_err(|_| malformed())?;
+        Given::of_job(files, |given| {
+            all.push(given);
+            Ok(())
+        })?;
+        check_names(all.iter().map(|given| given.path.as_str())).map_err(|_| malformed())?;
         let before = std::mem::take(&mut self.data);
         self.folders.clear();
-        for (name, content, source) in all {
-            let (path, is_folder) = (PathBuf::from(&name), name.ends_with('/'));
+        for given in all {
+            let (path, is_folder) = (PathBuf::from(&given.path), given.kind == Kind::Folder);
             self.folders.extend(path.ancestors().skip((!is_folder).into()).map(Path::to_owned));
-            self.data.extend((!is_folder).then_some((path, (content, source))));
+            let source = (
+                given.age,
+                given.kind.clone().map(|content| {
+                    let (file, at) = content.place()?;
+                    let (id, about) = identify_open(file).ok()?;
+                    Some((id, about.modified().ok()?, at, content.len()))
+                }),
+            );
+            self.data.extend((!is_folder).then_some((path, (given, source))));
         }
-        let key = |(content, source): &(Input, Source)| (content.len(), *source);
-        self.written.retain(|path, _| before.get(path).map(key) == self.data.get(path).map(key));
+        let is_same = |((_, old), (_, new)): (&(_, Source), &(_, Source))| {
+            old == new && !matches!(new.1, Kind::File(None, _))
+        };
+        self.written
+            .retain(|path, _| before.get(path).zip(self.data.get(path)).is_some_and(is_same));
         self.clean()
     }
 
-    /// Writes the data files that are missing, and the chunk's input if it is a file with a name.
-    /// Creates the folders `expected`, in which the program is to write.
-    pub(super) fn fill(
-        &mut self,
-        input: Option<(&str, &Input)>,
-        expected: &[&str],
-    ) -> io::Result<()> {
-        let input = input.map(|(name, content)| (Path::new(name), content));
-        let data = self.data.iter().map(|(path, (content, _))| (path.as_path(), content));
-        let data = data.filter(|(path, _)| !self.written.contains_key(*path));
-        let missing: Vec<_> = data.chain(input).collect();
+    /// Writes the data files that are missing, and the chunk's own files `inputs`. Creates the folders
+    /// `expected`, in which the program is to write.
+    pub(super) fn fill(&mut self, inputs: &[Given], expected: &[&str]) -> io::Result<()> {
+        let data = self.data.iter().filter(|(path, _)| !self.written.contains_key(*path));
+        let missing: Vec<_> = data.map(|(_, (given, _))| given).chain(inputs).collect();
         let needed =
             self.folders.iter().map(PathBuf::as_path).chain(expected.iter().map(Path::new));
-        for folder in needed.chain(input.and_then(|(path, _)| path.parent())) {
-            fs::create_dir_all(self.folder.join(folder))?;
-        }
-        for (path, content) in missing {
+        needed.into_iter().try_for_each(|folder| fs::create_dir_all(self.folder.join(folder)))?;
+        self.inputs = inputs.iter().map(|given| given.path.clone().into()).collect();
+        for Given { path, age, kind } in missing {
             let file = self.folder.join(path);
-            if self.written.contains_key(path) {
-                // The input takes the place of a data file.
+            if self.written.contains_key(Path::new(path)) {
+                // An input takes the place of a data file.
                 fs::remove_file(&file)?;
             }
-            let start = content.part(0, 4).bytes()?;
-            write_file(&file, std::slice::from_ref(content), is_executable(&start))?;
-            self.written.insert(path.to_owned(), stamp(&fs::symlink_metadata(file)?));
+            file.parent().map_or(Ok(()), fs::create_dir_all)?;
+            match kind {
+                Kind::File(content, may_run) => {
+                    let may_run =
+                        *may_run || age.is_none() && is_executable(&content.part(0, 4).bytes()?);
+                    write_file(&file, std::slice::from_ref(content), may_run, age.unwrap_or(0))?;
+                }
+                Kind::Link(target) => symlink(target.as_str(), &file)?,
+                Kind::Folder => {
+                    fs::create_dir_all(file)?;
+                    continue;
+                }
+            }
+            self.written.insert(path.into(), stamp(&fs::symlink_metadata(file)?));
         }
         Ok(())
     }
@@ -115,9 +118,9 @@ impl Scratch {
             .is_some_and(|written| now().is_some_and(|now| stamp(&now) == *written))
     }
 
-    /// Removes all that a chunk has left or changed, and its input, which had the name `input`.
-    pub(super) fn restore(&mut self, input: Option<&str>) -> io::Result<()> {
-        input.map(|name| self.written.remove(Path::new(name)));
+    /// Removes all that a chunk has left or changed, and its inputs.
+    pub(super) fn restore(&mut self) -> io::Result<()> {
+        self.inputs.drain(..).for_each(|path| _ = self.written.remove(&path));
         self.clean()
     }
 
@@ -149,11 +152,16 @@ pub fn is_executable(start: &[u8]) -> bool {
     start.starts_with(b"#!") || start.starts_with(b"\x7fELF")
 }
 
-/// Creates a file from pieces.
-pub(super) fn write_file(path: &Path, pieces: &[Input], is_executable: bool) -> io::Result<()> {
+/// Creates a file from pieces. It is `age` milliseconds older than others.
+pub(super) fn write_file(
+    path: &Path,
+    pieces: &[Input],
+    is_executable: bool,
+    age: u64,
+) -> io::Result<()> {
     let file = create_file(path, is_executable)?;
-    pieces.iter().try_for_each(|piece| piece.write_to(&file))?;
-    file.set_modified(SystemTime::UNIX_EPOCH + WRITTEN)
+    pieces.iter().try_for_each(|piece| piece.copy_to(&file))?;
+    file.set_modified(SystemTime::UNIX_EPOCH + WRITTEN.saturating_sub(Duration::from_millis(age)))
 }
 
 fn remove(entry: &DirEntry) -> io::Result<()> {

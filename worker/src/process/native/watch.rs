@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::{Limits, printable_line};
 use essaim_os::native::{Running, reaped_cpu, usage};
-use essaim_wasi::{Input, Tail};
+use essaim_wasi::{Collector, Input, Tail};
 
 use super::scratch;
 use crate::error::{Failure, bounded};
@@ -47,9 +47,8 @@ pub(super) struct Watch<'a> {
 }
 
 /// Streams of a chunk.
-#[derive(Default)]
 pub(super) struct Streams {
-    pub(super) stdout: Vec<u8>,
+    pub(super) stdout: Collector,
     pub(super) stderr: Tail,
 }
 
@@ -81,6 +80,8 @@ impl Watch<'_> {
     ) -> Result<Option<ExitStatus>, Failure> {
         let frame = if self.serves { LENGTH } else { 0 };
         let mut unsent = input.len().to_le_bytes()[..frame].to_vec();
+        // Bytes of the length that a program announces if it serves.
+        let mut head = Vec::new();
         let (mut piece, mut read, mut slept) = (vec![0; PIECE], 0, Duration::ZERO);
         let (mut looked, mut pause, mut has_looked) = (Instant::now(), LOOK, false);
         let (mut files_due, mut leaving) = (looked + LOOK_AT_FILES, None);
@@ -98,17 +99,16 @@ impl Watch<'_> {
             // The end is noticed first, so that the pipes are read after the last write.
             let ended = program.ended();
             let printed = pass(&mut program.stdout, |pipe| pipe.read(&mut piece), false);
-            streams.stdout.extend_from_slice(&piece[..printed]);
+            let (start, output) = piece[..printed].split_at(printed.min(frame - head.len()));
+            head.extend_from_slice(start);
+            let fits = streams.stdout.add(output);
             let complained = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
             streams.stderr.write(&piece[..complained]);
-            let len = streams.stdout.len().saturating_sub(frame) as u64;
-            let announced = streams.stdout.first_chunk().filter(|_| self.serves).copied();
-            let announced = announced.map(u64::from_le_bytes);
-            if len.max(announced.unwrap_or(0)) > self.limits.output_bytes {
+            let announced = head.first_chunk().copied().map(u64::from_le_bytes);
+            if !fits || announced > Some(self.limits.output_bytes) {
                 let (bytes, stderr) = (self.limits.output_bytes, streams.stderr.text());
                 return Err(Failure::OutputTooLarge { bytes, stderr });
-            } else if announced == Some(len) {
-                streams.stdout.drain(..frame);
+            } else if announced == Some(streams.stdout.len()) {
                 return Ok(None);
             }
             let is_idle = printed + complained == 0;
@@ -178,7 +178,7 @@ impl Watch<'_> {
 
     fn look_at_files(&self, streams: &Streams) -> Result<(), Failure> {
         let (folder, most) = self.disk;
-        if scratch::size(folder) <= most {
+        if scratch::size(folder).max(streams.stdout.len()) <= most {
             Ok(())
         } else {
             Err(no_room(most, streams.stderr.text()))

@@ -425,7 +425,8 @@ fn a_kill_that_comes_too_late_does_not_protect_the_next_process() {
     let start = || {
         let mut cat = Command::new("cat");
         cat.stdin(Stdio::piped());
-        Handle::start(cat, essaim_os::confine::Purpose::Run { memory_bytes: 0 }, 0).unwrap()
+        Handle::start(cat, essaim_os::confine::Purpose::Run { memory_bytes: 0, file_bytes: 0 }, 0)
+            .unwrap()
     };
     let mut worker = WorkerState { core: Some(Core::Lent), ..WorkerState::default() };
     for ticket in [1, 2] {

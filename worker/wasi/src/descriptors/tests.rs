@@ -147,7 +147,7 @@ impl World {
         let data = Data::from(vec![DataFile::of(String::new(), Arc::new(archive)).unwrap()]);
         data.load(u64::MAX).unwrap();
         let job = ProgramSpec { data, ..ProgramSpec::default() };
-        let output = Sink::Buffer { bytes: Vec::new(), most: 0 };
+        let output = Sink::Output(crate::Collector::new(0, None));
         let stdio = Stdio::new(Source::Bytes(Bytes::new()), output);
         let guest = Guest::new(&job, ChunkSpec::map(0), stdio, u64::MAX, Progress::default());
         let open = BTreeMap::from([(ROOT_DESCRIPTOR, File::open(dir.path()).unwrap())]);

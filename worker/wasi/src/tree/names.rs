@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use essaim_jobs::{bounds, tree};
+
 use super::walk::{Place, Walk};
 use super::{
     Content, Folder, Inode, Kind, Mode, Node, NodeData, ROOT, Times, Tree, bytes_of, errno,
 };
+use crate::clock::WALL_START;
+use crate::given::Given;
 
 impl Tree {
     /// Opens a path, and creates or empties the file if `mode` demands it.
@@ -81,7 +85,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Adds a node at a path from the root, and the folders on the way. The tree must have no links.
+    /// Adds a node at a path from the root, and the folders on the way. It leads through no link.
     pub(crate) fn add(&mut self, path: &str, data: NodeData) -> Result<Inode, i32> {
         let (folders, name) = path.rsplit_once('/').unwrap_or((".", path));
         let mut folder = ROOT;
@@ -94,6 +98,21 @@ impl Tree {
         }
         let place = self.place(folder, name)?;
         self.create(&place, data)
+    }
+
+    /// Adds what a chunk finds when it begins.
+    pub(crate) fn add_given(&mut self, Given { path, age, kind }: Given) -> Result<(), i32> {
+        if path.split('/').count() > bounds::DATA_DEPTH {
+            return Err(errno::NAMETOOLONG);
+        }
+        let data = match kind {
+            tree::Kind::File(input, _) => NodeData::File(Content::of(input)),
+            tree::Kind::Folder => NodeData::Folder(Folder::default()),
+            tree::Kind::Link(target) => NodeData::Link(target.as_str().into()),
+        };
+        let inode = self.add(&path, data)?;
+        let time = WALL_START.saturating_sub(age.unwrap_or(0).saturating_mul(1_000_000));
+        self.set_times(inode, Times::both(time))
     }
 
     /// Removes a name of a file or link, and returns the number of the file. The file stays readable

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use super::*;
+use crate::content::BLOCK_BYTES;
 use crate::input::{Input, Stretch};
 
 #[test]

@@ -1,0 +1,98 @@
+//! Facts about the files of a job that its manifest lacks: the limit that its outputs really have, the
+//! size of its inputs, and the nodes that hold them.
+//!
+//! A job without a limit of its user has the default one in its manifest, so that the releases can work
+//! on it. In a private swarm, its author tells each member that this limit does not count.
+
+use std::sync::Arc;
+
+use essaim_base::blob::HEAVY_BYTES;
+use essaim_jobs::{BlobRef, JobId, NodeId, bounds};
+use essaim_net::HandleExt;
+use essaim_store::BlobsExt;
+use essaim_worker::{ProgramSpec, Request};
+use tokio::time::Instant;
+
+use super::context::Context;
+use crate::running::source::Source;
+use crate::tuning::TUNING;
+use crate::wire::Added;
+use crate::write_to_disk;
+
+/// Maximum number of the members of a job that are remembered as told.
+const INFORMED: usize = 4_096;
+
+/// Gives the chunks of a job the room that this node's swarm allows.
+pub(super) fn widen(ctx: &Context, spec: &mut ProgramSpec, is_unbounded: bool) {
+    if ctx.node.net.swarm().is_private() {
+        let most = &mut spec.limits.output_bytes;
+        *most = if is_unbounded { bounds::FILE_BYTES } else { *most };
+        spec.has_disk = *most > bounds::BLOB_BYTES && spec.native.is_none();
+    }
+}
+
+/// Tells a member about the files of a job of this node's user, unless it was told recently. The
+/// message precedes the answer to the member's own.
+pub(super) fn inform(ctx: &mut Context, job: JobId, member: NodeId) {
+    let Some(state) = ctx.jobs.get_mut(&job) else { return };
+    let is_unbounded = state.spec.limits != state.manifest.options.limits;
+    let Some(author) = &mut state.author else { return };
+    let (input_bytes, told) = (author.input_bytes, &mut author.informed);
+    let is_told = told.get(&member).is_some_and(|at| at.elapsed() < TUNING.repeat_notice_after);
+    if !is_told && (is_unbounded || input_bytes >= HEAVY_BYTES) {
+        if told.len() >= INFORMED {
+            told.clear();
+        }
+        told.insert(member, Instant::now());
+        ctx.node.post_bytes(member, Added::Files { job, is_unbounded, input_bytes }.encode());
+    }
+}
+
+/// Notes that a peer has connected, and may have lost all that it was told.
+pub(super) fn on_connected(ctx: &mut Context, peer: NodeId) {
+    for author in ctx.jobs.states_mut().filter_map(|state| state.author.as_mut()) {
+        author.informed.remove(&peer);
+    }
+}
+
+/// Takes the facts about the files of a job, if they are from its author's node.
+pub(super) fn on_facts(
+    ctx: &mut Context,
+    from: NodeId,
+    job: JobId,
+    is_unbounded: bool,
+    input_bytes: u64,
+) {
+    let Some(state) = ctx.jobs.get(&job).filter(|it| it.author_node == Some(from)) else { return };
+    let mut spec = state.spec.clone();
+    widen(ctx, &mut spec, is_unbounded);
+    let Some(state) = ctx.jobs.get_mut(&job) else { return };
+    state.member.set_input_bytes(input_bytes);
+    if std::mem::replace(&mut state.spec, spec.clone()).limits != spec.limits {
+        ctx.node.pool.submit(Request::Job {
+            job: state.number.into(),
+            program: state.program,
+            spec,
+        });
+    }
+}
+
+/// Tells the author of the job with the number `number` that this node's cache has gained blobs.
+pub(super) fn on_gained(ctx: &mut Context, number: u32, blobs: Vec<BlobRef>) {
+    let Some(author) = ctx.jobs.numbered_mut(number).and_then(|it| it.author_node) else { return };
+    let source = Source::only(&ctx.node.blobs, &ctx.node.net, author, None);
+    ctx.tasks.spawn(async move {
+        for name in blobs {
+            source.clone().announce(name).await;
+        }
+    });
+}
+
+/// Stores which nodes hold which blobs, for the next node in this home.
+pub(super) async fn save_holders(ctx: &Context) {
+    if let Some(encoded) = ctx.node.net.holdings().changed() {
+        let blobs = Arc::clone(&ctx.node.blobs);
+        let write = move || blobs.hashes().save_holders(&encoded);
+        write_to_disk("the holders of files were not recorded", write).await;
+    }
+}

@@ -1,0 +1,146 @@
+//! Files of single chunks (`--in` with placeholders): their paths, and the trees that carry them.
+
+use std::fs::File;
+use std::mem::take;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use essaim_jobs::placeholder::{has_placeholder, replace_placeholders, without_values};
+use essaim_jobs::{BlobRef, Diagnostic, tree};
+use essaim_service::report::{Error, Reporter};
+use essaim_store::{Draft, DraftExt};
+
+use super::Method;
+use crate::choices::More;
+use crate::files::{not_stored, unreadable};
+use crate::options::RunOptions;
+use crate::trees::{Known, Large, Listing};
+
+/// Paths that `--in` names.
+#[derive(Debug, Default)]
+pub struct InPaths {
+    /// Paths for all chunks.
+    pub common: Vec<String>,
+    /// Paths for each chunk. Empty if no path has a placeholder.
+    pub own: Vec<Vec<String>>,
+}
+
+/// Determines how the input is split, as [`Method::of`] does. Names of values in the paths of `--in` become
+/// numbers, too. With `--per-file -N`, the names of the files become values.
+///
+/// # Errors
+/// Returns the errors of [`Method::of`].
+pub fn method(
+    options: &mut RunOptions,
+    more: &mut More,
+    reporter: &Reporter,
+) -> Result<Method, Error> {
+    let input = &mut options.input;
+    if input.per_file && input.values.is_none() && input.values_per_chunk.is_some() {
+        if !options.args.iter().any(|arg| has_placeholder(arg)) {
+            let message =
+                "with --per-file -N, a chunk has several files, and no argument names them";
+            return Err(
+                Error::new(message, "add `-- {}` for all of them, or `-- {1} {2}`").wrong_use()
+            );
+        }
+        let list = input.files_from.take().map(|list| vec!["::::".into(), list]);
+        input.values =
+            Some(list.unwrap_or_else(|| [vec![":::".into()], take(&mut input.files)].concat()));
+        input.per_file = false;
+        more.add_input("{}".to_owned());
+    }
+    let count = options.args.len();
+    options.args.append(&mut more.inputs);
+    let method = Method::of(options, reporter);
+    more.inputs = options.args.split_off(count);
+    method
+}
+
+impl InPaths {
+    /// Replaces the placeholders in `templates` for each chunk. `files` are the input files.
+    ///
+    /// # Errors
+    /// Returns an error if the placeholders do not fit the input.
+    pub fn of(
+        templates: &[String],
+        method: &Method,
+        files: &[std::ffi::OsString],
+    ) -> Result<InPaths, Error> {
+        let wrong = |error: essaim_jobs::placeholder::PlaceholderError| {
+            Error::new(&error, error.hint()).wrong_use()
+        };
+        let is_own = |it: &String| {
+            method.has_values() && (super::braces::has_value(it) || without_values(it).is_err())
+        };
+        let (own, common): (Vec<String>, Vec<String>) = templates.iter().cloned().partition(is_own);
+        let common =
+            common.iter().map(|it| without_values(it)).collect::<Result<_, _>>().map_err(wrong)?;
+        let inputs: (u8, Box<dyn Iterator<Item = Vec<u8>>>) = match method {
+            _ if own.is_empty() => return Ok(InPaths { common, own: Vec::new() }),
+            Method::Values(parameters) => {
+                let inputs = parameters.inputs().map_err(|error| super::split_failed(&error))?;
+                (parameters.values_per_chunk() as u8, Box::new(inputs))
+            }
+            _ => (1, Box::new(files.iter().map(|file| file.as_encoded_bytes().to_vec()))),
+        };
+        let paths =
+            |(chunk, input): (u32, Vec<u8>)| replace_placeholders(&own, inputs.0, &input, chunk);
+        let own = (0..).zip(inputs.1).map(paths).collect::<Result<_, _>>().map_err(wrong)?;
+        Ok(InPaths { common, own })
+    }
+
+    /// Returns all paths.
+    pub fn all(&self) -> impl Iterator<Item = &String> {
+        self.common.iter().chain(self.own.iter().flatten())
+    }
+}
+
+/// Writer of the trees of a job's chunks.
+pub struct OwnFiles<'a> {
+    pub paths: &'a [Vec<String>],
+    pub is_native: bool,
+    /// [Times](Listing::times) of the files for all chunks.
+    pub common: &'a [SystemTime],
+    pub known: Known,
+    /// Large files that the draft has.
+    pub added: std::collections::HashSet<BlobRef>,
+    pub has_warned: bool,
+}
+
+impl OwnFiles<'_> {
+    /// Gives the next chunk of a draft in the home `home` its tree, if chunks have any.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Listing::add`] and [`Listing::pack`].
+    pub fn add(
+        &mut self,
+        draft: &mut Draft,
+        home: &Path,
+        reporter: &Reporter,
+    ) -> Result<(), Error> {
+        let Some(paths) = self.paths.get(draft.chunks() as usize) else { return Ok(()) };
+        let (listing, not_stored) =
+            (Listing::of(paths, self.is_native)?, |error| not_stored(home, &error));
+        self.has_warned = self.has_warned || warn_of_moved(&listing, reporter);
+        let file = draft.begin_tree().map_err(not_stored)?;
+        let (tree, large) =
+            listing.pack((&file, home), (self.common, tree::BLOBS), &mut self.known, draft)?;
+        for Large { blob, path } in large.into_iter().filter(|it| self.added.insert(it.blob)) {
+            let number = File::open(&path).and_then(|file| draft.file(&path, Arc::new(file)));
+            draft.data(blob, number.map_err(|error| unreadable(path.as_os_str(), &error))?);
+        }
+        draft.end_tree(&tree.blobs).map_err(not_stored)
+    }
+}
+
+/// Warns if the program gets other paths than the user has typed. Returns true then.
+pub fn warn_of_moved(listing: &Listing, reporter: &Reporter) -> bool {
+    let Some((typed, inner)) = listing.example_of_moved() else { return false };
+    let message = format!("the program gets {typed} as {inner}, inside its own folder");
+    let hint =
+        "if it prints such names, run essaim in a folder above the files, with relative paths";
+    reporter.warn(&Diagnostic::new(message, hint), "other-name");
+    true
+}

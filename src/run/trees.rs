@@ -1,0 +1,320 @@
+//! Files and folders that chunks find under the paths that the user has typed (`--in`), packed into trees
+//! ([`essaim_jobs::tree`]). Large files stay where they are, and small ones are copied.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fs::{self, File, Metadata};
+use std::io::{self, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use essaim_jobs::archive::{ArchivePath, INDEX_BYTES};
+use essaim_jobs::manifest::check_names;
+use essaim_jobs::output::archive_path;
+use essaim_jobs::tree::{self, Content, Entry, Kind, Tree, is_inner};
+use essaim_jobs::{BlobRef, bounds};
+use essaim_os::file::{FileId, identify, is_executable, with_slashes};
+use essaim_service::report::Error;
+use essaim_service::report::format::{count, size};
+use essaim_store::Draft;
+
+use super::files::{check_length, hash, metadata, name_for_program, not_stored, unreadable};
+
+/// Maximum length of a file that travels together with others, in bytes, unless there are too many others.
+const SMALL_BYTES: u64 = 64 << 10;
+/// Difference between the ages of two files for all chunks, in milliseconds. Those of one chunk fit in between.
+const STEP: u64 = 1_000_000;
+/// Hint for a file that does not exist.
+const NO_FILE: &str =
+    "--in takes a file or folder on this machine; `--dry-run` only checks the job";
+
+/// Entry of a tree on this machine.
+#[derive(Debug)]
+struct Listed {
+    path: PathBuf,
+    id: Option<FileId>,
+    modified: SystemTime,
+    /// Kind of the entry, with the length of a file.
+    kind: Kind<u64>,
+}
+
+/// Entries of a tree by their paths for the program.
+#[derive(Debug, Default)]
+pub struct Listing {
+    entries: BTreeMap<String, Listed>,
+    moved: BTreeSet<(String, String)>,
+}
+
+/// Large file of a tree.
+#[derive(Clone, Debug)]
+pub struct Large {
+    pub blob: BlobRef,
+    pub path: PathBuf,
+}
+
+/// Large files that have been hashed.
+pub type Known = HashMap<(FileId, u64), Large>;
+
+impl Listing {
+    /// Lists the files and folders with the given paths.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Listing::add`].
+    pub fn of(paths: &[String], is_native: bool) -> Result<Listing, Error> {
+        let mut listing = Listing::default();
+        for typed in paths {
+            let inside = name_for_program(format!("{typed}/").as_ref());
+            let inner = archive_path(&inside);
+            listing.add(Path::new(typed), &inner)?;
+            let typed = with_slashes(typed);
+            if inside.len() <= typed.len() || is_native && typed.starts_with('/') {
+                listing.moved.insert(moved(typed.trim_end_matches('/'), &inner));
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Adds a file, or all in a folder, which the program knows as `inner`.
+    ///
+    /// # Errors
+    /// Returns an error if something is missing, cannot be read or is no file, if two files would have one
+    /// path, or if there are too many.
+    pub fn add(&mut self, path: &Path, inner: &str) -> Result<(), Error> {
+        metadata(path.as_os_str(), NO_FILE)?;
+        self.walk(path, inner, Some(""), &[])
+    }
+
+    /// Adds what is at a path. `below` is the rest of `inner` behind the typed path, unless a link has led
+    /// elsewhere. `above` are the folders that contain it.
+    fn walk(
+        &mut self,
+        path: &Path,
+        inner: &str,
+        below: Option<&str>,
+        above: &[FileId],
+    ) -> Result<(), Error> {
+        let wrong =
+            |what: &str, hint: &str| Err(Error::new(format!("{} {what}", path.display()), hint));
+        let target = fs::read_link(path).ok().filter(|_| !above.is_empty());
+        let kept = target.as_ref().and_then(|it| it.to_str()).map(with_slashes);
+        if let Some(kept) = kept.filter(|to| below.is_some_and(|below| is_inner(below, to))) {
+            return self.insert(inner, path, None, Kind::Link(text(&kept)?));
+        }
+        let (id, about) = identify(path).map_err(|error| unreadable(path.as_os_str(), &error))?;
+        if about.is_file() {
+            return self.insert(
+                inner,
+                path,
+                Some((id, &about)),
+                Kind::File(about.len(), is_executable(&about)),
+            );
+        } else if !about.is_dir() {
+            return wrong(
+                "is neither a file nor a folder",
+                "programs can read only files: remove it",
+            );
+        } else if above.contains(&id) {
+            return wrong("leads back to a folder that contains it", "remove this link");
+        }
+        let names = fs::read_dir(path)
+            .and_then(|all| all.map(|it| Ok(it?.file_name())).collect::<io::Result<Vec<_>>>());
+        let names = names.map_err(|error| unreadable(path.as_os_str(), &error))?;
+        if names.is_empty() && !inner.is_empty() {
+            return self.insert(inner, path, None, Kind::Folder);
+        }
+        let (above, below) = ([above, &[id]].concat(), below.filter(|_| target.is_none()));
+        for name in names {
+            let Some(name) = name.to_str() else {
+                return wrong("contains a name that is not UTF-8", "rename that file");
+            };
+            let joined = |folder: &str| archive_path(&format!("{folder}/{name}"));
+            self.walk(&path.join(name), &joined(inner), below.map(joined).as_deref(), &above)?;
+        }
+        Ok(())
+    }
+
+    fn insert(
+        &mut self,
+        inner: &str,
+        path: &Path,
+        file: Option<(FileId, &Metadata)>,
+        kind: Kind<u64>,
+    ) -> Result<(), Error> {
+        let modified = file.and_then(|(_, about)| about.modified().ok()).unwrap_or(UNIX_EPOCH);
+        let id = identify(path).ok().map(|(id, _)| id);
+        let listed = Listed { path: path.to_owned(), id, modified, kind };
+        if let Some(other) = self.entries.get(inner).filter(|other| other.id != id) {
+            let (one, other) = (path.display(), other.path.display());
+            let message = format!("the program would know both {one} and {other} as {inner}");
+            return Err(Error::new(message, "give their paths without `..`").wrong_use());
+        }
+        self.entries.entry(inner.to_owned()).or_insert(listed);
+        if self.entries.len() > bounds::DATA_FILES { Err(too_many()) } else { Ok(()) }
+    }
+
+    /// True if there are no entries.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Returns the paths of all entries for the program.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.entries.keys().map(String::as_str)
+    }
+
+    /// Returns the total length of the files, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.entries.values().map(|it| if let Kind::File(len, _) = it.kind { len } else { 0 }).sum()
+    }
+
+    /// Returns a path that the user has typed and that the program does not get, and the one that it gets.
+    pub fn example_of_moved(&self) -> Option<&(String, String)> {
+        self.moved.first()
+    }
+
+    /// Returns the distinct times of the entries, the latest first.
+    pub fn times(&self) -> Vec<SystemTime> {
+        let times: BTreeSet<SystemTime> = self.entries.values().map(|it| it.modified).collect();
+        times.into_iter().rev().collect()
+    }
+
+    /// Writes the blob of the tree to `to`, in the home `home`. Returns the tree, and the files that are blobs
+    /// of their own, at most `most`. `common` are the [times](Listing::times) of the files for all chunks.
+    ///
+    /// # Errors
+    /// Returns an error if a file cannot be read or is too long, if names clash, or if the disk is full.
+    pub fn pack(
+        &self,
+        (to, home): (&File, &Path),
+        (common, most): (&[SystemTime], usize),
+        known: &mut Known,
+        draft: &Draft,
+    ) -> Result<(Tree, Vec<Large>), Error> {
+        let count = check_names(self.names()).map_err(|name| {
+            let hint =
+                "a path has at most 64 parts, has no backslash, and leads through no other file";
+            Error::new(format!("no file of a chunk can have the path {name:?}"), hint).wrong_use()
+        })?;
+        let lengths = self.entries.values().filter_map(|it| match it.kind {
+            Kind::File(len, _) => Some((len, it.id?)),
+            _ => None,
+        });
+        let mut lengths: Vec<_> = lengths.filter(|(len, _)| *len > SMALL_BYTES).collect();
+        lengths.sort_by_key(|(len, _)| std::cmp::Reverse(*len));
+        lengths.truncate(most);
+        let (times, not_stored) = (self.times(), |error| not_stored(home, &error));
+        let (mut tree, mut large, mut to) =
+            (Tree::default(), Vec::<Large>::new(), BufWriter::new(to));
+        for (inner, Listed { path, id, modified, kind }) in &self.entries {
+            let (name, mut content) = (path.as_os_str(), Content::Packed(0));
+            let open = || File::open(path).map_err(|error| unreadable(name, &error));
+            match (kind, id) {
+                (Kind::File(len, _), _) if *len > bounds::FILE_BYTES => {
+                    let message =
+                        format!("{} has more than {}", path.display(), size(bounds::FILE_BYTES));
+                    return Err(Error::new(message, "cut it into several files"));
+                }
+                (Kind::File(len, _), Some(id))
+                    if lengths.contains(&(*len, *id)) && large.len() < most =>
+                {
+                    let file = match known.get(&(*id, *len)) {
+                        Some(file) => file.clone(),
+                        None => Large {
+                            blob: hash(name, &Arc::new(open()?), *len, draft)?,
+                            path: path.clone(),
+                        },
+                    };
+                    content = Content::Blob(large.len() as u16);
+                    large.push(known.entry((*id, *len)).or_insert(file).clone());
+                }
+                (Kind::File(len, _), _) => {
+                    let copied = io::copy(&mut open()?.take(*len), &mut to).map_err(not_stored)?;
+                    check_length(name, copied, *len)?;
+                    content = Content::Packed(*len);
+                }
+                (Kind::Folder | Kind::Link(_), _) => {}
+            }
+            let (age, kind) = (age(*modified, &times, common), kind.clone().map(|_| content));
+            tree.entries.push(Entry { path: text(inner)?, age, kind });
+        }
+        tree.blobs = large.iter().map(|file| file.blob).collect();
+        tree.moved = self
+            .moved
+            .iter()
+            .map(|(a, b)| Ok((text(a)?, text(b)?)))
+            .collect::<Result<_, Error>>()?;
+        let end = tree.to_end();
+        if count > bounds::DATA_FILES || end.len() > INDEX_BYTES || tree.moved.len() > tree::MOVED {
+            return Err(too_many());
+        }
+        to.write_all(&end).and_then(|()| to.flush()).map_err(not_stored)?;
+        Ok((tree, large))
+    }
+}
+
+/// Returns the beginning of a typed path that no chunk can have, and its replacement. It is the folder,
+/// so that the program also finds the places beside the file.
+fn moved(typed: &str, inner: &str) -> (String, String) {
+    match typed
+        .rsplit_once('/')
+        .filter(|(folder, name)| !folder.is_empty() && inner.ends_with(name))
+    {
+        Some((folder, name)) => {
+            (format!("{folder}/"), format!("./{}", &inner[..inner.len() - name.len()]))
+        }
+        None => (typed.to_owned(), format!("./{inner}")),
+    }
+}
+
+/// Returns the age of a file in milliseconds. `own` and `common` are the distinct times of its tree and of
+/// that for all chunks, the latest first.
+fn age(time: SystemTime, own: &[SystemTime], common: &[SystemTime]) -> u64 {
+    let later = |times: &[SystemTime]| times.partition_point(|other| *other > time) as u64;
+    let is_common = common.get(later(common) as usize) == Some(&time);
+    let within = if is_common { STEP } else { (later(own) + 1) * STEP / (own.len() as u64 + 1) };
+    later(common) * STEP + within
+}
+
+fn text(path: &str) -> Result<ArchivePath, Error> {
+    path.to_owned().try_into().map_err(|error| Error::new(error, "give the file a shorter path"))
+}
+
+fn too_many() -> Error {
+    let most = count(bounds::DATA_FILES as u64, "file");
+    let hint = "leave out what the program does not need, or pack several files into one";
+    Error::new(format!("a chunk can get at most {most} and folders"), hint).wrong_use()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn ages_keep_the_order_of_a_chunks_files_and_those_of_all_chunks() {
+        let times = |seconds: &[u64]| -> Vec<_> {
+            seconds.iter().map(|it| UNIX_EPOCH + Duration::from_secs(*it)).collect()
+        };
+        let (common, own) = (times(&[70, 40, 20]), times(&[90, 80, 50, 40, 10]));
+        let of = |all: &[SystemTime]| -> Vec<_> {
+            all.iter().map(|it| (*it, age(*it, all, &common))).collect()
+        };
+        let all = [of(&common), of(&own)].concat();
+        for (one, other) in all.iter().flat_map(|one| all.iter().map(move |other| (one, other))) {
+            assert_eq!(one.0.cmp(&other.0), other.1.cmp(&one.1));
+        }
+    }
+
+    #[test]
+    fn a_path_outside_the_chunk_is_moved_with_its_folder() {
+        for (typed, inner, old, new) in [
+            ("/data/a.bam", "data/a.bam", "/data/", "./data/"),
+            ("../../x/a", "x/a", "../../x/", "./x/"),
+            ("../a", "a", "../", "./"),
+            ("/a", "a", "/a", "./a"),
+        ] {
+            assert_eq!(moved(typed, inner), (old.to_owned(), new.to_owned()));
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Hashes of the user's heavy files, so that an unchanged file is read for them only once.
+//!
+//! A record has the name of its file's identity, and is valid while the file's [`Stamp`] stays. The
+//! hash tree, with which pieces are sent, is a file with the name of its blob. Any process of the user
+//! may add to the folder, and anything in it may be deleted.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use essaim_base::blob::{Blob, HEAVY_BYTES};
+use essaim_base::private_files;
+use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
+use essaim_jobs::{BlobRef, decode, encode};
+use essaim_os::file::{Stamp, identify_open, persist, stamp};
+use tempfile::NamedTempFile;
+
+use super::layout::HASHES;
+use super::{PartialBlob, hash_tree};
+
+/// Time in which a disk may give two changes of a file the same time: a tick of the system, or two
+/// seconds if its times have no fractions.
+const TICK: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+/// Time after which a record or a tree is deleted if nothing has used it.
+const UNUSED: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Name of the file with the encoded holders of blobs.
+const HOLDERS: &str = "holders";
+
+/// Hashes of the heavy files that the jobs of a home have used. All functions block.
+#[derive(Clone, Debug)]
+pub struct Hashes {
+    dir: PathBuf,
+}
+
+impl Hashes {
+    /// Returns the hashes in the home folder `home`, which another process may be using.
+    #[must_use]
+    pub fn of(home: &Path) -> Hashes {
+        Hashes { dir: home.join(HASHES) }
+    }
+
+    /// Returns the hash and the length of a blob. Reads it, unless it is a whole file that has not
+    /// changed since an earlier call.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Blob::read`].
+    pub fn name(&self, blob: &Blob) -> io::Result<BlobRef> {
+        let Blob::File { file, offset: 0, len: len @ HEAVY_BYTES.. } = blob else {
+            return blob.name();
+        };
+        let (id, about) = identify_open(file)?;
+        if about.len() != *len {
+            return blob.name();
+        }
+        let record = self.dir.join(format!("{}-{}", id.disk, id.number));
+        let known = whole::read(&record, SHORT_BYTES).ok();
+        if let Some((known, name)) = known.and_then(|it| decode(&it, it.len()).ok())
+            && stamp(&about) == known
+        {
+            [record, self.tree_path(name)].iter().for_each(|path| touch(path));
+            return Ok(name);
+        }
+        let before = settled(file);
+        // A full home still lets a job begin.
+        let Ok(name) = self.save_tree(blob) else { return blob.name() };
+        if let Some(before) = before.filter(|it| it.len == *len)
+            && before == stamp(&file.metadata()?)
+        {
+            // A record that a crash has cut off cannot be decoded.
+            let _ = private_files::write(&record, &encode(&(before, name)));
+        }
+        Ok(name)
+    }
+
+    /// Returns the hash tree of a blob in post-order, if it was saved.
+    pub(super) fn tree(&self, name: BlobRef) -> Option<Blob> {
+        let (file, len) =
+            (File::open(self.tree_path(name)).ok()?, hash_tree::of(name).outboard_size());
+        let is_whole = file.metadata().ok()?.len() == len;
+        is_whole.then(|| Blob::File { file: Arc::new(file), offset: 0, len })
+    }
+
+    /// Computes and saves the hash tree of a blob, and returns the blob's name.
+    pub(super) fn save_tree(&self, blob: &Blob) -> io::Result<BlobRef> {
+        private_files::folder(&self.dir)?;
+        let file = NamedTempFile::new_in(&self.dir)?;
+        let mut tree = BufWriter::with_capacity(1 << 20, file.as_file());
+        let name = hash_tree::in_post_order(blob, &mut tree)?;
+        tree.flush()?;
+        drop(tree);
+        file.as_file().sync_data()?;
+        persist(file, &self.tree_path(name))?;
+        // One in sixteen blobs pays for a look at the whole folder.
+        if name.id.0[0] < 16 {
+            self.remove_unused();
+        }
+        Ok(name)
+    }
+
+    /// Returns what [`Hashes::save_holders`] has stored, or nothing.
+    #[must_use]
+    pub fn holders(&self) -> Vec<u8> {
+        whole::read(self.dir.join(HOLDERS), TABLE_BYTES).unwrap_or_default()
+    }
+
+    /// Stores the encoded record of the nodes that hold blobs.
+    ///
+    /// # Errors
+    /// Returns the system's error if the file cannot be written.
+    pub fn save_holders(&self, encoded: &[u8]) -> io::Result<()> {
+        private_files::folder(&self.dir)?;
+        private_files::write(&self.dir.join(HOLDERS), encoded)
+    }
+
+    fn tree_path(&self, name: BlobRef) -> PathBuf {
+        self.dir.join(PartialBlob::stem(&name)).with_extension("tree")
+    }
+
+    fn remove_unused(&self) {
+        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+            if age().is_some_and(|age| age > UNUSED) {
+                // The next look tries again.
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+    }
+}
+
+/// Records the use of a file. Many disks keep no times of access.
+pub(super) fn touch(path: &Path) {
+    let _ = private_files::options().open(path).and_then(|it| it.set_modified(SystemTime::now()));
+}
+
+/// Returns the stamp of a file if any later write will change it.
+fn settled(file: &File) -> Option<Stamp> {
+    let now = || Some(stamp(&file.metadata().ok()?));
+    now()?.changed?;
+    // A program that has mapped the file changes no time by writing to a page that is still dirty.
+    file.sync_data().ok()?;
+    let stamp = now()?;
+    let changed = stamp.changed?;
+    let age = (UNIX_EPOCH + changed).elapsed().ok()?;
+    if changed.subsec_nanos() == 0 && age < TICK.1 {
+        return None;
+    }
+    std::thread::sleep(TICK.0.saturating_sub(age));
+    Some(stamp)
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test may fail")]
+
+    use essaim_os::file::AtOffset;
+
+    use super::*;
+
+    #[test]
+    fn an_unchanged_file_is_not_read_again_and_a_changed_one_is_whatever_its_time() {
+        let home = tempfile::tempdir().unwrap();
+        let (hashes, path) = (Hashes::of(home.path()), home.path().join("film"));
+        let mut bytes = vec![1; HEAVY_BYTES as usize];
+        fs::write(&path, &bytes).unwrap();
+        let name = |options: &mut fs::OpenOptions| {
+            let file = Arc::new(options.open(&path).unwrap());
+            hashes.name(&Blob::File { file, offset: 0, len: HEAVY_BYTES }).ok()
+        };
+        assert_eq!(name(File::options().read(true)), Some(BlobRef::of(&bytes)));
+        assert!(hashes.tree(BlobRef::of(&bytes)).is_some());
+        assert_eq!(
+            name(File::options().write(true)),
+            Some(BlobRef::of(&bytes)),
+            "it cannot be read"
+        );
+        let file = File::options().write(true).open(&path).unwrap();
+        let written = file.metadata().unwrap().modified().unwrap();
+        bytes[5] = 2;
+        file.write_all_at(&[2], 5).unwrap();
+        file.set_modified(written).unwrap();
+        assert_eq!(name(File::options().read(true)), Some(BlobRef::of(&bytes)));
+    }
+}

@@ -1,0 +1,73 @@
+//! Output of a chunk that arrives in parts from its program, and whose length is not known before its
+//! end. A light one waits in memory, and a heavy one is written as it arrives.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use essaim_base::blob::HEAVY_BYTES;
+use essaim_jobs::{AuthorId, BlobRef};
+
+use super::Blobs;
+use super::blob_cache::NewBlob;
+use super::blobs::Content;
+
+/// Output that is arriving. All functions block.
+#[derive(Debug)]
+pub struct NewOutput {
+    blobs: Arc<Blobs>,
+    payer: Option<AuthorId>,
+    /// Bytes that are not in the file.
+    waiting: Vec<u8>,
+    file: Option<NewBlob>,
+}
+
+impl NewOutput {
+    /// Begins an output whose disk space counts against the share of the author `payer`.
+    #[must_use]
+    pub fn new(blobs: Arc<Blobs>, payer: Option<AuthorId>) -> NewOutput {
+        NewOutput { blobs, payer, waiting: Vec::new(), file: None }
+    }
+
+    /// Appends a part. After an error, the same part may be appended again.
+    ///
+    /// # Errors
+    /// Returns the system's error, and [`io::ErrorKind::StorageFull`] if the author's share is used up.
+    pub fn add(&mut self, part: &[u8]) -> io::Result<()> {
+        let file = match &mut self.file {
+            Some(file) => file,
+            None if ((self.waiting.len() + part.len()) as u64) < HEAVY_BYTES => {
+                self.waiting.extend_from_slice(part);
+                return Ok(());
+            }
+            None => self.file.insert(NewBlob::new(self.blobs.cache(), self.payer)?),
+        };
+        file.add(&self.waiting)?;
+        self.waiting = Vec::new();
+        file.add(part)
+    }
+
+    /// Stores the output as [`Blobs::put_for`] does. Also returns the blobs that the cache has gained,
+    /// which outlast the job.
+    ///
+    /// # Errors
+    /// Returns the errors of [`NewOutput::add`].
+    pub fn finish(self) -> io::Result<(BlobRef, Vec<BlobRef>)> {
+        let (name, content, gained) = match (self.file, self.payer) {
+            (None, payer) => {
+                return Ok((self.blobs.put_for(payer, &Bytes::from(self.waiting))?, Vec::new()));
+            }
+            (Some(file), None) => {
+                let blob = file.blob()?;
+                (blob.name()?, Content::Open(blob), Vec::new())
+            }
+            (Some(file), Some(_)) => {
+                let (cached, inner) = file.adopt_output()?;
+                let name = cached.pieces().name();
+                (name, Content::Cached(cached), [inner, vec![name]].concat())
+            }
+        };
+        self.blobs.add_use(name.id, content);
+        Ok((name, gained))
+    }
+}

@@ -1,0 +1,106 @@
+//! Tests of chunks that get several files, and return them under their own paths.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::time::{Duration, UNIX_EPOCH};
+
+use essaim_test_support::{guest, noise, run};
+
+use super::{author, fails, open_folder, private, sh, text, with_script, worker};
+
+#[test]
+fn a_chunk_finds_its_own_files_and_the_common_ones_and_no_others() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    open_folder(&world, "reads");
+    world.file("ref", "R");
+    for name in ["a_1", "a_2", "b_1", "b_2"] {
+        world.file(&format!("reads/{name}"), name);
+    }
+    let files = ["--in", "reads/{}_1", "--in", "reads/{}_2", "--basefile", "ref"];
+    for workers in [&[&peer][..], &[]] {
+        let mut command = author(&world, workers);
+        let script = "cat ref reads/*; echo";
+        let ran = run(with_script(command.args(files), script, &["a", "b"]), b"");
+        assert_eq!(text(ran), "Ra_1a_2\nRb_1b_2\n");
+    }
+    fails(&sh(&world, &files, "true", &["a", "c"]), &["reads/c_1", "hint"]);
+}
+
+#[test]
+fn per_file_gives_a_chunk_several_files() {
+    let world = private();
+    let names = ["a", "b", "c", "d"];
+    for name in names {
+        world.file(name, name);
+    }
+    let mut command = author(&world, &[]);
+    command.args(["--per-file", "-N", "2", "cat"]).args(names).args(["--", "{2}", "{1}"]);
+    assert_eq!(text(run(&mut command, b"")), "badc");
+}
+
+#[test]
+fn files_are_transferred_and_returned_as_by_gnu_parallel() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    open_folder(&world, "in");
+    let content = noise(200_000);
+    world.file("in/a b.txt", &content);
+    let mut command = author(&world, &[&peer]);
+    command.args(["--trc", "{.}.out", "cp", "--", "{}", "{.}.out", ":::", "in/a b.txt"]);
+    run(&mut command, b"").well();
+    let mut command = world.author("run");
+    command.current_dir(world.dir.path()).args(["--cpus", "0", "--peer", &peer.address]);
+    command.args(["--transferfile", "{}", "--return", "{.}.copy", "--cleanup"]).arg(guest("copy"));
+    run(command.args(["--", "{}", "{.}.copy", ":::", "in/a b.txt"]), b"").well();
+    for name in ["in/a b.out", "in/a b.copy"] {
+        assert!(fs::read(world.dir.path().join(name)).unwrap() == content, "{name}");
+    }
+}
+
+#[test]
+fn a_folder_keeps_its_shape_there_and_back() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let folder = open_folder(&world, "d");
+    fs::create_dir(folder.join("empty")).unwrap();
+    for (name, seconds) in [("new", 3_000), ("old", 1_000), ("tool", 2_000)] {
+        let file = File::open(world.file(&format!("d/{name}"), "#!/bin/sh\necho ran")).unwrap();
+        file.set_modified(UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
+    }
+    fs::set_permissions(folder.join("tool"), fs::Permissions::from_mode(0o755)).unwrap();
+    symlink("tool", folder.join("link")).unwrap();
+    let mut command = author(&world, &[&peer]);
+    command.args(["--in", "{}", "--return", "back"]);
+    let script = "$1/link; test ! -x $1/old && cp -a $1 back";
+    assert_eq!(text(run(with_script(&mut command, script, &["d"]), b"")), "ran\n");
+    let back = world.dir.path().join("back");
+    let about = |name| fs::metadata(back.join(name)).unwrap();
+    let times = ["old", "tool", "new"].map(|name| about(name).modified().unwrap());
+    assert!(times[0] < times[1] && times[1] < times[2], "{times:?}");
+    assert_eq!(["old", "tool"].map(|name| about(name).permissions().mode() & 0o100), [0, 0o100]);
+    assert!(about("empty").is_dir());
+    assert_eq!(fs::read_link(back.join("link")).unwrap().to_str(), Some("tool"));
+}
+
+#[test]
+fn a_chunk_that_changes_its_files_changes_them_for_no_other() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let files = ["own", "common"].map(|name| world.file(name, vec![b'a'; 100_000]));
+    let script = "for f in own common; do head -c 1 $f; printf b 1<>$f; head -c 1 $f; done";
+    for workers in [&[&peer][..], &[]] {
+        let mut command = author(&world, workers);
+        command.args(["--in", "{}", "--in", "common"]);
+        assert_eq!(text(run(with_script(&mut command, script, &["own"; 2]), b"")), "abababab");
+    }
+    assert!(files.iter().all(|file| fs::read(file).unwrap() == vec![b'a'; 100_000]));
+}
+
+#[test]
+fn a_returned_link_leads_nowhere_else() {
+    let world = private();
+    let ran = sh(&world, &["--return", "back"], "mkdir back; ln -s $1 back/link", &["/etc/passwd"]);
+    assert!(ran.status != 0 && ran.stderr.contains("link"), "{}", ran.stderr);
+    assert!(fs::symlink_metadata(world.dir.path().join("back/link")).is_err());
+}

@@ -1,0 +1,93 @@
+//! Tests of large files: they pass, are sent once, and are never taken for others.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::process::Command;
+
+use essaim_test_support::{Worker, World, guest, noise, process, run, spawn, until};
+
+use super::{author, private, text, with_script, worker};
+
+/// Returns an author's command that would need hours to send a heavy file.
+fn without_upload(world: &World, workers: &[&Worker]) -> Command {
+    let mut command = author(world, workers);
+    command.args(["--no-mdns", "--upload", "16KiB"]);
+    command
+}
+
+#[test]
+fn files_above_the_size_of_a_blob_of_the_releases_pass_in_little_memory() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let (film, len) = (File::create(world.dir.path().join("film")).unwrap(), 260 << 20);
+    film.write_all_at(b"end", len - 3).unwrap();
+    let mut native = author(&world, &[&peer]);
+    native.args(["--no-mdns", "--trc", "{}.1", "cp", "--", "{}", "{}.1", ":::", "film"]);
+    let mut wasm = world.author("run");
+    wasm.current_dir(world.dir.path()).args(["--cpus", "0", "--no-mdns", "--peer", &peer.address]);
+    wasm.args(["--trc", "{}.2"]).arg(guest("copy")).args(["--", "{}", "{}.2", ":::", "film"]);
+    for (mut command, name) in [(native, "film.1"), (wasm, "film.2")] {
+        run(&mut command, b"").well();
+        let mut compare = Command::new("cmp");
+        assert!(
+            compare.current_dir(world.dir.path()).args(["film", name]).status().unwrap().success()
+        );
+    }
+    let sandboxes = peer.sandboxes().into_iter().map(|(process, _)| process);
+    for process in sandboxes.chain([peer.process()]) {
+        let peak = process::peak_bytes(&process.to_string()).unwrap_or(0);
+        assert!(peak < 200 << 20, "{peak}");
+    }
+}
+
+#[test]
+fn inputs_and_outputs_are_not_sent_to_a_swarm_that_has_them() {
+    let world = private();
+    let (first, second) = (worker(&world, &["--memory", "550MiB"]), worker(&world, &[]));
+    let content = noise(9 << 20);
+    world.file("a", &content);
+    let mut command = author(&world, &[&first]);
+    command.args(["--no-mdns", "--trc", "{}.out"]);
+    run(with_script(&mut command, "(echo; cat $1) >$1.out", &["a"]), b"").well();
+    let counts = |workers: &[&Worker]| {
+        let mut command = without_upload(&world, workers);
+        text(run(with_script(command.arg("--transfer"), "wc -c <$1", &["a", "a.out"]), b""))
+    };
+    let expected = format!("{}\n{}\n", content.len(), content.len() + 1);
+    assert_eq!(counts(&[&first]), expected);
+    // The first worker can no longer run the command, but still has the files.
+    let mut command = without_upload(&world, &[&first, &second]);
+    command.args(["--transfer", "--memory", "600MiB"]);
+    assert_eq!(text(run(with_script(&mut command, "wc -c <$1", &["a", "a.out"]), b"")), expected);
+}
+
+#[test]
+fn a_changed_file_with_its_old_length_and_time_is_another_one() {
+    let world = private();
+    let peer = worker(&world, &[]);
+    let file = File::options().write(true).open(world.file("a", vec![b'0'; 9 << 20])).unwrap();
+    let time = file.metadata().unwrap().modified().unwrap();
+    for first in ["0", "0", "1", "2"] {
+        if first != "0" {
+            file.write_all_at(first.as_bytes(), 0).unwrap();
+            file.set_modified(time).unwrap();
+        }
+        let mut command = author(&world, &[&peer]);
+        let ran = run(with_script(command.arg("--transfer"), "head -c 1 $1", &["a"]), b"");
+        assert_eq!(text(ran), first);
+    }
+}
+
+#[test]
+fn a_machine_without_room_stands_by_and_says_so() {
+    let world = private();
+    let small = worker(&world, &["--disk", "16MiB"]);
+    world.file("a", noise(20 << 20));
+    let mut command = author(&world, &[&small]);
+    let (_author, events) = spawn(with_script(command.arg("--transfer"), "wc -c <$1", &["a"]));
+    let job = essaim_test_support::submitted(&events);
+    until("the reason is known", || {
+        let ran = run(world.author("explain").arg(&job), b"");
+        String::from_utf8_lossy(&ran.stdout).contains("raise --disk")
+    });
+}
