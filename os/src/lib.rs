@@ -291,7 +291,7 @@ pub mod native {
     use crate::system::native as system;
 
     pub use system::{
-        Confined, Running, create_file, dismiss, end_descendants, files_being_written, keep,
+        Confined, Running, create_file, dismiss, end_descendants, files_being_written, hand_over, keep,
         open_scratch, reaped_cpu, remove_all, scratch_path, share_new_files, stamp, support,
         suspend_descendants, usage, was_terminated,
     };
@@ -312,6 +312,8 @@ pub mod native {
         pub folder: PathBuf,
         /// Working folder of programs. Its parent is in `folder`, and contains `temporary`, too.
         pub work: PathBuf,
+        /// Folder whose files `work` shows at first, if the system can do that. They never change.
+        pub beneath: Option<PathBuf>,
         /// Folder for the temporary files of programs.
         pub temporary: PathBuf,
         /// Further files and folders that programs may read and run.

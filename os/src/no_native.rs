@@ -108,6 +108,11 @@ pub fn reaped_cpu() -> Duration {
 pub fn share_new_files() {}
 
 /// Does nothing.
+pub fn hand_over(_: &Path) -> io::Result<()> {
+    Ok(())
+}
+
+/// Does nothing.
 pub fn suspend_descendants(_: u32, _: bool) {}
 
 /// Does nothing.

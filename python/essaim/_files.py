@@ -19,8 +19,9 @@ from ._guest import rebuild
 
 T = TypeVar("T", covariant=True)
 
-# Maximum length of a data file, and of the input and the output of a chunk, in bytes.
+# Maximum length of the input and the output of a chunk, and that of a file, in bytes.
 BLOB_BYTES = 256 << 20
+FILE_BYTES = 2 << 40
 # Seconds after which the files of an abandoned job are deleted. Peers keep the job for seven days.
 KEPT_SECONDS = 8 * 24 * 3_600
 
@@ -54,7 +55,7 @@ def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> 
     Parameters
     ----------
     path : path-like
-        File of at most 256 MiB. It must not change while calls use it. Machines know it by its hash, and fetch it once.
+        File of at most 2 TiB. It must not change while calls use it. Machines know it by its hash, and fetch it once.
     mode : {"rb", "r"}
         Mode in which the file is opened for the function.
     encoding : str
@@ -83,8 +84,13 @@ def open(path: str | os.PathLike, mode: str = "rb", encoding: str = "utf-8") -> 
 def checked(path: str | os.PathLike) -> str:
     """Returns the absolute path of a file that can be a data file."""
     with builtins.open(path, "rb") as file:
-        check_length(os.fstat(file.fileno()).st_size, f"the file {path}")
+        check_file(os.fstat(file.fileno()).st_size, path)
     return os.path.abspath(path)
+
+
+def check_file(length: int, path: str | os.PathLike) -> None:
+    if length > FILE_BYTES:
+        raise CannotSend(f"the file {path} has more than 2 TiB", "split it into parts")
 
 
 def check_length(length: int, what: str) -> None:

@@ -47,7 +47,7 @@ class Options:
         not checked. Otherwise, results consist of numbers, texts, containers, dates, arrays, tables, exceptions, and
         instances of your own classes.
     data : mapping of str to path-like or bytes
-        Files that each call can read, by their relative paths in the sandbox; at most 256 MiB each.
+        Files that each call can read, by their relative paths in the sandbox; at most 2 TiB each.
     env : mapping of str to str
         Environment variables of each call. In a private swarm, and with ``python="native"``, it also gets those that your
         program has set. Those that this process has inherited are never sent.

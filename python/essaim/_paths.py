@@ -25,6 +25,9 @@ from ._wasm import unsigned
 _MOST = 65_000
 # Length that an entry adds to an archive beside its path and its content, at most, in bytes.
 _ENTRY_BYTES = 32
+# Number of full archives beyond which archives become longer, and number of bytes that are copied at once.
+_ARCHIVES = 12
+_PIECE = 1 << 20
 
 
 class _Entry(NamedTuple):
@@ -50,7 +53,7 @@ def _entries(path: str, has_files: bool, above: tuple[tuple[int, int], ...] = ()
                 if entry.is_dir() or (has_files and entry.is_file()):
                     yield from _entries(entry.path, has_files, (*above, identity))
     elif stat.S_ISREG(about.st_mode):
-        _files.check_length(about.st_size + (8 << 10), f"the file {path}")
+        _files.check_file(about.st_size + (8 << 10), path)
         yield _Entry(_system.guest_path(path), about.st_size, (about.st_ino, about.st_mtime_ns, about.st_ctime_ns))
     else:
         raise CannotSend(f"{path} is neither a file nor a folder", "copy its content into a file")
@@ -75,9 +78,12 @@ def _groups(entries: list[_Entry]) -> Iterator[list[_Entry]]:
     """Splits entries into those of several archives."""
     group: list[_Entry] = []
     length = 0
+    total = sum(entry.length for entry in entries)
+    # The releases fetch no longer archives. A job can have only so many.
+    most = _files.BLOB_BYTES if total <= _ARCHIVES * _files.BLOB_BYTES else min(total // 4, _files.FILE_BYTES)
     for entry in entries:
         needed = entry.length + len(entry.path.encode()) + _ENTRY_BYTES
-        if length + needed > _files.BLOB_BYTES:
+        if group and length + needed > most:
             yield group
             group, length = [], 0
         group.append(entry)
@@ -108,11 +114,13 @@ class Snapshot:
             with archive:
                 for path, length, _ in group:
                     # What another program appends meanwhile is left out.
+                    left = length
                     with open(_system.host_path(path), "rb") if length else io.BytesIO() as file:
-                        content = file.read(length)
-                    with _files.writing(folder):
-                        archive.write(content)
-                    index.append((path, len(content)))
+                        while content := file.read(min(left, _PIECE)):
+                            with _files.writing(folder):
+                                archive.write(content)
+                            left -= len(content)
+                    index.append((path, length - left))
                 archive.write(archive_end(index))
 
     def keep(self) -> None:

@@ -6,13 +6,13 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use essaim_base::description::Description;
 use essaim_base::saved::whole;
 use essaim_jobs::native::ENVIRONMENT;
 use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, bounds};
 use essaim_node::NewJob;
+use essaim_os::file::{Stamp, stamp};
 use essaim_service::Storage;
 use essaim_store::{Code, Demands, Draft, DraftExt, StoreError};
 use essaim_worker::{Engine, EngineConfig};
@@ -29,8 +29,8 @@ const REMEMBERED: usize = 1_024;
 /// Hashes of the files that the client has named.
 #[derive(Debug, Default)]
 pub struct KnownFiles {
-    /// Hash of each data file, by its path, its length, and the time of its last change.
-    data: HashMap<(PathBuf, u64, SystemTime), BlobRef>,
+    /// Hash of each data file, by its path, with the state in which the file has it.
+    data: HashMap<PathBuf, (Stamp, BlobRef)>,
     /// Hash of each checked program.
     programs: HashMap<PathBuf, BlobRef>,
 }
@@ -113,10 +113,9 @@ impl KnownFiles {
         if self.data.len() == REMEMBERED {
             self.data.clear();
         }
-        let key = (path.to_owned(), about.len(), about.modified().map_err(unread)?);
-        let known = self.data.get(&key).copied();
+        let known = self.data.get(path).filter(|(then, _)| *then == stamp(&about)).map(|it| it.1);
         let blob = known.map_or_else(|| draft.name_of(&file, about.len()), Ok).map_err(unread)?;
-        self.data.insert(key, blob);
+        self.data.insert(path.to_owned(), (stamp(&about), blob));
         let number = draft.file(path, file).map_err(unread)?;
         draft.data(blob, number);
         let name = name.try_into().map_err(|error| Fail::of(&error, "choose a shorter name"))?;

@@ -10,7 +10,7 @@ use essaim_base::description::Description;
 use essaim_jobs::native::{Native, layer_of};
 use essaim_jobs::{BlobId, BlobRef, Manifest, encode};
 use essaim_store::{BlobCacheExt, CachedBlob};
-use essaim_worker::native::Layer;
+use essaim_worker::native::{Layer, has_common_data};
 use essaim_worker::{
     Author, DataFile, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
 };
@@ -88,8 +88,11 @@ pub fn program_of(manifest: &Manifest, native: Option<&Native>) -> ProgramId {
     let Some(native) = native else {
         return ProgramId { hash: manifest.program.id.0, mode };
     };
-    let parts: Vec<_> =
-        manifest.data.iter().filter(|it| layer_of(it.name.as_str()).is_some()).collect();
+    let (mut parts, data): (Vec<_>, Vec<_>) =
+        manifest.data.iter().partition(|it| layer_of(it.name.as_str()).is_some());
+    if has_common_data(native, data.iter().map(|it| it.blob.len).sum()) {
+        parts.extend(data);
+    }
     // No WebAssembly program can have this hash.
     let hash = blake3::derive_key(
         "essaim 2026 native program v1",

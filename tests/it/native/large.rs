@@ -1,12 +1,13 @@
 //! Tests of large files: they pass, are sent once, and are never taken for others.
 
+use std::collections::HashSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
 use essaim_test_support::{Worker, World, guest, noise, process, run, spawn, until};
 
-use super::{author, private, text, with_script, worker};
+use super::{author, open_folder, private, text, with_script, worker};
 
 /// Returns an author's command that would need hours to send a heavy file.
 fn without_upload(world: &World, workers: &[&Worker]) -> Command {
@@ -90,4 +91,24 @@ fn a_machine_without_room_stands_by_and_says_so() {
         let ran = run(world.author("explain").arg(&job), b"");
         String::from_utf8_lossy(&ran.stdout).contains("raise --disk")
     });
+}
+
+#[test]
+fn the_cores_of_a_machine_share_large_data_and_a_change_stays_with_its_chunk() {
+    let world = private();
+    let peer = worker(&world, &["--cpus", "2"]);
+    let folder = open_folder(&world, "ref");
+    File::create(folder.join("index")).unwrap().set_len(64 << 20).unwrap();
+    let outputs = |script: &str| {
+        let mut command = author(&world, &[&peer]);
+        command.args(["--in", "ref"]);
+        text(run(with_script(&mut command, script, &["1", "2", "3", "4"]), b""))
+    };
+    let files = outputs("sleep 0.5; echo $PWD $(stat -c '%i %h' ref/index)");
+    let (folders, files): (HashSet<_>, HashSet<_>) =
+        files.lines().filter_map(|line| line.split_once(' ')).unzip();
+    assert!(folders.len() > 1 && files.len() == 1, "{folders:?} {files:?}");
+    assert!(files.iter().all(|file| file.ends_with(" 1")), "gzip refuses a file with two names");
+    let script = "ls ref; tr -d '\\0' <ref/index; printf $1 1<>ref/index; head -c 1 ref/index; mv ref/index ref/$1";
+    assert_eq!(outputs(script), "index\n1index\n2index\n3index\n4");
 }

@@ -19,6 +19,7 @@ use essaim_wasi::{Author, Chunk, Input, ProgramSpec};
 use super::compile::Cancel;
 use super::handle::Handle;
 use super::shares::{Shares, TURN};
+use super::native::CommonCopy;
 use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
 use crate::message::ProgramId;
@@ -89,6 +90,8 @@ pub(super) struct Loading {
     /// after one rebuild.
     pub(super) bytes: Option<Input>,
     pub(super) compiled: Option<Arc<File>>,
+    /// Copies of the data of a native program's jobs, which its processes may be using.
+    pub(super) copies: Vec<CommonCopy>,
     pub(super) cancel: Cancel,
     /// Chunks waiting for the compilation of the program.
     pub(super) held: Vec<Item>,

@@ -150,8 +150,12 @@ impl Shared {
     fn compile(&self, next: &Uncompiled, terms: Terms) {
         let Uncompiled { program, bytes, cancel, native } = next;
         let (program, stops) = (*program, cancel.stops());
+        let mut copies = Vec::new();
         let compiled = match (native, &self.config.native) {
-            (Some(job), Some(host)) => host.prepare(job, bytes),
+            (Some(job), Some(host)) => host.prepare(job, bytes).map(|(order, copy)| {
+                copies.extend(copy);
+                order
+            }),
             (Some(_), None) => Err(cannot_compile("native programs are not allowed")),
             (None, _) => compile::compile(&self.config, &self.cache, terms, program, bytes, cancel),
         };
@@ -166,6 +170,7 @@ impl Shared {
         match compiled {
             Ok(file) => {
                 loading.compiled = Some(Arc::new(file));
+                loading.copies.append(&mut copies);
                 let held = std::mem::take(&mut loading.held);
                 queue.waiting -= held.len();
                 queue.push(program, held);

@@ -2,9 +2,10 @@
 
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
+use super::super::confine::unprivileged;
 use crate::confine::is_root;
 use crate::private::{can_create_in, is_own_folder, user_name};
 
@@ -36,6 +37,16 @@ pub fn open_scratch(folder: &Path) -> io::Result<()> {
 /// Lets everybody who reaches them read the files and folders that this process creates from now on.
 pub fn share_new_files() {
     rustix::process::umask(0o022.into());
+}
+
+/// Makes a folder with all its files look as if programs had created it.
+pub fn hand_over(path: &Path) -> io::Result<()> {
+    if fs::symlink_metadata(path)?.is_dir() {
+        fs::set_permissions(path, Permissions::from_mode(0o755))?;
+        fs::read_dir(path)?.try_for_each(|entry| hand_over(&entry?.path()))?;
+    }
+    let other = unprivileged().filter(|_| is_root());
+    other.map_or(Ok(()), |(user, group)| lchown(path, Some(user.as_raw()), Some(group.as_raw())))
 }
 
 /// Creates a file that everybody may read who reaches its folder.

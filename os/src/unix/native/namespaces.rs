@@ -11,6 +11,7 @@ use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind_recursi
 use rustix::process::{getegid, geteuid};
 use rustix::thread::UnshareFlags;
 
+use super::hand_over;
 use crate::native::Rules;
 
 /// Folders in which programs expect to create temporary files.
@@ -36,13 +37,16 @@ pub(super) fn enter() -> io::Result<()> {
 
 /// True if this process can make all mounts read-only, and have its own `/proc`.
 pub(super) fn can_mount() -> bool {
-    seal(&[]).is_ok()
+    separate().and_then(|()| seal(&[])).is_ok()
 }
 
 /// Gives this process mounts of its own, in which only what `rules` allow can be changed.
 pub(super) fn isolate(rules: &Rules) -> io::Result<()> {
     let own = rules.work.parent().unwrap_or(&rules.work).to_owned();
     let writable: Vec<PathBuf> = rules.write.iter().cloned().chain([own]).collect();
+    separate()?;
+    // Without it, the working folder is empty.
+    let _ = rules.beneath.as_ref().map(|beneath| lay_over(beneath, rules));
     seal(&writable)?;
     for folder in TEMPORARY.iter().filter_map(|folder| fs::canonicalize(folder).ok()) {
         // The mount would hide what the programs need there.
@@ -53,10 +57,25 @@ pub(super) fn isolate(rules: &Rules) -> io::Result<()> {
     Ok(())
 }
 
+/// Gives this process mounts of its own.
+fn separate() -> io::Result<()> {
+    unshare(UnshareFlags::NEWNS)?;
+    Ok(mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?)
+}
+
+/// Lets the working folder show the files in `beneath`. A file is copied when it is changed (overlayfs).
+fn lay_over(beneath: &Path, rules: &Rules) -> io::Result<()> {
+    let [upper, work] = ["changed", "overlay"].map(|name| rules.folder.join(name));
+    [&upper, &work].into_iter().try_for_each(fs::create_dir)?;
+    hand_over(&upper)?;
+    let [lower, upper, work] = [beneath, &upper, &work]
+        .map(|it| it.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:"));
+    let options = CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;
+    Ok(mount("overlay", &rules.work, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
+}
+
 /// Makes all mounts read-only, except at the paths `writable`.
 fn seal(writable: &[PathBuf]) -> io::Result<()> {
-    unshare(UnshareFlags::NEWNS)?;
-    mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
     let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     mount("proc", "/proc", "proc", flags, None)?;
     let writable = writable.iter().filter(|path| path.exists());

@@ -12,6 +12,7 @@ use essaim_os::native::{self as system, Support};
 use essaim_wasi::{Author, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
+use super::common::{Common, CommonCopy, has_common_data};
 use super::layers;
 use crate::error::{ProgramError, bounded};
 use crate::process::Launch;
@@ -110,6 +111,7 @@ pub(super) struct Order {
     pub(super) executable: Bytes,
     /// Folders of the unpacked layers of the environment.
     pub(super) layers: Vec<PathBuf>,
+    pub(super) common: Option<Common>,
     pub(super) host: Place,
 }
 
@@ -227,10 +229,10 @@ impl Host {
     }
 
     /// Unpacks the environment of a job, and returns a file with the [`Order`] for its sandbox
-    /// processes. `program` is the job's program.
-    pub(crate) fn prepare(&self, job: &ProgramSpec, program: &Input) -> Result<File, ProgramError> {
+    /// processes, and the copy of the data that they share. `program` is the job's program.
+    pub(crate) fn prepare(&self, job: &ProgramSpec, program: &Input) -> Result<(File, Option<CommonCopy>), ProgramError> {
         let prepare = || {
-            let (host, _) = self.state.clone().map_err(|it| io::Error::other(it.message))?;
+            let (host, support) = self.state.clone().map_err(|it| io::Error::other(it.message))?;
             let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;
             let executable =
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
@@ -239,9 +241,14 @@ impl Host {
             super::scratch::sweep(&host.scratch);
             let is_own = job.author == Author::Own;
             let layers = layers::unpack(&host.scratch, &job.environment, host.disk_bytes, is_own)?;
+            let data = job.data.files();
+            let is_common = has_common_data(&native, data.iter().map(|file| file.len).sum());
+            // Without the copy, each process makes its own, and reports the error.
+            let copied = || CommonCopy::new(&host.scratch, data).ok();
+            let (copy, common) = (is_common && support.has_namespaces).then(copied).flatten().unzip();
             let mut file = tempfile::tempfile_in(&host.scratch)?;
-            let order = postcard::to_allocvec(&Order { native, executable, layers, host });
-            file.write_all(&order.map_err(io::Error::other)?).map(|()| file)
+            let order = postcard::to_allocvec(&Order { native, executable, layers, common, host });
+            file.write_all(&order.map_err(io::Error::other)?).map(|()| (file, copy))
         };
         prepare().map_err(|error| ProgramError::Host {
             message: bounded(format!("cannot prepare the native program: {error}")),

@@ -3,6 +3,7 @@
 //! an engine, a sandbox process is a `runner` of commands.
 
 mod advice;
+mod common;
 mod host;
 mod layers;
 mod outputs;
@@ -10,6 +11,8 @@ pub(super) mod runner;
 mod scratch;
 mod watch;
 
+pub(super) use common::CommonCopy;
+pub use common::has_common_data;
 pub use essaim_wasi::Layer;
 pub use host::{Allowance, Host, Terms, folder_to_allow};
 pub use layers::remove_layers;

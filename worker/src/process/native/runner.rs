@@ -115,7 +115,7 @@ impl Runner {
         let mut order = vec![0; file.metadata()?.len() as usize];
         // Several processes share the position in the file.
         file.read_exact_at(&mut order, 0)?;
-        let Order { native, executable, layers, host } =
+        let Order { native, executable, layers, common, host } =
             postcard::from_bytes(&order).map_err(io::Error::other)?;
         let support = system::support().map_err(io::Error::other)?;
         system::open_scratch(&host.scratch)?;
@@ -130,9 +130,11 @@ impl Runner {
         if native.origin == Origin::Job {
             scratch::write_file(&tree.join(&native.command), &[executable.into()], true, 0)?;
         }
+        let (beneath, found) = common.map(|it| (it.folder, it.sources)).unzip();
         let rules = Rules {
             folder: folder.keep(),
             work,
+            beneath,
             temporary,
             read: host.allowance.read.clone(),
             write: host.allowance.write.clone(),
@@ -145,7 +147,7 @@ impl Runner {
         system::keep(&rules.folder, support)?;
         let confined = Confined::new(&rules, support).map_err(io::Error::other)?;
         let (scratch, temporary, node) =
-            (Scratch::new(rules.work)?, rules.temporary, Arc::new(to_parent()?));
+            (Scratch::new(rules.work, found)?, rules.temporary, Arc::new(to_parent()?));
         Ok(Runner {
             native,
             host,

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use essaim_jobs::BlobId;
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::tree::Kind;
@@ -37,13 +38,21 @@ pub(super) struct Scratch {
     written: BTreeMap<PathBuf, [i128; 5]>,
     /// Files of the latest chunk alone.
     inputs: Vec<PathBuf>,
+    /// [Sources](Scratch::sources) of the files that were in the folder at its beginning, until a job has come.
+    found: Option<BlobId>,
 }
 
 impl Scratch {
-    pub(super) fn new(folder: PathBuf) -> io::Result<Scratch> {
+    pub(super) fn new(folder: PathBuf, found: Option<BlobId>) -> io::Result<Scratch> {
         let (permissions, (data, folders, written, inputs)) =
             (fs::metadata(&folder)?.permissions(), Default::default());
-        Ok(Scratch { folder, permissions, data, folders, written, inputs })
+        Ok(Scratch { folder, permissions, data, folders, written, inputs, found })
+    }
+
+    /// Returns a hash of the paths of the data files, and of the state of the files that have their contents.
+    pub(super) fn sources(&self) -> BlobId {
+        let all: Vec<_> = self.data.iter().map(|(path, (_, source))| (path, source)).collect();
+        BlobId::of(format!("{all:?}").as_bytes())
     }
 
     /// Replaces the data files by those of another job.
@@ -74,6 +83,12 @@ impl Scratch {
         };
         self.written
             .retain(|path, _| before.get(path).zip(self.data.get(path)).is_some_and(is_same));
+        if self.found.take().is_some_and(|found| found == self.sources()) {
+            let found = |path: &PathBuf| {
+                Some((path.clone(), stamp(&fs::symlink_metadata(self.folder.join(path)).ok()?)))
+            };
+            self.written = self.data.keys().filter_map(found).collect();
+        }
         self.clean()
     }
 
