@@ -291,8 +291,8 @@ pub mod native {
     use crate::system::native as system;
 
     pub use system::{
-        Confined, Running, create_file, dismiss, end_descendants, files_being_written, hand_over, keep,
-        open_scratch, reaped_cpu, remove_all, scratch_path, share_new_files, stamp, support,
+        Confined, Running, create_file, dismiss, end_descendants, files_being_written, hand_over,
+        keep, open_scratch, reaped_cpu, remove_all, scratch_path, share_new_files, stamp, support,
         suspend_descendants, usage, was_terminated,
     };
 

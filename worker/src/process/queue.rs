@@ -18,8 +18,8 @@ use essaim_wasi::{Author, Chunk, Input, ProgramSpec};
 
 use super::compile::Cancel;
 use super::handle::Handle;
-use super::shares::{Shares, TURN};
 use super::native::CommonCopy;
+use super::shares::{Shares, TURN};
 use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
 use crate::message::ProgramId;

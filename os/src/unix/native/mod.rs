@@ -8,7 +8,9 @@ mod running;
 mod tree;
 
 pub use confinement::Confined;
-pub use files::{create_file, hand_over, open_scratch, remove_all, scratch_path, share_new_files, stamp};
+pub use files::{
+    create_file, hand_over, open_scratch, remove_all, scratch_path, share_new_files, stamp,
+};
 pub use keeper::{dismiss, keep, support, was_terminated};
 pub use running::Running;
 pub use tree::{end_descendants, files_being_written, reaped_cpu, suspend_descendants, usage};

@@ -68,9 +68,11 @@ fn lay_over(beneath: &Path, rules: &Rules) -> io::Result<()> {
     let [upper, work] = ["changed", "overlay"].map(|name| rules.folder.join(name));
     [&upper, &work].into_iter().try_for_each(fs::create_dir)?;
     hand_over(&upper)?;
-    let [lower, upper, work] = [beneath, &upper, &work]
-        .map(|it| it.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:"));
-    let options = CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;
+    let [lower, upper, work] = [beneath, &upper, &work].map(|it| {
+        it.to_string_lossy().replace('\\', r"\\").replace(',', r"\,").replace(':', r"\:")
+    });
+    let options =
+        CString::new(format!("lowerdir={lower},upperdir={upper},workdir={work},userxattr"))?;
     Ok(mount("overlay", &rules.work, "overlay", MountFlags::NOSUID | MountFlags::NODEV, &*options)?)
 }
 

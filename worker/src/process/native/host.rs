@@ -230,7 +230,11 @@ impl Host {
 
     /// Unpacks the environment of a job, and returns a file with the [`Order`] for its sandbox
     /// processes, and the copy of the data that they share. `program` is the job's program.
-    pub(crate) fn prepare(&self, job: &ProgramSpec, program: &Input) -> Result<(File, Option<CommonCopy>), ProgramError> {
+    pub(crate) fn prepare(
+        &self,
+        job: &ProgramSpec,
+        program: &Input,
+    ) -> Result<(File, Option<CommonCopy>), ProgramError> {
         let prepare = || {
             let (host, support) = self.state.clone().map_err(|it| io::Error::other(it.message))?;
             let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;
@@ -245,7 +249,8 @@ impl Host {
             let is_common = has_common_data(&native, data.iter().map(|file| file.len).sum());
             // Without the copy, each process makes its own, and reports the error.
             let copied = || CommonCopy::new(&host.scratch, data).ok();
-            let (copy, common) = (is_common && support.has_namespaces).then(copied).flatten().unzip();
+            let (copy, common) =
+                (is_common && support.has_namespaces).then(copied).flatten().unzip();
             let mut file = tempfile::tempfile_in(&host.scratch)?;
             let order = postcard::to_allocvec(&Order { native, executable, layers, common, host });
             file.write_all(&order.map_err(io::Error::other)?).map(|()| (file, copy))

@@ -68,8 +68,13 @@ fn program() -> ProgramId {
 impl Machine {
     fn new(cores: usize) -> Machine {
         let compiled = Some(Arc::new(tempfile::tempfile().unwrap()));
-        let loading =
-            Loading { bytes: None, compiled, copies: Vec::new(), cancel: Cancel::default(), held: Vec::new() };
+        let loading = Loading {
+            bytes: None,
+            compiled,
+            copies: Vec::new(),
+            cancel: Cancel::default(),
+            held: Vec::new(),
+        };
         let mut queue = Queue {
             programs: HashMap::from([(program(), loading)]),
             ready: Lanes::new(MEMORY),
