@@ -128,6 +128,17 @@ impl Node {
     /// Returns an error if the home, the network or the engine cannot be used, or if other people's
     /// programs could not be contained.
     pub async fn start(config: Config) -> Result<Node, StartError> {
+        Node::boxed_start(config).await
+    }
+
+    /// An `async fn` is compiled in each crate that awaits it, with all tasks that it starts, and at that crate's
+    /// level of optimisation. Behind this box, the node and its network are compiled once, here.
+    #[inline(never)]
+    fn boxed_start(config: Config) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(Node::start_parts(config))
+    }
+
+    async fn start_parts(config: Config) -> Result<Node, StartError> {
         machine::check_node_threads(config.terms.cpus)
             .map_err(|error| EngineError::Thread { message: error.to_string() })?;
         let protection = config.check_sandbox().await?;

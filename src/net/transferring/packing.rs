@@ -21,6 +21,8 @@ const LEVEL: i32 = 1;
 const PART: u32 = 10;
 /// Size below which a piece is not compressed, in bytes. It fits in one packet anyway.
 const LEAST: usize = 1_024;
+/// Number of bytes in the middle of a long piece that must become shorter before all are compressed.
+const SAMPLE: usize = 8 << 10;
 
 /// Compressor shared by all senders of blobs. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -54,17 +56,27 @@ impl Packer {
         self.0.locked().readers.contains(peer)
     }
 
+    /// True if the part of the time for compression is not used up.
+    pub fn has_time(&self) -> bool {
+        self.0.locked().used_until <= Some(Instant::now() + TRANSFERS.pack_ahead)
+    }
+
     /// Returns the compressed piece, if there is time for it and it becomes shorter. Blocks the
     /// thread.
     pub fn pack(&self, piece: &[u8]) -> Option<Bytes> {
         let began = Instant::now();
-        if piece.len() < LEAST || self.0.locked().used_until > Some(began + TRANSFERS.pack_ahead) {
+        if piece.len() < LEAST || !self.has_time() {
             return None;
         }
-        let packed = zstd::bulk::compress(piece, LEVEL).ok();
+        let shortened = |bytes: &[u8]| {
+            zstd::bulk::compress(bytes, LEVEL).ok().filter(|packed| packed.len() < bytes.len())
+        };
+        // Most large files are compressed already. A sample shows that at little cost.
+        let sample = piece.get(piece.len() / 2..).and_then(|half| half.get(..SAMPLE));
+        let packed = sample.is_none_or(|it| shortened(it).is_some()).then(|| shortened(piece));
         let used_until = &mut self.0.locked().used_until;
         *used_until = (*used_until).max(Some(began)).map(|at| at + began.elapsed() * PART);
-        packed.filter(|packed| packed.len() < piece.len()).map(Bytes::from)
+        packed.flatten().map(Bytes::from)
     }
 }
 

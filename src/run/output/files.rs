@@ -15,7 +15,7 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Entry, Kind, Tree, is_inner};
 use essaim_jobs::{OutFile, ability, bounds};
 use essaim_node::{ChunkLabels, Segment};
-use essaim_os::file::{identify, persist, set_executable, symlink};
+use essaim_os::file::{copy_range, identify, persist, set_executable, symlink};
 use essaim_service::report::Error;
 
 use super::remarks::Remarks;
@@ -284,7 +284,11 @@ fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
         fs::create_dir_all(folder).map_err(not_written)?;
     }
     let mut file = new_beside(path).map_err(not_written)?;
-    copy(content, &mut file)?;
+    let copied = match content {
+        Blob::File { file: from, offset, len } => copy_range(from, *offset, file.as_file(), *len),
+        Blob::Memory(_) => 0,
+    };
+    copy(&content.part(copied, u64::MAX), &mut file)?;
     persist(file, path).map_err(not_written)
 }
 

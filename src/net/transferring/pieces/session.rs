@@ -237,7 +237,7 @@ impl SessionContext {
 
     /// Returns a piece as it is to be sent, and the kind of its last part.
     async fn pack(&self, piece: Bytes) -> io::Result<(Bytes, u8)> {
-        if !self.packer.is_reader(&self.peer) {
+        if !self.packer.is_reader(&self.peer) || !self.packer.has_time() {
             return Ok((piece, LAST));
         }
         let packer = self.packer.clone();
