@@ -133,7 +133,7 @@ where
     let count = lengths(&mut message.clone()).len();
     for at in 0..count {
         let mut changed = message.clone();
-        *lengths(&mut changed)[at] = bounds::BLOB_BYTES;
+        *lengths(&mut changed)[at] = bounds::FILE_BYTES;
         assert_eq!(decode::<T>(&encode(&changed), usize::MAX).as_ref(), Ok(&changed));
         *lengths(&mut changed)[at] += 1;
         assert!(decode::<T>(&encode(&changed), usize::MAX).is_err(), "{changed:?}");

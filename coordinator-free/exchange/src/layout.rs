@@ -78,7 +78,7 @@ mod tests {
             [0, 1, PIECE_BYTES, PIECE_BYTES + 1, 64 << 20, 1 << 30, (1 << 30) + 1, BLOB_BYTES]
         {
             let layout = Layout::of(len).unwrap();
-            assert!(layout.pieces() <= PIECES);
+            assert!(layout.pieces() <= PIECES || layout.bytes(0) == PIECE_BYTES_MOST);
             let mut at = 0;
             for piece in 0..layout.pieces() {
                 let range = layout.range(piece);

@@ -240,7 +240,7 @@ fn blobs_that_do_not_arrive_take_no_space_from_others() {
     drop(announced);
     drop(cache.open(ONE, name(1)).unwrap());
     let files = std::fs::read_dir(dir.path()).unwrap().count();
-    assert_eq!(files, 4, "each of the two blobs that have arrived has two files");
+    assert_eq!(files, 6, "each of the two blobs that have arrived has three files");
 }
 
 #[test]

@@ -61,9 +61,9 @@ fn other_users_can_read_nothing_during_the_whole_life_of_a_job() {
     told.recv().unwrap().1.unwrap();
     outputs.close();
     keeper.join().unwrap();
-    // The home and its parent; two locks, database, two keys; the cache with the two files of a blob;
+    // The home and its parent; two locks, database, two keys; the cache with the three files of a blob;
     // the folder of jobs; the job's folder with nine files.
-    assert_eq!(assert_private(&dir.path().join("new")), 2 + 5 + 3 + 1 + 10);
+    assert_eq!(assert_private(&dir.path().join("new")), 2 + 5 + 4 + 1 + 10);
 
     // The outputs move to the result cache, and from there to the next job. The cache is a folder
     // with a folder of seven files.

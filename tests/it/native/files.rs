@@ -98,9 +98,10 @@ fn a_chunk_that_changes_its_files_changes_them_for_no_other() {
 }
 
 #[test]
-fn a_returned_link_leads_nowhere_else() {
+fn a_link_that_leads_out_of_a_returned_folder_becomes_a_file() {
     let world = private();
     let ran = sh(&world, &["--return", "back"], "mkdir back; ln -s $1 back/link", &["/etc/passwd"]);
-    assert!(ran.status != 0 && ran.stderr.contains("link"), "{}", ran.stderr);
-    assert!(fs::symlink_metadata(world.dir.path().join("back/link")).is_err());
+    ran.well();
+    let copy = world.dir.path().join("back/link");
+    assert!(!copy.is_symlink() && fs::read(copy).unwrap() == fs::read("/etc/passwd").unwrap());
 }

@@ -5,14 +5,14 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-use essaim_test_support::{Worker, World, guest, noise, process, run, spawn, until};
+use essaim_test_support::{Worker, World, cannot_run, guest, noise, process, run, spawn, until};
 
 use super::{author, open_folder, private, text, with_script, worker};
 
 /// Returns an author's command that would need hours to send a heavy file.
 fn without_upload(world: &World, workers: &[&Worker]) -> Command {
     let mut command = author(world, workers);
-    command.args(["--no-mdns", "--upload", "16KiB"]);
+    command.args(["--upload", "16KiB"]);
     command
 }
 
@@ -23,9 +23,9 @@ fn files_above_the_size_of_a_blob_of_the_releases_pass_in_little_memory() {
     let (film, len) = (File::create(world.dir.path().join("film")).unwrap(), 260 << 20);
     film.write_all_at(b"end", len - 3).unwrap();
     let mut native = author(&world, &[&peer]);
-    native.args(["--no-mdns", "--trc", "{}.1", "cp", "--", "{}", "{}.1", ":::", "film"]);
+    native.args(["--trc", "{}.1", "cp", "--", "{}", "{}.1", ":::", "film"]);
     let mut wasm = world.author("run");
-    wasm.current_dir(world.dir.path()).args(["--cpus", "0", "--no-mdns", "--peer", &peer.address]);
+    wasm.current_dir(world.dir.path()).args(["--cpus", "0", "--peer", &peer.address]);
     wasm.args(["--trc", "{}.2"]).arg(guest("copy")).args(["--", "{}", "{}.2", ":::", "film"]);
     for (mut command, name) in [(native, "film.1"), (wasm, "film.2")] {
         run(&mut command, b"").well();
@@ -48,7 +48,7 @@ fn inputs_and_outputs_are_not_sent_to_a_swarm_that_has_them() {
     let content = noise(9 << 20);
     world.file("a", &content);
     let mut command = author(&world, &[&first]);
-    command.args(["--no-mdns", "--trc", "{}.out"]);
+    command.args(["--trc", "{}.out"]);
     run(with_script(&mut command, "(echo; cat $1) >$1.out", &["a"]), b"").well();
     let counts = |workers: &[&Worker]| {
         let mut command = without_upload(&world, workers);
@@ -95,13 +95,15 @@ fn a_machine_without_room_stands_by_and_says_so() {
 
 #[test]
 fn the_cores_of_a_machine_share_large_data_and_a_change_stays_with_its_chunk() {
+    if !Command::new("unshare").args(["-Urm", "true"]).status().is_ok_and(|it| it.success()) {
+        return cannot_run("with user namespaces");
+    }
     let world = private();
-    let peer = worker(&world, &["--cpus", "2"]);
     let folder = open_folder(&world, "ref");
     File::create(folder.join("index")).unwrap().set_len(64 << 20).unwrap();
     let outputs = |script: &str| {
-        let mut command = author(&world, &[&peer]);
-        command.args(["--in", "ref"]);
+        let mut command = world.author("run");
+        command.current_dir(world.dir.path()).args(["--native", "--cpus", "2", "--in", "ref"]);
         text(run(with_script(&mut command, script, &["1", "2", "3", "4"]), b""))
     };
     let files = outputs("sleep 0.5; echo $PWD $(stat -c '%i %h' ref/index)");

@@ -7,6 +7,7 @@ use essaim_jobs::placeholder::{PlaceholderError, replace_in_path, replace_placeh
 use essaim_jobs::{Role, bounds};
 
 use crate::error::ChunkError;
+use crate::given::{self, Given};
 use crate::input::{Input, Stretch};
 use crate::spec::{Chunk, ProgramSpec};
 
@@ -57,6 +58,27 @@ fn read(file: &Stretch) -> Result<Vec<u8>, ChunkError> {
         at += read.map_err(|error| ChunkError::Unreadable(error.to_string()))?;
     }
     Ok(values)
+}
+
+impl Given {
+    /// Returns the entries of a chunk's tree, and lets the arguments of `job` lead to them. `parts` are
+    /// those of [`Chunk::tree`](crate::Chunk::tree).
+    ///
+    /// # Errors
+    /// Returns an error if the tree cannot be read or is malformed, or if an argument becomes too long.
+    pub fn of_chunk(
+        parts: &[Input],
+        job: &mut Cow<'_, ProgramSpec>,
+    ) -> Result<Vec<Given>, ChunkError> {
+        let unread = |error| ChunkError::Unreadable(format!("its files cannot be read: {error}"));
+        let tree = given::read(parts).map_err(unread)?;
+        if !tree.moved.is_empty() {
+            let argv: Option<_> = job.argv.iter().map(|argument| tree.relocate(argument)).collect();
+            job.to_mut().argv =
+                argv.ok_or_else(|| ChunkError::Arguments("an argument is too long".into()))?;
+        }
+        Ok(given::entries(tree, parts).collect())
+    }
 }
 
 #[cfg(test)]

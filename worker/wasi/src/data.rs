@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::clock::WALL_START;
 use crate::errno;
-use crate::given::Given;
-use crate::input::Handle;
+use crate::given::{DataFile, Given};
 use crate::tree::{Device, Folder, NODE_BYTES, NodeData, Tree};
 
 /// Name of the data file that contains the memory image from which a program starts.
@@ -34,19 +33,6 @@ pub struct Layer {
     pub id: essaim_jobs::BlobId,
     /// Files that are the archive if they are joined.
     pub parts: Vec<DataFile>,
-}
-
-/// Data file that the programs of a job may read, or archive of several.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DataFile {
-    /// Path of the data file below the program's root folder, such as `model/weights.bin`. Empty
-    /// for an archive ([`essaim_jobs::archive`]).
-    pub name: String,
-    /// Length of the data file, in bytes.
-    pub len: u64,
-    /// Open file that contains the data.
-    #[serde(skip)]
-    pub file: Handle,
 }
 
 /// Data files of a job. Cheap to clone.

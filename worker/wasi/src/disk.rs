@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use essaim_os::file::{AtOffset, copy_range};
 
-use crate::data::DataFile;
+use crate::given::DataFile;
 use crate::input::{Handle, Input, Readable};
 use crate::spill::Writable;
 

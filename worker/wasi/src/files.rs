@@ -188,7 +188,7 @@ impl Files {
 
 #[cfg(test)]
 mod tests {
-    use super::super::data::DataFile;
+    use super::super::given::DataFile;
     use super::*;
 
     const READ: Mode = Mode {

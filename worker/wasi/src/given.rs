@@ -1,16 +1,26 @@
 //! Files, empty folders and links that a chunk finds when it begins: the data of its job, its own tree, and
 //! its input if that has a name.
 
-use std::borrow::Cow;
 use std::io;
 
 use essaim_jobs::archive::{self, Index, malformed};
 use essaim_jobs::tree::{self, Content, Kind, Tree};
+use serde::{Deserialize, Serialize};
 
-use crate::data::DataFile;
-use crate::error::ChunkError;
-use crate::input::{Input, Stretch};
-use crate::spec::ProgramSpec;
+use crate::input::{Handle, Input, Stretch};
+
+/// Data file that the programs of a job may read, or archive of several.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataFile {
+    /// Path of the data file below the program's root folder, such as `model/weights.bin`. Empty
+    /// for an archive ([`essaim_jobs::archive`]).
+    pub name: String,
+    /// Length of the data file, in bytes.
+    pub len: u64,
+    /// Open file that contains the data.
+    #[serde(skip)]
+    pub file: Handle,
+}
 
 /// File, empty folder or link that a chunk finds.
 #[derive(Debug, Clone)]
@@ -60,36 +70,17 @@ impl Given {
         }
         entries(read(&parts)?, &parts).try_for_each(add)
     }
-
-    /// Returns the entries of a chunk's tree, and lets the arguments of `job` lead to them. `parts` are
-    /// those of [`Chunk::tree`](crate::Chunk::tree).
-    ///
-    /// # Errors
-    /// Returns an error if the tree cannot be read or is malformed, or if an argument becomes too long.
-    pub fn of_chunk(
-        parts: &[Input],
-        job: &mut Cow<'_, ProgramSpec>,
-    ) -> Result<Vec<Given>, ChunkError> {
-        let unread = |error| ChunkError::Unreadable(format!("its files cannot be read: {error}"));
-        let tree = read(parts).map_err(unread)?;
-        if !tree.moved.is_empty() {
-            let argv: Option<_> = job.argv.iter().map(|argument| tree.relocate(argument)).collect();
-            job.to_mut().argv =
-                argv.ok_or_else(|| ChunkError::Arguments("an argument is too long".into()))?;
-        }
-        Ok(entries(tree, parts).collect())
-    }
 }
 
 /// Reads a tree. `parts` are its blob and then its others, or none for an empty one.
-fn read(parts: &[Input]) -> io::Result<Tree> {
+pub(crate) fn read(parts: &[Input]) -> io::Result<Tree> {
     let Some((whole, blobs)) = parts.split_first() else { return Ok(Tree::default()) };
     let tree = Tree::read(whole.len(), |at, len| whole.part(at, len).bytes())?;
     let fits = tree.blobs.iter().map(|blob| blob.len).eq(blobs.iter().map(Input::len));
     if fits { Ok(tree) } else { Err(malformed()) }
 }
 
-fn entries(tree: Tree, parts: &[Input]) -> impl Iterator<Item = Given> {
+pub(crate) fn entries(tree: Tree, parts: &[Input]) -> impl Iterator<Item = Given> {
     let mut end = 0;
     tree.entries.into_iter().map(move |entry| {
         let kind = entry.kind.map(|content| match content {

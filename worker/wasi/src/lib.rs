@@ -44,9 +44,9 @@ mod tree;
 
 pub use arguments::with_values;
 pub use collector::{Collector, Drain, PART_BYTES};
-pub use data::{Data, DataFile, Layer};
+pub use data::{Data, Layer};
 pub use error::{Breach, ChunkError};
-pub use given::Given;
+pub use given::{DataFile, Given};
 pub use guest::Guest;
 pub use input::{Handle, Input, Readable, Stretch};
 pub use limits::{MemoryLimit, StopFlag};
