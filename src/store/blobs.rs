@@ -119,7 +119,9 @@ impl Blobs {
             return Some(partial);
         }
         let blob = self.find(&name.id)?;
-        Some(Arc::new(CompleteBlob::with(&self.hashes(), name, blob)?))
+        let mut complete = CompleteBlob::with(&self.hashes(), name, blob)?;
+        complete.jobs = self.state.locked().jobs.values().map(Arc::downgrade).collect();
+        Some(Arc::new(complete))
     }
 
     /// Returns the blob with the hash `id`, if it is stored completely.

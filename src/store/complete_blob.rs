@@ -2,6 +2,7 @@
 //! author.
 
 use std::io;
+use std::sync::Weak;
 
 use bao_tree::io::outboard::PostOrderOutboard;
 use bao_tree::io::sync::ReadAt;
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, PieceError, Pieces};
 use essaim_jobs::{BlobRef, IntervalSet, bounds};
 
-use super::{Hashes, hash_tree};
+use super::{Hashes, Inputs, hash_tree};
 
 /// A complete blob with its hash tree, which has 0.4 % of the blob's bytes.
 #[derive(Debug)]
@@ -20,6 +21,8 @@ pub struct CompleteBlob {
     blob: Blob,
     /// Inner nodes of the tree, in post-order.
     hashes: Blob,
+    /// Inputs of the jobs that are told if the bytes are no longer those of the name.
+    pub(super) jobs: Vec<Weak<Inputs>>,
 }
 
 impl CompleteBlob {
@@ -37,7 +40,13 @@ impl CompleteBlob {
         if hash_tree::in_post_order(&blob, &mut hashes)? != name {
             return Err(other());
         }
-        Ok(CompleteBlob { name, layout, blob, hashes: Blob::Memory(hashes.into()) })
+        Ok(CompleteBlob {
+            name,
+            layout,
+            blob,
+            hashes: Blob::Memory(hashes.into()),
+            jobs: Vec::new(),
+        })
     }
 
     /// Returns a blob with its saved tree. Without one, the tree is computed, and saved if it is too
@@ -49,7 +58,7 @@ impl CompleteBlob {
             None if name.len <= bounds::BLOB_BYTES => return CompleteBlob::new(name, blob).ok(),
             None => saved.save_tree(&blob).ok().and_then(|_| saved.tree(name))?,
         };
-        Some(CompleteBlob { name, layout, blob, hashes })
+        Some(CompleteBlob { name, layout, blob, hashes, jobs: Vec::new() })
     }
 }
 
@@ -69,7 +78,10 @@ impl Pieces for CompleteBlob {
     fn encode(&self, piece: u32) -> io::Result<Bytes> {
         let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
         let hashes = PostOrderOutboard { root, tree, data: At(&self.hashes) };
-        hash_tree::encode(&self.layout, piece, At(&self.blob), hashes).map(Bytes::from)
+        let encoded = hash_tree::encode(&self.layout, piece, At(&self.blob), hashes);
+        encoded.map(Bytes::from).inspect_err(|_| {
+            self.jobs.iter().filter_map(Weak::upgrade).for_each(|it| it.note_change(&self.name.id));
+        })
     }
 
     fn write(&self, _: u32, _: &[u8]) -> Result<(), PieceError> {

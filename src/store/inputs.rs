@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use easy_ext::ext;
 use essaim_base::blob::Blob;
@@ -201,6 +201,8 @@ pub struct Inputs {
     files: Mutex<Files>,
     /// Folder of the job.
     dir: PathBuf,
+    /// [Fault](Inputs::fault) of the first input of which a piece could not be sent.
+    unsendable: OnceLock<String>,
 }
 
 impl Inputs {
@@ -220,6 +222,7 @@ impl Inputs {
             locations,
             files: Mutex::new(files),
             dir: dir.to_owned(),
+            unsendable: OnceLock::new(),
         })
     }
 
@@ -274,6 +277,15 @@ impl Inputs {
             }
             Err(error) => format!("cannot read the input file {shown}: {error}"),
         })
+    }
+
+    /// Notes that the blob with the hash `id` cannot be sent any more, if it is in one of the job's files. Blocks.
+    pub(super) fn note_change(&self, id: &BlobId) {
+        if self.unsendable.get().is_none()
+            && let Some(fault) = self.fault(id)
+        {
+            self.unsendable.get_or_init(|| fault);
+        }
     }
 
     /// Returns the beginning of a chunk's input in its text. Returns `None` if the chunks are not
@@ -352,6 +364,11 @@ pub impl Inputs {
             }
         }
         Ok(())
+    }
+
+    /// Describes an input file that was found changed while it was being sent.
+    fn changed_file(&self) -> Option<&str> {
+        self.unsendable.get().map(String::as_str)
     }
 
     /// Returns the hashes of the home in which the job is.

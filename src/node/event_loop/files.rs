@@ -7,14 +7,16 @@
 use std::sync::Arc;
 
 use essaim_base::blob::HEAVY_BYTES;
-use essaim_jobs::{BlobRef, JobId, NodeId, bounds};
+use essaim_jobs::{BlobRef, Diagnostic, JobId, NodeId, bounds};
 use essaim_net::HandleExt;
-use essaim_store::BlobsExt;
+use essaim_store::{BlobsExt, InputsExt};
 use essaim_worker::{ProgramSpec, Request};
 use tokio::time::Instant;
 
 use super::context::Context;
+use crate::job::JobState;
 use crate::running::source::Source;
+use crate::running::witnesses::HINT;
 use crate::tuning::TUNING;
 use crate::wire::Added;
 use crate::write_to_disk;
@@ -86,6 +88,16 @@ pub(super) fn on_gained(ctx: &mut Context, number: u32, blobs: Vec<BlobRef>) {
             source.clone().announce(name).await;
         }
     });
+}
+
+/// Returns the jobs of this node's user that must end, since an input has changed while it was being sent.
+pub(super) fn with_changed_input(ctx: &mut Context) -> Vec<JobId> {
+    let changed = |state: &mut JobState| {
+        let author = state.author.as_mut().filter(|author| author.trouble.is_none())?;
+        author.trouble = Some(Diagnostic::new(author.inputs.changed_file()?, HINT).inline());
+        Some(state.location.job)
+    };
+    ctx.jobs.states_mut().filter_map(changed).collect()
 }
 
 /// Stores which nodes hold which blobs, for the next node in this home.

@@ -336,6 +336,9 @@ impl EventLoop {
         if self.ctx.peers.count() > 0 {
             self.announcer.repeat_unheard(&self.ctx).await;
         }
+        for job in files::with_changed_input(&mut self.ctx) {
+            self.end(job, None, None).await;
+        }
         kept::limit(&mut self.ctx);
         self.cores.share_threads(&mut self.ctx, &self.accounts);
         self.tabs.publish(&mut self.ctx);
