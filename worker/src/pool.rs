@@ -462,7 +462,7 @@ impl Shared {
                 on_turn: Some(on_turn.clone()),
                 progress: outbox.progress.clone(),
                 drain: Some(Box::new(move |at, bytes| {
-                    parts.pass(Report::Part { ticket, at, bytes })
+                    parts.pass(Report::Part { ticket, at, bytes });
                 })),
                 disk: Some(Arc::clone(&self.disk)),
             };

@@ -102,7 +102,7 @@ mod tests {
     #[test]
     fn a_long_output_is_passed_on_in_bounded_parts_that_follow_each_other() {
         let all: Vec<u8> = (0..9 * PART_BYTES + 5).map(|n| (n * 7 + n / 251) as u8).collect();
-        let (sender, parts) = mpsc::channel();
+        let (sender, parts) = mpsc::sync_channel(16);
         let drain = move |at, part| assert!(sender.send((at, part)).is_ok());
         let mut output = Collector::new(all.len() as u64, Some(Box::new(drain)));
         let (printed, file) = all.split_at(5 * PART_BYTES - 1);
