@@ -1,7 +1,7 @@
 //! Tree: files, empty folders and links with their paths, as a chunk finds them or leaves them. Only jobs
 //! that need the ability [`crate::ability::TREES`] have trees.
 //!
-//! The blob of a tree has the form of an [archive](crate::archive): the contents of its small files, the
+//! The blob of a tree has the form of an [archive]: the contents of its small files, the
 //! encoded [`Tree`], and the length of that. Each other file is a blob of its own.
 //!
 //! | tree | place |
