@@ -84,9 +84,9 @@ impl Config {
         Ok(Config { path: Some(path), values })
     }
 
-    /// True if the settings file sets the option `name` of the command `verb`.
-    pub fn has(&self, verb: &'static str, name: &str) -> bool {
-        self.values.contains_key(&(Some(verb), name.to_owned()))
+    /// True if the settings file sets the option `name` of the command `verb`, or of all commands.
+    pub fn has(&self, verb: Option<&'static str>, name: &str) -> bool {
+        self.values.contains_key(&(verb, name.to_owned()))
     }
 
     /// Uses the values in the settings file as defaults for command-line options.

@@ -43,11 +43,6 @@ impl Delays {
         self.peers.values().filter(|notice| notice.cause == Cause::Preparing).count()
     }
 
-    /// Returns what one of the peers that are about to work on the job is doing.
-    pub fn preparation(&self) -> Option<&str> {
-        self.peers.values().find(|notice| notice.cause == Cause::Preparing).map(summary)
-    }
-
     /// Returns the reason why invited browsers do not work on the job.
     pub fn of_browsers(&self) -> Option<&StandbyNotice> {
         self.peers.iter().find(|(peer, _)| Worker::from(**peer) == Worker::Tabs).map(|(_, it)| it)
@@ -87,6 +82,11 @@ impl Delays {
         };
         here.chain(peers).map(fields).collect()
     }
+}
+
+/// Returns what one of the peers that are about to work on the job is doing.
+pub fn preparation(delays: &Delays) -> Option<&str> {
+    delays.peers.values().find(|notice| notice.cause == Cause::Preparing).map(summary)
 }
 
 /// Returns the first line of a notice. The error message of a compiler can have several lines.

@@ -50,7 +50,7 @@ mod writes;
 pub use essaim_service::report::{Error, ErrorKind, Event};
 
 pub use self::choices::{Change, Choices, Given, OptionKind, Row};
-pub use self::delays::{Delays, summary};
+pub use self::delays::{Delays, preparation, summary};
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};
 pub use self::handle::{News, Run};

@@ -44,7 +44,7 @@ impl Global {
             }),
             shared_files: self.shared_files.clone(),
             upload: self.upload,
-            disk_bytes: self.disk,
+            disk_bytes: self.is_disk_chosen.then_some(self.disk),
             swarm_file: self.swarm_file.clone(),
             native: None,
         }

@@ -106,16 +106,19 @@ pub struct Global {
     #[arg(long, global = true, value_name = "SIZE", value_parser = upload, help_heading = NETWORK)]
     #[arg(hide_short_help = true)]
     pub upload: Option<u64>,
-    /// Use at most SIZE of disk space for other people's jobs [default: 10GiB]
+    /// Use at most SIZE of disk space for other people's jobs
     ///
     /// In a public swarm, each person gets at most half of the space that the others leave. In a
     /// private one, the default is half of the free space, if that is more.
     ///
     /// When the space is full, essaim deletes the files that have not been used for the longest
     /// time.
-    #[arg(long, global = true, value_name = "SIZE", value_parser = bytes)]
+    #[arg(long, global = true, value_name = "SIZE", default_value = "10GiB", value_parser = bytes)]
     #[arg(help_heading = NETWORK, hide_short_help = true)]
-    pub disk: Option<u64>,
+    pub disk: u64,
+    /// True if `disk` was given, on the command line or in the settings file.
+    #[arg(skip)]
+    pub is_disk_chosen: bool,
     /// On Windows and macOS, lend cores to a public swarm, too
     ///
     /// These systems do not confine essaim's sandbox processes. If a stranger's program broke out of

@@ -75,7 +75,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
         }
     };
     let is_private = matches.get_one("swarm").is_some_and(SwarmName::is_private);
-    if is_private && !config.has("run", "trust") {
+    if is_private && !config.has(Some("run"), "trust") {
         let own = |run: clap::Command| run.mut_arg("trust", |trust| trust.default_value("own"));
         defaults = defaults.mut_subcommand("run", own);
     }
@@ -86,11 +86,14 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
     let is_join = matches!(matches.subcommand_name(), Some("join" | "service"));
     let of_join = if is_join { Typed::of(&command, &matches) } else { Typed::default() };
     let peers_from = matches.value_source("peers");
+    let is_disk_chosen =
+        matches.value_source("disk") != Some(ValueSource::DefaultValue) || config.has(None, "disk");
     let swarm_file =
         matches.get_raw("swarm").and_then(|mut words| words.next_back()).map(PathBuf::from);
     let mut cli = Cli::from_arg_matches_mut(&mut matches)?;
     cli.global.swarm_file = swarm_file.filter(|file| file.is_file());
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
+    cli.global.is_disk_chosen = is_disk_chosen;
     let run = match &mut cli.command {
         Command::Run(run) => Some(run),
         Command::Bench(bench) => bench.own.as_mut().map(|Own::Run(run)| run),

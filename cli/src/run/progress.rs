@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Diagnostic;
-use essaim_run::{JobView, summary};
+use essaim_run::{JobView, preparation, summary};
 use indicatif::ProgressBar;
 use serde_json::json;
 
@@ -130,7 +130,7 @@ impl ProgressView {
             slowed if slowed >= working => text += ", busy with other things",
             slowed => text += &format!(", {slowed} of them busy with other things"),
         }
-        if let Some(doing) = delays.preparation() {
+        if let Some(doing) = preparation(delays) {
             text +=
                 &format!(", {} getting ready: {doing}", count(delays.preparing() as u64, "peer"));
         }
