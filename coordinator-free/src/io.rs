@@ -109,6 +109,8 @@ pub enum Input {
     Author(NodeId),
     /// The author cancels the job. Only the author's member receives this.
     Cancel,
+    /// No member can get the input of a chunk any more, so the author ends the job with this failure.
+    Unobtainable(ChunkIndex, FailureNote),
     /// This node leaves the job. It takes no more chunks, hands back those that it has not started,
     /// and ends (with [`Reason::Done`]) when all that it has run is sealed. The author's member
     /// stays, and only lends no more threads.

@@ -201,8 +201,8 @@ pub struct Inputs {
     files: Mutex<Files>,
     /// Folder of the job.
     dir: PathBuf,
-    /// [Fault](Inputs::fault) of the first input of which a piece could not be sent.
-    unsendable: OnceLock<String>,
+    /// [Fault](Inputs::fault) of the first input of which a piece could not be sent, and a chunk that needs it.
+    unsendable: OnceLock<(u32, String)>,
 }
 
 impl Inputs {
@@ -284,7 +284,15 @@ impl Inputs {
         if self.unsendable.get().is_none()
             && let Some(fault) = self.fault(id)
         {
-            self.unsendable.get_or_init(|| fault);
+            // All chunks need a data file.
+            let mut needy = None;
+            let _ = self.for_each_chunk(
+                |_| true,
+                |chunk, blobs| {
+                    needy = needy.or(blobs.iter().any(|it| it.id == *id).then_some(chunk));
+                },
+            );
+            self.unsendable.get_or_init(|| (needy.unwrap_or(0), fault));
         }
     }
 
@@ -366,9 +374,9 @@ pub impl Inputs {
         Ok(())
     }
 
-    /// Describes an input file that was found changed while it was being sent.
-    fn changed_file(&self) -> Option<&str> {
-        self.unsendable.get().map(String::as_str)
+    /// Describes an input file that was found changed while it was being sent, behind a chunk that needs it.
+    fn changed_file(&self) -> Option<(u32, &str)> {
+        self.unsendable.get().map(|(chunk, fault)| (*chunk, fault.as_str()))
     }
 
     /// Returns the hashes of the home in which the job is.

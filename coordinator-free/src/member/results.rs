@@ -369,6 +369,13 @@ impl Member {
         self.end(reason, Some(close));
     }
 
+    /// Ends the job because of a failure on the author's own machine.
+    pub(super) fn fail_here(&mut self, chunk: ChunkIndex, note: FailureNote) {
+        let worker = self.ctx.config.me;
+        self.ctx.notify(Notice::Failed { chunk, worker, note, retried: false });
+        self.close(Reason::Failed);
+    }
+
     /// Handles chunks that have failed at every member and have waited too long for a new one.
     pub(super) fn look_after_failures(&mut self) {
         let Some(author) = &mut self.author else { return };

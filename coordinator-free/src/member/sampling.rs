@@ -120,9 +120,7 @@ impl Member {
             let hint = format!("--wrong-below needs this machine's own run of it\n{}", note.hint);
             let hint = hint.trim_end();
             let note = FailureNote::new(note.kind, note.message.as_str(), hint);
-            let worker = self.ctx.config.me;
-            self.ctx.notify(Notice::Failed { chunk, worker, note, retried: false });
-            self.close(Reason::Failed);
+            self.fail_here(chunk, note);
         }
     }
 }

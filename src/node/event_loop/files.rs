@@ -6,8 +6,9 @@
 
 use std::sync::Arc;
 
+use coordinator_free::io::Input;
 use essaim_base::blob::HEAVY_BYTES;
-use essaim_jobs::{BlobRef, Diagnostic, JobId, NodeId, bounds};
+use essaim_jobs::{BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, NodeId, bounds};
 use essaim_net::HandleExt;
 use essaim_store::{BlobsExt, InputsExt};
 use essaim_worker::{ProgramSpec, Request};
@@ -90,14 +91,16 @@ pub(super) fn on_gained(ctx: &mut Context, number: u32, blobs: Vec<BlobRef>) {
     });
 }
 
-/// Returns the jobs of this node's user that must end, since an input has changed while it was being sent.
-pub(super) fn with_changed_input(ctx: &mut Context) -> Vec<JobId> {
+/// Ends the jobs of this node's user of which an input has changed while it was being sent.
+pub(super) fn fail_changed(ctx: &mut Context) {
     let changed = |state: &mut JobState| {
-        let author = state.author.as_mut().filter(|author| author.trouble.is_none())?;
-        author.trouble = Some(Diagnostic::new(author.inputs.changed_file()?, HINT).inline());
-        Some(state.location.job)
+        let (chunk, message) = state.author.as_ref()?.inputs.changed_file()?;
+        let note = FailureNote::new(FailureKind::InputMissing, message, HINT);
+        Some((state.location.job, Input::Unobtainable(ChunkIndex(chunk), note)))
     };
-    ctx.jobs.states_mut().filter_map(changed).collect()
+    for (job, failure) in ctx.jobs.states_mut().filter_map(changed).collect::<Vec<_>>() {
+        ctx.input(job, failure);
+    }
 }
 
 /// Stores which nodes hold which blobs, for the next node in this home.

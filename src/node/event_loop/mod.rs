@@ -336,9 +336,7 @@ impl EventLoop {
         if self.ctx.peers.count() > 0 {
             self.announcer.repeat_unheard(&self.ctx).await;
         }
-        for job in files::with_changed_input(&mut self.ctx) {
-            self.end(job, None, None).await;
-        }
+        files::fail_changed(&mut self.ctx);
         kept::limit(&mut self.ctx);
         self.cores.share_threads(&mut self.ctx, &self.accounts);
         self.tabs.publish(&mut self.ctx);

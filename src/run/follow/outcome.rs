@@ -104,11 +104,7 @@ fn attach_commands(course: &Course) -> String {
 fn left(course: &Course, service: &Service) -> Error {
     let total = course.open_total();
     if let Some(trouble) = total.trouble {
-        // Trouble other than a full disk has the form of `Diagnostic::inline`.
-        return match trouble.rsplit_once("; hint: ") {
-            Some((message, hint)) => Error::new(message, hint),
-            None => needs_space(trouble, course),
-        };
+        return needs_space(trouble, course);
     }
     let unread = if course.is_partial() { "the rest of the input was not read" } else { "" };
     let Some(first) = course.opened().next() else {
