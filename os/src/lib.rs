@@ -24,9 +24,9 @@ pub mod file {
 
     pub use crate::system::file::{
         allow_holes, bytes_on_disk, copy_range, free_bytes, identify, identify_open, is_device,
-        is_executable, is_of_this_process, is_pipe, is_regular, lock_holder, open_shared,
-        read_within, remove_folder, rename, set_executable, stamp, successor, symlink, sync,
-        sync_open, touched, try_lock, try_lock_shared, unlock,
+        is_executable, is_of_this_process, is_pipe, is_regular, lock_holder, make_hole,
+        open_shared, read_within, remove_folder, rename, set_executable, stamp, successor, symlink,
+        sync, sync_open, touched, try_lock, try_lock_shared, uncache, unlock,
     };
     pub use crate::system::names::{
         bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches, with_slashes,
@@ -361,6 +361,16 @@ pub mod machine {
     pub use crate::system::machine::{
         Awake, SERVICES, barrier, busy_times, load_per_core, loopback_id, on_battery, processor,
     };
+
+    /// True if the processor has instructions for AES.
+    pub fn has_aes() -> bool {
+        #[cfg(target_arch = "x86_64")]
+        return std::arch::is_x86_feature_detected!("aes");
+        #[cfg(target_arch = "aarch64")]
+        return std::arch::is_aarch64_feature_detected!("aes");
+        #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+        false
+    }
 
     /// Program that starts services.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]

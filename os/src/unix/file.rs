@@ -107,6 +107,25 @@ pub fn copy_range(from: &File, at: u64, to: &File, len: u64) -> u64 {
     next - at
 }
 
+/// Frees the space of `len` needless bytes of a file, from offset `at` on, if the disk can do so.
+#[cfg_attr(not(linux), allow(unused_variables, reason = "only Linux has the call"))]
+pub fn make_hole(file: &File, at: u64, len: u64) {
+    #[cfg(linux)]
+    {
+        use rustix::fs::{FallocateFlags as Flags, fallocate};
+        let _ = fallocate(file, Flags::PUNCH_HOLE | Flags::KEEP_SIZE, at, len);
+    }
+}
+
+/// Tells the system that `len` bytes of a file, from offset `at` on, need not stay in memory.
+#[cfg_attr(not(linux), allow(unused_variables, reason = "only Linux takes the advice"))]
+pub fn uncache(file: &File, at: u64, len: u64) {
+    #[cfg(linux)]
+    if let len @ Some(_) = std::num::NonZero::new(len) {
+        let _ = rustix::fs::fadvise(file, at, len, rustix::fs::Advice::DontNeed);
+    }
+}
+
 /// Does nothing: the parts of a file that were never written occupy no space in any case.
 pub fn allow_holes(_file: &File) {}
 

@@ -300,6 +300,12 @@ pub fn touched(about: &Metadata) -> SystemTime {
     about.modified().unwrap_or(UNIX_EPOCH)
 }
 
+/// Does nothing: the bytes keep their space.
+pub fn make_hole(_file: &File, _at: u64, _len: u64) {}
+
+/// Does nothing: the system chooses what stays in memory.
+pub fn uncache(_file: &File, _at: u64, _len: u64) {}
+
 /// Returns 0: the caller copies all bytes.
 pub fn copy_range(_from: &File, _at: u64, _to: &File, _len: u64) -> u64 {
     0

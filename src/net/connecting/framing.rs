@@ -13,9 +13,11 @@ use tokio::time::timeout;
 
 use crate::tuning::TRANSFERS;
 
-/// Number of bytes read from or written to a stream in one step. The memory of an arriving body
-/// grows by this number.
+/// Number of bytes read from a stream in one step. The memory of an arriving body grows by this number.
 const STEP: usize = 64 << 10;
+/// Number of bytes written in one step. The peer gets nothing of them before the last has arrived, which
+/// takes half a second at 256 kbit/s.
+const WRITTEN: usize = 16 << 10;
 
 /// Total size of a blob's encoded hash and length, in bytes.
 pub const BLOB_REF_BYTES: usize = 40;
@@ -81,13 +83,21 @@ pub async fn read_body(
 /// Writes all `bytes` to a stream, and fails if the stream stalls. A slow stream is no error as
 /// long as no write exceeds the stall timeout.
 pub async fn write_all(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
-    for part in bytes.chunks(STEP) {
-        let mut at = 0;
-        while at < part.len() {
-            match with_stall_timeout(stream.write(&part[at..])).await? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                n => at += n,
-            }
+    for part in bytes.chunks(WRITTEN) {
+        write_at_once(stream, part).await?;
+    }
+    Ok(())
+}
+
+/// Writes as [`write_all`] does, but in as few steps as the stream allows. That suits a fast line only.
+pub async fn write_at_once(
+    stream: &mut (impl AsyncWrite + Unpin),
+    mut bytes: &[u8],
+) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match with_stall_timeout(stream.write(bytes)).await? {
+            0 => return Err(io::ErrorKind::WriteZero.into()),
+            n => bytes = &bytes[n..],
         }
     }
     Ok(())

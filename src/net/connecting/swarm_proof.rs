@@ -33,8 +33,10 @@ use tokio::time::timeout;
 
 use super::framing::{read_untimed, send_untimed};
 use super::membership::Membership;
+use super::multiplexer::Yamux;
 use super::nat::OwnPort;
 use super::ordered::{Heard, Ordered};
+use super::tls::Encryption;
 use crate::limits;
 use crate::naming::pass::Edition;
 use crate::naming::swarm_key::Purpose;
@@ -62,14 +64,16 @@ pub fn transport(
     let mut streams = yamux::Config::default();
     streams.set_max_num_streams(limits::STREAMS_PER_CONNECTION);
     let circuits = circuits.map_or_else(OptionalTransport::none, OptionalTransport::some);
-    let tcp = circuits
-        .or_transport(tcp::tokio::Transport::new(tcp::Config::default().nodelay(true)))
+    let relayed =
+        circuits.upgrade(Version::V1Lazy).authenticate(noise::Config::new(key)?).multiplex(streams);
+    let direct = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
         .upgrade(Version::V1Lazy)
-        .authenticate(noise::Config::new(key)?)
-        .multiplex(streams)
-        .map(move |(peer, muxer), _| {
-            (peer, StreamMuxerBox::new(Ordered::new(StreamMuxerBox::new(muxer), peer, heard)))
-        });
+        .authenticate(Encryption::new(key)?)
+        .multiplex(Yamux);
+    let tcp = relayed.boxed().or_transport(direct.boxed()).map(move |connected, _| {
+        let (peer, muxer) = connected.into_inner();
+        (peer, StreamMuxerBox::new(Ordered::new(muxer, peer, heard)))
+    });
     let mut config = quic::Config::new(key);
     config.max_idle_timeout = CONNECTIONS.silence.as_millis() as u32;
     config.keep_alive_interval = CONNECTIONS.keep_alive;

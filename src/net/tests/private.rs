@@ -12,11 +12,11 @@ use libp2p::core::Endpoint;
 use libp2p::core::muxing::{StreamMuxer, StreamMuxerBox, SubstreamBox};
 use libp2p::core::transport::{Boxed, DialOpts, PortUse};
 use libp2p::identity::Keypair;
-use libp2p::kad::{self, QueryResult, store::MemoryStore};
+use libp2p::kad::store::MemoryStore;
+use libp2p::kad::{self, QueryResult};
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::{NetworkBehaviour, SwarmEvent};
-use libp2p::{PeerId, StreamProtocol, SwarmBuilder, Transport};
-use libp2p::{identify, noise, ping, tcp, yamux};
+use libp2p::{PeerId, StreamProtocol, SwarmBuilder, Transport, identify, noise, ping, tcp, yamux};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 
@@ -152,7 +152,8 @@ async fn a_port_scanner_learns_nothing() {
     let (tcp, quic) = (Node::new(tcp).await, Node::new(quic).await);
     let scans = [&b"GET / HTTP/1.1\r\n\r\n"[..], b"SSH-2.0-scanner\r\n", &[0; 100], &[255; 100]];
     // The node offers encryption to libp2p clients.
-    let noise = [HEADER, b"\x09\x07/noise\n\n"].concat();
+    let tls = if essaim_os::machine::has_aes() { &b"\x15\x0b/tls/1.0.0\n"[..] } else { b"\x09" };
+    let noise = [HEADER, tls, b"\x07/noise\n\n"].concat();
     for (words, expected) in
         scans.map(|words| (words, &b""[..])).into_iter().chain([(LIST, &*noise)])
     {

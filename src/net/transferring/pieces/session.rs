@@ -6,8 +6,10 @@
 //! messages between them; the last part has a kind of its own, and another one if the piece is
 //! compressed.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use blob_exchange::{Input, Layout, MESSAGE_BYTES, Message};
 use bytes::Bytes;
@@ -22,6 +24,7 @@ use tokio::time::Instant;
 
 use crate::connecting::framing::{
     decode_blob_ref, encode_blob_ref, read_array, read_body, read_head, send, with_stall_timeout,
+    write_at_once,
 };
 use crate::limits;
 use crate::naming::peer_names::span;
@@ -34,6 +37,12 @@ const MESSAGE: u8 = 0;
 const PART: u8 = 1;
 const LAST: u8 = 2;
 const LAST_PACKED: u8 = 3;
+/// Length of the parts that this node sends, in bytes. With its head, one takes two writes.
+const SENT_PART: usize = limits::PART - 9;
+/// Number of pieces that are sent as they are after one that could not be compressed.
+const UNTRIED: u32 = 15;
+/// Number of pieces that a fast line carries within a time. It gets each piece with one write.
+const FAST: (usize, Duration) = (16, Duration::from_secs(1));
 
 /// Sends a peer a proposal to exchange a blob. Returns an error if the peer declines.
 pub(super) async fn propose(stream: &mut Stream, name: BlobRef) -> io::Result<()> {
@@ -150,8 +159,10 @@ impl SessionContext {
     }
 
     async fn read(&self, stream: impl AsyncRead + Unpin) -> io::Result<()> {
-        let mut stream = BufReader::with_capacity(limits::PART, stream);
+        // Parts pass the buffer by.
+        let mut stream = BufReader::with_capacity(512, stream);
         let mut arriving: Option<(u32, Vec<u8>)> = None;
+        let mut reported = (0, Instant::now());
         // Between frames a peer may be silent for any time. The exchange closes idle sessions.
         while let Some([kind, len @ ..]) = read_head::<5>(&mut stream).await? {
             let len = u32::from_be_bytes(len);
@@ -170,7 +181,14 @@ impl SessionContext {
                             "a part of another piece, or a piece that is too long",
                         ));
                     }
-                    self.read_part(&mut stream, bytes, len).await?;
+                    if bytes.is_empty() {
+                        reported = (0, Instant::now());
+                    } else {
+                        bytes.reserve_exact(encoded_most(&self.layout) - bytes.len());
+                    }
+                    // The first part tells the peer's latency.
+                    let is_told = bytes.is_empty() || kind != PART;
+                    self.read_part(&mut stream, bytes, (len, is_told), &mut reported).await?;
                     if let Some((piece, bytes)) = arriving.take_if(|_| kind != PART) {
                         self.store(piece, bytes, kind == LAST_PACKED).await?;
                     }
@@ -183,28 +201,29 @@ impl SessionContext {
 
     /// Reads a part of a blob piece from the peer, and reports the progress. These reports keep a
     /// slow peer from counting as silent. They are limited in rate, because there are thousands of
-    /// small reads per second.
+    /// small reads per second: the end of a part is reported only if it `is_told`. `reported` has the
+    /// length of the piece at the latest report, and its time.
     async fn read_part(
         &self,
         stream: &mut (impl AsyncRead + Unpin),
         bytes: &mut Vec<u8>,
-        len: usize,
+        (len, is_told): (usize, bool),
+        reported: &mut (usize, Instant),
     ) -> io::Result<()> {
-        let end = bytes.len() + len;
-        let (mut at, mut reported) = (bytes.len(), (bytes.len(), Instant::now()));
+        let (mut at, end) = (bytes.len(), bytes.len() + len);
         bytes.resize(end, 0);
         while at < end {
             match with_stall_timeout(stream.read(&mut bytes[at..])).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 n => at += n,
             }
-            if at == end || reported.1.elapsed() >= TRANSFERS.progress_interval {
+            if at == end && is_told || reported.1.elapsed() >= TRANSFERS.progress_interval {
                 self.tell(Input::BytesReceived {
                     from: self.peer,
                     bytes: (at - reported.0) as u64,
                 })
                 .await?;
-                reported = (at, Instant::now());
+                *reported = (at, Instant::now());
             }
         }
         Ok(())
@@ -235,14 +254,18 @@ impl SessionContext {
         }
     }
 
-    /// Returns a piece as it is to be sent, and the kind of its last part.
-    async fn pack(&self, piece: Bytes) -> io::Result<(Bytes, u8)> {
-        if !self.packer.is_reader(&self.peer) || !self.packer.has_time() {
+    /// Returns a piece as it is to be sent, and the kind of its last part. `untried` counts the next pieces
+    /// that are not compressed.
+    async fn pack(&self, piece: Bytes, untried: &mut u32) -> io::Result<(Bytes, u8)> {
+        if *untried > 0 || !self.packer.is_reader(&self.peer) || !self.packer.has_time() {
+            *untried = untried.saturating_sub(1);
             return Ok((piece, LAST));
         }
         let packer = self.packer.clone();
         let pack = move || packer.pack(&piece).map_or((piece, LAST), |it| (it, LAST_PACKED));
-        spawn_blocking(pack).await.map_err(io::Error::other)
+        let (piece, last) = spawn_blocking(pack).await.map_err(io::Error::other)?;
+        *untried = if last == LAST && self.packer.has_time() { UNTRIED } else { 0 };
+        Ok((piece, last))
     }
 
     async fn write(
@@ -255,6 +278,7 @@ impl SessionContext {
         if accept {
             send(&mut stream, &[1]).await?;
         }
+        let (mut untried, mut sent_at) = (0, VecDeque::<Instant>::new());
         loop {
             tokio::select! {
                 biased;
@@ -263,10 +287,12 @@ impl SessionContext {
                     None => return with_stall_timeout(stream.close()).await,
                 },
                 Some((piece, bytes)) = pieces_out.recv() => {
-                    let (bytes, last) = self.pack(bytes).await?;
-                    let parts = bytes.len().div_ceil(limits::PART);
-                    for (at, part) in bytes.chunks(limits::PART).enumerate() {
-                        let mut permit = std::pin::pin!(self.upload.acquire(part.len()));
+                    let (bytes, last) = self.pack(bytes, &mut untried).await?;
+                    let oldest = (sent_at.len() == FAST.0).then(|| sent_at.pop_front()).flatten();
+                    let is_fast = oldest.is_some_and(|at| at.elapsed() < FAST.1) && !self.upload.is_limited;
+                    let step = if is_fast { bytes.len() } else { SENT_PART };
+                    for (at, parts) in (1..).zip(bytes.chunks(step)) {
+                        let mut permit = std::pin::pin!(self.upload.acquire(parts.len()));
                         loop {
                             tokio::select! {
                                 biased;
@@ -274,9 +300,13 @@ impl SessionContext {
                                 () = &mut permit => break,
                             }
                         }
-                        let kind = if at + 1 == parts { last } else { PART };
-                        write_frame(&mut stream, kind, &[&piece.to_be_bytes(), part]).await?;
+                        let frames = frames(piece, parts, if at * step >= bytes.len() { last } else { PART });
+                        if is_fast {
+                            write_at_once(&mut stream, &frames).await?;
+                        }
+                        send(&mut stream, if is_fast { &[] } else { &frames }).await?;
                     }
+                    sent_at.push_back(Instant::now());
                     self.tell(Input::PieceSent { to: self.peer, piece, sent: true }).await?;
                 }
             }
@@ -307,23 +337,31 @@ pub async fn decode_session(stream: &[u8], pieces: Arc<dyn Pieces>) -> usize {
 }
 
 async fn write_message(stream: &mut WriteHalf<Stream>, message: &Message) -> io::Result<()> {
-    write_frame(stream, MESSAGE, &[&encode(message)]).await
+    let mut frame = Vec::new();
+    add_frame(&mut frame, MESSAGE, &[&encode(message)]);
+    send(stream, &frame).await
 }
 
-/// Writes a frame to a peer, and fails if the stream stalls. A slow stream is no error as long as
-/// no write exceeds the stall timeout.
-async fn write_frame(
-    stream: &mut WriteHalf<Stream>,
-    kind: u8,
-    content: &[&[u8]],
-) -> io::Result<()> {
+/// Returns the frames with some bytes of a piece. `last` is the kind of the last frame.
+fn frames(piece: u32, bytes: &[u8], last: u8) -> Vec<u8> {
+    let count = bytes.len().div_ceil(SENT_PART);
+    let mut frames = Vec::with_capacity(count * limits::PART);
+    for (at, part) in (1..).zip(bytes.chunks(SENT_PART)) {
+        add_frame(
+            &mut frames,
+            if at == count { last } else { PART },
+            &[&piece.to_be_bytes(), part],
+        );
+    }
+    frames
+}
+
+fn add_frame(to: &mut Vec<u8>, kind: u8, content: &[&[u8]]) {
     let len: usize = content.iter().map(|bytes| bytes.len()).sum();
-    let mut bytes = Vec::with_capacity(5 + len);
-    bytes.push(kind);
+    to.push(kind);
     // The length is bounded by the limits of messages and parts.
-    bytes.extend_from_slice(&(len as u32).to_be_bytes());
-    content.iter().for_each(|content| bytes.extend_from_slice(content));
-    send(stream, &bytes).await
+    to.extend_from_slice(&(len as u32).to_be_bytes());
+    content.iter().for_each(|content| to.extend_from_slice(content));
 }
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
