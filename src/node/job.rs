@@ -13,9 +13,7 @@ use essaim_jobs::{
     AuthorId, BlobId, BlobRef, ChunkIndex, ChunkSet, FailureKind, JobId, Keypair, Manifest, NodeId,
     Signed,
 };
-use essaim_store::{
-    BlobCacheExt, CachedBlob, FatalFailure, Inputs, Outputs, OutputsExt, RunsExt, SealedChunk,
-};
+use essaim_store::{CachedBlob, FatalFailure, Inputs, Outputs, OutputsExt, RunsExt, SealedChunk};
 use essaim_worker::kind;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
@@ -260,8 +258,7 @@ impl AuthorSide {
         self.outputs.seal(chunk.0);
         for name in self.collecting.end(chunk) {
             let outputs = Arc::clone(&self.outputs);
-            // What remains is deleted with the job.
-            tokio::task::spawn_blocking(move || outputs.arriving()?.discard(name));
+            tokio::task::spawn_blocking(move || outputs.discard(name));
         }
     }
 

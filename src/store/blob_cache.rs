@@ -472,10 +472,4 @@ pub impl BlobCache {
             .filter(|(here, len)| here < len)
             .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
     }
-
-    /// Deletes a blob, unless it is in use. Blocks.
-    fn discard(&self, name: BlobRef) -> io::Result<()> {
-        let mut state = self.state.locked();
-        if state.in_use(name).is_some() { Ok(()) } else { self.remove_files(&mut state, name) }
-    }
 }

@@ -2,10 +2,9 @@
 //! author.
 
 use std::io;
-use std::sync::Weak;
+use std::sync::{OnceLock, Weak};
 
 use bao_tree::io::outboard::PostOrderOutboard;
-use bao_tree::io::sync::ReadAt;
 use blob_exchange::Layout;
 use bytes::Bytes;
 use essaim_base::blob::{Blob, PieceError, Pieces};
@@ -21,6 +20,8 @@ pub struct CompleteBlob {
     blob: Blob,
     /// Inner nodes of the tree, in post-order.
     hashes: Blob,
+    /// Place in which the tree is saved, if it is, and the tree that has replaced it after an error.
+    saved: Option<(Hashes, OnceLock<Option<Blob>>)>,
     /// Inputs of the jobs that are told if the bytes are no longer those of the name.
     pub(super) jobs: Vec<Weak<Inputs>>,
 }
@@ -40,13 +41,8 @@ impl CompleteBlob {
         if hash_tree::in_post_order(&blob, &mut hashes)? != name {
             return Err(other());
         }
-        Ok(CompleteBlob {
-            name,
-            layout,
-            blob,
-            hashes: Blob::Memory(hashes.into()),
-            jobs: Vec::new(),
-        })
+        let hashes = Blob::Memory(hashes.into());
+        Ok(CompleteBlob { name, layout, blob, hashes, saved: None, jobs: Vec::new() })
     }
 
     /// Returns a blob with its saved tree. Without one, the tree is computed, and saved if it is too
@@ -58,7 +54,15 @@ impl CompleteBlob {
             None if name.len <= bounds::BLOB_BYTES => return CompleteBlob::new(name, blob).ok(),
             None => saved.save_tree(&blob).ok().and_then(|_| saved.tree(name))?,
         };
-        Some(CompleteBlob { name, layout, blob, hashes, jobs: Vec::new() })
+        let saved = Some((saved.clone(), OnceLock::new()));
+        Some(CompleteBlob { name, layout, blob, hashes, saved, jobs: Vec::new() })
+    }
+
+    /// Computes a saved tree again, once. Returns none if the bytes have changed, and not the tree.
+    fn mended_tree(&self) -> Option<&Blob> {
+        let (saved, mended) = self.saved.as_ref()?;
+        let mend = || saved.save_tree(&self.blob).ok().filter(|name| *name == self.name);
+        mended.get_or_init(|| saved.tree(mend()?)).as_ref()
     }
 }
 
@@ -77,8 +81,12 @@ impl Pieces for CompleteBlob {
 
     fn encode(&self, piece: u32) -> io::Result<Bytes> {
         let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
-        let hashes = PostOrderOutboard { root, tree, data: At(&self.hashes) };
-        let encoded = hash_tree::encode(&self.layout, piece, At(&self.blob), hashes);
+        let with = |hashes: &Blob| {
+            let hashes = PostOrderOutboard { root, tree, data: hash_tree::At(hashes) };
+            hash_tree::encode(&self.layout, piece, &self.blob, hashes)
+        };
+        let encoded =
+            with(&self.hashes).or_else(|error| self.mended_tree().map_or(Err(error), with));
         encoded.map(Bytes::from).inspect_err(|_| {
             self.jobs.iter().filter_map(Weak::upgrade).for_each(|it| it.note_change(&self.name.id));
         })
@@ -87,14 +95,5 @@ impl Pieces for CompleteBlob {
     fn write(&self, _: u32, _: &[u8]) -> Result<(), PieceError> {
         // Every piece is here already.
         Ok(())
-    }
-}
-
-/// Reads a blob at any offset.
-struct At<'a>(&'a Blob);
-
-impl ReadAt for At<'_> {
-    fn read_at(&self, at: u64, into: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(into, at)
     }
 }

@@ -463,6 +463,11 @@ pub impl Draft {
         self.hashes.name(&Blob::File { file: Arc::clone(file), offset: 0, len })
     }
 
+    /// Does the work of [`DraftExt::name_of`] for many files at once, where it can be remembered.
+    fn prepare_names(&self, paths: &[&Path]) {
+        self.hashes.prepare(paths);
+    }
+
     /// Stores how the input was cut. A chunk that exceeds a limit then does not end the job, since
     /// the reader of the outputs divides it.
     fn set_cutting(&mut self, cutting: Vec<u8>) {

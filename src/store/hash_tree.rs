@@ -49,6 +49,15 @@ fn reader(blob: &Blob) -> impl Read {
     BufReader::with_capacity(PIECE, Reader(blob, 0))
 }
 
+/// Reads a blob at any offset.
+pub(super) struct At<'a>(pub &'a Blob);
+
+impl ReadAt for At<'_> {
+    fn read_at(&self, at: u64, into: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(into, at)
+    }
+}
+
 pub(super) fn root(name: BlobRef) -> Hash {
     Hash::from_bytes(name.id.0)
 }
@@ -65,11 +74,11 @@ fn chunks(layout: &Layout, piece: u32) -> ChunkRanges {
 pub(super) fn encode(
     layout: &Layout,
     piece: u32,
-    data: impl ReadAt,
+    data: &Blob,
     hashes: impl Outboard,
 ) -> io::Result<Vec<u8>> {
     let mut encoded = Vec::with_capacity(encoded_most(layout));
-    encode_ranges_validated(data, hashes, &chunks(layout, piece), &mut encoded)
+    encode_ranges_validated(At(data), hashes, &chunks(layout, piece), &mut encoded)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     Ok(encoded)
 }

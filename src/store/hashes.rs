@@ -15,6 +15,7 @@ use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
 use essaim_jobs::{BlobRef, decode, encode};
 use essaim_os::file::{Stamp, identify_open, persist, stamp};
+use rayon::prelude::*;
 use tempfile::NamedTempFile;
 
 use super::layout::HASHES;
@@ -25,6 +26,8 @@ use super::{PartialBlob, hash_tree};
 const TICK: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 /// Time after which a record or a tree is deleted if nothing has used it.
 const UNUSED: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Maximum number of files that are read at a time. More would only let a disk seek.
+const READERS: usize = 4;
 /// Name of the file with the encoded holders of blobs.
 const HOLDERS: &str = "holders";
 
@@ -72,6 +75,22 @@ impl Hashes {
             let _ = private_files::write(&record, &encode(&(before, name)));
         }
         Ok(name)
+    }
+
+    /// Hashes the heavy ones among some files on several cores, so that [`Hashes::name`] finds their records.
+    pub(super) fn prepare(&self, paths: &[&Path]) {
+        let can_be_recorded = |about: fs::Metadata| {
+            about.is_file() && about.len() >= HEAVY_BYTES && stamp(&about).changed.is_some()
+        };
+        let hash = |path: &&Path| {
+            let file = Arc::new(File::open(path)?);
+            self.name(&Blob::File { len: file.metadata()?.len(), file, offset: 0 })
+        };
+        // Whoever needs the hash of a file reports its error.
+        let heavy = paths.par_iter().with_min_len(paths.len().div_ceil(READERS));
+        heavy
+            .filter(|path| fs::metadata(path).is_ok_and(can_be_recorded))
+            .for_each(|it| _ = hash(it));
     }
 
     /// Returns the hash tree of a blob in post-order, if it was saved.
@@ -154,9 +173,22 @@ fn settled(file: &File) -> Option<Stamp> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+    use essaim_base::blob::Pieces;
     use essaim_os::file::AtOffset;
 
     use super::*;
+    use crate::CompleteBlob;
+
+    #[test]
+    fn a_damaged_tree_is_computed_again() {
+        let home = tempfile::tempdir().unwrap();
+        let (hashes, blob) = (Hashes::of(home.path()), Blob::Memory(vec![1; 1 << 20].into()));
+        let name = hashes.save_tree(&blob).unwrap();
+        let piece = || CompleteBlob::with(&hashes, name, blob.clone()).unwrap().encode(0).unwrap();
+        let (right, tree) = (piece(), fs::read(hashes.tree_path(name)).unwrap());
+        fs::write(hashes.tree_path(name), vec![0; tree.len()]).unwrap();
+        assert!(piece() == right && fs::read(hashes.tree_path(name)).unwrap() == tree);
+    }
 
     #[test]
     fn an_unchanged_file_is_not_read_again_and_a_changed_one_is_whatever_its_time() {

@@ -71,7 +71,7 @@ pub(super) const NAMES: [&str; 22] = [
 
 /// Name of the file with the outputs in a job's folder.
 pub(super) const OUTPUTS: &str = "outputs";
-/// Name of the folder in a job's folder for the heavy outputs that are being fetched.
+/// Name of the folder in a job's folder for the hashes of the heavy outputs that are being fetched.
 pub(super) const ARRIVING: &str = "arriving";
 /// Name of the file that contains the seed of the author's key. The file exists only if the job was
 /// submitted with another key than the home's own.

@@ -4,6 +4,7 @@
 #![cfg_attr(not(test), warn(clippy::disallowed_types))]
 
 mod account;
+mod arriving;
 mod backup;
 mod blob_cache;
 mod blobs;

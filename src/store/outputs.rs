@@ -12,13 +12,14 @@ use easy_ext::ext;
 use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
-use essaim_jobs::{IntervalSet, JobId, NodeId};
+use essaim_jobs::{BlobRef, IntervalSet, JobId, NodeId};
 use essaim_os::file::AtOffset;
 
-use super::layout::{ARRIVING, OUTPUTS};
+use super::arriving::Arriving;
+use super::layout::OUTPUTS;
 use super::output_index::{IndexPart, Output, OutputEntry, OutputIndex, OutputState, Workers};
 use super::rows::{Batch, BatchDigest, Placed};
-use super::{BlobCache, BlobCacheExt, Runs, SealedOutput, Store, StoreError, result_cache};
+use super::{PartialBlob, Runs, SealedOutput, Store, StoreError, result_cache};
 
 /// Description of a chunk whose output is final.
 #[derive(Clone, Copy, Debug)]
@@ -69,8 +70,8 @@ pub struct Outputs {
     /// True if later jobs may reuse the outputs.
     cacheable: bool,
     runs: Runs,
-    /// Heavy outputs that are on their way, once there has been one.
-    arriving: Mutex<Option<Arc<BlobCache>>>,
+    /// Heavy outputs that are on their way. Whoever locks both takes this before the index.
+    arriving: Mutex<Arriving>,
     index: Mutex<OutputIndex>,
     changed: Condvar,
 }
@@ -89,8 +90,15 @@ impl Outputs {
     ) -> Result<Outputs, StoreError> {
         let file = private_files::options().create(true).truncate(false).open(dir.join(OUTPUTS))?;
         let file = Arc::new(file);
-        let outputs = Outputs::on(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
+        let mut stored = Vec::new();
+        if dir.join(super::layout::ARRIVING).exists() {
+            store.outputs(job, |batch, _| stored.push(batch.offset..batch.end()))?;
+        }
+        let arriving = Arriving::read(dir, &stored)?;
+        let outputs = Outputs::indexed(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
+        outputs.cut(arriving.end())?;
         Ok(Outputs {
+            arriving: Mutex::new(arriving),
             dir: dir.parent().unwrap_or(dir).to_owned(),
             runs: Runs::open(dir),
             ..outputs
@@ -99,6 +107,7 @@ impl Outputs {
 
     /// Opens the stored outputs of a job, and writes new outputs to `disk`. Otherwise works as
     /// [`Outputs::open`] does.
+    #[cfg(test)]
     pub(super) fn on(
         disk: Box<dyn Disk>,
         file: Arc<File>,
@@ -107,9 +116,22 @@ impl Outputs {
         chunks: u32,
     ) -> Result<Outputs, StoreError> {
         let outputs = Outputs::indexed(disk, file, store, job, chunks)?;
-        // Bytes beyond the last recorded batch are remains of an unfinished write.
-        outputs.file.set_len(outputs.index.locked().end)?;
+        outputs.cut(0)?;
         Ok(outputs)
+    }
+
+    /// Removes the remains of an unfinished write: the bytes beyond the last recorded batch, and beyond `least`.
+    fn cut(&self, least: u64) -> io::Result<()> {
+        let mut index = self.index.locked();
+        index.end = index.end.max(least);
+        self.file.set_len(index.end.min(self.file.metadata()?.len()))
+    }
+
+    /// Returns the offset of `len` bytes of the file that nothing else uses.
+    fn reserve(&self, len: u64) -> u64 {
+        let mut index = self.index.locked();
+        index.end += len;
+        index.end - len
     }
 
     /// Opens the outputs that `job` has at this moment, only for reading. The file is not changed,
@@ -248,13 +270,11 @@ impl Outputs {
     /// # Errors
     /// Returns an error if the disk is full, or if the database cannot be used.
     pub fn take(&self, outputs: &[Output]) -> Result<(), StoreError> {
-        let index = self.index.locked();
-        let (offset, number, chunks) = (index.end, index.next, index.entries.len());
-        drop(index);
+        let chunks = self.index.locked().entries.len();
         if let Some(Output { chunk, .. }) = outputs.iter().find(|it| it.chunk as usize >= chunks) {
             return Err(io::Error::other(format!("there is no chunk {chunk}")).into());
         }
-        self.write(offset, number, outputs)
+        self.write(outputs.iter().collect())
     }
 
     /// Queues an output to be written to disk. Returns at once; the thread in [`Outputs::keep`]
@@ -283,14 +303,18 @@ impl Outputs {
             // A sealed output is never replaced.
             outputs
                 .retain(|output| index.entries[output.chunk as usize].state != OutputState::Sealed);
-            let (offset, number) = (index.end, index.next);
             drop(index);
             if outputs.is_empty() {
                 continue;
             }
-            let mut outcome = self.write(offset, number, &outputs);
-            if matches!(&outcome, Err(error) if error.is_full()) && self.clear_result_cache() {
-                outcome = self.write(offset, number, &outputs);
+            let mut outcome = self.write(outputs.iter().collect());
+            // A sync that has failed may have lost bytes, which only a copy writes again.
+            let are_copied = outputs.iter().all(|output| self.place_of(output).is_none());
+            if matches!(&outcome, Err(error) if error.is_full())
+                && are_copied
+                && self.clear_result_cache()
+            {
+                outcome = self.write(outputs.iter().collect());
             }
             let outcome = outcome.map_err(|error| error.at(&self.dir));
             let names = outputs.into_iter().map(|output| (output.chunk, output.worker)).collect();
@@ -304,24 +328,37 @@ impl Outputs {
         stored.is_some_and(|(store, home)| result_cache::forget_all(store, home).unwrap_or(false))
     }
 
-    fn write(&self, offset: u64, number: u32, outputs: &[Output]) -> Result<(), StoreError> {
-        let store = self.store.as_ref().ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
-        let mut batch =
-            Batch { offset, outputs: Vec::with_capacity(outputs.len()), ..Batch::default() };
-        let mut workers = Workers::default();
-        let mut hasher = blake3::Hasher::new();
-        let mut excluded = Vec::new();
-        let mut piece = Vec::new();
-        let mut at = offset;
+    /// Returns the offset of an output that has arrived in the file itself.
+    fn place_of(&self, output: &Output) -> Option<u64> {
+        let Blob::File { file, offset, .. } = &output.bytes else { return None };
+        Arc::ptr_eq(file, &self.file).then_some(*offset)
+    }
+
+    /// Stores outputs. Each that is in the file already is a batch of its own, and the others are appended.
+    fn write(&self, mut outputs: Vec<&Output>) -> Result<(), StoreError> {
+        for output in outputs.extract_if(.., |output| self.place_of(output).is_some()) {
+            let offset = self.place_of(output).unwrap_or_default();
+            let known = self.arriving.locked().at(offset);
+            let hash = known.map_or_else(|| output.bytes.name().map(|name| name.id), Ok)?;
+            self.record(offset, &[output], hash.0)?;
+        }
+        if outputs.is_empty() {
+            return Ok(());
+        }
+        let len = outputs.iter().map(|output| output.bytes.len()).sum();
+        let offset = self.reserve(len);
+        let written = self.copy(offset, &outputs).map_err(StoreError::from);
+        written.and_then(|hash| self.record(offset, &outputs, hash)).inspect_err(|_| {
+            let mut index = self.index.locked();
+            index.end -= if index.end == offset + len { len } else { 0 };
+        })
+    }
+
+    /// Writes outputs to the file, from the offset `at` on. Returns their hash, if they are cacheable.
+    fn copy(&self, mut at: u64, outputs: &[&Output]) -> io::Result<[u8; 32]> {
+        let (mut hasher, mut piece) = (blake3::Hasher::new(), Vec::new());
         for output in outputs {
-            if output.failed {
-                batch.failed.push(batch.outputs.len() as u32);
-            }
-            if output.failed || !output.cacheable {
-                excluded.push(batch.outputs.len() as u32);
-            }
             let len = output.bytes.len();
-            batch.outputs.push((output.chunk, len, workers.number(output.worker)));
             if piece.len() as u64 + len > PIECE as u64 {
                 self.append(&piece, &mut at, &mut hasher)?;
                 piece.clear();
@@ -334,16 +371,33 @@ impl Outputs {
                 piece.extend_from_slice(&output.bytes.read(0, PIECE)?);
             }
         }
-        batch.workers = workers.all;
         self.append(&piece, &mut at, &mut hasher)?;
+        Ok(*hasher.finalize().as_bytes())
+    }
+
+    /// Makes outputs durable that follow each other in the file, from `offset` on, and have this hash.
+    fn record(&self, offset: u64, outputs: &[&Output], hash: [u8; 32]) -> Result<(), StoreError> {
+        let store = self.store.as_ref().ok_or(io::Error::from(io::ErrorKind::Unsupported))?;
+        let mut batch =
+            Batch { offset, outputs: Vec::with_capacity(outputs.len()), ..Batch::default() };
+        let mut workers = Workers::default();
+        let mut excluded = Vec::new();
+        for output in outputs {
+            if output.failed {
+                batch.failed.push(batch.outputs.len() as u32);
+            }
+            if output.failed || !output.cacheable {
+                excluded.push(batch.outputs.len() as u32);
+            }
+            let len = output.bytes.len();
+            batch.outputs.push((output.chunk, len, workers.number(output.worker)));
+        }
+        batch.workers = workers.all;
         self.disk.sync()?;
         self.runs.save(outputs)?;
         let is_of_use = self.cacheable && excluded.len() < outputs.len();
-        let sum = is_of_use.then(|| BatchDigest {
-            hash: *hasher.finalize().as_bytes(),
-            excluded,
-            from_cache: false,
-        });
+        let sum = is_of_use.then_some(BatchDigest { hash, excluded, from_cache: false });
+        let number = self.index.locked().next;
         store.put_outputs(self.job, number, &batch, sum.as_ref())?;
         let mut index = self.index.locked();
         for (output, Placed { chunk, offset, len, .. }) in outputs.iter().zip(batch.placed()) {
@@ -351,11 +405,10 @@ impl Outputs {
             let entry = &mut index.entries[chunk as usize];
             if entry.state != OutputState::Sealed {
                 let (state, from_cache) = (OutputState::Safe, false);
-                let Output { failed, cpu_micros, .. } = *output;
+                let Output { failed, cpu_micros, .. } = **output;
                 *entry = OutputEntry { offset, len, worker, cpu_micros, state, from_cache, failed };
             }
         }
-        index.end = batch.end();
         index.next = number + 1;
         Ok(())
     }
@@ -447,17 +500,22 @@ pub impl Outputs {
         Outputs { runs: Runs::open(dir), ..Outputs::of(Arc::new(file), job, index) }
     }
 
-    /// Returns the place for heavy outputs on their way, whose pieces outlast this process. Blocks.
-    fn arriving(&self) -> io::Result<Arc<BlobCache>> {
-        let mut arriving = self.arriving.locked();
-        let dir = self.runs.dir().ok_or(io::ErrorKind::NotFound)?.join(ARRIVING);
-        let open = || BlobCache::new(&dir, u64::MAX / 4).map(Arc::new);
-        arriving.clone().map_or_else(open, Ok).inspect(|cache| *arriving = Some(Arc::clone(cache)))
+    /// Returns the pieces of a heavy output that have arrived, also in an earlier process, and its bytes once
+    /// all have. Blocks.
+    fn arriving(&self, name: BlobRef) -> io::Result<(Arc<PartialBlob>, Blob)> {
+        let (pieces, offset) = self.arriving.locked().open(name, || self.reserve(name.len))?;
+        pieces.verify();
+        Ok((pieces, Blob::File { file: Arc::clone(&self.file), offset, len: name.len }))
+    }
+
+    /// Forgets the pieces of a heavy output that is stored or needless. Blocks.
+    fn discard(&self, name: BlobRef) {
+        self.arriving.locked().discard(name);
     }
 
     /// Returns the bytes that have arrived of the heavy outputs on their way, and their total length.
     fn arrived(&self) -> (u64, u64) {
-        self.arriving.locked().as_ref().map_or((0, 0), |cache| cache.arriving(None))
+        self.arriving.locked().arrived()
     }
 
     /// Returns the outputs that became final after the first `skipped` ones.

@@ -35,6 +35,8 @@ pub struct PartialBlob {
     layout: Layout,
     /// Paths of the blob's two files, first the bytes and then the hashes.
     pub(super) paths: [PathBuf; 2],
+    /// Offset of the blob in the file with the bytes.
+    offset: u64,
     /// Indices of the stored pieces. Unknown until the files have been read and verified.
     have: OnceLock<Mutex<IntervalSet>>,
     /// State of the file with the bytes when the blob was found complete.
@@ -58,21 +60,24 @@ impl PartialBlob {
     /// Returns the system's error, and [`io::ErrorKind::FileTooLarge`] if the blob is too large for
     /// the exchange of pieces.
     pub(super) fn create(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
-        let layout = Layout::of(name.len).ok_or(io::ErrorKind::FileTooLarge)?;
         let paths =
             ["part", "tree"].map(|kind| dir.join(format!("{}.{kind}", PartialBlob::stem(&name))));
-        let have = if paths[0].exists() { OnceLock::new() } else { Mutex::default().into() };
-        for (path, len) in paths.iter().zip([name.len, hash_tree::of(name).outboard_size()]) {
-            let file = private_files::options().create(true).truncate(false).open(path)?;
-            // Sparse if the file system supports that: a full disk is noticed when a piece is
-            // written.
-            allow_holes(&file);
-            if file.metadata()?.len() != len {
-                file.set_len(len)?;
-            }
-        }
+        let blob = PartialBlob::within(paths, 0, name)?;
+        lengthen(&blob.paths[0], name.len).map(|()| blob)
+    }
+
+    /// Works as [`PartialBlob::create`] does, for bytes that lie at `offset` in a file with others.
+    pub(super) fn within(
+        paths: [PathBuf; 2],
+        offset: u64,
+        name: BlobRef,
+    ) -> io::Result<PartialBlob> {
+        let layout = Layout::of(name.len).ok_or(io::ErrorKind::FileTooLarge)?;
+        let have = if paths[1].exists() { OnceLock::new() } else { Mutex::default().into() };
+        allow_holes(&private_files::options().create(true).truncate(false).open(&paths[0])?);
+        lengthen(&paths[1], hash_tree::of(name).outboard_size())?;
         let (completed, space) = Default::default();
-        Ok(PartialBlob { name, layout, paths, have, completed, space })
+        Ok(PartialBlob { name, layout, paths, offset, have, completed, space })
     }
 
     /// Opens a blob whose files this process has just written as a whole.
@@ -120,9 +125,14 @@ impl PartialBlob {
     fn valid_pieces(&self) -> IntervalSet {
         // A file that cannot be opened has no piece that could be used.
         let Ok((data, hashes)) = self.files() else { return IntervalSet::new() };
+        let data = self.bytes_in(data);
         let is_valid =
             |piece: &u32| hash_tree::encode(&self.layout, *piece, &data, &hashes).is_ok();
         (0..self.layout.pieces()).filter(is_valid).collect()
+    }
+
+    fn bytes_in(&self, file: File) -> Blob {
+        Blob::File { file: Arc::new(file), offset: self.offset, len: self.name.len }
     }
 
     /// Opens the files of the blob, which must exist.
@@ -148,7 +158,7 @@ impl PartialBlob {
     #[must_use]
     pub fn blob(&self) -> Option<Blob> {
         let file = self.is_complete().then(|| File::open(&self.paths[0]).ok()).flatten()?;
-        Some(Blob::File { file: Arc::new(file), offset: 0, len: self.name.len })
+        Some(self.bytes_in(file))
     }
 
     /// Deletes the files of the blob. A process that has opened them can still read them.
@@ -161,6 +171,14 @@ impl PartialBlob {
         let have = self.have.get_or_init(|| Mutex::new(self.valid_pieces()));
         have.locked()
     }
+}
+
+/// Gives a file a length. It is sparse if the file system supports that: a full disk is noticed when a piece
+/// is written.
+fn lengthen(path: &Path, len: u64) -> io::Result<()> {
+    let file = private_files::options().create(true).truncate(false).open(path)?;
+    allow_holes(&file);
+    if file.metadata()?.len() == len { Ok(()) } else { file.set_len(len) }
 }
 
 #[ext(PartialBlobExt)]
@@ -203,7 +221,7 @@ impl Pieces for PartialBlob {
             return Err(io::ErrorKind::NotFound.into());
         }
         let (data, hashes) = self.files()?;
-        hash_tree::encode(&self.layout, piece, &data, &hashes).map(Bytes::from)
+        hash_tree::encode(&self.layout, piece, &self.bytes_in(data), &hashes).map(Bytes::from)
     }
 
     fn write(&self, piece: u32, encoded: &[u8]) -> Result<(), PieceError> {
@@ -220,7 +238,7 @@ impl Pieces for PartialBlob {
         space.map_or(Ok(()), |space| space.grow(bytes.len() as u64)).map_err(disk)?;
         let (data, hashes) = self.files().map_err(disk)?;
         // Concurrent writes of one piece are harmless, since both have verified, equal bytes.
-        data.write_all_at(&bytes, self.layout.range(piece).start).map_err(disk)?;
+        data.write_all_at(&bytes, self.offset + self.layout.range(piece).start).map_err(disk)?;
         hashes.write(&pairs).map_err(disk)?;
         self.lock().insert(piece..piece + 1);
         self.verify();

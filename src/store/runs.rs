@@ -130,7 +130,7 @@ impl Runs {
 
     /// Stores the facts about outputs that are about to be listed in the database. Only the chunks
     /// that met a limit must survive a crash, so the times are neither synced nor checked.
-    pub(super) fn save(&self, outputs: &[Output]) -> io::Result<()> {
+    pub(super) fn save(&self, outputs: &[&Output]) -> io::Result<()> {
         let Some(dir) = &self.dir else { return Ok(()) };
         // The event loop must not wait for the disk.
         let unsaved = self.unsaved.locked().clone();
@@ -142,7 +142,7 @@ impl Runs {
         let arrived = (since_1970().as_millis() as u64).to_be_bytes();
         for row in outputs.chunk_by(|one, next| one.chunk + 1 == next.chunk) {
             let record =
-                |output: &Output| arrived.into_iter().chain(output.cpu_micros.to_be_bytes());
+                |output: &&Output| arrived.into_iter().chain(output.cpu_micros.to_be_bytes());
             let records: Vec<u8> = row.iter().flat_map(record).collect();
             let _ = times.write_all_at(&records, u64::from(row[0].chunk) * TIME_BYTES as u64);
         }

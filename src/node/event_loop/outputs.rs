@@ -12,7 +12,7 @@ use essaim_jobs::{
     bounds, encode,
 };
 use essaim_net::SLOWEST;
-use essaim_store::{Blobs, KeptResult, KeptRun, Output as Collected, Outputs, OutputsExt, Written};
+use essaim_store::{Blobs, KeptResult, KeptRun, Output as Collected, Outputs, Written};
 use essaim_worker::Request;
 use futures::future::Abortable;
 use tokio::task::spawn_blocking;
@@ -201,8 +201,7 @@ fn collect(
                     if in_pieces.is_none() {
                         return Ok(source.find(name).await?.0);
                     }
-                    let arriving = outputs.arriving().map_err(Lack::Disk)?;
-                    Ok(source.download_to(&arriving, name).await?.1)
+                    source.download_output(&outputs, name).await
                 };
                 let found = timeout(slowest, fetched).await.unwrap_or_else(|_| Err(late()));
                 let found = match found {

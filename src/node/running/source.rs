@@ -11,7 +11,7 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, HEAVY_BYTES, Pieces};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, NodeId};
 use essaim_net::{self as net, FetchError, HandleExt};
-use essaim_store::{BlobCache, BlobCacheExt, Blobs, BlobsExt, CachedBlob};
+use essaim_store::{BlobCacheExt, Blobs, BlobsExt, CachedBlob, Outputs, OutputsExt, PartialBlob};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
@@ -264,9 +264,29 @@ impl Source {
     /// Returns an error if no piece arrives for 60 s and the source is not patient, or if the blob
     /// cannot be stored.
     pub async fn download(&self, name: BlobRef) -> Result<(Arc<CachedBlob>, Blob), Lack> {
-        let downloaded = self.download_to(self.blobs.cache(), name).await?;
+        let (cache, payer) = (Arc::clone(self.blobs.cache()), self.payer);
+        let partial = opened(move || cache.open(payer, name)).await?;
+        if self.shared && name.len >= HEAVY_BYTES && !partial.is_complete() {
+            self.spare_author(&partial).await;
+        }
+        self.complete(&partial, partial.pieces()).await?;
+        let blob = partial.blob().ok_or_else(|| Lack::Missing("a blob is incomplete".into()))?;
         tokio::spawn(self.clone().announce(name));
-        Ok(downloaded)
+        Ok((partial, blob))
+    }
+
+    /// Downloads a heavy output to its place among the `outputs` of its job.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Source::download`].
+    pub async fn download_output(
+        &self,
+        outputs: &Arc<Outputs>,
+        name: BlobRef,
+    ) -> Result<Blob, Lack> {
+        let outputs = Arc::clone(outputs);
+        let (pieces, blob) = opened(move || outputs.arriving(name)).await?;
+        self.complete(&pieces, Arc::clone(&pieces) as _).await.map(|()| blob)
     }
 
     /// Tells the job's author that this node holds a blob, if that is worth remembering.
@@ -277,27 +297,13 @@ impl Source {
         }
     }
 
-    /// Downloads a blob into `cache` as [`Source::download`] does, but tells nobody. Goes on where an
-    /// earlier download has stopped.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Source::download`].
-    pub async fn download_to(
-        &self,
-        cache: &Arc<BlobCache>,
-        name: BlobRef,
-    ) -> Result<(Arc<CachedBlob>, Blob), Lack> {
-        let (opening, payer) = (Arc::clone(cache), self.payer);
-        let opened = tokio::task::spawn_blocking(move || opening.open(payer, name))
-            .await
-            .map_err(|e| Lack::Missing(e.to_string()))?;
-        let partial = opened.map_err(Lack::Disk)?;
-        if self.shared && name.len >= HEAVY_BYTES && !partial.is_complete() {
-            self.spare_author(&partial).await;
-        }
+    /// Downloads the missing pieces of a blob. `pieces` is the same blob.
+    async fn complete(&self, partial: &PartialBlob, pieces: Arc<dyn Pieces>) -> Result<(), Lack> {
+        let (name, cache, payer) = (partial.name(), self.blobs.cache(), self.payer);
         while !partial.is_complete() {
-            match self.download_rest(&partial).await {
-                Ok(()) => break,
+            match self.download_rest(partial, Arc::clone(&pieces)).await {
+                Ok(()) if partial.is_complete() => break,
+                Ok(()) => return Err(Lack::Missing("a blob is incomplete".into())),
                 // Two jobs of this node's user can have the same output.
                 Err(Some(FetchError::Elsewhere(_))) => sleep(TUNING.longest_fetch_pause).await,
                 Err(Some(FetchError::Disk { reason, .. })) => {
@@ -316,8 +322,7 @@ impl Source {
                 }
             }
         }
-        let blob = partial.blob().ok_or_else(|| Lack::Missing("a blob is incomplete".into()))?;
-        Ok((partial, blob))
+        Ok(())
     }
 
     /// Downloads from the nodes that the author knows to hold a blob, as long as they send pieces.
@@ -342,9 +347,13 @@ impl Source {
 
     /// Downloads the missing pieces of a blob from all nodes that may have them. The error is `None` if
     /// none has arrived for too long.
-    async fn download_rest(&self, partial: &CachedBlob) -> Result<(), Option<FetchError>> {
+    async fn download_rest(
+        &self,
+        partial: &PartialBlob,
+        pieces: Arc<dyn Pieces>,
+    ) -> Result<(), Option<FetchError>> {
         let (name, (sender, sources)) = (partial.name(), mpsc::channel(SOURCES));
-        let mut download = pin!(self.net.download(name, partial.pieces(), sources));
+        let mut download = pin!(self.net.download(name, pieces, sources));
         let mut refresh = tokio::time::interval(TUNING.refresh_holders_every);
         let (mut had, mut since) = (0, Instant::now());
         let began = Instant::now();
@@ -389,6 +398,14 @@ impl Source {
             }
         });
     }
+}
+
+/// Opens the pieces of a blob, which may read them all.
+async fn opened<T: Send + 'static>(
+    open: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, Lack> {
+    let opened = tokio::task::spawn_blocking(open).await;
+    opened.map_err(|error| Lack::Missing(error.to_string()))?.map_err(Lack::Disk)
 }
 
 /// Returns those of a blob's holders that a download should use now. A relay is slow, and serves

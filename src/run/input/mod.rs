@@ -16,14 +16,16 @@ mod tables;
 mod text;
 mod values;
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::fs;
+use std::path::Path;
 
 use essaim_jobs::bounds;
 use essaim_jobs::split::SplitError;
 use essaim_service::Storage;
 use essaim_service::report::{Error, Reporter};
-use essaim_store::Draft;
+use essaim_store::{Draft, DraftExt};
 use serde_json::json;
 
 use super::cutting::Cutting;
@@ -73,6 +75,9 @@ pub fn cut(
 ) -> Result<Cut, Error> {
     // A detached or dry run needs all of the input before it begins.
     let may_stream = !options.detach && !options.dry_run && !options.output.is_kept;
+    let whole = files.iter().filter(|_| matches!(method, Method::PerFile)).map(Path::new);
+    let own = own_files.paths.iter().flatten().map(Path::new);
+    draft.prepare_names(&whole.chain(own).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>());
     let mut cutter = InputCutter { reporter, may_stream, trial, home, draft, own_files };
     let cut = match method {
         Method::Values(parameters) => cutter.values(parameters)?.into(),

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use essaim_base::blob::{Blob, PIECE};
+use essaim_base::blob::{Blob, HEAVY_BYTES, PIECE};
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Entry, Kind, Tree, is_inner};
 use essaim_jobs::{OutFile, ability, bounds};
 use essaim_node::{ChunkLabels, Segment};
-use essaim_os::file::{copy_range, identify, persist, set_executable, symlink};
+use essaim_os::file::{copy_range, identify, persist, set_executable, symlink, uncache};
 use essaim_service::report::Error;
 
 use super::remarks::Remarks;
@@ -284,10 +284,16 @@ fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
         fs::create_dir_all(folder).map_err(not_written)?;
     }
     let mut file = new_beside(path).map_err(not_written)?;
-    let copied = match content {
-        Blob::File { file: from, offset, len } => copy_range(from, *offset, file.as_file(), *len),
-        Blob::Memory(_) => 0,
-    };
+    let mut copied = 0;
+    while let Blob::File { file: from, offset, len } = content.part(copied, HEAVY_BYTES) {
+        let more = copy_range(&from, offset, file.as_file(), len);
+        copied += more;
+        if more < HEAVY_BYTES {
+            break;
+        }
+        // The stored output is not read again, so its memory can serve the copy.
+        uncache(&from, offset, len);
+    }
     copy(&content.part(copied, u64::MAX), &mut file)?;
     persist(file, path).map_err(not_written)
 }

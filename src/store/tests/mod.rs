@@ -11,6 +11,7 @@ use essaim_jobs::{
     decode, encode,
 };
 
+mod arriving;
 mod blobs;
 mod crash;
 mod database;
