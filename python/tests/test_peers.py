@@ -160,6 +160,12 @@ def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
     def read(_):
         return spin(50_000) and open("truth").read(5)
 
+    def change_copy():
+        large = [file for file in Path(liar.home).rglob("*") if file.is_file() and file.stat().st_size >= 500_000]
+        (copy,) = [file for file in large if file.read_bytes().startswith(b"right")]
+        with copy.open("r+b") as file:
+            file.write(b"wrong")
+
     liar, *honest = (worker(stranger=True) for _ in range(3))
     data = {"truth": b"right" * 100_000}
     for one in honest:
@@ -168,10 +174,7 @@ def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
             assert swarm.submit(read, 0).result() == "right"
     with Swarm(cpus=0, trust="own", data=data, peers=[liar.address]) as swarm:
         assert swarm.submit(read, 0).result() == "right"
-        large = [file for file in Path(liar.home).rglob("*") if file.is_file() and file.stat().st_size >= 500_000]
-        (copy,) = [file for file in large if file.read_bytes().startswith(b"right")]
-        with copy.open("r+b") as file:
-            file.write(b"wrong")
+        change_copy()
         assert swarm.submit(read, 0).result() == "wrong", "the worker does not lie"
     with Swarm(cpus=0, trust="quorum", data=data, peers=[one.address for one in [liar, *honest]]) as swarm:
         assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
@@ -179,6 +182,8 @@ def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
     with Swarm(cpus=1, home=tmp_path / "other", data=data, peers=[liar.address]) as swarm:
         while not swarm.bound():
             assert set(swarm.map(spin, [50_000] * 40, chunksize=1)) == {25_000}
+        # A worker fetches the file anew for each author.
+        change_copy()
         while "earlier results may be wrong" not in capsys.readouterr().err:
             assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
 

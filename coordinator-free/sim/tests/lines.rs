@@ -275,8 +275,8 @@ fn chunks_run_where_their_inputs_are() {
 #[test]
 fn long_chunks_do_not_wait_for_their_only_holder() {
     let outcome = with_holders(0, 60.0, &[(1, ChunkSet::from(0..24), 24)]);
-    let seconds = outcome.makespan.as_secs_f64();
-    assert!(outcome.uploaded == 0 && seconds < 1.1 * 8.0 * 60.0, "{seconds} {}", outcome.uploaded);
+    let ratio = outcome.makespan.div_duration_f64(with_holders(0, 60.0, &[]).makespan);
+    assert!(outcome.uploaded == 0 && ratio < 1.05, "{ratio} {outcome:?}");
 }
 
 #[test]
