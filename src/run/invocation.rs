@@ -191,8 +191,12 @@ pub impl Invocation {
             invocation.options.command += " < …";
         }
         // If two chunks of a text have different files, all have.
-        let used =
-            writes::check_run(&options, &sources, (&invocation.method, &invocation.files), 2)?;
+        let used = writes::check_run(
+            &options,
+            &sources,
+            (&invocation.method, &invocation.files),
+            (2, invocation.more.has_trees),
+        )?;
         Ok(Invocation { sources, used, ..invocation })
     }
 }

@@ -143,7 +143,12 @@ impl Plan {
         let has_chunk_files = options.output.folder.is_some() || !options.out_files.is_empty();
         if !method.has_values() && has_chunk_files {
             // The number of chunks is known now.
-            used = writes::check_run(options, &sources, (&method, &files), draft.chunks() as u32)?;
+            used = writes::check_run(
+                options,
+                &sources,
+                (&method, &files),
+                (draft.chunks() as u32, invocation.more.has_trees),
+            )?;
         }
         let notes = notes(&sources, &draft, &cut, &options.output);
         let description = Description {

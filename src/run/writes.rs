@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::replace_in_path;
-use essaim_jobs::{ChunkInput, OutFile, bounds};
+use essaim_jobs::{ChunkInput, OutFile, ability, bounds};
 use essaim_node::{ChunkLabel, ChunkLabels, ChunkLabelsExt, Segment};
 use essaim_os::file::{caseless, is_pipe};
 use essaim_os::stdio::{stdin_file, stdout_file};
@@ -33,6 +33,8 @@ struct Writes<'a> {
     base: &'a Path,
     /// True if an existing file for the log must be a log, because the command may continue it.
     continues_log: bool,
+    /// True if each output file may turn out to be a folder.
+    has_trees: bool,
 }
 
 /// Properties of a chunk from which the names of its files are made.
@@ -57,14 +59,15 @@ pub fn check_run(
     options: &RunOptions,
     sources: &[(Purpose, PathBuf)],
     (method, files): (&Method, &[OsString]),
-    chunks: u32,
+    (chunks, has_trees): (u32, bool),
 ) -> Result<UsedFiles, Error> {
     check_options(options)?;
     let (output, out_files) = (&options.output, &options.out_files[..]);
     let values = method.values_for(&options.args, out_files);
     // `essaim attach` writes the log of a detached job.
     let continues_log = options.resume || options.detach;
-    let writes = Writes { output, out_files, values, base: Path::new(""), continues_log };
+    let writes =
+        Writes { output, out_files, values, base: Path::new(""), continues_log, has_trees };
     let sources = || read_files(sources);
     match method {
         Method::Values(parameters) => {
@@ -100,7 +103,8 @@ pub fn check_stored(
     base: &Path,
     key: Option<&Path>,
 ) -> Result<UsedFiles, Error> {
-    let writes = Writes { output, out_files: &[], values: 0, base, continues_log: true };
+    let writes =
+        Writes { output, out_files: &[], values: 0, base, continues_log: true, has_trees: false };
     let notes = saved.map(Remembered::of).unwrap_or_default();
     let files = saved.map(|saved| saved.row().files.clone()).unwrap_or_default();
     let sources = || {
@@ -124,7 +128,9 @@ pub fn check_stored(
         let input = input.unwrap_or_default().to_vec();
         Chunk { number: labels.number(chunk), input, name: labels.short_name(chunk) }
     });
-    let writes = Writes { out_files: &manifest.out_files, values: manifest.values, ..writes };
+    let has_trees = manifest.needs().contains(&ability::TREES);
+    let writes =
+        Writes { out_files: &manifest.out_files, values: manifest.values, has_trees, ..writes };
     writes.check(sources, chunks)
 }
 
@@ -239,7 +245,7 @@ impl Paths {
             let path = writes.base.join(&destination);
             used.check(&path)?;
             let full = full_path(&path);
-            if is_folder {
+            if is_folder || writes.has_trees && full.is_dir() {
                 self.folders.insert(full.clone());
             } else {
                 check_place(&full)?;
@@ -301,7 +307,7 @@ mod tests {
         let options = RunOptions { out_files, ..RunOptions::new("program.wasm".into()) };
         let names: Vec<OsString> = names.iter().map(OsString::from).collect();
         let sources: Vec<_> = names.iter().map(|name| (Purpose::Input, name.into())).collect();
-        let checked = check_run(&options, &sources, (&Method::PerFile, &names), 0);
+        let checked = check_run(&options, &sources, (&Method::PerFile, &names), (0, false));
         checked.map(drop).map_err(|fail| fail.to_string())
     }
 
@@ -324,7 +330,7 @@ mod tests {
         let output = OutputOptions { job_log: log, ..OutputOptions::default() };
         let out_files = vec![file("/out", "small/log")];
         let options = RunOptions { out_files, output, ..RunOptions::new("program.wasm".into()) };
-        assert!(check_run(&options, &[], (&Method::PerFile, &["a".into()]), 0).is_err());
+        assert!(check_run(&options, &[], (&Method::PerFile, &["a".into()]), (0, false)).is_err());
     }
 
     #[test]
@@ -366,8 +372,14 @@ mod tests {
         assert_eq!(checked(vec![file("/out", "small/{}")], &["../../a.jpg"]), Ok(()));
         let out_files = [file("/out", "small/{}")];
         let (output, base) = (&OutputOptions::default(), Path::new(""));
-        let writes =
-            Writes { output, out_files: &out_files, values: 1, base, continues_log: false };
+        let writes = Writes {
+            output,
+            out_files: &out_files,
+            values: 1,
+            base,
+            continues_log: false,
+            has_trees: false,
+        };
         let add = |input: &str| {
             let chunk = Chunk { input: input.into(), ..Chunk::default() };
             Paths::default().add(&writes, &UsedFiles::default(), &chunk)
@@ -381,7 +393,7 @@ mod tests {
             let out_files = vec![file("/out", destination)];
             let options = RunOptions { out_files, ..RunOptions::new("program.wasm".into()) };
             let range = Method::Range(0..10, None);
-            check_run(&options, &[], (&range, &[]), 2).is_ok()
+            check_run(&options, &[], (&range, &[]), (2, false)).is_ok()
         };
         assert!(check("part-{#}"));
         assert!(!check("part") && !check("{}") && !check("{1}"));
@@ -392,7 +404,7 @@ mod tests {
     fn a_folder_that_refuses_files_is_found_before_the_job_starts() {
         let out_files = vec![file("/out", "/dev/null/new/{#}")];
         let options = RunOptions { out_files, ..RunOptions::new("program.wasm".into()) };
-        let refused = check_run(&options, &[], (&Method::Range(0..10, None), &[]), 2)
+        let refused = check_run(&options, &[], (&Method::Range(0..10, None), &[]), (2, false))
             .unwrap_err()
             .to_string();
         assert!(refused.starts_with("cannot write into /dev/null: "), "{refused}");

@@ -118,9 +118,17 @@ impl Blobs {
         if let Some(partial) = self.cache.served(name) {
             return Some(partial);
         }
-        let blob = self.find(&name.id)?;
-        let mut complete = CompleteBlob::with(&self.hashes(), name, blob)?;
-        complete.jobs = self.state.locked().jobs.values().map(Arc::downgrade).collect();
+        let blob = self.find(&name.id);
+        if blob.as_ref().is_some_and(|blob| blob.len() != name.len) {
+            return None;
+        }
+        let jobs: Vec<Arc<Inputs>> = self.state.locked().jobs.values().cloned().collect();
+        let Some(mut complete) = blob.and_then(|it| CompleteBlob::with(&self.hashes(), name, it))
+        else {
+            jobs.iter().for_each(|inputs| inputs.note_change(&name.id));
+            return None;
+        };
+        complete.jobs = jobs.iter().map(Arc::downgrade).collect();
         Some(Arc::new(complete))
     }
 

@@ -265,24 +265,35 @@ impl Inputs {
     /// `None` if the job has no such file. Reads the blob once.
     #[must_use]
     pub fn fault(&self, id: &BlobId) -> Option<String> {
+        self.examine(id).map(|(fault, _)| fault)
+    }
+
+    /// Returns the [fault](Inputs::fault) of a blob, and true if its bytes are gone from its file.
+    fn examine(&self, id: &BlobId) -> Option<(String, bool)> {
         let BlobLocation { blob, file, offset } = self.location(id)?;
         let path = self.files.locked().path(file)?;
         let read = File::open(&path)
             .and_then(|file| Blob::File { file: Arc::new(file), offset, len: blob.len }.name());
+        let is_gone = read.as_ref().map_or_else(
+            |error| matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::NotFound),
+            |name| *name != blob,
+        );
         let shown = path.display();
-        Some(match read {
+        let fault = match read {
             Ok(_) => format!("the input file {shown} has changed since the job was submitted"),
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
                 format!("the input file {shown} is shorter than when the job was submitted")
             }
             Err(error) => format!("cannot read the input file {shown}: {error}"),
-        })
+        };
+        Some((fault, is_gone))
     }
 
-    /// Notes that the blob with the hash `id` cannot be sent any more, if it is in one of the job's files. Blocks.
+    /// Notes that the blob with the hash `id` cannot be sent any more, if its bytes are gone from one of the job's files.
+    /// Blocks.
     pub(super) fn note_change(&self, id: &BlobId) {
         if self.unsendable.get().is_none()
-            && let Some(fault) = self.fault(id)
+            && let Some((fault, true)) = self.examine(id)
         {
             // All chunks need a data file.
             let mut needy = None;

@@ -10,10 +10,10 @@ use essaim::blob::Blob;
 use essaim::net::Config;
 use essaim::node::wire::{Announcement, Direct};
 use essaim_jobs::{BlobId, BlobRef, JobId, Keypair, NodeId, Signed, encode};
+use essaim_test_support::{Worker, World, guest, run, tell, until};
 
 use crate::bare_net::{BareNode, bare_net};
 use crate::stranger::announcement;
-use essaim_test_support::{Worker, World, guest, run, tell, until};
 
 /// Number of jobs whose files a worker fetches at the same time, and of those that it works on.
 const PLACES: u8 = 64;
@@ -105,6 +105,21 @@ fn announced_jobs_whose_files_do_not_arrive_take_neither_places_nor_disk_space()
     crowd.worker.logs(&["job opened"]);
     let has_waited = crowd.worker.has_logged(&["cannot join a job"]);
     assert!(!has_waited, "the job has waited for the others");
+}
+
+#[test]
+fn a_job_that_announces_a_tebibyte_and_sends_nothing_takes_no_disk_space() {
+    let mut crowd = Crowd::start("tebibyte", &["--disk", "16MiB"]);
+    let data = BlobRef { len: 1 << 40, ..BlobRef::of(b"a claim") };
+    let place = (crowd.node.net.node(), Vec::new());
+    let announced = announcement(crowd.world.swarm(), &author(0), place, crowd.program, Some(data));
+    crowd.tells(Direct::Announce(Box::new(announced)));
+    let reason = crowd.node.hears(|_, message| match message {
+        Direct::Standby { reason, .. } => Some(reason.as_str().to_owned()),
+        _ => None,
+    });
+    assert_eq!(reason, "disk-full");
+    crowd.leaves_room_for_a_job();
 }
 
 #[test]

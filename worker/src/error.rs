@@ -404,7 +404,7 @@ impl Failure {
                 "allow more output (--max-output), or make the chunks smaller (--block)"
             }
             Failure::OutFile { .. } => {
-                "compare the path with that of --out-file; --collect keeps all files in a folder, \
+                "compare the path with that of --out-file or --return; --collect keeps all files in a folder, \
                  and none if there is none"
             }
             Failure::StackOverflow { .. } => {

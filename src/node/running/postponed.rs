@@ -15,8 +15,8 @@ const HINT: &str = "wait until its results are collected, or allow more with --d
 /// Chunks of one job that wait for disk space.
 #[derive(Debug, Default)]
 pub struct Postponed {
-    /// Waiting chunks, each with the space that was missing and the end of the wait.
-    waiting: BTreeMap<ChunkIndex, (NoRoom, Instant)>,
+    /// Waiting chunks, each with the space that was missing, the end of the wait, and the bytes awaited.
+    waiting: BTreeMap<ChunkIndex, (NoRoom, Instant, u64)>,
     /// Chunks that run again, each with the space that its output needs. This space is not given to
     /// further chunks meanwhile.
     running: BTreeMap<ChunkIndex, u64>,
@@ -30,13 +30,14 @@ impl Postponed {
 
     /// Returns the least space that a waiting chunk lacks.
     pub fn shortage(&self) -> Option<NoRoom> {
-        self.waiting.values().map(|(error, _)| *error).min_by_key(|error| error.bytes)
+        self.waiting.values().map(|(error, ..)| *error).min_by_key(|error| error.bytes)
     }
 
     /// Adds a chunk whose output has found no space.
     pub fn add(&mut self, chunk: ChunkIndex, error: NoRoom, now: Instant) {
-        self.running.remove(&chunk);
-        self.waiting.insert(chunk, (error, now + TUNING.disk_patience));
+        // If the space was not enough after all, the chunk's own input has taken a part. It would do so for ever.
+        let awaited = self.running.remove(&chunk).map_or(error.bytes, |had| had.saturating_mul(2));
+        self.waiting.insert(chunk, (error, now + TUNING.disk_patience, awaited));
     }
 
     /// Removes chunks that have finished, or need not run again.
@@ -52,11 +53,11 @@ impl Postponed {
     pub fn take_fitting(&mut self, left: &mut u64) -> Vec<ChunkIndex> {
         *left = left.saturating_sub(self.running.values().sum());
         let mut fitting = Vec::new();
-        self.waiting.retain(|chunk, (error, _)| match left.checked_sub(error.bytes) {
+        self.waiting.retain(|chunk, (.., awaited)| match left.checked_sub(*awaited) {
             Some(rest) => {
                 *left = rest;
                 fitting.push(*chunk);
-                self.running.insert(*chunk, error.bytes);
+                self.running.insert(*chunk, *awaited);
                 false
             }
             None => true,
@@ -66,8 +67,8 @@ impl Postponed {
 
     /// Removes the chunks that have waited too long, and returns their failures.
     pub fn take_overdue(&mut self, now: Instant) -> Vec<(ChunkIndex, Leaf)> {
-        let overdue = self.waiting.extract_if(.., |_, (_, until)| *until <= now);
-        let failures = overdue.map(|(chunk, (error, _))| {
+        let overdue = self.waiting.extract_if(.., |_, (_, until, _)| *until <= now);
+        let failures = overdue.map(|(chunk, (error, ..))| {
             let message = format!("the worker cannot keep the chunk's input or output: {error}");
             (chunk, Leaf::Failed(FailureNote::new(FailureKind::DiskFull, message, HINT)))
         });

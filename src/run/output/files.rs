@@ -76,6 +76,7 @@ impl ChunkFiles {
         chunk: u32,
         (files, tree): (&[(String, Blob)], &Tree),
     ) -> Result<(), OutputError> {
+        let now = SystemTime::now();
         for OutFile { path, destination } in &segment.manifest.out_files {
             let Some(destination) = destination else { continue };
             let mut replace = |path: &Arg| {
@@ -94,10 +95,9 @@ impl ChunkFiles {
                     matches!(it.kind, Kind::File(..)) && !self.is_spared(&destination)
                 });
                 self.write(&destination, file)?;
-                entry
-                    .map_or(Ok(()), |entry| self.restore(&destination, entry, SystemTime::now()))?;
+                entry.map_or(Ok(()), |entry| self.restore(&destination, entry, now))?;
             } else if path.ends_with('/') || tree.entries.iter().any(is_there) {
-                self.write_tree(&destination, &inside, files, tree)?;
+                self.write_tree(&destination, &inside, (files, tree), now)?;
             } else if tree.entries.is_empty() && !segment.manifest.needs().contains(&ability::TREES)
             {
                 return Err(unreadable(&malformed()));
@@ -106,13 +106,14 @@ impl ChunkFiles {
         Ok(())
     }
 
-    /// Writes what an output has in its folder `inside` into `folder`, with the attributes in `tree`.
+    /// Writes what an output has in its folder `inside` into `folder`, with the attributes in `tree`. The
+    /// latest file of the output gets the time `now`.
     pub fn write_tree(
         &self,
         folder: &Path,
         inside: &str,
-        files: &[(String, Blob)],
-        tree: &Tree,
+        (files, tree): (&[(String, Blob)], &Tree),
+        now: SystemTime,
     ) -> Result<(), OutputError> {
         fn below<'a>(path: &'a str, inside: &str) -> Option<&'a str> {
             let rest = path.strip_prefix(inside)?;
@@ -126,9 +127,10 @@ impl ChunkFiles {
         let links: HashSet<PathBuf> = links.map(|(path, _)| folder.join(path)).collect();
         let files: Vec<_> =
             files.iter().filter_map(|(path, it)| Some((below(path, inside)?, it))).collect();
+        // A folder that must not be changed stays as it is.
+        files.iter().try_for_each(|(path, _)| self.check_unused(&place_inside(folder, path)?))?;
         self.write_folder(folder, files.iter().copied(), &links)?;
-        let (written, now) =
-            (files.iter().map(|(path, _)| *path).collect::<HashSet<_>>(), SystemTime::now());
+        let written: HashSet<_> = files.iter().map(|(path, _)| *path).collect();
         for (path, entry) in entries {
             match &entry.kind {
                 Kind::File(..) if !written.contains(path) => return Err(unreadable(&malformed())),

@@ -50,6 +50,23 @@ fn an_output_goes_on_arriving_after_a_restart_and_is_stored_where_it_is() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn an_output_of_a_tebibyte_that_never_arrives_takes_no_space() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = Home::open(&dir.path().join("home")).unwrap();
+    let job = saved(&home, dir.path()).0;
+    let outputs = job.outputs().unwrap();
+    outputs.arriving(BlobRef { len: 1 << 40, ..BlobRef::of(b"a claim") }).unwrap();
+    outputs.take(&[output(0, 1, b"honest")]).unwrap();
+    assert_eq!(stored(&job.outputs().unwrap()), [BlobRef::of(b"honest")]);
+    let dir = home.job_dir(job.id());
+    let hashes = std::fs::read_dir(dir.join("arriving")).unwrap().map(|it| it.unwrap().path());
+    for path in hashes.chain([dir.join("outputs")]) {
+        assert!(essaim_os::file::bytes_on_disk(&path, &path.metadata().unwrap()) < 1 << 20);
+    }
+}
+
+#[test]
 fn pieces_never_overwrite_a_stored_output_and_giving_up_never_harms_one() {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::open(&dir.path().join("home")).unwrap();

@@ -105,3 +105,23 @@ fn a_link_that_leads_out_of_a_returned_folder_becomes_a_file() {
     let copy = world.dir.path().join("back/link");
     assert!(!copy.is_symlink() && fs::read(copy).unwrap() == fs::read("/etc/passwd").unwrap());
 }
+
+#[test]
+fn a_folder_is_returned_again_and_never_halfway() {
+    let world = private();
+    let mut command = world.alone("run");
+    command.current_dir(world.dir.path()).args(["--native", "--return", "d"]);
+    with_script(&mut command, "mkdir d; echo 1 >d/b", &["1"]);
+    run(&mut command, b"").well();
+    run(&mut command, b"").well();
+    for (options, script, words) in [
+        (["--trc", "{}"], "echo 2 >d/a; echo 2 >d/b", "would replace it"),
+        (["--return", "d"], "mkdir d; echo 2 >d/a; ln -s ../none d/up", "the link `d/up`"),
+    ] {
+        let mut command = world.alone("run");
+        command.current_dir(world.dir.path()).arg("--native").args(options);
+        let ran = run(with_script(&mut command, script, &["d"]), b"");
+        assert!(ran.stderr.contains(words), "{}", ran.stderr);
+        assert!(!world.dir.path().join("d/a").exists());
+    }
+}

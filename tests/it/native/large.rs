@@ -94,6 +94,35 @@ fn a_machine_without_room_stands_by_and_says_so() {
 }
 
 #[test]
+fn a_chunk_whose_input_and_output_do_not_fit_together_fails_at_that_machine() {
+    let world = private();
+    let small = worker(&world, &["--disk", "16MiB"]);
+    world.file("a", noise(10 << 20));
+    let mut command = author(&world, &[&small]);
+    let (_author, events) = spawn(with_script(command.args(["--trc", "b"]), "cp $1 b", &["a"]));
+    let job = essaim_test_support::submitted(&events);
+    until("the chunk has failed", || {
+        let ran = run(world.author("explain").arg(&job), b"");
+        String::from_utf8_lossy(&ran.stdout).contains("cannot keep the chunk's input or output")
+    });
+}
+
+#[test]
+fn an_input_that_changes_before_it_is_sent_ends_the_job_with_its_name() {
+    let world = private();
+    let (peer, file) = (worker(&world, &[]), world.file("late", noise(2 << 20)));
+    let mut command = author(&world, &[&peer]);
+    command.arg("--transfer");
+    assert!(process::signal(peer.process(), "STOP"));
+    let (_author, events) = spawn(with_script(&mut command, "wc -c <$1", &["late"]));
+    essaim_test_support::submitted(&events);
+    File::options().write(true).open(file).unwrap().write_all_at(b"other", 9).unwrap();
+    assert!(process::signal(peer.process(), "CONT"));
+    let error = essaim_test_support::wait_for(&events, "error").to_string();
+    assert!(error.contains("late has changed"), "{error}");
+}
+
+#[test]
 fn the_cores_of_a_machine_share_large_data_and_a_change_stays_with_its_chunk() {
     if !Command::new("unshare").args(["-Urm", "true"]).status().is_ok_and(|it| it.success()) {
         return cannot_run("with user namespaces");

@@ -83,7 +83,7 @@ fn find(
     paths: &[String],
     is_tree: bool,
 ) -> Result<(Paths, Option<tree::Tree>), String> {
-    let mut found = Found { tree, files: Paths::new(), seen: 0, path_bytes: 0 };
+    let mut found = Found { tree, is_tree, files: Paths::new(), seen: 0, path_bytes: 0 };
     let mut others = BTreeMap::new();
     let mut folders = Vec::new();
     for path in paths {
@@ -130,6 +130,12 @@ fn find(
     Ok((found.files, attributes))
 }
 
+/// Returns the message for a link that a tree can neither keep nor replace by a copy.
+#[must_use]
+pub fn lost_link(path: &str) -> String {
+    format!("the link `{path}` leaves its folder, and leads to nothing that can be copied")
+}
+
 /// Checks the entries of an output, each of which comes with the time of its last change. Returns their
 /// tree, if the output `is_tree`.
 ///
@@ -154,6 +160,8 @@ pub fn attributes<T: Ord + Copy>(
 /// its target.
 struct Found<'a> {
     tree: &'a Tree,
+    /// True if no link may be left out.
+    is_tree: bool,
     files: Paths,
     /// Number of the paths that were examined. A few links can make any number of paths.
     seen: usize,
@@ -183,9 +191,12 @@ impl Found<'_> {
             Some((folder, Kind::Folder)) if folder != ROOT => {
                 let mut above = path.match_indices('/').map(|(at, _)| &path[..at]);
                 if !above.any(|above| self.tree.find(ROOT, above) == Ok(folder)) {
-                    self.add_entries(&path, folder)?;
+                    return self.add_entries(&path, folder);
+                } else if self.is_tree {
+                    return Err(lost_link(&path));
                 }
             }
+            _ if self.is_tree => return Err(lost_link(&path)),
             _ => {}
         }
         Ok(())

@@ -20,6 +20,8 @@ pub(super) fn of_failure(stderr: &str, allowance: &Allowance) -> Option<String> 
         let missing = "a chunk has only its input (--per-file) and --data, in its working folder";
         let forbidden = "no option allows local sockets, and some other calls (docs/sandbox.md)";
         let hint = has("no such file").then_some(missing);
+        let hint =
+            hint.or(has("file size limit exceeded").then_some("raise --disk on its machine"));
         hint.or(has("operation not permitted").then_some(forbidden)).map(str::to_owned)
     })
 }

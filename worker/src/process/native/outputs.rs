@@ -10,7 +10,7 @@ use essaim_jobs::bounds;
 use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Kind, Tree, is_inner};
 use essaim_os::file::is_executable;
-use essaim_wasi::{ProgramSpec, attributes};
+use essaim_wasi::{ProgramSpec, attributes, lost_link};
 
 use super::scratch::Scratch;
 
@@ -90,7 +90,8 @@ pub(super) fn unfinished<'a>(
 }
 
 /// Adds the files that the program has written in a folder. Leaves out devices, links that lead
-/// nowhere, and links to a folder that contains them. `others` gets empty folders and inner links.
+/// nowhere, and links to a folder that contains them. `others` gets empty folders and inner links;
+/// with it, no link may be left out.
 fn add_written(
     scratch: &Scratch,
     root: &str,
@@ -142,6 +143,9 @@ fn add_written(
                     files.insert(name(&path)?, about.len());
                 }
                 Ok(about) if about.is_dir() && !is_above(&whole) => left.push(path),
+                _ if others.is_some() && !is_given && whole.is_symlink() => {
+                    return Err(lost_link(&name(&path)?));
+                }
                 _ => {}
             }
         }
