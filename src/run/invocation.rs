@@ -195,7 +195,8 @@ pub impl Invocation {
             &options,
             &sources,
             (&invocation.method, &invocation.files),
-            (2, invocation.more.has_trees),
+            2,
+            invocation.more.has_trees,
         )?;
         Ok(Invocation { sources, used, ..invocation })
     }

@@ -147,7 +147,8 @@ impl Plan {
                 options,
                 &sources,
                 (&method, &files),
-                (draft.chunks() as u32, invocation.more.has_trees),
+                draft.chunks() as u32,
+                invocation.more.has_trees,
             )?;
         }
         let notes = notes(&sources, &draft, &cut, &options.output);

@@ -16,12 +16,18 @@ use essaim_jobs::{BlobId, BlobRef};
 use super::PartialBlob;
 use super::layout::{ARRIVING, OUTPUTS};
 
+/// Maximum total length of a job's places that are not filled, in bytes. The lengths are only claims, and a
+/// file of ext4 ends at 16 TiB.
+const MOST_UNFILLED: u64 = 8 << 40;
+
 /// Places of the outputs of one job that are on their way.
 #[derive(Debug, Default)]
 pub(super) struct Arriving {
     /// Folder of the job.
     dir: PathBuf,
     places: HashMap<BlobRef, Place>,
+    /// Total length of the places that were given up before they were filled, in bytes.
+    unfilled: u64,
 }
 
 #[derive(Debug, Default)]
@@ -33,22 +39,29 @@ struct Place {
 }
 
 impl Arriving {
-    /// Finds the places in the folder of a job. Forgets those that overlap the `stored` ranges of its file.
-    pub(super) fn read(dir: &Path, stored: &[Range<u64>]) -> io::Result<Arriving> {
+    /// Finds the places in the folder of a job.
+    pub(super) fn read(dir: &Path) -> io::Result<Arriving> {
         let mut places = HashMap::new();
         for entry in fs::read_dir(dir.join(ARRIVING)).into_iter().flatten() {
             let path = entry?.path();
-            let is_free = |(name, offset): &(BlobRef, u64)| {
-                stored.iter().all(|it| it.end <= *offset || offset + name.len <= it.start)
-            };
-            match parse(&path).filter(is_free) {
+            match parse(&path) {
                 Some((name, offset)) => {
                     places.insert(name, Place { offset, ..Place::default() });
                 }
                 None => fs::remove_file(path)?,
             }
         }
-        Ok(Arriving { dir: dir.to_owned(), places })
+        Ok(Arriving { dir: dir.to_owned(), places, unfilled: 0 })
+    }
+
+    /// Forgets the places that overlap a range of the file with stored outputs.
+    pub(super) fn avoid(&mut self, stored: Range<u64>) -> io::Result<()> {
+        let overlaps = |name: &BlobRef, it: &mut Place| {
+            it.offset < stored.end && stored.start < it.offset + name.len
+        };
+        let mut overlapping = self.places.extract_if(overlaps);
+        overlapping
+            .try_for_each(|(name, it)| fs::remove_file(tree_path(&self.dir, name, it.offset)))
     }
 
     /// Returns the offset behind the last place.
@@ -56,13 +69,18 @@ impl Arriving {
         self.places.iter().map(|(name, place)| place.offset + name.len).max().unwrap_or(0)
     }
 
-    /// Returns the pieces of an output, and its offset. `reserve` returns that of a new place.
+    /// Returns the pieces of an output, and its offset. `reserve` returns that of a new place. Fails with
+    /// [`io::ErrorKind::FileTooLarge`] if too many outputs have not arrived.
     pub(super) fn open(
         &mut self,
         name: BlobRef,
         reserve: impl FnOnce() -> u64,
     ) -> io::Result<(Arc<PartialBlob>, u64)> {
         self.remove_needless();
+        let others = self.places.keys().filter(|other| **other != name).map(|other| other.len);
+        if others.fold(self.unfilled + name.len, u64::saturating_add) > MOST_UNFILLED {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
         let new = || Place { offset: reserve(), ..Place::default() };
         let place = self.places.entry(name).or_insert_with(new);
         place.is_needless = false;
@@ -82,11 +100,8 @@ impl Arriving {
 
     /// Returns the bytes that have arrived of the incomplete outputs, and their total length.
     pub(super) fn arrived(&self) -> (u64, u64) {
-        let wanted = self.places.iter().filter(|(_, place)| !place.is_needless);
-        let lengths =
-            wanted.filter_map(|(name, it)| Some((it.blob.as_ref()?.arrived()?, name.len)));
-        let lengths = lengths.filter(|(here, len)| here < len);
-        lengths.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+        let wanted = self.places.values().filter(|place| !place.is_needless);
+        PartialBlob::progress(wanted.filter_map(|place| place.blob.as_deref()))
     }
 
     /// Gives up the place of an output, as soon as nothing writes to it.
@@ -99,13 +114,14 @@ impl Arriving {
         let is_unused = |_: &BlobRef, place: &mut Place| {
             place.is_needless && place.blob.as_ref().is_none_or(|it| Arc::strong_count(it) == 1)
         };
-        // What remains is deleted with the job.
+        // A file that cannot be removed here is deleted with the folder of the job.
         for (name, Place { offset, blob, .. }) in self.places.extract_if(is_unused) {
             let _ = fs::remove_file(tree_path(&self.dir, name, offset));
             if blob.is_some_and(|blob| !blob.is_complete())
                 && let Ok(file) = private_files::options().open(self.dir.join(OUTPUTS))
             {
                 essaim_os::file::make_hole(&file, offset, name.len);
+                self.unfilled += name.len;
             }
         }
     }

@@ -83,6 +83,14 @@ impl CachedBlob {
     }
 }
 
+#[ext(CachedBlobExt)]
+pub impl CachedBlob {
+    /// Returns the same as [`CachedBlob::pieces`], with its type.
+    fn partial(&self) -> Arc<PartialBlob> {
+        Arc::clone(&self.blob)
+    }
+}
+
 impl Deref for CachedBlob {
     type Target = PartialBlob;
 
@@ -343,9 +351,18 @@ impl BlobCache {
 
     /// Evicts blobs if the `bytes` bytes that were just reserved for `file` need their space.
     fn make_room<T>(&self, payer: Option<AuthorId>, bytes: u64, file: &Arc<T>) -> io::Result<()> {
-        if self.stored_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > self.max_bytes() {
-            let made_room = self.evict(&mut self.state.locked(), payer, 0);
-            made_room.inspect_err(|_| self.budget.give_back(bytes, file))?;
+        let stored = self.stored_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let made_room = self.free(payer, bytes, stored > self.max_bytes());
+        made_room.inspect_err(|_| self.budget.give_back(bytes, file))
+    }
+
+    /// Evicts blobs if the disk itself has too little space for `bytes` more bytes, or if all data exceed
+    /// the budget (`is_over`).
+    fn free(&self, payer: Option<AuthorId>, bytes: u64, is_over: bool) -> io::Result<()> {
+        // The file system needs space of its own.
+        let wanted = Some(bytes.saturating_mul(2)).filter(|wanted| *wanted > self.free_bytes());
+        if is_over || wanted.is_some() {
+            self.evict(&mut self.state.locked(), payer, wanted.unwrap_or(0))?;
         }
         Ok(())
     }
@@ -467,9 +484,6 @@ pub impl BlobCache {
     fn arriving(&self, payer: Option<AuthorId>) -> (u64, u64) {
         let all: Vec<_> = self.state.locked().in_use.values().filter_map(Weak::upgrade).collect();
         let heavy = all.iter().filter(|it| it.space.payer == payer && it.name().len >= HEAVY_BYTES);
-        let lengths = heavy.filter_map(|blob| Some((blob.arrived()?, blob.name().len)));
-        lengths
-            .filter(|(here, len)| here < len)
-            .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
+        PartialBlob::progress(heavy.map(|it| &*it.blob))
     }
 }

@@ -122,7 +122,7 @@ impl Blobs {
         if blob.as_ref().is_some_and(|blob| blob.len() != name.len) {
             return None;
         }
-        let jobs: Vec<Arc<Inputs>> = self.state.locked().jobs.values().cloned().collect();
+        let jobs = self.jobs();
         let Some(mut complete) = blob.and_then(|it| CompleteBlob::with(&self.hashes(), name, it))
         else {
             jobs.iter().for_each(|inputs| inputs.note_change(&name.id));
@@ -154,16 +154,14 @@ impl Blobs {
     /// offset in it. Returns `None` if the blob with the hash `id` is no such input.
     #[must_use]
     pub fn place(&self, id: &BlobId) -> Option<(PathBuf, u64)> {
-        let jobs: Vec<Arc<Inputs>> = self.state.locked().jobs.values().cloned().collect();
-        jobs.iter().find_map(|inputs| inputs.place(id))
+        self.jobs().iter().find_map(|inputs| inputs.place(id))
     }
 
     /// Describes why an input of this node's user can no longer be read from its file. Returns
     /// `None` if the blob with the hash `id` is no such input. Reads the blob once.
     #[must_use]
     pub fn fault(&self, id: &BlobId) -> Option<String> {
-        let jobs: Vec<Arc<Inputs>> = self.state.locked().jobs.values().cloned().collect();
-        jobs.iter().find_map(|inputs| inputs.fault(id))
+        self.jobs().iter().find_map(|inputs| inputs.fault(id))
     }
 
     /// Stores a blob of this node's user. Otherwise works as [`Blobs::put_for`] does.
@@ -279,6 +277,11 @@ impl Blobs {
                 state.in_memory -= bytes.len();
             }
         }
+    }
+
+    /// Returns the inputs of all jobs that are served.
+    fn jobs(&self) -> Vec<Arc<Inputs>> {
+        self.state.locked().jobs.values().cloned().collect()
     }
 
     /// Reserves `len` bytes for a blob in a temporary file. Returns the file and the blob's offset.

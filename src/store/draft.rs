@@ -464,7 +464,7 @@ pub impl Draft {
     }
 
     /// Does the work of [`DraftExt::name_of`] for many files at once, where it can be remembered.
-    fn prepare_names(&self, paths: &[&Path]) {
+    fn prepare_names<'a>(&self, paths: impl Iterator<Item = &'a Path>) {
         self.hashes.prepare(paths);
     }
 

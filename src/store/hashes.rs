@@ -4,6 +4,7 @@
 //! hash tree, with which pieces are sent, is a file with the name of its blob. Any process of the user
 //! may add to the folder, and anything in it may be deleted.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -78,7 +79,7 @@ impl Hashes {
     }
 
     /// Hashes the heavy ones among some files on several cores, so that [`Hashes::name`] finds their records.
-    pub(super) fn prepare(&self, paths: &[&Path]) {
+    pub(super) fn prepare<'a>(&self, paths: impl Iterator<Item = &'a Path>) {
         let can_be_recorded = |about: fs::Metadata| {
             about.is_file() && about.len() >= HEAVY_BYTES && stamp(&about).changed.is_some()
         };
@@ -86,11 +87,10 @@ impl Hashes {
             let file = Arc::new(File::open(path)?);
             self.name(&Blob::File { len: file.metadata()?.len(), file, offset: 0 })
         };
+        let heavy = paths.filter(|path| fs::metadata(path).is_ok_and(can_be_recorded));
+        let heavy = Vec::from_iter(heavy.collect::<BTreeSet<_>>());
         // Whoever needs the hash of a file reports its error.
-        let heavy = paths.par_iter().with_min_len(paths.len().div_ceil(READERS));
-        heavy
-            .filter(|path| fs::metadata(path).is_ok_and(can_be_recorded))
-            .for_each(|it| _ = hash(it));
+        heavy.par_iter().with_min_len(heavy.len().div_ceil(READERS)).for_each(|it| _ = hash(it));
     }
 
     /// Returns the hash tree of a blob in post-order, if it was saved.

@@ -50,7 +50,7 @@ mod sealed_output;
 mod tests;
 
 pub use account::{Account, Given};
-pub use blob_cache::{BlobCache, BlobCacheExt, CachedBlob};
+pub use blob_cache::{BlobCache, BlobCacheExt, CachedBlob, CachedBlobExt};
 pub use blobs::{BlobWriter, Blobs, BlobsExt};
 pub use chunk_sizes::{ChunkSizeKey, StoredChunkSize};
 pub use clean::{CleanError, Cleaning, Space};

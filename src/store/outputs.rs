@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use essaim_base::blob::Blob;
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{BlobRef, IntervalSet, JobId, NodeId};
-use essaim_os::file::AtOffset;
+use essaim_os::file::{AtOffset, allow_holes};
 
 use super::arriving::Arriving;
 use super::layout::OUTPUTS;
@@ -89,42 +90,35 @@ impl Outputs {
         chunks: u32,
     ) -> Result<Outputs, StoreError> {
         let file = private_files::options().create(true).truncate(false).open(dir.join(OUTPUTS))?;
+        allow_holes(&file);
         let file = Arc::new(file);
-        let mut stored = Vec::new();
-        if dir.join(super::layout::ARRIVING).exists() {
-            store.outputs(job, |batch, _| stored.push(batch.offset..batch.end()))?;
-        }
-        let arriving = Arriving::read(dir, &stored)?;
-        let outputs = Outputs::indexed(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
-        outputs.cut(arriving.end())?;
-        Ok(Outputs {
-            arriving: Mutex::new(arriving),
-            dir: dir.parent().unwrap_or(dir).to_owned(),
-            runs: Runs::open(dir),
-            ..outputs
-        })
+        let outputs = Outputs::on(dir, Box::new(Arc::clone(&file)), file, store, job, chunks)?;
+        Ok(Outputs { runs: Runs::open(dir), ..outputs })
     }
 
-    /// Opens the stored outputs of a job, and writes new outputs to `disk`. Otherwise works as
-    /// [`Outputs::open`] does.
-    #[cfg(test)]
+    /// Works as [`Outputs::open`] does, with an open file, and without the facts about runs. New outputs
+    /// are written to `disk`.
     pub(super) fn on(
+        dir: &Path,
         disk: Box<dyn Disk>,
         file: Arc<File>,
         store: Arc<Store>,
         job: JobId,
         chunks: u32,
     ) -> Result<Outputs, StoreError> {
-        let outputs = Outputs::indexed(disk, file, store, job, chunks)?;
-        outputs.cut(0)?;
-        Ok(outputs)
-    }
-
-    /// Removes the remains of an unfinished write: the bytes beyond the last recorded batch, and beyond `least`.
-    fn cut(&self, least: u64) -> io::Result<()> {
-        let mut index = self.index.locked();
-        index.end = index.end.max(least);
-        self.file.set_len(index.end.min(self.file.metadata()?.len()))
+        let mut arriving = Arriving::read(dir)?;
+        let outputs = Outputs::indexed(file, store, job, chunks, |it| arriving.avoid(it))?;
+        let mut index = outputs.index.locked();
+        index.end = index.end.max(arriving.end());
+        // Bytes beyond the end are the remains of an unfinished write.
+        outputs.file.set_len(index.end.min(outputs.file.metadata()?.len()))?;
+        drop(index);
+        Ok(Outputs {
+            disk,
+            arriving: Mutex::new(arriving),
+            dir: dir.parent().unwrap_or(dir).to_owned(),
+            ..outputs
+        })
     }
 
     /// Returns the offset of `len` bytes of the file that nothing else uses.
@@ -146,21 +140,21 @@ impl Outputs {
         chunks: u32,
     ) -> Result<Outputs, StoreError> {
         let file = Arc::new(File::open(dir.join(OUTPUTS))?);
-        let outputs = Outputs::indexed(Box::new(Arc::clone(&file)), file, store, job, chunks)?;
+        let outputs = Outputs::indexed(file, store, job, chunks, |_| Ok(()))?;
         outputs.close();
         Ok(Outputs { runs: Runs::open(dir), ..outputs })
     }
 
-    /// Reads the index of a job's outputs from the database.
+    /// Reads the index of a job's outputs from the database. `on_batch` gets the range of each batch in the file.
     fn indexed(
-        disk: Box<dyn Disk>,
         file: Arc<File>,
         store: Arc<Store>,
         job: JobId,
         chunks: u32,
+        mut on_batch: impl FnMut(Range<u64>) -> io::Result<()>,
     ) -> Result<Outputs, StoreError> {
         let mut entries = vec![OutputEntry::default(); chunks as usize];
-        let mut end = 0;
+        let (mut end, mut failed) = (0, None);
         let mut workers = Workers::default();
         let next = store.outputs(job, |batch, sum| {
             let from_cache = sum.is_some_and(|sum| sum.from_cache);
@@ -173,7 +167,9 @@ impl Outputs {
                     OutputEntry { offset, len, worker, cpu_micros: 0, state, from_cache, failed };
             }
             end = end.max(batch.end());
+            failed = on_batch(batch.offset..batch.end()).err().or(failed.take());
         })?;
+        failed.map_or(Ok(()), Err)?;
         if file.metadata()?.len() < end {
             let reason = format!("the file with the outputs of job {} is too short", job.short());
             return Err(redb::StorageError::Corrupted(reason).into());
@@ -181,7 +177,7 @@ impl Outputs {
         let mut index = OutputIndex { entries, workers, end, next, ..OutputIndex::default() };
         index.order = index.all_sealed().map(|(chunk, _)| chunk).collect();
         let cacheable = store.cache_key(job)?.is_some();
-        Ok(Outputs { disk, store: Some(store), cacheable, ..Outputs::of(file, job, index) })
+        Ok(Outputs { store: Some(store), cacheable, ..Outputs::of(file, job, index) })
     }
 
     fn of(file: Arc<File>, job: JobId, index: OutputIndex) -> Outputs {
@@ -501,7 +497,7 @@ pub impl Outputs {
     }
 
     /// Returns the pieces of a heavy output that have arrived, also in an earlier process, and its bytes once
-    /// all have. Blocks.
+    /// all have. Blocks. Fails with [`io::ErrorKind::FileTooLarge`] if too many outputs have never arrived.
     fn arriving(&self, name: BlobRef) -> io::Result<(Arc<PartialBlob>, Blob)> {
         let (pieces, offset) = self.arriving.locked().open(name, || self.reserve(name.len))?;
         pieces.verify();

@@ -66,7 +66,7 @@ impl PartialBlob {
         lengthen(&blob.paths[0], name.len).map(|()| blob)
     }
 
-    /// Works as [`PartialBlob::create`] does, for bytes that lie at `offset` in a file with others.
+    /// Works as [`PartialBlob::create`] does, for bytes that lie at `offset` in an existing file with others.
     pub(super) fn within(
         paths: [PathBuf; 2],
         offset: u64,
@@ -74,7 +74,6 @@ impl PartialBlob {
     ) -> io::Result<PartialBlob> {
         let layout = Layout::of(name.len).ok_or(io::ErrorKind::FileTooLarge)?;
         let have = if paths[1].exists() { OnceLock::new() } else { Mutex::default().into() };
-        allow_holes(&private_files::options().create(true).truncate(false).open(&paths[0])?);
         lengthen(&paths[1], hash_tree::of(name).outboard_size())?;
         let (completed, space) = Default::default();
         Ok(PartialBlob { name, layout, paths, offset, have, completed, space })
@@ -104,9 +103,15 @@ impl PartialBlob {
         Some(Stamp { changed: None, ..stamp(&self.paths[0].metadata().ok()?) })
     }
 
-    /// Returns about the number of the bytes that have arrived. Does not wait for their verification.
-    pub(super) fn arrived(&self) -> Option<u64> {
-        Some((self.have.get()?.locked().len() * self.layout.bytes(0)).min(self.name.len))
+    /// Returns about the number of the bytes that have arrived of the incomplete ones among `blobs`, and
+    /// their total length. Leaves out those that are being verified.
+    pub(super) fn progress<'a>(blobs: impl Iterator<Item = &'a PartialBlob>) -> (u64, u64) {
+        let lengths = blobs.filter_map(|it| {
+            Some((it.have.get()?.locked().len() * it.layout.bytes(0), it.name.len))
+        });
+        lengths
+            .filter(|(here, len)| here < len)
+            .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1))
     }
 
     /// Reserves disk space for each piece that arrives from now on, as long as `space` exists.

@@ -213,7 +213,7 @@ impl Member {
             Input::Kept { chunk, leaf } => self.on_kept(chunk, leaf),
             Input::Author(node) => self.author_moves(node),
             Input::Cancel => self.close(Reason::Cancelled),
-            Input::Unobtainable(chunk, note) => self.fail_here(chunk, note),
+            Input::Unobtainable(chunk, note) => self.fail_job(chunk, self.ctx.config.me, note),
             Input::Leave => self.leave(),
             Input::WillLeave => self.will_leave(),
         }

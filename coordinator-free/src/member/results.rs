@@ -369,9 +369,8 @@ impl Member {
         self.end(reason, Some(close));
     }
 
-    /// Ends the job because of a failure on the author's own machine.
-    pub(super) fn fail_here(&mut self, chunk: ChunkIndex, note: FailureNote) {
-        let worker = self.ctx.config.me;
+    /// Ends the job because of a failure at `worker` that no other run can mend.
+    pub(super) fn fail_job(&mut self, chunk: ChunkIndex, worker: NodeId, note: FailureNote) {
         self.ctx.notify(Notice::Failed { chunk, worker, note, retried: false });
         self.close(Reason::Failed);
     }

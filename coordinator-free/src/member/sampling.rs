@@ -4,8 +4,7 @@
 use essaim_jobs::{BlobId, ChunkIndex, ChunkSet, FailureKind, FailureNote, Leaf, NodeId};
 
 use super::Member;
-use crate::io::{Notice, Output};
-use crate::message::Reason;
+use crate::io::Output;
 use crate::verification::Stranger;
 
 impl Member {
@@ -109,8 +108,7 @@ impl Member {
                     result first. If processors differ, the program may need --strict";
         let note = FailureNote::new(FailureKind::Disagreement, message, hint);
         let worker = author.verification.source(chunk);
-        self.ctx.notify(Notice::Failed { chunk, worker, note, retried: false });
-        self.close(Reason::Failed);
+        self.fail_job(chunk, worker, note);
     }
 
     /// Handles a failure of this machine to run a chunk. The job fails if it needs the run for the
@@ -120,7 +118,7 @@ impl Member {
             let hint = format!("--wrong-below needs this machine's own run of it\n{}", note.hint);
             let hint = hint.trim_end();
             let note = FailureNote::new(note.kind, note.message.as_str(), hint);
-            self.fail_here(chunk, note);
+            self.fail_job(chunk, self.ctx.config.me, note);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Streams of a direct TCP connection (yamux), in which each write is one frame. libp2p's own adapter cuts
+//! Streams of a TCP or relayed connection (yamux), in which each write is one frame. libp2p's own adapter cuts
 //! all writes into frames of 16 KiB, whose handling costs a fast transfer more than its encryption.
 
 use std::collections::VecDeque;
@@ -75,7 +75,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> StreamMuxer for Multiplexer<C> {
         cx: &mut Context<'_>,
     ) -> Poll<Result<StreamMuxerEvent, ConnectionError>> {
         let stream = ready!(self.drive(cx))?;
-        // A stream that the peer has reset no longer counts for yamux.
+        // This bounds the queue: yamux itself does not count the streams that the peer has reset.
         if self.opened.len() < limits::STREAMS_PER_CONNECTION {
             self.opened.push_back(stream);
         }

@@ -28,7 +28,7 @@ use libp2p::core::transport::{Boxed, OptionalTransport};
 use libp2p::core::upgrade::Version;
 use libp2p::core::{ConnectedPoint, Endpoint};
 use libp2p::identity::Keypair;
-use libp2p::{PeerId, Transport, noise, quic, relay, tcp, yamux};
+use libp2p::{PeerId, Transport, noise, quic, relay, tcp};
 use tokio::time::timeout;
 
 use super::framing::{read_untimed, send_untimed};
@@ -37,7 +37,6 @@ use super::multiplexer::Yamux;
 use super::nat::OwnPort;
 use super::ordered::{Heard, Ordered};
 use super::tls::Encryption;
-use crate::limits;
 use crate::naming::pass::Edition;
 use crate::naming::swarm_key::Purpose;
 use crate::naming::{addr, reach};
@@ -61,11 +60,9 @@ pub fn transport(
     circuits: Option<relay::client::Transport>,
     heard: Heard,
 ) -> Result<Boxed<Connected>, Box<dyn Error + Send + Sync>> {
-    let mut streams = yamux::Config::default();
-    streams.set_max_num_streams(limits::STREAMS_PER_CONNECTION);
     let circuits = circuits.map_or_else(OptionalTransport::none, OptionalTransport::some);
     let relayed =
-        circuits.upgrade(Version::V1Lazy).authenticate(noise::Config::new(key)?).multiplex(streams);
+        circuits.upgrade(Version::V1Lazy).authenticate(noise::Config::new(key)?).multiplex(Yamux);
     let direct = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
         .upgrade(Version::V1Lazy)
         .authenticate(Encryption::new(key)?)

@@ -37,14 +37,18 @@ type Handshake<C> = BoxFuture<'static, io::Result<(PeerId, Encrypted<C>)>>;
 /// Choice between TLS and Noise for a new connection.
 #[derive(Clone)]
 pub struct Encryption {
-    /// This side's own settings for dialling, and libp2p's for listening.
-    tls: (TlsConnector, libp2p_tls::Config),
+    /// This side's own settings for dialling, and libp2p's for listening, if this machine has AES.
+    tls: Option<(TlsConnector, libp2p_tls::Config)>,
     noise: noise::Config,
 }
 
 impl Encryption {
     /// Prepares the handshakes of the node with this key.
     pub fn new(key: &Keypair) -> Result<Encryption, Box<dyn std::error::Error + Send + Sync>> {
+        let noise = noise::Config::new(key)?;
+        if !essaim_os::machine::has_aes() {
+            return Ok(Encryption { tls: None, noise });
+        }
         // The dialling side's first cipher is chosen, and libp2p's own settings begin with ChaCha.
         let usual = libp2p_tls::make_client_config(key, None)?;
         let provider = CryptoProvider {
@@ -61,8 +65,10 @@ impl Encryption {
         client.alpn_protocols = usual.alpn_protocols;
         // All peers have the same name, and each connection has to prove the key anew.
         client.resumption = futures_rustls::rustls::client::Resumption::disabled();
-        let tls = (Arc::new(client).into(), libp2p_tls::Config::new(key)?);
-        Ok(Encryption { tls, noise: noise::Config::new(key)? })
+        Ok(Encryption {
+            tls: Some((Arc::new(client).into(), libp2p_tls::Config::new(key)?)),
+            noise,
+        })
     }
 }
 
@@ -71,7 +77,7 @@ impl UpgradeInfo for Encryption {
     type InfoIter = Vec<&'static str>;
 
     fn protocol_info(&self) -> Vec<&'static str> {
-        if essaim_os::machine::has_aes() { vec![TLS, NOISE] } else { vec![NOISE] }
+        if self.tls.is_some() { vec![TLS, NOISE] } else { vec![NOISE] }
     }
 }
 
@@ -83,10 +89,10 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> InboundConnectionUpgrad
     type Future = Handshake<C>;
 
     fn upgrade_inbound(self, socket: C, chosen: &'static str) -> Handshake<C> {
-        if chosen == NOISE {
+        let Some((_, tls)) = self.tls.filter(|_| chosen == TLS) else {
             return with_noise(self.noise.upgrade_inbound(socket, NOISE));
-        }
-        let accepted = self.tls.1.upgrade_inbound(BufReader::with_capacity(BYTES, socket), TLS);
+        };
+        let accepted = tls.upgrade_inbound(BufReader::with_capacity(BYTES, socket), TLS);
         accepted.map_ok(|(peer, stream)| (peer, buffered(stream))).map_err(io::Error::other).boxed()
     }
 }
@@ -99,12 +105,12 @@ impl<C: AsyncRead + AsyncWrite + Send + Unpin + 'static> OutboundConnectionUpgra
     type Future = Handshake<C>;
 
     fn upgrade_outbound(self, socket: C, chosen: &'static str) -> Handshake<C> {
-        if chosen == NOISE {
+        let Some((tls, _)) = self.tls.filter(|_| chosen == TLS) else {
             return with_noise(self.noise.upgrade_outbound(socket, NOISE));
-        }
+        };
         Box::pin(async move {
             let (name, socket) = (Ipv4Addr::UNSPECIFIED, BufReader::with_capacity(BYTES, socket));
-            let stream = self.tls.0.connect(name.into(), socket).await?;
+            let stream = tls.connect(name.into(), socket).await?;
             let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             let shown = certificate::parse(shown.ok_or(io::ErrorKind::InvalidData)?);
             Ok((shown.map_err(io::Error::other)?.peer_id(), buffered(stream.into())))
@@ -182,6 +188,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_dialler_chooses_aes_and_accepts_a_certificate_only_from_its_owner() {
+        if !essaim_os::machine::has_aes() {
+            return assert_eq!(
+                Encryption::new(&Keypair::generate_ed25519()).unwrap().protocol_info(),
+                [NOISE]
+            );
+        }
         let [dialler, owner] = [(); 2].map(|()| Keypair::generate_ed25519());
         let [(shown, own), (_, other)] = [(); 2].map(|()| certificate::generate(&owner).unwrap());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -181,7 +181,9 @@ impl EventLoop {
                 if let Some(state) = self.ctx.jobs.numbered_mut(number)
                     && state.member.at_worker().any(|other| other == chunk)
                 {
-                    state.postponed.add(chunk, error, Instant::now());
+                    let input = state.prefetch.input_bytes(chunk);
+                    let shortage = NoRoom { bytes: error.bytes + input, left: error.left + input };
+                    state.postponed.add(chunk, shortage, Instant::now());
                 }
             }
         }
@@ -288,8 +290,10 @@ impl EventLoop {
             && let Some(error) = NoRoom::of(error)
             && let Some(state) = self.ctx.jobs.get_mut(&job)
         {
-            return state.postponed.add(chunk, error, Instant::now());
+            let bytes = error.bytes.max(state.prefetch.input_bytes(chunk));
+            return state.postponed.add(chunk, NoRoom { bytes, ..error }, Instant::now());
         }
+        self.ctx.jobs.get(&job).inspect(|state| state.prefetch.drop_chunks(&[chunk]));
         let note = match lack {
             Lack::Missing(_) => FailureNote::new(FailureKind::InputMissing, lack, ""),
             Lack::InputFile(_) => {

@@ -45,7 +45,7 @@ pub(super) fn limit(ctx: &mut Context) {
     stopped.into_iter().for_each(|job| ctx.input(job, Input::Threads(0)));
 }
 
-/// Runs postponed chunks again if there is space for their outputs by now. Those that have
+/// Runs postponed chunks again if there is space for their files by now. Those that have
 /// waited too long fail, so that other members run them.
 fn run_postponed(ctx: &mut Context) {
     let (cache, now) = (ctx.node.blobs.cache(), Instant::now());

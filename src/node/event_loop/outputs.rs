@@ -255,6 +255,7 @@ pub(super) fn on_finished(ctx: &mut Context, number: u32, finished: Finished) {
     for (chunk, leaf) in &results {
         keep(state, &ctx.node.blobs, *chunk, leaf, Some(run));
         state.postponed.drop_chunks(&[*chunk]);
+        state.prefetch.drop_chunks(&[*chunk]);
     }
     if let Some(author) = &mut state.author {
         author.work.measure(results.len() as u32, Duration::from_micros(cpu_micros));

@@ -1,5 +1,5 @@
 //! Chunks that run again later, because their author's share of the disk had no space for their
-//! outputs. They wait here, and not on a thread of the worker pool, which other authors need.
+//! files. They wait here, and not on a thread of the worker pool, which other authors need.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,17 @@ const HINT: &str = "wait until its results are collected, or allow more with --d
 /// Chunks of one job that wait for disk space.
 #[derive(Debug, Default)]
 pub struct Postponed {
-    /// Waiting chunks, each with the space that was missing, the end of the wait, and the bytes awaited.
-    waiting: BTreeMap<ChunkIndex, (NoRoom, Instant, u64)>,
-    /// Chunks that run again, each with the space that its output needs. This space is not given to
+    waiting: BTreeMap<ChunkIndex, Waiting>,
+    /// Chunks that run again, each with the space that its files need. This space is not given to
     /// further chunks meanwhile.
     running: BTreeMap<ChunkIndex, u64>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    /// Space that the chunk's files need together, and the space that they would have had.
+    shortage: NoRoom,
+    until: Instant,
 }
 
 impl Postponed {
@@ -28,16 +34,15 @@ impl Postponed {
         self.waiting.is_empty()
     }
 
-    /// Returns the least space that a waiting chunk lacks.
+    /// Returns the least space that a waiting chunk needs.
     pub fn shortage(&self) -> Option<NoRoom> {
-        self.waiting.values().map(|(error, ..)| *error).min_by_key(|error| error.bytes)
+        self.waiting.values().map(|it| it.shortage).min_by_key(|it| it.bytes)
     }
 
-    /// Adds a chunk whose output has found no space.
-    pub fn add(&mut self, chunk: ChunkIndex, error: NoRoom, now: Instant) {
-        // If the space was not enough after all, the chunk's own input has taken a part. It would do so for ever.
-        let awaited = self.running.remove(&chunk).map_or(error.bytes, |had| had.saturating_mul(2));
-        self.waiting.insert(chunk, (error, now + TUNING.disk_patience, awaited));
+    /// Adds a chunk whose files have found no space. `shortage` counts its inputs, too.
+    pub fn add(&mut self, chunk: ChunkIndex, shortage: NoRoom, now: Instant) {
+        self.running.remove(&chunk);
+        self.waiting.insert(chunk, Waiting { shortage, until: now + TUNING.disk_patience });
     }
 
     /// Removes chunks that have finished, or need not run again.
@@ -48,16 +53,16 @@ impl Postponed {
         }
     }
 
-    /// Removes and returns the chunks whose outputs fit into `left` bytes of disk space together.
+    /// Removes and returns the chunks whose files fit into `left` bytes of disk space together.
     /// Subtracts their space from `left`.
     pub fn take_fitting(&mut self, left: &mut u64) -> Vec<ChunkIndex> {
         *left = left.saturating_sub(self.running.values().sum());
         let mut fitting = Vec::new();
-        self.waiting.retain(|chunk, (.., awaited)| match left.checked_sub(*awaited) {
+        self.waiting.retain(|chunk, it| match left.checked_sub(it.shortage.bytes) {
             Some(rest) => {
                 *left = rest;
                 fitting.push(*chunk);
-                self.running.insert(*chunk, *awaited);
+                self.running.insert(*chunk, it.shortage.bytes);
                 false
             }
             None => true,
@@ -67,9 +72,9 @@ impl Postponed {
 
     /// Removes the chunks that have waited too long, and returns their failures.
     pub fn take_overdue(&mut self, now: Instant) -> Vec<(ChunkIndex, Leaf)> {
-        let overdue = self.waiting.extract_if(.., |_, (_, until, _)| *until <= now);
-        let failures = overdue.map(|(chunk, (error, ..))| {
-            let message = format!("the worker cannot keep the chunk's input or output: {error}");
+        let overdue = self.waiting.extract_if(.., |_, it| it.until <= now);
+        let failures = overdue.map(|(chunk, Waiting { shortage, .. })| {
+            let message = format!("the worker cannot keep the chunk's input or output: {shortage}");
             (chunk, Leaf::Failed(FailureNote::new(FailureKind::DiskFull, message, HINT)))
         });
         failures.collect()

@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use essaim_base::locking::Locking;
 use essaim_jobs::{ChunkIndex, Manifest};
 use essaim_worker::{Chunk, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
@@ -34,6 +35,9 @@ impl Wanted {
     }
 }
 
+/// Disk space of the inputs of each chunk that has any there, in bytes, until the chunk is dropped.
+type Sizes = Arc<Mutex<HashMap<ChunkIndex, u64>>>;
+
 /// Channel that receives the chunks of a job instead of the worker pool, once tabs work on the job.
 type Detour = Arc<OnceLock<mpsc::Sender<TabEvent>>>;
 
@@ -43,6 +47,7 @@ type Detour = Arc<OnceLock<mpsc::Sender<TabEvent>>>;
 pub struct Prefetch {
     batches: mpsc::Sender<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
+    sizes: Sizes,
     detour: Detour,
     task: tokio::task::JoinHandle<()>,
 }
@@ -96,13 +101,14 @@ impl Prefetch {
     #[must_use]
     pub fn start(config: PrefetchConfig, guard: Watch) -> Prefetch {
         let (batches, incoming) = mpsc::channel(config.window);
-        let (wanted, detour) = (Wanted::default(), Detour::default());
-        let prefetching = run(config, incoming, wanted.clone(), detour.clone()).in_current_span();
+        let (wanted, sizes, detour) = (Wanted::default(), Sizes::default(), Detour::default());
+        let prefetching =
+            run(config, incoming, wanted.clone(), sizes.clone(), detour.clone()).in_current_span();
         let task = tokio::spawn(async move {
             let _guard = guard;
             prefetching.await;
         });
-        Prefetch { batches, wanted, detour, task }
+        Prefetch { batches, wanted, sizes, detour, task }
     }
 
     /// Sends all further chunks to the node's tabs, which pass some on to the worker pool.
@@ -113,6 +119,11 @@ impl Prefetch {
     /// True if no input is being fetched.
     pub fn is_idle(&self) -> bool {
         self.wanted.lock().is_empty()
+    }
+
+    /// Returns the disk space that the inputs of a chunk take, in bytes.
+    pub fn input_bytes(&self, chunk: ChunkIndex) -> u64 {
+        self.sizes.locked().get(&chunk).copied().unwrap_or(0)
     }
 
     /// Queues the inputs of `chunks` for prefetching, in the given order. Returns false if the
@@ -129,11 +140,13 @@ impl Prefetch {
         true
     }
 
-    /// Cancels the prefetching of inputs for chunks that no longer need to run. Their transfers
+    /// Forgets chunks that have ended, or no longer need to run. Their transfers
     /// stop at once. Chunks that have reached the worker pool already are not affected.
     pub fn drop_chunks(&self, chunks: &[ChunkIndex]) {
         let mut wanted = self.wanted.lock();
         chunks.iter().filter_map(|chunk| wanted.remove(chunk)).for_each(|fetch| fetch.abort());
+        let mut sizes = self.sizes.locked();
+        chunks.iter().for_each(|chunk| _ = sizes.remove(chunk));
     }
 }
 
@@ -147,6 +160,7 @@ async fn run(
     config: PrefetchConfig,
     incoming: mpsc::Receiver<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
+    sizes: Sizes,
     detour: Detour,
 ) {
     let (manifest, source) = (Arc::clone(&config.manifest), config.source.clone());
@@ -168,6 +182,10 @@ async fn run(
         })
         .map(|(chunk, stopped, reserved)| {
             let table = Arc::clone(&table);
+            let disk = reserved.as_ref().ok().map(|it| it.disk).filter(|disk| *disk > 0);
+            sizes
+                .locked()
+                .extend(disk.filter(|_| !stopped.handle().is_aborted()).map(|it| (chunk, it)));
             let fetch = async move { table.fetch(reserved?).await };
             Abortable::new(async move { (chunk, fetch.await) }, stopped)
         })

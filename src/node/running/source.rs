@@ -11,7 +11,9 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, HEAVY_BYTES, Pieces};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, NodeId};
 use essaim_net::{self as net, FetchError, HandleExt};
-use essaim_store::{BlobCacheExt, Blobs, BlobsExt, CachedBlob, Outputs, OutputsExt, PartialBlob};
+use essaim_store::{
+    BlobCacheExt, Blobs, BlobsExt, CachedBlob, CachedBlobExt, Outputs, OutputsExt, PartialBlob,
+};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
@@ -269,13 +271,13 @@ impl Source {
         if self.shared && name.len >= HEAVY_BYTES && !partial.is_complete() {
             self.spare_author(&partial).await;
         }
-        self.complete(&partial, partial.pieces()).await?;
-        let blob = partial.blob().ok_or_else(|| Lack::Missing("a blob is incomplete".into()))?;
+        self.complete(&partial.partial()).await?;
+        let blob = partial.blob().ok_or_else(|| Lack::Missing("a blob cannot be opened".into()))?;
         tokio::spawn(self.clone().announce(name));
         Ok((partial, blob))
     }
 
-    /// Downloads a heavy output to its place among the `outputs` of its job.
+    /// Downloads a heavy output to its place among the `outputs` of its job, or else to a temporary file.
     ///
     /// # Errors
     /// Returns the errors of [`Source::download`].
@@ -285,8 +287,13 @@ impl Source {
         name: BlobRef,
     ) -> Result<Blob, Lack> {
         let outputs = Arc::clone(outputs);
-        let (pieces, blob) = opened(move || outputs.arriving(name)).await?;
-        self.complete(&pieces, Arc::clone(&pieces) as _).await.map(|()| blob)
+        match opened(move || outputs.arriving(name)).await {
+            Ok((pieces, blob)) => self.complete(&pieces).await.map(|()| blob),
+            Err(Lack::Disk(error)) if error.kind() == io::ErrorKind::FileTooLarge => {
+                Ok(self.find(name).await?.0)
+            }
+            Err(lack) => Err(lack),
+        }
     }
 
     /// Tells the job's author that this node holds a blob, if that is worth remembering.
@@ -297,11 +304,11 @@ impl Source {
         }
     }
 
-    /// Downloads the missing pieces of a blob. `pieces` is the same blob.
-    async fn complete(&self, partial: &PartialBlob, pieces: Arc<dyn Pieces>) -> Result<(), Lack> {
+    /// Downloads the missing pieces of a blob.
+    async fn complete(&self, partial: &Arc<PartialBlob>) -> Result<(), Lack> {
         let (name, cache, payer) = (partial.name(), self.blobs.cache(), self.payer);
         while !partial.is_complete() {
-            match self.download_rest(partial, Arc::clone(&pieces)).await {
+            match self.download_rest(partial).await {
                 Ok(()) if partial.is_complete() => break,
                 Ok(()) => return Err(Lack::Missing("a blob is incomplete".into())),
                 // Two jobs of this node's user can have the same output.
@@ -347,13 +354,9 @@ impl Source {
 
     /// Downloads the missing pieces of a blob from all nodes that may have them. The error is `None` if
     /// none has arrived for too long.
-    async fn download_rest(
-        &self,
-        partial: &PartialBlob,
-        pieces: Arc<dyn Pieces>,
-    ) -> Result<(), Option<FetchError>> {
+    async fn download_rest(&self, partial: &Arc<PartialBlob>) -> Result<(), Option<FetchError>> {
         let (name, (sender, sources)) = (partial.name(), mpsc::channel(SOURCES));
-        let mut download = pin!(self.net.download(name, pieces, sources));
+        let mut download = pin!(self.net.download(name, Arc::clone(partial) as _, sources));
         let mut refresh = tokio::time::interval(TUNING.refresh_holders_every);
         let (mut had, mut since) = (0, Instant::now());
         let began = Instant::now();

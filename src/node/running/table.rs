@@ -76,6 +76,8 @@ pub struct Table {
 pub struct Reserved {
     input: ChunkInput,
     tree: Option<TreeRef>,
+    /// Length of the inputs that become files, in bytes.
+    pub disk: u64,
     permits: Permits,
 }
 
@@ -125,12 +127,12 @@ impl Table {
                 permits.push(budget.take(self.source.payer, amount).await);
             }
         }
-        Ok(Reserved { input: input.clone(), tree: tree.cloned(), permits: Arc::new(permits) })
+        Ok(Reserved { input: input.clone(), tree: tree.cloned(), disk, permits: Arc::new(permits) })
     }
 
     pub async fn fetch(
         &self,
-        Reserved { input, tree, permits }: Reserved,
+        Reserved { input, tree, permits, .. }: Reserved,
     ) -> Result<Fetched, Lack> {
         let file = if let ChunkInput::File { name, .. } = &input {
             Some(name.as_str().to_owned())

@@ -163,7 +163,8 @@ impl NoticeLog {
             return;
         }
         self.shown.push(error);
-        let message = format!("essaim: {message}\n  it is tried again on another machine");
+        let message =
+            format!("essaim: {message}\n  it is tried again on another machine, if there is one");
         self.reporter.report(message, "retry", fields);
     }
 

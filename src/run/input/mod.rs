@@ -16,7 +16,6 @@ mod tables;
 mod text;
 mod values;
 
-use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::path::Path;
@@ -77,7 +76,7 @@ pub fn cut(
     let may_stream = !options.detach && !options.dry_run && !options.output.is_kept;
     let whole = files.iter().filter(|_| matches!(method, Method::PerFile)).map(Path::new);
     let own = own_files.paths.iter().flatten().map(Path::new);
-    draft.prepare_names(&whole.chain(own).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>());
+    draft.prepare_names(whole.chain(own));
     let mut cutter = InputCutter { reporter, may_stream, trial, home, draft, own_files };
     let cut = match method {
         Method::Values(parameters) => cutter.values(parameters)?.into(),

@@ -47,14 +47,11 @@ impl NewBlob {
     /// have no limit.
     pub fn add(&mut self, bytes: &[u8]) -> io::Result<()> {
         let len = self.len + bytes.len() as u64;
-        self.space.payer.map_or(Ok(()), |_| self.reserve(len))?;
-        let write = || self.file.as_file().write_all_at(bytes, self.len);
-        if write().is_err() {
-            // The disk may be smaller than the budget, and full of blobs of past use.
-            let Space { cache, payer } = &*self.space;
-            cache.evict(&mut cache.state.locked(), *payer, 2 * bytes.len() as u64)?;
-            write()?;
+        match self.space.payer {
+            Some(_) => self.reserve(len)?,
+            None => self.space.cache.free(None, bytes.len() as u64, false)?,
         }
+        self.file.as_file().write_all_at(bytes, self.len)?;
         self.len = len;
         Ok(())
     }

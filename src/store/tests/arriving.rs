@@ -67,6 +67,24 @@ fn an_output_of_a_tebibyte_that_never_arrives_takes_no_space() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn outputs_that_never_arrive_cannot_push_others_beyond_the_largest_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = Home::open(&dir.path().join("home")).unwrap();
+    let job = saved(&home, dir.path()).0;
+    let outputs = job.outputs().unwrap();
+    let has_place = |number: &u8| {
+        let claim = BlobRef { len: 1 << 40, ..BlobRef::of(&[*number]) };
+        let has_place = outputs.arriving(claim).is_ok();
+        outputs.discard(claim);
+        has_place
+    };
+    assert_eq!((0..20).filter(has_place).count(), 8);
+    outputs.take(&[output(0, 1, b"honest")]).unwrap();
+    assert_eq!(stored(&job.outputs().unwrap()), [BlobRef::of(b"honest")]);
+}
+
+#[test]
 fn pieces_never_overwrite_a_stored_output_and_giving_up_never_harms_one() {
     let dir = tempfile::tempdir().unwrap();
     let home = Home::open(&dir.path().join("home")).unwrap();

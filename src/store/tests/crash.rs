@@ -147,15 +147,23 @@ fn content(chunk: u32) -> Vec<u8> {
     (0..len).map(|at| (at as u32 + chunk * 31) as u8).collect()
 }
 
+/// Opens the outputs of a job that has no folder.
+fn on(
+    disk: Image,
+    file: Arc<File>,
+    store: Store,
+    job: JobId,
+) -> Result<Outputs, crate::StoreError> {
+    Outputs::on("missing".as_ref(), Box::new(disk), file, Arc::new(store), job, CHUNKS)
+}
+
 /// Opens the store on simulated disks, with a file that holds the outputs for reading.
 fn open(db: &Image, outputs: &Image) -> (Result<Outputs, crate::StoreError>, Arc<File>) {
     let file = Arc::new(tempfile::tempfile().unwrap());
     file.write_all_at(&outputs.0.lock().unwrap().now, 0).unwrap();
     let opened =
         Database::builder().create_with_backend(db.clone()).map_err(Into::into).and_then(Store::of);
-    let opened = opened.and_then(|store| {
-        Outputs::on(Box::new(outputs.clone()), Arc::clone(&file), Arc::new(store), job(), CHUNKS)
-    });
+    let opened = opened.and_then(|store| on(outputs.clone(), Arc::clone(&file), store, job()));
     (opened, file)
 }
 
@@ -308,7 +316,7 @@ fn take(writes: Option<u32>, seed: u64) -> u32 {
         .map_err(Into::into)
         .and_then(Store::of)
         .unwrap();
-    let opened = Outputs::on(Box::new(ours), file, Arc::new(store), later, CHUNKS).unwrap();
+    let opened = on(ours, file, store, later).unwrap();
     let found = opened.sealed();
     assert!(taken.is_err() || found.len() == u64::from(CHUNKS), "{writes:?} writes, seed {seed}");
     are_right(&opened, &found, &format!("{writes:?} writes, seed {seed}"));

@@ -5,7 +5,9 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-use essaim_test_support::{Worker, World, cannot_run, guest, noise, process, run, spawn, until};
+use essaim_test_support::{
+    Worker, World, cannot_run, guest, noise, process, run, spawn, submitted, until,
+};
 
 use super::{author, open_folder, private, text, with_script, worker};
 
@@ -14,6 +16,12 @@ fn without_upload(world: &World, workers: &[&Worker]) -> Command {
     let mut command = author(world, workers);
     command.args(["--upload", "16KiB"]);
     command
+}
+
+fn until_explained(world: &World, job: &str, text: &str) {
+    until(text, || {
+        String::from_utf8_lossy(&run(world.author("explain").arg(job), b"").stdout).contains(text)
+    });
 }
 
 #[test]
@@ -86,25 +94,17 @@ fn a_machine_without_room_stands_by_and_says_so() {
     world.file("a", noise(20 << 20));
     let mut command = author(&world, &[&small]);
     let (_author, events) = spawn(with_script(command.arg("--transfer"), "wc -c <$1", &["a"]));
-    let job = essaim_test_support::submitted(&events);
-    until("the reason is known", || {
-        let ran = run(world.author("explain").arg(&job), b"");
-        String::from_utf8_lossy(&ran.stdout).contains("raise --disk")
-    });
+    until_explained(&world, &submitted(&events), "raise --disk");
 }
 
 #[test]
-fn a_chunk_whose_input_and_output_do_not_fit_together_fails_at_that_machine() {
+fn a_chunk_whose_input_and_output_do_not_fit_together_waits_for_room_for_both() {
     let world = private();
     let small = worker(&world, &["--disk", "16MiB"]);
     world.file("a", noise(10 << 20));
     let mut command = author(&world, &[&small]);
     let (_author, events) = spawn(with_script(command.args(["--trc", "b"]), "cp $1 b", &["a"]));
-    let job = essaim_test_support::submitted(&events);
-    until("the chunk has failed", || {
-        let ran = run(world.author("explain").arg(&job), b"");
-        String::from_utf8_lossy(&ran.stdout).contains("cannot keep the chunk's input or output")
-    });
+    until_explained(&world, &submitted(&events), "the files of a chunk need 20.0 MiB");
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn an_input_that_changes_before_it_is_sent_ends_the_job_with_its_name() {
     command.arg("--transfer");
     assert!(process::signal(peer.process(), "STOP"));
     let (_author, events) = spawn(with_script(&mut command, "wc -c <$1", &["late"]));
-    essaim_test_support::submitted(&events);
+    submitted(&events);
     File::options().write(true).open(file).unwrap().write_all_at(b"other", 9).unwrap();
     assert!(process::signal(peer.process(), "CONT"));
     let error = essaim_test_support::wait_for(&events, "error").to_string();

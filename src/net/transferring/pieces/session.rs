@@ -290,27 +290,46 @@ impl SessionContext {
                     let (bytes, last) = self.pack(bytes, &mut untried).await?;
                     let oldest = (sent_at.len() == FAST.0).then(|| sent_at.pop_front()).flatten();
                     let is_fast = oldest.is_some_and(|at| at.elapsed() < FAST.1) && !self.upload.is_limited;
-                    let step = if is_fast { bytes.len() } else { SENT_PART };
-                    for (at, parts) in (1..).zip(bytes.chunks(step)) {
-                        let mut permit = std::pin::pin!(self.upload.acquire(parts.len()));
-                        loop {
-                            tokio::select! {
-                                biased;
-                                Some(message) = messages.recv() => write_message(&mut stream, &message).await?,
-                                () = &mut permit => break,
-                            }
-                        }
-                        let frames = frames(piece, parts, if at * step >= bytes.len() { last } else { PART });
-                        if is_fast {
-                            write_at_once(&mut stream, &frames).await?;
-                        }
-                        send(&mut stream, if is_fast { &[] } else { &frames }).await?;
-                    }
+                    self.write_piece(&mut stream, &mut messages, (piece, &bytes, last), is_fast).await?;
                     sent_at.push_back(Instant::now());
                     self.tell(Input::PieceSent { to: self.peer, piece, sent: true }).await?;
                 }
             }
         }
+    }
+
+    /// Sends a piece, whose last frame is of the kind `last`. Unless the line `is_fast`, `messages` are sent
+    /// between its parts.
+    async fn write_piece(
+        &self,
+        stream: &mut WriteHalf<Stream>,
+        messages: &mut mpsc::Receiver<Message>,
+        (piece, bytes, last): (u32, &[u8], u8),
+        is_fast: bool,
+    ) -> io::Result<()> {
+        let count = bytes.len().div_ceil(SENT_PART);
+        let parts = (1..).zip(bytes.chunks(SENT_PART));
+        let parts = parts.map(|(at, part)| (if at == count { last } else { PART }, part));
+        let piece = piece.to_be_bytes();
+        if is_fast {
+            self.upload.acquire(bytes.len()).await;
+            let mut frames = Vec::with_capacity(count * limits::PART);
+            parts.for_each(|(kind, part)| add_frame(&mut frames, kind, &[&piece, part]));
+            write_at_once(stream, &frames).await?;
+            return with_stall_timeout(stream.flush()).await;
+        }
+        for (kind, part) in parts {
+            let mut permit = std::pin::pin!(self.upload.acquire(part.len()));
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(message) = messages.recv() => write_message(stream, &message).await?,
+                    () = &mut permit => break,
+                }
+            }
+            write_frame(stream, kind, &[&piece, part]).await?;
+        }
+        Ok(())
     }
 }
 
@@ -337,23 +356,17 @@ pub async fn decode_session(stream: &[u8], pieces: Arc<dyn Pieces>) -> usize {
 }
 
 async fn write_message(stream: &mut WriteHalf<Stream>, message: &Message) -> io::Result<()> {
-    let mut frame = Vec::new();
-    add_frame(&mut frame, MESSAGE, &[&encode(message)]);
-    send(stream, &frame).await
+    write_frame(stream, MESSAGE, &[&encode(message)]).await
 }
 
-/// Returns the frames with some bytes of a piece. `last` is the kind of the last frame.
-fn frames(piece: u32, bytes: &[u8], last: u8) -> Vec<u8> {
-    let count = bytes.len().div_ceil(SENT_PART);
-    let mut frames = Vec::with_capacity(count * limits::PART);
-    for (at, part) in (1..).zip(bytes.chunks(SENT_PART)) {
-        add_frame(
-            &mut frames,
-            if at == count { last } else { PART },
-            &[&piece.to_be_bytes(), part],
-        );
-    }
-    frames
+async fn write_frame(
+    stream: &mut WriteHalf<Stream>,
+    kind: u8,
+    content: &[&[u8]],
+) -> io::Result<()> {
+    let mut frame = Vec::new();
+    add_frame(&mut frame, kind, content);
+    send(stream, &frame).await
 }
 
 fn add_frame(to: &mut Vec<u8>, kind: u8, content: &[&[u8]]) {
