@@ -1,7 +1,7 @@
 //! Optional abilities of nodes. A node advertises those that it has by name, and a manifest lists
 //! those that its job needs ([`crate::Manifest::needs`]). A name never changes its meaning.
 
-/// Ability to work with blobs of more than [`crate::bounds::BLOB_BYTES`].
+/// Ability to work with blobs of more than [`crate::bounds::BLOB_BYTES`], and to read a piece in one frame.
 pub const LARGE: &str = "large";
 /// Ability to run programs that make symbolic or hard links.
 pub const LINKS: &str = "links";

@@ -292,8 +292,8 @@ pub mod native {
 
     pub use system::{
         Confined, Running, create_file, dismiss, end_descendants, files_being_written, hand_over,
-        keep, open_scratch, reaped_cpu, remove_all, scratch_path, share_new_files, stamp, support,
-        suspend_descendants, usage, was_terminated,
+        keep, open_scratch, reaped_cpu, remove_all, scratch_path, send_file, share_new_files,
+        stamp, support, suspend_descendants, usage, was_terminated,
     };
 
     /// Protection that a system has beyond the minimum.

@@ -84,6 +84,11 @@ pub fn remove_all(_: &Path) -> io::Result<()> {
     refused()
 }
 
+/// Fails.
+pub fn send_file(_: &crate::channel::ToParent, _: &[u8], _: &File) -> io::Result<()> {
+    refused()
+}
+
 /// Ends a process that could not become a keeper.
 pub fn dismiss(keeper: &mut Child) {
     let _ = keeper.kill();

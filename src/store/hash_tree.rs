@@ -1,15 +1,13 @@
 //! Verification of individual pieces of a blob, using the blob's BLAKE3 hash tree. The root of the
 //! tree is the blob's identifier. Storage of bytes and hashes is the caller's task.
 
-use std::io::{self, BufReader, Cursor, Read, Write};
+use std::io::{self, BufReader, IoSlice, Read, Write};
 
-use bao_tree::blake3::Hash;
-use bao_tree::io::BaoContentItem;
-use bao_tree::io::sync::{
-    DecodeResponseIter, Outboard, OutboardMut, ReadAt, encode_ranges_validated, outboard,
-    outboard_post_order,
-};
+use bao_tree::io::sync::{Outboard, OutboardMut, ReadAt, outboard, outboard_post_order};
+use bao_tree::iter::BaoChunk;
 use bao_tree::{BaoTree, BlockSize, ChunkNum, ChunkRanges, TreeNode};
+use blake3::Hash;
+use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_root};
 use blob_exchange::Layout;
 use essaim_base::blob::{Blob, GROUP_BYTES, PIECE, encoded_most};
 use essaim_jobs::{BlobId, BlobRef};
@@ -77,32 +75,158 @@ pub(super) fn encode(
     data: &Blob,
     hashes: impl Outboard,
 ) -> io::Result<Vec<u8>> {
+    let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+    let name = BlobRef { id: BlobId(*hashes.root().as_bytes()), len: hashes.tree().size() };
     let mut encoded = Vec::with_capacity(encoded_most(layout));
-    encode_ranges_validated(At(data), hashes, &chunks(layout, piece), &mut encoded)
-        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-    Ok(encoded)
+    for part in hashes.tree().ranges_pre_order_chunks_iter_ref(&chunks(layout, piece), 0) {
+        match part {
+            BaoChunk::Parent { node, .. } => {
+                let (left, right) = hashes.load(node)?.ok_or(io::ErrorKind::InvalidData)?;
+                encoded.extend([left, right].iter().flat_map(Hash::as_bytes));
+            }
+            BaoChunk::Leaf { start_chunk, size, .. } => {
+                let at = encoded.len();
+                encoded.resize(at + size, 0);
+                data.read_at(&mut encoded[at..], start_chunk.to_bytes()).map_err(invalid)?;
+            }
+        }
+    }
+    let is_valid = decode(name, layout, piece, &encoded).is_some();
+    is_valid.then_some(encoded).ok_or_else(|| invalid(io::Error::other("a hash does not match")))
 }
 
-/// Decodes a piece of a blob, and verifies it with the hashes sent by the peer. Returns the bytes
-/// and the hashes of the proof. Returns none unless the proof is valid for the blob `name` and the
-/// encoding has exactly the piece's length.
-pub(super) fn decode(
+/// Verifies a piece of a blob with the hashes sent by the peer. Returns the parts of its bytes, and
+/// the hashes of the proof. Returns none unless the proof is valid for the blob `name` and the
+/// encoding has exactly the piece's length. bao-tree's own decoder would copy all bytes twice.
+pub(super) fn decode<'a>(
     name: BlobRef,
     layout: &Layout,
     piece: u32,
-    encoded: &[u8],
-) -> Option<(Vec<u8>, Vec<Pair>)> {
-    let range = layout.range(piece);
-    let mut bytes = Vec::with_capacity((range.end - range.start) as usize);
-    let mut pairs = Vec::new();
-    let mut rest = Cursor::new(encoded);
-    for item in DecodeResponseIter::new(root(name), of(name), &mut rest, &chunks(layout, piece)) {
-        match item.ok()? {
-            BaoContentItem::Parent(parent) => pairs.push((parent.node, parent.pair)),
-            BaoContentItem::Leaf(leaf) => bytes.extend_from_slice(&leaf.data),
+    mut encoded: &'a [u8],
+) -> Option<(Vec<IoSlice<'a>>, Vec<Pair>)> {
+    let (mut expected, mut leaves, mut pairs) = (vec![root(name)], Vec::new(), Vec::new());
+    for part in of(name).ranges_pre_order_chunks_iter_ref(&chunks(layout, piece), 0) {
+        let wanted = expected.pop()?;
+        let found = match part {
+            BaoChunk::Parent { node, is_root, left, right, .. } => {
+                let mut next = || Hash::from_slice(encoded.split_off(..blake3::OUT_LEN)?).ok();
+                let pair = (next()?, next()?);
+                expected.extend(right.then_some(pair.1).into_iter().chain(left.then_some(pair.0)));
+                pairs.push((node, pair));
+                parent_hash(pair, is_root)
+            }
+            BaoChunk::Leaf { start_chunk, size, is_root, .. } => {
+                let bytes = encoded.split_off(..size)?;
+                leaves.push(IoSlice::new(bytes));
+                leaf_hash(start_chunk.to_bytes(), bytes, is_root)
+            }
+        };
+        (found == wanted).then_some(())?;
+    }
+    (encoded.is_empty() && !leaves.is_empty()).then_some((leaves, pairs))
+}
+
+/// Returns the name of the first `len` bytes of a blob. Their tree shares all but its right edge with that of
+/// the blob, so only their last leaf is read.
+pub(super) fn name_of_start(data: &Blob, hashes: impl Outboard, len: u64) -> io::Result<BlobRef> {
+    let start = len.saturating_sub(1) / GROUP_BYTES * GROUP_BYTES;
+    let last =
+        ChunkRanges::from(ChunkNum::full_chunks(start)..ChunkNum::full_chunks(start + GROUP_BYTES));
+    let mut before = Vec::new();
+    for part in hashes.tree().ranges_pre_order_chunks_iter_ref(&last, 0) {
+        if let BaoChunk::Parent { node, right: true, .. } = part {
+            before.push(hashes.load(node)?.ok_or(io::ErrorKind::InvalidData)?.0);
         }
     }
-    let whole =
-        rest.position() == encoded.len() as u64 && bytes.len() as u64 == range.end - range.start;
-    whole.then_some((bytes, pairs))
+    let leaf = leaf_hash(start, &data.read(start, (len - start) as usize)?, before.is_empty());
+    let join = |right, (at, left): (usize, &Hash)| parent_hash((*left, right), at == 0);
+    Ok(BlobRef { id: BlobId(before.iter().enumerate().rfold(leaf, join).into()), len })
+}
+
+/// Returns the hash of a leaf, whose bytes are at `offset` in their blob.
+fn leaf_hash(offset: u64, bytes: &[u8], is_root: bool) -> Hash {
+    let mut hasher = blake3::Hasher::new();
+    hasher.set_input_offset(offset).update(bytes);
+    if is_root { hasher.finalize() } else { hasher.finalize_non_root().into() }
+}
+
+fn parent_hash((left, right): (Hash, Hash), is_root: bool) -> Hash {
+    match is_root {
+        true => merge_subtrees_root(left.as_bytes(), right.as_bytes(), Mode::Hash),
+        false => merge_subtrees_non_root(left.as_bytes(), right.as_bytes(), Mode::Hash).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bao_tree::io::outboard::PostOrderOutboard;
+    use bao_tree::io::sync::encode_ranges_validated;
+
+    use super::*;
+
+    const GROUP: usize = GROUP_BYTES as usize;
+    const LENGTHS: [usize; 12] = [
+        1,
+        1_025,
+        GROUP,
+        GROUP + 1,
+        2 * GROUP,
+        3 * GROUP - 1,
+        16 * GROUP,
+        16 * GROUP + 1,
+        17 * GROUP,
+        32 * GROUP,
+        37 * GROUP + 2_000,
+        80 * GROUP + 5,
+    ];
+
+    fn with_tree(len: usize) -> (Vec<u8>, PostOrderOutboard<Vec<u8>>) {
+        let (bytes, mut data): (Vec<u8>, _) =
+            ((0..len).map(|n| (n + n / 251) as u8).collect(), Vec::new());
+        let name = in_post_order(&Blob::Memory(bytes.clone().into()), &mut data).unwrap();
+        (bytes, PostOrderOutboard { root: root(name), tree: of(name), data })
+    }
+
+    #[test]
+    fn pieces_have_the_form_of_bao_and_any_other_byte_is_noticed() {
+        for (bytes, hashes) in LENGTHS.map(with_tree) {
+            let (name, blob) = (BlobRef::of(&bytes), Blob::Memory(bytes.clone().into()));
+            let (layout, mut joined) = (Layout::of(name.len).unwrap(), Vec::new());
+            for piece in 0..layout.pieces() {
+                let (encoded, mut of_bao) =
+                    (encode(&layout, piece, &blob, &hashes).unwrap(), Vec::new());
+                encode_ranges_validated(&bytes, &hashes, &chunks(&layout, piece), &mut of_bao)
+                    .unwrap();
+                assert!(encoded == of_bao, "{} {piece}", name.len);
+                let (leaves, pairs) = decode(name, &layout, piece, &encoded).unwrap();
+                leaves.iter().for_each(|leaf| joined.extend_from_slice(leaf));
+                let is_refused = |other: &[u8]| decode(name, &layout, piece, other).is_none();
+                assert!(
+                    is_refused(&encoded[..encoded.len() - 1])
+                        && is_refused(&[&encoded[..], &[0]].concat())
+                );
+                let start = |part: &IoSlice| part.as_ptr().addr() - encoded.as_ptr().addr();
+                let edges = leaves.iter().flat_map(|it| [start(it).saturating_sub(1), start(it)]);
+                for at in
+                    edges.chain((0..pairs.len().min(3) * 64).step_by(32)).chain([encoded.len() - 1])
+                {
+                    let mut other = encoded.clone();
+                    other[at] ^= 1;
+                    assert!(is_refused(&other), "{} {piece} {at}", name.len);
+                }
+            }
+            assert!(joined == bytes);
+        }
+    }
+
+    #[test]
+    fn the_beginning_of_a_blob_has_the_hash_of_its_bytes() {
+        for (bytes, hashes) in LENGTHS.map(with_tree) {
+            let blob = Blob::Memory(bytes.clone().into());
+            for len in LENGTHS.into_iter().filter(|len| *len <= bytes.len()) {
+                let name = name_of_start(&blob, &hashes, len as u64).unwrap();
+                assert_eq!(name, BlobRef::of(&bytes[..len]), "{len} of {}", bytes.len());
+            }
+        }
+    }
 }

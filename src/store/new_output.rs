@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_base::blob::HEAVY_BYTES;
+use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_jobs::{AuthorId, BlobRef};
 
 use super::Blobs;
@@ -33,17 +33,19 @@ impl NewOutput {
     ///
     /// # Errors
     /// Returns the system's error, and [`io::ErrorKind::StorageFull`] if the author's share is used up.
-    pub fn add(&mut self, part: &[u8]) -> io::Result<()> {
+    pub fn add(&mut self, part: &Blob) -> io::Result<()> {
         let file = match &mut self.file {
             Some(file) => file,
-            None if ((self.waiting.len() + part.len()) as u64) < HEAVY_BYTES => {
-                self.waiting.extend_from_slice(part);
+            None if self.waiting.len() as u64 + part.len() < HEAVY_BYTES => {
+                self.waiting.extend_from_slice(&part.read(0, usize::MAX)?);
                 return Ok(());
             }
             None => self.file.insert(NewBlob::new(self.blobs.cache(), self.payer)?),
         };
-        file.add(&self.waiting)?;
-        self.waiting = Vec::new();
+        if !self.waiting.is_empty() {
+            file.add(&Blob::Memory(self.waiting.clone().into()))?;
+            self.waiting = Vec::new();
+        }
         file.add(part)
     }
 

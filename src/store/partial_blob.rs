@@ -10,7 +10,7 @@
 //! space for as long as a peer has a session about the blob.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSlice, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
@@ -90,7 +90,20 @@ impl PartialBlob {
     /// name.
     pub(super) fn write_tree(blob: &Blob, file: File) -> io::Result<BlobRef> {
         let tree = hash_tree::of_len(blob.len());
-        hash_tree::compute(blob, Hashes { root: [0; 32].into(), tree, file })
+        let mut new = NewHashes(Hashes { root: [0; 32].into(), tree, file }, Vec::new());
+        let name = hash_tree::compute(blob, &mut new)?;
+        new.sync().map(|()| name)
+    }
+
+    /// Returns the name of a part of the complete blob. Reads it, unless it is the blob's beginning.
+    pub(super) fn name_of(&self, offset: u64, len: u64) -> io::Result<BlobRef> {
+        let (data, hashes) = self.files()?;
+        let data = self.bytes_in(data);
+        if offset > 0 {
+            data.part(offset, len).name()
+        } else {
+            hash_tree::name_of_start(&data, &hashes, len)
+        }
     }
 
     /// True if the blob is complete, and nothing has written to its file since.
@@ -186,6 +199,19 @@ fn lengthen(path: &Path, len: u64) -> io::Result<()> {
     if file.metadata()?.len() == len { Ok(()) } else { file.set_len(len) }
 }
 
+/// Writes bytes to a file from `offset` on, with one call if the system can.
+fn write_parts(mut file: File, mut parts: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
+    file.seek(SeekFrom::Start(offset))?;
+    while !parts.is_empty() {
+        match file.write_vectored(parts) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            written => IoSlice::advance_slices(&mut parts, written?),
+        }
+    }
+    Ok(())
+}
+
 #[ext(PartialBlobExt)]
 pub impl PartialBlob {
     /// Waits until the stored pieces are safe on the disk.
@@ -236,14 +262,15 @@ impl Pieces for PartialBlob {
         let known = piece < self.layout.pieces();
         let decoded =
             if known { hash_tree::decode(self.name, &self.layout, piece, encoded) } else { None };
-        let (bytes, pairs) = decoded.ok_or(PieceError::Wrong(piece))?;
+        let (mut leaves, pairs) = decoded.ok_or(PieceError::Wrong(piece))?;
         let disk = |error| PieceError::Disk(piece, error);
         let space = self.space.locked().clone();
         let space = space.and_then(|space| space.upgrade());
-        space.map_or(Ok(()), |space| space.grow(bytes.len() as u64)).map_err(disk)?;
+        space.map_or(Ok(()), |space| space.grow(self.layout.bytes(piece))).map_err(disk)?;
         let (data, hashes) = self.files().map_err(disk)?;
         // Concurrent writes of one piece are harmless, since both have verified, equal bytes.
-        data.write_all_at(&bytes, self.offset + self.layout.range(piece).start).map_err(disk)?;
+        write_parts(data, &mut leaves, self.offset + self.layout.range(piece).start)
+            .map_err(disk)?;
         hashes.write(&pairs).map_err(disk)?;
         self.lock().insert(piece..piece + 1);
         self.verify();
@@ -275,13 +302,18 @@ impl Hashes {
     }
 }
 
-impl OutboardMut for Hashes {
+/// File of a tree that is being computed, and the nodes that are not in it yet.
+struct NewHashes(Hashes, Vec<hash_tree::Pair>);
+
+impl OutboardMut for NewHashes {
     fn save(&mut self, node: TreeNode, pair: &(Hash, Hash)) -> io::Result<()> {
-        self.write(&[(node, *pair)])
+        self.1.push((node, *pair));
+        if self.1.len() < 1_024 { Ok(()) } else { self.sync() }
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        Ok(())
+        self.1.sort_by_cached_key(|(node, _)| self.0.tree.pre_order_offset(*node));
+        self.0.write(&std::mem::take(&mut self.1))
     }
 }
 

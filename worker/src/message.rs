@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use essaim_jobs::Role;
-use essaim_wasi::{Chunk, Input, Output, ProgramSpec};
+use essaim_wasi::{Chunk, Handle, Input, Output, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::Mode;
@@ -123,6 +123,18 @@ pub enum Report {
         at: u64,
         /// Bytes of one part of the output.
         bytes: Bytes,
+    },
+    /// Part of an output that is a file of a native program, whose processes have ended.
+    File {
+        /// Ticket number that identifies the chunk.
+        ticket: u64,
+        /// Offset of the part in the chunk's output, in bytes.
+        at: u64,
+        /// Length of the file, in bytes.
+        len: u64,
+        /// Open file, which crosses to another process separately.
+        #[serde(skip)]
+        file: Handle,
     },
     /// A chunk has finished successfully.
     Finished {

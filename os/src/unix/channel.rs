@@ -29,9 +29,9 @@ const FLAGS: (SendFlags, RecvFlags) = (SendFlags::empty(), RecvFlags::empty());
 /// Length of the buffer of a socket on Linux, in bytes. macOS begins with 8 KiB.
 const BUFFER_BYTES: usize = 208 << 10;
 
-/// The parent's end of a channel. It receives bytes, but no files.
+/// The parent's end of a channel, and the few open files that have arrived there.
 #[derive(Debug)]
-pub struct ToChild(UnixStream);
+pub struct ToChild(UnixStream, VecDeque<File>);
 
 impl ToChild {
     /// Creates a channel. Returns this end, and the standard input with which the child must start.
@@ -42,7 +42,7 @@ impl ToChild {
             let _ = sockopt::set_socket_send_buffer_size(socket, BUFFER_BYTES);
             let _ = sockopt::set_socket_recv_buffer_size(socket, BUFFER_BYTES);
         }
-        Ok((ToChild(ours), OwnedFd::from(theirs).into()))
+        Ok((ToChild(ours, VecDeque::new()), OwnedFd::from(theirs).into()))
     }
 
     /// Names the child that has the other end. Files can be sent only afterwards.
@@ -62,6 +62,11 @@ impl ToChild {
         (&self.0).write_all(&bytes[sent..])
     }
 
+    /// Removes and returns the open file received first.
+    pub fn file(&mut self) -> Option<File> {
+        self.1.pop_front()
+    }
+
     /// Sets the time after which a read fails with [`ErrorKind::WouldBlock`] or
     /// [`ErrorKind::TimedOut`]. It must not be zero.
     #[inline]
@@ -77,7 +82,9 @@ impl ToChild {
 impl Read for ToChild {
     #[inline]
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        self.0.read(into)
+        let read = receive(self.0.as_fd(), into, &mut self.1);
+        self.1.truncate(FILES);
+        read
     }
 }
 
@@ -176,7 +183,8 @@ mod tests {
             file.write_all(text.as_bytes()).unwrap();
             file
         };
-        let (one, files) = (ToChild(one), [file("first"), file("second"), file("third")]);
+        let (one, files) =
+            (ToChild(one, [].into()), [file("first"), file("second"), file("third")]);
         one.send(b"alone", []).unwrap();
         one.send(b"two", &files[..2]).unwrap();
         one.send(b"one", &files[2..]).unwrap();

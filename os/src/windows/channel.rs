@@ -123,6 +123,11 @@ pub struct ToChild {
 }
 
 impl ToChild {
+    /// Returns none: a child sends no open files here.
+    pub fn file(&mut self) -> Option<File> {
+        None
+    }
+
     /// Creates a channel. Returns this end, and the standard input with which the child must start.
     pub fn new() -> io::Result<(ToChild, Stdio)> {
         let (name, descriptor) = (unused_name(), Descriptor::of_pipe()?);

@@ -32,6 +32,8 @@ pub struct Packer(Arc<Mutex<State>>);
 struct State {
     /// Connected peers that can read compressed pieces.
     readers: HashSet<NodeId>,
+    /// Those of them that can read a whole piece in one frame.
+    wide: HashSet<NodeId>,
     /// Time until which the part for compression is used up.
     used_until: Option<Instant>,
 }
@@ -39,16 +41,22 @@ struct State {
 impl Packer {
     /// Notes the version text of a connected peer.
     pub fn learn(&self, peer: NodeId, agent: &str) {
-        if versions::has_ability(agent, ability::ZSTD) {
-            self.0.locked().readers.insert(peer);
-        } else {
-            self.forget(&peer);
-        }
+        self.forget(&peer);
+        let mut state = self.0.locked();
+        state.readers.extend(versions::has_ability(agent, ability::ZSTD).then_some(peer));
+        state.wide.extend(versions::has_ability(agent, ability::LARGE).then_some(peer));
     }
 
     /// Forgets a peer whose last connection has closed.
     pub fn forget(&self, peer: &NodeId) {
-        self.0.locked().readers.remove(peer);
+        let mut state = self.0.locked();
+        state.readers.remove(peer);
+        state.wide.remove(peer);
+    }
+
+    /// True if a peer can read a whole piece in one frame.
+    pub fn is_wide(&self, peer: &NodeId) -> bool {
+        self.0.locked().wide.contains(peer)
     }
 
     /// True if a peer can read compressed pieces.

@@ -2,10 +2,12 @@
 //! stored on the pool's own threads, so that the event loop handles only their names.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use essaim_base::blob::Blob;
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, Diagnostic, FailureKind, FailureNote, Leaf, bounds,
 };
@@ -186,7 +188,15 @@ impl Reporter {
                     self.gauges.lock().insert(ticket, percent.min(100));
                 }
                 Report::Part { ticket, at, bytes } => {
-                    let coming = self.add(ticket, at, &bytes);
+                    let coming = self.add(ticket, at, &Blob::Memory(bytes));
+                    self.coming().insert(ticket, coming);
+                }
+                Report::File { ticket, at, len, file } => {
+                    let file =
+                        file.file().map_or(Err(io::ErrorKind::NotFound.into()), File::try_clone);
+                    let part = file.map(|file| Blob::File { file: Arc::new(file), offset: 0, len });
+                    let coming =
+                        part.map_err(|it| unstored(&it)).and_then(|it| self.add(ticket, at, &it));
                     self.coming().insert(ticket, coming);
                 }
                 Report::Finished {
@@ -259,7 +269,7 @@ impl Reporter {
     /// the blobs that the cache has gained.
     fn keep(&self, ticket: u64, at: u64, last: &Bytes) -> Result<(Leaf, Vec<BlobRef>), Unstored> {
         if at > 0 {
-            let stored = self.add(ticket, at, last)?.finish();
+            let stored = self.add(ticket, at, &Blob::Memory(last.clone()))?.finish();
             return stored
                 .map(|(name, gained)| (Leaf::Blob(name), gained))
                 .map_err(|it| unstored(&it));
@@ -274,7 +284,7 @@ impl Reporter {
     }
 
     /// Returns the output of a chunk so far, with one more part that begins at offset `at`.
-    fn add(&self, ticket: u64, at: u64, part: &Bytes) -> Result<NewOutput, Unstored> {
+    fn add(&self, ticket: u64, at: u64, part: &Blob) -> Result<NewOutput, Unstored> {
         let before = self.coming().remove(&ticket);
         let mut output = match before {
             _ if at == 0 => NewOutput::new(Arc::clone(&self.blobs), self.payers.of(ticket)),

@@ -4,7 +4,7 @@
 //! output it is, and becomes a blob of its own when it is needed.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES};
 use essaim_jobs::{AuthorId, BlobRef, decode, encode};
-use essaim_os::file::{AtOffset, persist};
+use essaim_os::file::{copy_range, persist};
 use tempfile::NamedTempFile;
 
 use super::{BlobCache, CachedBlob, Space};
@@ -24,6 +24,8 @@ use crate::{CompleteBlob, PartialBlob};
 pub(super) const UNFINISHED: &str = "new-";
 /// Extension of the file with the encoded name of the output that contains a blob, and its offset there.
 const INSIDE: &str = "in";
+/// Maximum number of bytes that are copied at once, if the system does not copy them itself.
+const COPIED: usize = 2 << 20;
 
 /// Blob that this node is writing. Its file is deleted when it is dropped.
 #[derive(Debug)]
@@ -45,21 +47,22 @@ impl NewBlob {
 
     /// Appends bytes. After an error, the same ones may be appended again. Those of this node's user
     /// have no limit.
-    pub fn add(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let len = self.len + bytes.len() as u64;
-        match self.space.payer {
-            Some(_) => self.reserve(len)?,
-            None => self.space.cache.free(None, bytes.len() as u64, false)?,
+    pub fn add(&mut self, bytes: &Blob) -> io::Result<()> {
+        let (mut file, Space { cache, payer }) = (self.file.as_file(), &*self.space);
+        let len = self.len + bytes.len();
+        match payer {
+            Some(_) => cache.reserve(*payer, len.saturating_sub(self.reserved), &self.space)?,
+            None => cache.free(None, bytes.len(), false)?,
         }
-        self.file.as_file().write_all_at(bytes, self.len)?;
-        self.len = len;
-        Ok(())
-    }
-
-    fn reserve(&mut self, len: u64) -> io::Result<()> {
-        let Space { cache, payer } = &*self.space;
-        cache.reserve(*payer, len.saturating_sub(self.reserved), &self.space)?;
         self.reserved = self.reserved.max(len);
+        file.seek(SeekFrom::Start(self.len))?;
+        let copied = match bytes {
+            Blob::File { file: from, offset, len } => copy_range(from, *offset, file, *len),
+            Blob::Memory(_) => 0,
+        };
+        let mut rest = (copied..bytes.len()).step_by(COPIED);
+        rest.try_for_each(|at| file.write_all(&bytes.read(at, COPIED)?))?;
+        self.len = len;
         Ok(())
     }
 
@@ -73,17 +76,18 @@ impl NewBlob {
         let (blob, cache) = (self.blob()?, Arc::clone(&self.space.cache));
         let files = Written::of(&blob).unwrap_or_default().files.into_iter().map(|(_, file)| file);
         let printed = sealed_output::printed(&blob).ok().filter(|it| it.len() < blob.len());
+        let cached = self.adopt()?;
         let named = |part: Blob| match part {
-            Blob::File { offset, len: HEAVY_BYTES.., .. } => Some((part.name().ok()?, offset)),
+            Blob::File { offset, len: len @ HEAVY_BYTES.., .. } => {
+                Some((cached.name_of(offset, len).ok()?, offset))
+            }
             _ => None,
         };
-        let inner = || files.chain(printed).filter_map(named).collect::<Vec<_>>();
-        let (inner, cached) = rayon::join(inner, || self.adopt());
-        let cached = cached?;
         let is_noted = |(name, at): &(BlobRef, u64)| {
             private_files::write(&cache.path(*name, INSIDE), &encode(&(cached.name(), at))).is_ok()
         };
-        let inner = inner.into_iter().filter(is_noted).map(|(name, _)| name).collect();
+        let inner = files.chain(printed).filter_map(named).filter(is_noted);
+        let inner = inner.map(|(name, _)| name).collect();
         Ok((cached, inner))
     }
 
@@ -135,12 +139,7 @@ impl BlobCache {
         }
         let file = Arc::new(File::open(self.path(output, "part")).ok()?);
         let mut new = NewBlob::new(self, payer).ok()?;
-        new.reserve(name.len).ok()?;
-        new.len = essaim_os::file::copy_range(&file, offset, new.file.as_file(), name.len);
-        let whole = Blob::File { file, offset, len: name.len };
-        while new.len < name.len {
-            new.add(&whole.read(new.len, 1 << 20).ok()?).ok()?;
-        }
+        new.add(&Blob::File { file, offset, len: name.len }).ok()?;
         // If the output is damaged, the copy has another name.
         let _ = fs::remove_file(path);
         new.adopt().ok()

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use essaim_jobs::native::Origin;
 use essaim_os::channel::{FILES, ToChild};
+use essaim_os::file::is_regular;
 use essaim_wasi::{Handle, ProgramSpec};
 
 use super::child;
@@ -149,13 +150,14 @@ pub(super) struct Sorted {
 pub(super) fn sort(
     state: &mut WorkerState,
     process: &mut Process,
-    report: Report,
+    mut report: Report,
     sorted: &mut Sorted,
 ) -> io::Result<()> {
     let ticket = match report {
         Report::Started { ticket }
         | Report::Progress { ticket, .. }
         | Report::Part { ticket, .. }
+        | Report::File { ticket, .. }
         | Report::Finished { ticket, .. }
         | Report::Failed { ticket, .. } => ticket,
         // A sandbox process has no reports about programs.
@@ -185,10 +187,19 @@ pub(super) fn sort(
             state.recalled.extend(&sorted.recall);
         }
         Report::Progress { .. } => sorted.told.push(report),
-        Report::Part { at: begins, ref bytes, .. } => {
-            let end = begins.saturating_add(bytes.len() as u64);
+        Report::Part { at: begins, .. } | Report::File { at: begins, .. } => {
+            let len = match &mut report {
+                Report::File { len, file, .. } => {
+                    // Anything but a file could keep its reader waiting.
+                    let sent = process.node.get_mut().file().filter(is_regular);
+                    sent.map(|sent| *file = Handle::new(Arc::new(sent))).map_or(0, |()| *len)
+                }
+                Report::Part { bytes, .. } => bytes.len() as u64,
+                _ => 0,
+            };
+            let end = begins.saturating_add(len);
             let follows = begins == 0 || process.parts == Some((ticket, begins));
-            if !follows || bytes.is_empty() || end > state.window[at].spec.limits.output_bytes {
+            if !follows || len == 0 || end > state.window[at].spec.limits.output_bytes {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "a part that does not fit"));
             }
             process.parts = Some((ticket, end));

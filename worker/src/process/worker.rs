@@ -181,6 +181,8 @@ fn receive(shared: &Arc<Shared>, worker: usize, process: &mut Process) -> io::Re
                 if !handle_reports(shared, worker, process, reports)? {
                     return Ok(());
                 }
+                // The node may have been copying an output for a long time.
+                process.used.at = Instant::now();
                 if process.started.is_none() {
                     continue;
                 }

@@ -66,8 +66,23 @@ impl Collector {
         }
     }
 
+    /// Counts `len` bytes whose length was checked, and which the caller passes on itself. Passes on those
+    /// before them, and returns their offset.
+    pub fn skip(&mut self, len: u64) -> u64 {
+        if let Some(drain) = self.drain.as_mut().filter(|_| !self.rest.is_empty()) {
+            let at = self.passed;
+            self.passed += self.rest.len() as u64;
+            drain(at, mem::take(&mut self.rest).into());
+        }
+        self.passed += len;
+        self.passed - len
+    }
+
     /// Appends a content whose length `len` was checked. `read` fills a buffer from an offset on.
-    pub(crate) fn copy<E>(
+    ///
+    /// # Errors
+    /// Returns the error of `read`.
+    pub fn copy<E>(
         &mut self,
         len: u64,
         read: impl Fn(&mut [u8], u64) -> Result<(), E>,

@@ -64,13 +64,14 @@ impl Output {
         let tree = (!files.is_empty()).then(|| &*guest.files.tree());
         let len = |inode| tree.and_then(|tree| tree.status(inode).ok()).map_or(0, |it| it.len);
         let lengths = files.iter().map(|(path, inode)| (path.clone(), len(*inode))).collect();
-        let read = |path: &str, into: &mut [u8], at: u64| {
-            let read = tree.and_then(|tree| tree.read(*files.get(path)?, into, at).ok());
-            let message = || "this machine cannot read a file of the program".to_owned();
-            read.map(drop).ok_or_else(|| ChunkError::Unreadable(message()))
+        let add = |output: &mut Collector, path: &str, len| {
+            output.copy(len, |into, at| {
+                let read = tree.and_then(|tree| tree.read(*files.get(path)?, into, at).ok());
+                let message = || "this machine cannot read a file of the program".to_owned();
+                read.map(drop).ok_or_else(|| ChunkError::Unreadable(message()))
+            })
         };
-        let output =
-            with_archive(printed, (lengths, attributes), read, guest.stdio.stderr_bytes())?;
+        let output = with_archive(printed, (lengths, attributes), add, guest.stdio.stderr_bytes())?;
         guest.check_disk().map_err(|breach| ChunkError::Unreadable(breach.to_string()))?;
         Ok(Output { lost_files, met_limit: output.met_limit || guest.memory.refused(), ..output })
     }
@@ -225,15 +226,15 @@ fn missing(tree: &Tree, path: &str) -> String {
 }
 
 /// Appends an archive to what a program has printed, if there are files or `errors`, the end of
-/// standard error. `files` are paths with lengths, `attributes` is their tree, and `read` fills a buffer from an offset of a file
-/// on. Standard error is left out if it does not fit.
+/// standard error. `files` are paths with lengths, `attributes` is their tree, and `add` appends
+/// the content of one. Standard error is left out if it does not fit.
 ///
 /// # Errors
-/// Returns the error of `read`, or an error if a path or the output is too long.
+/// Returns the error of `add`, or an error if a path or the output is too long.
 pub fn with_archive(
     mut output: Collector,
     (files, attributes): (Vec<(String, u64)>, Option<tree::Tree>),
-    read: impl Fn(&str, &mut [u8], u64) -> Result<(), ChunkError>,
+    add: impl Fn(&mut Collector, &str, u64) -> Result<(), ChunkError>,
     mut errors: &[u8],
 ) -> Result<Output, ChunkError> {
     let (printed, most, count, all_errors) = (output.len(), output.most, files.len(), errors);
@@ -266,7 +267,7 @@ pub fn with_archive(
             return Err(ChunkError::OutputTooLarge { bytes: most, stderr: stderr() });
         }
         for entry in &index.0[..count] {
-            output.copy(entry.len, |into, at| read(entry.path.as_str(), into, at))?;
+            add(&mut output, entry.path.as_str(), entry.len)?;
         }
         output.extend(&[&attributes, errors, &index.to_end(), &to_tail(printed)].concat());
     }

@@ -1,10 +1,12 @@
 //! Files and folders that native programs use.
 
 use std::fs::{self, DirBuilder, File, Metadata, Permissions};
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Write};
+use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
+use super::super::channel::{ToParent, send};
 use super::super::confine::unprivileged;
 use crate::confine::is_root;
 use crate::private::{can_create_in, is_own_folder, user_name};
@@ -55,6 +57,12 @@ pub fn create_file(path: &Path, is_executable: bool) -> io::Result<File> {
     let file = File::options().write(true).create_new(true).mode(mode).open(path)?;
     file.set_permissions(Permissions::from_mode(mode))?;
     Ok(file)
+}
+
+/// Sends bytes to the parent of this process, and an open file with the first of them.
+pub fn send_file(mut parent: &ToParent, bytes: &[u8], file: &File) -> io::Result<()> {
+    let sent = send(parent.as_fd(), bytes, &[file.as_fd()])?;
+    parent.write_all(&bytes[sent..])
 }
 
 /// Returns numbers that change whenever a file is replaced or changed.

@@ -4,7 +4,7 @@
 //! and that many bytes. A frame contains a message of the exchange, or a part of a piece, which
 //! begins with the piece's number (u32, big-endian). The parts of a piece are sent in order, with
 //! messages between them; the last part has a kind of its own, and another one if the piece is
-//! compressed.
+//! compressed. The releases read parts of at most 32 KiB.
 
 use std::collections::VecDeque;
 use std::io;
@@ -41,7 +41,7 @@ const LAST_PACKED: u8 = 3;
 const SENT_PART: usize = limits::PART - 9;
 /// Number of pieces that are sent as they are after one that could not be compressed.
 const UNTRIED: u32 = 15;
-/// Number of pieces that a fast line carries within a time. It gets each piece with one write.
+/// Number of pieces that a fast line carries within a time. It gets each piece in one frame.
 const FAST: (usize, Duration) = (16, Duration::from_secs(1));
 
 /// Sends a peer a proposal to exchange a blob. Returns an error if the peer declines.
@@ -172,11 +172,11 @@ impl SessionContext {
                     let message: Message = decode(&bytes, MESSAGE_BYTES).map_err(invalid)?;
                     self.tell(Input::Message { from: self.peer, message }).await?;
                 }
-                PART | LAST | LAST_PACKED if (5..=4 + limits::PART as u32).contains(&len) => {
+                PART | LAST | LAST_PACKED if len > 4 => {
                     let len = len as usize - 4;
                     let number = u32::from_be_bytes(read_array(&mut stream).await?);
                     let (piece, bytes) = arriving.get_or_insert_with(|| (number, Vec::new()));
-                    if *piece != number || bytes.len() + len > encoded_most(&self.layout) {
+                    if *piece != number || len > encoded_most(&self.layout) - bytes.len() {
                         return Err(invalid(
                             "a part of another piece, or a piece that is too long",
                         ));
@@ -289,7 +289,7 @@ impl SessionContext {
                 Some((piece, bytes)) = pieces_out.recv() => {
                     let (bytes, last) = self.pack(bytes, &mut untried).await?;
                     let oldest = (sent_at.len() == FAST.0).then(|| sent_at.pop_front()).flatten();
-                    let is_fast = oldest.is_some_and(|at| at.elapsed() < FAST.1) && !self.upload.is_limited;
+                    let is_fast = oldest.is_some_and(|at| at.elapsed() < FAST.1) && !self.upload.is_limited && self.packer.is_wide(&self.peer);
                     self.write_piece(&mut stream, &mut messages, (piece, &bytes, last), is_fast).await?;
                     sent_at.push_back(Instant::now());
                     self.tell(Input::PieceSent { to: self.peer, piece, sent: true }).await?;
@@ -307,18 +307,15 @@ impl SessionContext {
         (piece, bytes, last): (u32, &[u8], u8),
         is_fast: bool,
     ) -> io::Result<()> {
-        let count = bytes.len().div_ceil(SENT_PART);
-        let parts = (1..).zip(bytes.chunks(SENT_PART));
-        let parts = parts.map(|(at, part)| (if at == count { last } else { PART }, part));
-        let piece = piece.to_be_bytes();
+        let (piece, count) = (piece.to_be_bytes(), bytes.len().div_ceil(SENT_PART));
         if is_fast {
             self.upload.acquire(bytes.len()).await;
-            let mut frames = Vec::with_capacity(count * limits::PART);
-            parts.for_each(|(kind, part)| add_frame(&mut frames, kind, &[&piece, part]));
-            write_at_once(stream, &frames).await?;
+            write_at_once(stream, &[&head(last, piece.len() + bytes.len())[..], &piece].concat())
+                .await?;
+            write_at_once(stream, bytes).await?;
             return with_stall_timeout(stream.flush()).await;
         }
-        for (kind, part) in parts {
+        for (at, part) in (1..).zip(bytes.chunks(SENT_PART)) {
             let mut permit = std::pin::pin!(self.upload.acquire(part.len()));
             loop {
                 tokio::select! {
@@ -327,7 +324,7 @@ impl SessionContext {
                     () = &mut permit => break,
                 }
             }
-            write_frame(stream, kind, &[&piece, part]).await?;
+            write_frame(stream, if at == count { last } else { PART }, &[&piece, part]).await?;
         }
         Ok(())
     }
@@ -364,17 +361,15 @@ async fn write_frame(
     kind: u8,
     content: &[&[u8]],
 ) -> io::Result<()> {
-    let mut frame = Vec::new();
-    add_frame(&mut frame, kind, content);
-    send(stream, &frame).await
+    let head = head(kind, content.iter().map(|bytes| bytes.len()).sum());
+    send(stream, &[&[&head[..]], content].concat().concat()).await
 }
 
-fn add_frame(to: &mut Vec<u8>, kind: u8, content: &[&[u8]]) {
-    let len: usize = content.iter().map(|bytes| bytes.len()).sum();
-    to.push(kind);
-    // The length is bounded by the limits of messages and parts.
-    to.extend_from_slice(&(len as u32).to_be_bytes());
-    content.iter().for_each(|content| to.extend_from_slice(content));
+/// Returns the head of a frame with `len` further bytes.
+fn head(kind: u8, len: usize) -> [u8; 5] {
+    // The length is bounded by the limits of messages and pieces.
+    let [a, b, c, d] = (len as u32).to_be_bytes();
+    [kind, a, b, c, d]
 }
 
 fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {

@@ -14,7 +14,7 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
 use essaim_os::file::{AtOffset, try_lock};
-use essaim_os::native::{self as system, Confined, Rules, Running};
+use essaim_os::native::{self as system, Confined, Rules, Running, send_file};
 use essaim_os::process::{Death, death, describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
 use essaim_wasi::{
@@ -49,6 +49,8 @@ const CORES: [&str; 9] = [
     "PYTHON_CPU_COUNT",
 ];
 
+/// Length from which on the node copies an output file itself, in bytes. Some disks then share its bytes.
+const PASSED_BYTES: u64 = 8 << 20;
 /// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
 const SIGNALS: Duration = Duration::from_millis(200);
 /// Time for which a chunk waits after such a signal, so that a node that ends can stop it.
@@ -276,7 +278,7 @@ impl Runner {
         {
             streams.remark(&hint);
         }
-        self.output(&job, streams, &unfinished)
+        self.output(&job, ticket, streams, &unfinished)
     }
 
     /// Prepares the working folder for a chunk.
@@ -357,6 +359,7 @@ impl Runner {
     fn output(
         &self,
         job: &ProgramSpec,
+        ticket: u64,
         mut streams: Streams,
         unfinished: &[PathBuf],
     ) -> Result<Output, Failure> {
@@ -391,17 +394,22 @@ impl Runner {
         }
         let Streams { stdout, stderr } = streams;
         let lost_files = is_empty && lost.is_some();
-        let read = |path: &str, into: &mut [u8], at: u64| {
-            let read = File::open(self.scratch.folder.join(path))
-                .and_then(|file| file.read_exact_at(into, at));
-            let message = |error| format!("the file `{path}` cannot be read: {error}");
-            read.map_err(|error| ChunkError::OutFile {
-                message: message(error),
-                stderr: stderr.text(),
+        let add = |output: &mut Collector, path: &str, len| {
+            let add = |file: File| {
+                if len < PASSED_BYTES {
+                    return output.copy(len, |into, at| file.read_exact_at(into, at));
+                }
+                let report =
+                    Report::File { ticket, at: output.skip(len), len, file: Default::default() };
+                send_file(&self.node, &frame::frame(&Message::Reports(vec![report]))?, &file)
+            };
+            File::open(self.scratch.folder.join(path)).and_then(add).map_err(|error| {
+                let message = format!("the file `{path}` cannot be read: {error}");
+                ChunkError::OutFile { message, stderr: stderr.text() }
             })
         };
         let output =
-            with_archive(stdout, (files.into_iter().collect(), attributes), read, stderr.bytes())?;
+            with_archive(stdout, (files.into_iter().collect(), attributes), add, stderr.bytes())?;
         Ok(Output { lost_files, ..output })
     }
 }
