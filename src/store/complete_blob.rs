@@ -10,7 +10,8 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, PieceError, Pieces};
 use essaim_jobs::{BlobRef, IntervalSet, bounds};
 
-use super::{Hashes, Inputs, hash_tree};
+use super::hash_tree::{self, Hashed};
+use super::{Hashes, Inputs};
 
 /// A complete blob with its hash tree, which has 0.4 % of the blob's bytes.
 #[derive(Debug)]
@@ -22,6 +23,7 @@ pub struct CompleteBlob {
     hashes: Blob,
     /// Place in which the tree is saved, if it is, and the tree that has replaced it after an error.
     saved: Option<(Hashes, OnceLock<Option<Blob>>)>,
+    hashed: Option<Hashed>,
     /// Inputs of the jobs that are told if the bytes are no longer those of the name.
     pub(super) jobs: Vec<Weak<Inputs>>,
 }
@@ -42,7 +44,7 @@ impl CompleteBlob {
             return Err(other());
         }
         let hashes = Blob::Memory(hashes.into());
-        Ok(CompleteBlob { name, layout, blob, hashes, saved: None, jobs: Vec::new() })
+        Ok(CompleteBlob { name, layout, blob, hashes, saved: None, hashed: None, jobs: Vec::new() })
     }
 
     /// Returns a blob with its saved tree. Without one, the tree is computed, and saved if it is too
@@ -54,14 +56,22 @@ impl CompleteBlob {
             None if name.len <= bounds::BLOB_BYTES => return CompleteBlob::new(name, blob).ok(),
             None => saved.save_tree(&blob).ok().and_then(|_| saved.tree(name))?,
         };
-        let saved = Some((saved.clone(), OnceLock::new()));
-        Some(CompleteBlob { name, layout, blob, hashes, saved, jobs: Vec::new() })
+        let (hashed, saved) = (saved.hashed(&blob, name), Some((saved.clone(), OnceLock::new())));
+        Some(CompleteBlob { name, layout, blob, hashes, saved, hashed, jobs: Vec::new() })
+    }
+
+    fn outboard<'a>(&self, hashes: &'a Blob) -> PostOrderOutboard<hash_tree::At<'a>> {
+        let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
+        PostOrderOutboard { root, tree, data: hash_tree::At(hashes) }
     }
 
     /// Computes a saved tree again, once. Returns none if the bytes have changed, and not the tree.
     fn mended_tree(&self) -> Option<&Blob> {
         let (saved, mended) = self.saved.as_ref()?;
-        let mend = || saved.save_tree(&self.blob).ok().filter(|name| *name == self.name);
+        let is_damaged = || !hash_tree::is_sound(self.outboard(&self.hashes));
+        let mend = || {
+            is_damaged().then(|| saved.save_tree(&self.blob).ok())?.filter(|it| *it == self.name)
+        };
         mended.get_or_init(|| saved.tree(mend()?)).as_ref()
     }
 }
@@ -80,10 +90,14 @@ impl Pieces for CompleteBlob {
     }
 
     fn encode(&self, piece: u32) -> io::Result<Bytes> {
-        let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
         let with = |hashes: &Blob| {
-            let hashes = PostOrderOutboard { root, tree, data: hash_tree::At(hashes) };
-            hash_tree::encode(&self.layout, piece, &self.blob, hashes)
+            hash_tree::encode(
+                &self.layout,
+                piece,
+                &self.blob,
+                self.outboard(hashes),
+                self.hashed.as_ref(),
+            )
         };
         let encoded =
             with(&self.hashes).or_else(|error| self.mended_tree().map_or(Err(error), with));

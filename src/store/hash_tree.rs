@@ -2,6 +2,7 @@
 //! tree is the blob's identifier. Storage of bytes and hashes is the caller's task.
 
 use std::io::{self, BufReader, IoSlice, Read, Write};
+use std::time::{Duration, SystemTime};
 
 use bao_tree::io::sync::{Outboard, OutboardMut, ReadAt, outboard, outboard_post_order};
 use bao_tree::iter::BaoChunk;
@@ -11,9 +12,28 @@ use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_ro
 use blob_exchange::Layout;
 use essaim_base::blob::{Blob, GROUP_BYTES, PIECE, encoded_most};
 use essaim_jobs::{BlobId, BlobRef};
+use essaim_os::file::{Stamp, stamp};
 
 /// Two sibling hashes in a hash tree, with their parent node.
 pub(super) type Pair = (TreeNode, (Hash, Hash));
+
+/// Time after the hashing of a file in which its bytes have hardly been on a disk.
+const FRESH: Duration = Duration::from_secs(60);
+
+/// State in which a file had the bytes of a blob, and the time at which they were hashed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hashed(pub(super) Stamp, pub(super) SystemTime);
+
+impl Hashed {
+    /// True if the bytes were hashed a moment ago, and their file has not changed since.
+    fn is_fresh(&self, data: &Blob) -> bool {
+        let Blob::File { file, .. } = data else { return false };
+        let is_same =
+            |now: Stamp| self.0 == Stamp { changed: self.0.changed.and(now.changed), ..now };
+        self.1.elapsed().is_ok_and(|age| age < FRESH)
+            && file.metadata().is_ok_and(|it| is_same(stamp(&it)))
+    }
+}
 
 /// Returns the structure of a blob's hash tree, without the hashes.
 pub(super) fn of(name: BlobRef) -> BaoTree {
@@ -68,12 +88,14 @@ fn chunks(layout: &Layout, piece: u32) -> ChunkRanges {
 }
 
 /// Encodes a piece of a blob, with the hashes that a peer needs to verify it. Also verifies the
-/// piece, because a peer would ban this node for sending bytes that its disk has corrupted.
+/// piece, because a peer would ban this node for sending bytes that its disk has corrupted. That is
+/// needless if the blob is as it was when it was just `hashed`.
 pub(super) fn encode(
     layout: &Layout,
     piece: u32,
     data: &Blob,
     hashes: impl Outboard,
+    hashed: Option<&Hashed>,
 ) -> io::Result<Vec<u8>> {
     let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
     let name = BlobRef { id: BlobId(*hashes.root().as_bytes()), len: hashes.tree().size() };
@@ -91,7 +113,8 @@ pub(super) fn encode(
             }
         }
     }
-    let is_valid = decode(name, layout, piece, &encoded).is_some();
+    let is_valid = hashed.is_some_and(|it| it.is_fresh(data))
+        || decode(name, layout, piece, &encoded).is_some();
     is_valid.then_some(encoded).ok_or_else(|| invalid(io::Error::other("a hash does not match")))
 }
 
@@ -124,6 +147,17 @@ pub(super) fn decode<'a>(
         (found == wanted).then_some(())?;
     }
     (encoded.is_empty() && !leaves.is_empty()).then_some((leaves, pairs))
+}
+
+/// True if all inner nodes of a tree fit its root. Reads no bytes of its blob.
+pub(super) fn is_sound(hashes: impl Outboard) -> bool {
+    let mut expected = vec![hashes.root()];
+    hashes.tree().ranges_pre_order_chunks_iter_ref(&ChunkRanges::all(), 0).all(|part| {
+        let wanted = expected.pop();
+        let BaoChunk::Parent { node, is_root, .. } = part else { return true };
+        let pair = hashes.load(node).ok().flatten().inspect(|it| expected.extend([it.1, it.0]));
+        pair.map(|pair| parent_hash(pair, is_root)) == wanted
+    })
 }
 
 /// Returns the name of the first `len` bytes of a blob. Their tree shares all but its right edge with that of
@@ -194,7 +228,7 @@ mod tests {
             let (layout, mut joined) = (Layout::of(name.len).unwrap(), Vec::new());
             for piece in 0..layout.pieces() {
                 let (encoded, mut of_bao) =
-                    (encode(&layout, piece, &blob, &hashes).unwrap(), Vec::new());
+                    (encode(&layout, piece, &blob, &hashes, None).unwrap(), Vec::new());
                 encode_ranges_validated(&bytes, &hashes, &chunks(&layout, piece), &mut of_bao)
                     .unwrap();
                 assert!(encoded == of_bao, "{} {piece}", name.len);

@@ -15,10 +15,11 @@ use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_base::private_files;
 use essaim_base::saved::whole::{self, SHORT_BYTES, TABLE_BYTES};
 use essaim_jobs::{BlobRef, decode, encode};
-use essaim_os::file::{Stamp, identify_open, persist, stamp};
+use essaim_os::file::{FileId, Stamp, identify_open, persist, stamp};
 use rayon::prelude::*;
 use tempfile::NamedTempFile;
 
+use super::hash_tree::Hashed;
 use super::layout::HASHES;
 use super::{PartialBlob, hash_tree};
 
@@ -58,11 +59,8 @@ impl Hashes {
         if about.len() != *len {
             return blob.name();
         }
-        let record = self.dir.join(format!("{}-{}", id.disk, id.number));
-        let known = whole::read(&record, SHORT_BYTES).ok();
-        if let Some((known, name)) = known.and_then(|it| decode(&it, it.len()).ok())
-            && stamp(&about) == known
-        {
+        let record = self.record_path(id);
+        if let Some((_, name)) = recorded(&record).filter(|(known, _)| *known == stamp(&about)) {
             [record, self.tree_path(name)].iter().for_each(|path| touch(path));
             return Ok(name);
         }
@@ -76,6 +74,14 @@ impl Hashes {
             let _ = private_files::write(&record, &encode(&(before, name)));
         }
         Ok(name)
+    }
+
+    /// Returns the state in which a whole file had the name `name`, and the time at which this was found.
+    pub(super) fn hashed(&self, blob: &Blob, name: BlobRef) -> Option<Hashed> {
+        let Blob::File { file, offset: 0, .. } = blob else { return None };
+        let record = recorded(&self.record_path(identify_open(file).ok()?.0));
+        let (stamp, _) = record.filter(|(_, known)| *known == name)?;
+        Some(Hashed(stamp, self.tree_path(name).metadata().ok()?.created().ok()?))
     }
 
     /// Hashes the heavy ones among some files on several cores, so that [`Hashes::name`] finds their records.
@@ -133,6 +139,10 @@ impl Hashes {
         private_files::write(&self.dir.join(HOLDERS), encoded)
     }
 
+    fn record_path(&self, file: FileId) -> PathBuf {
+        self.dir.join(format!("{}-{}", file.disk, file.number))
+    }
+
     fn tree_path(&self, name: BlobRef) -> PathBuf {
         self.dir.join(PartialBlob::stem(&name)).with_extension("tree")
     }
@@ -146,6 +156,10 @@ impl Hashes {
             }
         }
     }
+}
+
+fn recorded(record: &Path) -> Option<(Stamp, BlobRef)> {
+    whole::read(record, SHORT_BYTES).ok().and_then(|it| decode(&it, it.len()).ok())
 }
 
 /// Records the use of a file. Many disks keep no times of access.
@@ -188,6 +202,21 @@ mod tests {
         let (right, tree) = (piece(), fs::read(hashes.tree_path(name)).unwrap());
         fs::write(hashes.tree_path(name), vec![0; tree.len()]).unwrap();
         assert!(piece() == right && fs::read(hashes.tree_path(name)).unwrap() == tree);
+    }
+
+    #[test]
+    fn no_piece_is_sent_of_a_file_that_has_changed_a_moment_after_its_hashing() {
+        let home = tempfile::tempdir().unwrap();
+        let (hashes, file) = (Hashes::of(home.path()), Arc::new(tempfile::tempfile().unwrap()));
+        file.set_len(HEAVY_BYTES).unwrap();
+        let blob = Blob::File { file: Arc::clone(&file), offset: 0, len: HEAVY_BYTES };
+        let pieces = CompleteBlob::with(&hashes, hashes.name(&blob).unwrap(), blob).unwrap();
+        let (written, files) = (file.metadata().unwrap().modified().unwrap(), || {
+            fs::read_dir(&hashes.dir).unwrap().count()
+        });
+        let before = (pieces.encode(0).is_ok(), files());
+        file.write_all_at(&[1], 5).and_then(|()| file.set_modified(written)).unwrap();
+        assert_eq!([before, (pieces.encode(0).is_ok(), files())], [(true, 2), (false, 2)]);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::fs::File;
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::time::SystemTime;
 
 use bao_tree::blake3::Hash;
 use bao_tree::io::sync::{Outboard, OutboardMut};
@@ -26,7 +27,7 @@ use essaim_base::private_files;
 use essaim_jobs::{BlobRef, IntervalSet};
 use essaim_os::file::{AtOffset, Stamp, allow_holes, stamp, sync};
 
-use super::hash_tree;
+use super::hash_tree::{self, Hashed};
 
 /// A blob that arrives in pieces, which are served to other nodes once they are stored.
 #[derive(Debug)]
@@ -41,6 +42,8 @@ pub struct PartialBlob {
     have: OnceLock<Mutex<IntervalSet>>,
     /// State of the file with the bytes when the blob was found complete.
     completed: OnceLock<Option<Stamp>>,
+    /// The same, if this process has made the blob itself.
+    hashed: Option<Hashed>,
     /// Disk space of the blob while it is in use. The cache counts the bytes of other blobs itself.
     space: Mutex<Option<Weak<dyn Space>>>,
 }
@@ -76,14 +79,15 @@ impl PartialBlob {
         let have = if paths[1].exists() { OnceLock::new() } else { Mutex::default().into() };
         lengthen(&paths[1], hash_tree::of(name).outboard_size())?;
         let (completed, space) = Default::default();
-        Ok(PartialBlob { name, layout, paths, offset, have, completed, space })
+        Ok(PartialBlob { name, layout, paths, offset, have, completed, hashed: None, space })
     }
 
     /// Opens a blob whose files this process has just written as a whole.
     pub(super) fn written(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
         let blob = PartialBlob::create(dir, name)?;
         let have = Mutex::new((0..blob.layout.pieces()).into());
-        Ok(PartialBlob { have: have.into(), ..blob }).inspect(PartialBlob::verify)
+        let hashed = blob.stamp().map(|stamp| Hashed(stamp, SystemTime::now()));
+        Ok(PartialBlob { have: have.into(), hashed, ..blob }).inspect(PartialBlob::verify)
     }
 
     /// Writes the hash tree of a blob to a file in the form that this type has, and returns the blob's
@@ -145,7 +149,7 @@ impl PartialBlob {
         let Ok((data, hashes)) = self.files() else { return IntervalSet::new() };
         let data = self.bytes_in(data);
         let is_valid =
-            |piece: &u32| hash_tree::encode(&self.layout, *piece, &data, &hashes).is_ok();
+            |piece: &u32| hash_tree::encode(&self.layout, *piece, &data, &hashes, None).is_ok();
         (0..self.layout.pieces()).filter(is_valid).collect()
     }
 
@@ -252,7 +256,8 @@ impl Pieces for PartialBlob {
             return Err(io::ErrorKind::NotFound.into());
         }
         let (data, hashes) = self.files()?;
-        hash_tree::encode(&self.layout, piece, &self.bytes_in(data), &hashes).map(Bytes::from)
+        hash_tree::encode(&self.layout, piece, &self.bytes_in(data), &hashes, self.hashed.as_ref())
+            .map(Bytes::from)
     }
 
     fn write(&self, piece: u32, encoded: &[u8]) -> Result<(), PieceError> {

@@ -226,7 +226,7 @@ fn without_peers_ctrl_c_interrupts_a_job() {
     assert!(process::signal(child.id(), "INT"));
     let error = wait_for(&events, "error");
     let says = |field: &str, words: &str| error[field].as_str().unwrap().contains(words);
-    assert!(says("message", "1 of 2 chunks are here; no other machine works on it"), "{error}");
+    assert!(says("message", "1 of 2 chunks are here; no other machine goes on with it"), "{error}");
     assert!(says("hint", "essaim attach") && !says("hint", "--key"), "{error}");
     assert_eq!(child.wait().unwrap().code(), Some(130));
     assert_eq!(listed()["state"], "interrupted");

@@ -25,8 +25,9 @@ use libp2p_tls::certificate;
 
 const TLS: &str = "/tls/1.0.0";
 const NOISE: &str = "/noise";
-/// Number of bytes that one system call reads or writes, at most.
+/// Number of bytes that one system call reads, and writes, at most.
 const BYTES: usize = 128 << 10;
+const WRITTEN: usize = 320 << 10;
 /// Length of a frame that shares a record and a system call with its head, in bytes.
 const FRAME_BYTES: usize = 17 << 10;
 
@@ -128,8 +129,8 @@ fn buffered<C: AsyncRead + AsyncWrite + Unpin>(
     mut stream: TlsStream<BufReader<C>>,
 ) -> Encrypted<C> {
     match &mut stream {
-        TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(BYTES)),
-        TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(BYTES)),
+        TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITTEN)),
+        TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITTEN)),
     }
     Either::Left(BufWriter::with_capacity(FRAME_BYTES, stream))
 }

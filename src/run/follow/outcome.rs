@@ -154,7 +154,7 @@ fn left(course: &Course, service: &Service) -> Error {
         )
     } else {
         (
-            format!("interrupted {here}; no other machine works on it{unread}"),
+            format!("interrupted {here}; no other machine goes on with it{unread}"),
             format!("{attach} continues it, {cancel} deletes it"),
         )
     };
@@ -212,7 +212,7 @@ pub fn key_file(service: &Service, job: JobId) -> PathBuf {
 /// Describes the state of a job left unfinished by this node.
 fn handover(end: &End) -> String {
     match end.handed {
-        None => "no other machine works on it: it stands still until you attach".into(),
+        None => "no other machine goes on with it: it stands still until you attach".into(),
         Some(handed) if handed.lonely > 0 => format!(
             "its peers go on, but {} could not be copied to two of them",
             count(handed.lonely, "file")

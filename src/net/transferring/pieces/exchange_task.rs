@@ -105,6 +105,9 @@ impl Task {
     /// Runs the exchange of a blob until it has been idle for a while. An idle exchange has no
     /// session and no download.
     pub(super) async fn run(mut self) {
+        // glibc keeps twice as much free memory as the largest block that it has freed (mallopt(3)). Otherwise
+        // it would return the buffer of each piece to the system, and fault it in again.
+        drop(std::hint::black_box(Vec::<u8>::with_capacity(4 << 20)));
         loop {
             self.dial();
             self.obey();

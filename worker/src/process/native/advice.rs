@@ -17,7 +17,8 @@ const OFFLINE: [&str; 5] =
 pub(super) fn of_failure(stderr: &str, allowance: &Allowance) -> Option<String> {
     let has = |text: &str| stderr.to_lowercase().contains(text);
     of_refusal(stderr, allowance).or_else(|| {
-        let missing = "a chunk has only its input (--per-file) and --data, in its working folder";
+        let missing =
+            "a chunk has only the files of --per-file, --in and --data, in its working folder";
         let forbidden = "no option allows local sockets, and some other calls (docs/sandbox.md)";
         let hint = has("no such file").then_some(missing);
         let hint =
