@@ -21,19 +21,22 @@ pub fn public_swarm() -> Fail {
 
 /// Returns the options of `essaim join` that allow native programs, with these rights.
 pub fn words(allowance: Option<&Allowance>) -> Vec<String> {
-    let Some(Allowance { read, write, has_network }) = allowance else { return Vec::new() };
+    let Some(Allowance { read, write, has_network, is_unconfined }) = allowance else {
+        return Vec::new();
+    };
     let paths = [("allow-read", read), ("allow-write", write)];
     let paths = paths
         .into_iter()
         .flat_map(|(name, all)| all.iter().map(move |path| format!("--{name}={}", path.display())));
     let switches = ["--native"].into_iter().chain(has_network.then_some("--allow-network"));
+    let switches = switches.chain(is_unconfined.then_some("--allow-all"));
     switches.map(str::to_owned).chain(paths).collect()
 }
 
 /// Says what the holders of the swarm's key can do on this machine, and which protection it lacks.
 pub fn report_consent(console: Console, node: &Node) {
     let Some(host) = node.native().filter(|_| node.terms().cpus > 0) else { return };
-    let Support { has_namespaces, guards_signals } = match host.protection() {
+    let support @ Support { has_namespaces, has_deputy, landlock } = match host.protection() {
         Ok(protection) => protection,
         Err(Diagnostic { message, hint }) => {
             let message = format!("this machine stands by in native jobs: {message}");
@@ -43,26 +46,55 @@ pub fn report_consent(console: Console, node: &Node) {
     if !host.terms.lends {
         return;
     }
-    let Ok(Allowance { read, write, has_network }) = &host.terms.allowance.resolved() else {
+    let Ok(Allowance { read, write, has_network, is_unconfined }) =
+        &host.terms.allowance.resolved()
+    else {
         return;
     };
     let and = |paths: &[std::path::PathBuf]| -> String {
         paths.iter().map(|path| format!(" and {}", path.display())).collect()
     };
-    let message = format!(
-        "essaim: everybody with this swarm's key can now run any program here, which reads the \
-         system's folders{}, writes its own folder{}, and {} the network",
+    let rights = format!(
+        "reads the system's folders{}, writes its own folder{}, and {} the network",
         and(read),
         and(write),
         if *has_network { "uses" } else { "cannot use" }
     );
-    let fields =
-        json!({ "tags": host.terms.tags, "namespaces": has_namespaces, "network": has_network });
+    let rights = match is_unconfined {
+        true => {
+            "can do all that its user can: read and change all files and keys, and use the network"
+        }
+        false => &rights,
+    };
+    let message = format!(
+        "essaim: everybody with this swarm's key can now run any program here, which {rights}"
+    );
+    let fields = json!({
+        "tags": host.terms.tags,
+        "namespaces": has_namespaces,
+        "network": *has_network || *is_unconfined,
+        "confined": !is_unconfined,
+    });
     console.report(message, "native", fields);
-    if !has_namespaces {
-        let signals = if guards_signals { "" } else { ", and can end those of their user" };
+    if *is_unconfined {
+        return;
+    } else if !has_deputy {
+        let attributes = if has_namespaces { "" } else { ", no semaphores and no `chmod`" };
+        let moves = if landlock < 2 { ", and cannot move files between folders" } else { "" };
         let message = format!(
-            "this system allows no namespaces: native programs have no /tmp and /dev/shm, and see \
+            "this kernel or container lets essaim answer no system calls: native programs have no \
+             local sockets{attributes}{moves}"
+        );
+        console.warn(
+            &Diagnostic::new(message, "--allow-all allows them everything"),
+            "narrow-sandbox",
+        );
+    }
+    if !has_namespaces {
+        let signals =
+            if support.guards_signals() { "" } else { ", and can end those of their user" };
+        let message = format!(
+            "this system allows no namespaces: native programs have no /tmp, and see \
              the list of all processes{signals}"
         );
         console.warn(&Diagnostic::new(message, "docs/sandbox.md has the details"), "weak-sandbox");

@@ -296,13 +296,27 @@ pub mod native {
         stamp, support, suspend_descendants, usage, was_terminated,
     };
 
-    /// Protection that a system has beyond the minimum.
+    /// Protection that a system has.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
     pub struct Support {
         /// True if programs get their own lists of processes and mounts.
         pub has_namespaces: bool,
+        /// True if programs can have local sockets, and all that they would otherwise lack without namespaces
+        /// or with the first version of Landlock.
+        pub has_deputy: bool,
+        /// Version of Landlock, or 0 if there is none.
+        pub landlock: u8,
+    }
+
+    impl Support {
+        /// No protection at all.
+        pub const NONE: Support = Support { has_namespaces: false, has_deputy: false, landlock: 0 };
+
         /// True if programs cannot send signals to other processes of their user.
-        pub guards_signals: bool,
+        #[must_use]
+        pub fn guards_signals(self) -> bool {
+            self.has_namespaces || self.landlock >= 6
+        }
     }
 
     /// Rights of native programs. All paths are absolute, and lead through no links.
@@ -324,6 +338,8 @@ pub mod native {
         pub hidden: Vec<PathBuf>,
         /// True if programs may use the network.
         pub has_network: bool,
+        /// False if programs have all rights of their user, and only their limits count.
+        pub is_confined: bool,
         /// Maximum length of a file, in bytes.
         pub file_bytes: u64,
         /// Number of further processes and threads after which the system refuses more.

@@ -33,6 +33,12 @@ pub struct NativeArgs {
     /// Let native programs use the network, also the ports of this machine
     #[arg(long, help_heading = NATIVE, hide_short_help = true)]
     pub allow_network: bool,
+    /// Let native programs do all that your user can: read your files and keys, and use the network
+    ///
+    /// This is for programs that the confinement hinders, and for kernels without Landlock. The limits
+    /// on time, memory and disk still hold. If essaim runs as root, the user is `nobody`.
+    #[arg(long, help_heading = NATIVE, hide_short_help = true)]
+    pub allow_all: bool,
     /// Keep the files of native programs in DIR, within the limit of --disk [default: /var/tmp]
     #[arg(long, value_name = "DIR", env = "ESSAIM_SCRATCH", help_heading = NATIVE)]
     #[arg(hide_short_help = true, hide_env_values = true)]
@@ -55,7 +61,8 @@ impl NativeArgs {
     /// Returns the conditions for the native programs of this machine's user.
     pub fn terms(&self) -> Terms {
         let (read, write) = (self.allow_read.clone(), self.allow_write.clone());
-        let allowance = Allowance { read, write, has_network: self.allow_network };
+        let (has_network, is_unconfined) = (self.allow_network, self.allow_all);
+        let allowance = Allowance { read, write, has_network, is_unconfined };
         Terms { allowance, scratch: self.scratch.clone(), ..Terms::default() }
     }
 

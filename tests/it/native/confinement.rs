@@ -1,99 +1,17 @@
-//! Tests of the guards around a native chunk. Each runs as root and as a plain user, with and
-//! without namespaces. If the test is not root itself, it has only the plain user.
+//! Tests of the guards around a native chunk, on each kind of machine.
 
 use std::fs;
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
-use std::os::unix::net::UnixListener;
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener};
 use std::path::PathBuf;
 use std::process::Command;
 
-use essaim_test_support::{
-    Ran, World, cannot_run, copy_env, essaim, process, run, spawn, until, wait_for,
-};
+use essaim_test_support::{copy_env, process, run, spawn, until, wait_for};
 
-use super::{fails, long_time, open_folder, private, sleepers, text, with_script};
-
-/// Number of the plain user and group, if the test is root.
-const USER: u32 = 4_242;
-/// Script that runs its arguments where no further user namespace can be made.
-const NO_NAMESPACES: &str = "echo 0 >/proc/sys/user/max_user_namespaces &&
-    exec setpriv --inh-caps=-all --ambient-caps=-all \"$@\"";
-
-/// Machine on which essaim runs in one way.
-struct Machine {
-    world: World,
-    /// Words before the command `essaim`.
-    prefix: Vec<String>,
-    /// User to whom the files of the machine's owner belong.
-    owner: u32,
-    has_namespaces: bool,
-}
-
-/// Calls a test for each kind of machine.
-fn on_each_machine(test: impl Fn(&Machine)) {
-    let me = fs::metadata("/proc/self").unwrap().uid();
-    let words = |text: String| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    let user = if me == 0 { USER } else { me };
-    let switch = format!("setpriv --reuid={USER} --regid={USER} --clear-groups");
-    let plain = if me == 0 { words(switch) } else { Vec::new() };
-    let mut bare = plain.clone();
-    bare.extend(words(format!("unshare --map-user={user} --map-group={user} --keep-caps sh -c")));
-    bare.extend([NO_NAMESPACES, "sh"].map(str::to_owned));
-    let mut kinds = vec![(plain, user, true), (bare, user, false)];
-    if me == 0 {
-        let weak = words("setpriv --bounding-set=-sys_admin --inh-caps=-sys_admin".to_owned());
-        kinds.extend([(Vec::new(), 0, true), (weak, 0, false)]);
-    } else {
-        cannot_run("as root");
-    }
-    if !Command::new("unshare").args(["-r", "true"]).status().is_ok_and(|it| it.success()) {
-        cannot_run("with user namespaces");
-        kinds.retain(|(_, owner, _)| *owner == 0);
-    }
-    for (prefix, owner, has_namespaces) in kinds {
-        eprintln!("user {owner}, namespaces: {has_namespaces}");
-        let world = private();
-        // The plain user may not reach the folder of the command.
-        let command = world.dir.path().join("essaim-command");
-        if fs::hard_link(essaim(), &command).is_err() {
-            run(Command::new("cp").arg(essaim()).arg(&command), b"").well();
-        }
-        for entry in ["data", "cache", "lab.swarm"].map(|it| world.dir.path().join(it)) {
-            let _ = Command::new("chown").args(["-fR", &owner.to_string()]).arg(entry).status();
-        }
-        test(&Machine { world, prefix, owner, has_namespaces });
-    }
-}
-
-impl Machine {
-    /// Returns the command `essaim VERB --native` with the given options.
-    fn command(&self, verb: &str, options: &[&str]) -> Command {
-        let inner = self.world.author(verb);
-        let mut command = Command::new("env");
-        command.args(&self.prefix).arg(self.path("essaim-command")).args(inner.get_args());
-        copy_env(&inner, &mut command);
-        command.args(["--native", "--cpus", "1"]).args(options).current_dir(self.world.dir.path());
-        command
-    }
-
-    fn sh(&self, options: &[&str], script: &str, value: &str) -> Ran {
-        run(with_script(&mut self.command("run", options), script, &[value]), b"")
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.world.dir.path().join(name)
-    }
-
-    /// Creates a file of the owner that only the confinement protects.
-    fn own_file(&self, name: &str) -> String {
-        let file = open_folder(&self.world, "own").join(name);
-        fs::write(&file, "private").unwrap();
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
-        chown(&file, Some(self.owner), None).unwrap();
-        file.display().to_string()
-    }
-}
+use super::machines::{USER, on_each_kernel, on_each_machine};
+use super::{fails, long_time, open_folder, sleepers, text, with_script};
 
 #[test]
 fn a_chunk_is_never_root_and_has_namespaces_where_they_can_be_had() {
@@ -128,7 +46,7 @@ fn a_chunk_reads_only_what_the_owner_allows_and_never_the_keys() {
 
 #[test]
 fn a_chunk_changes_only_its_own_folders_and_what_the_owner_allows() {
-    on_each_machine(|machine| {
+    on_each_kernel(|machine| {
         let (file, folder) = (machine.own_file("diary"), machine.path("own").display().to_string());
         let state =
             || fs::metadata(&file).map(|it| (it.mode(), it.len(), it.mtime_nsec())).unwrap();
@@ -141,10 +59,18 @@ fn a_chunk_changes_only_its_own_folders_and_what_the_owner_allows() {
             "chmod 777 $1",
             "touch -d 2001-01-01 $1",
             "ln $1 link; : >link; false",
+            "ln -s $1 link && chmod 777 link",
+            "ln -s $1 link && ln -L link hard && : >hard",
+            "ln -s ${1%/*} folder && chmod 777 folder/diary",
+            "exec 3<$1; chmod 777 /proc/self/fd/3",
+            "perl -e 'truncate($ARGV[0], 0) or exit 1' $1",
+            "perl -e 'rename($ARGV[0], q(mine)) or exit 1' $1",
+            ": >mine; perl -e 'rename(q(mine), $ARGV[0]) or exit 1' $1",
+            "ln -s $1 $TMPDIR/link; perl -e 'open(F, q(+>), q(/dev/shm/link)) or exit 1'",
         ];
-        for script in scripts {
-            fails(&machine.sh(&readable, script, &file), &["exit status 1"]);
-        }
+        let attempts =
+            scripts.map(|script| format!("rm -f *; ({script}) 2>/dev/null; echo $?")).join("\n");
+        assert_eq!(text(machine.sh(&readable, &attempts, &file)), "1\n".repeat(scripts.len()));
         assert_eq!((state(), fs::read_dir(&folder).unwrap().count()), (before, 1));
         machine.sh(&["--allow-write", &folder], "echo more >>$1; : >a; : >$TMPDIR/b", &file).well();
         assert_eq!(fs::read_to_string(&file).unwrap(), "privatemore\n");
@@ -152,7 +78,7 @@ fn a_chunk_changes_only_its_own_folders_and_what_the_owner_allows() {
 }
 
 #[test]
-fn a_chunk_has_no_network_unless_allowed_and_never_local_sockets() {
+fn a_chunk_has_no_network_unless_allowed() {
     on_each_machine(|machine| {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -164,12 +90,64 @@ fn a_chunk_has_no_network_unless_allowed_and_never_local_sockets() {
             machine.sh(&["--allow-network"], &script, &port).well();
             assert_eq!(listener.accept().is_ok(), protocol == "tcp");
         }
-        let socket = open_folder(&machine.world, "own").join("socket");
-        let _local = UnixListener::bind(&socket).unwrap();
+    });
+}
+
+#[test]
+fn a_chunk_never_meets_another_program_at_a_local_socket() {
+    on_each_kernel(|machine| {
+        let (outer, name) =
+            (open_folder(&machine.world, "own"), format!("essaim-test-{}", std::process::id()));
+        let folder = open_folder(&machine.world, "own/agent");
+        let [stream, datagrams] = ["stream", "datagrams"].map(|it| folder.join(it));
+        let unnamed = SocketAddr::from_abstract_name(&name).unwrap();
+        let listeners =
+            [UnixListener::bind(&stream), UnixListener::bind_addr(&unnamed)].map(Result::unwrap);
+        let receiver = UnixDatagram::bind(&datagrams).unwrap();
+        for path in [&stream, &datagrams, &folder] {
+            fs::set_permissions(path, fs::Permissions::from_mode(0o777)).unwrap();
+            chown(path, Some(machine.owner), None).unwrap();
+        }
+        let script = format!(
+            r#"try() {{ perl -MIO::Socket::UNIX -e "\$p = shift; $1 or die" "$2" 2>/dev/null; echo $?; }}
+            dial() {{ try 'IO::Socket::UNIX->new($p)' $1; }}
+            dial $1/stream
+            ln -s $1/stream soft; dial soft
+            ln $1/stream hard; dial hard
+            try 'rename($p, q(moved))' $1/stream
+            try 'rename($p, q(moved))' $1
+            try 'IO::Socket::UNIX->new(Peer => $p, Type => SOCK_DGRAM)' $1/datagrams
+            try 'IO::Socket::UNIX->new(Local => $p, Listen => 1)' $1/new
+            try 'IO::Socket::UNIX->new(qq(\0$p))' {name}
+            try 'IO::Socket::UNIX->new(Local => qq(\0$p), Listen => 1)' {name}"#
+        );
+        let options = ["--allow-network", "--allow-write", outer.to_str().unwrap()];
+        let printed = text(machine.sh(&options, &script, folder.to_str().unwrap()));
+        // The last name is free, since the chunk's abstract sockets are its own.
+        let have_worked: Vec<bool> = printed.lines().map(|status| status == "0").collect();
+        assert_eq!(have_worked, [[false; 8].as_slice(), &[true]].concat(), "{printed}");
+        let is_unused =
+            |it: &UnixListener| it.set_nonblocking(true).is_ok() && it.accept().is_err();
+        assert!(listeners.iter().all(is_unused) && stream.exists());
+        drop(receiver);
+    });
+}
+
+#[test]
+fn an_unconfined_chunk_has_the_rights_of_its_user_and_keeps_its_limits() {
+    on_each_machine(|machine| {
+        let (file, socket) = (machine.own_file("diary"), machine.path("own/socket"));
+        let _listener = UnixListener::bind(&socket).unwrap();
         fs::set_permissions(&socket, fs::Permissions::from_mode(0o777)).unwrap();
-        let script = "perl -MIO::Socket::UNIX -e 'IO::Socket::UNIX->new($ARGV[0]) or die $!' $1";
-        let ran = machine.sh(&["--allow-network"], script, socket.to_str().unwrap());
-        fails(&ran, &["Operation not permitted"]);
+        let script = "echo more >>$1 && perl -MIO::Socket::UNIX -e 'IO::Socket::UNIX->new(shift) or die' \
+                      ${1%/*}/socket && id -u";
+        let user = if machine.owner == 0 { 65_534 } else { machine.owner };
+        assert_eq!(text(machine.sh(&["--allow-all"], script, &file)), format!("{user}\n"));
+        assert_eq!(fs::read_to_string(&file).unwrap(), "privatemore\n");
+        fails(
+            &machine.sh(&["--allow-all", "--timeout=200ms"], "sleep 99", "x"),
+            &["limit of 200 ms"],
+        );
     });
 }
 

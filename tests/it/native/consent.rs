@@ -19,6 +19,8 @@ fn joining_says_what_the_key_allows_and_needs_a_private_swarm() {
         said.contains("can now run any program here") && said.contains("uses the network"),
         "{said}"
     );
+    let ran = run(world.alone("join").args(["--native", "--allow-all", "--for", "1s"]), b"");
+    assert!(ran.well().stderr.contains("which can do all that its user can"));
 }
 
 #[test]

@@ -3,10 +3,12 @@
 mod confinement;
 mod consent;
 mod continuing;
+mod everyday;
 mod files;
 mod jobs;
 mod large;
 mod losses;
+mod machines;
 mod shells;
 
 use std::fs;

@@ -1,7 +1,6 @@
 //! Confinement of native programs: another user instead of root, Landlock for files and signals,
-//! and a list of refused system calls (seccomp).
+//! and [filters](super::filter) of system calls.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::chown;
@@ -15,84 +14,20 @@ use landlock::{
 };
 use rustix::process::{self as system, DumpableBehavior, Resource, Signal};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
-use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
-    SeccompRule, TargetArch, sock_filter,
-};
 
 use super::super::confine::{NEWEST_LANDLOCK, give_up_root, limit, unprivileged};
-use super::{Running, keeper, namespaces};
+use super::deputy::{self, Deputy};
+use super::{Running, filter, keeper, namespaces};
 use crate::confine::is_root;
 use crate::native::{Rules, Support};
 
 /// Devices that every program may use.
 const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"];
-/// Calls that seem to be missing. They reach other processes, the user's secrets or rare parts of
-/// the kernel, would evade this filter, or make objects that outlive the program or do not count as
-/// its memory.
-const MISSING: &[i64] = &[
-    libc::SYS_ptrace,
-    libc::SYS_process_vm_readv,
-    libc::SYS_process_vm_writev,
-    libc::SYS_pidfd_getfd,
-    libc::SYS_keyctl,
-    libc::SYS_add_key,
-    libc::SYS_request_key,
-    libc::SYS_bpf,
-    libc::SYS_perf_event_open,
-    libc::SYS_userfaultfd,
-    libc::SYS_io_uring_setup,
-    libc::SYS_unshare,
-    libc::SYS_setns,
-    libc::SYS_clone3,
-    libc::SYS_memfd_create,
-    libc::SYS_shmget,
-    libc::SYS_shmat,
-    libc::SYS_shmctl,
-    libc::SYS_semget,
-    libc::SYS_semop,
-    libc::SYS_semtimedop,
-    libc::SYS_semctl,
-    libc::SYS_msgget,
-    libc::SYS_msgsnd,
-    libc::SYS_msgrcv,
-    libc::SYS_msgctl,
-    libc::SYS_mq_open,
-    libc::SYS_mq_unlink,
-];
-/// Calls that change a file by its path, and that Landlock does not check in all its versions. The
-/// last three are `fchmodat2`, `setxattrat` and `removexattrat`.
-const BY_PATH: &[i64] = &[
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_chmod,
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_chown,
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_lchown,
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_utime,
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_utimes,
-    #[cfg(target_arch = "x86_64")]
-    libc::SYS_futimesat,
-    libc::SYS_truncate,
-    libc::SYS_fchmodat,
-    libc::SYS_fchownat,
-    libc::SYS_setxattr,
-    libc::SYS_lsetxattr,
-    libc::SYS_removexattr,
-    libc::SYS_lremovexattr,
-    452,
-    463,
-    466,
-];
-/// Lowest number of the calls of x32, which x86-64 has as a second set.
-const X32: u32 = 0x4000_0000;
 
-/// Proof that this process is confined.
+/// Proof that this process is confined as far as its rules demand.
 #[derive(Debug)]
 pub struct Confined {
-    landlock: OwnedFd,
+    landlock: Option<OwnedFd>,
 }
 
 impl Confined {
@@ -107,7 +42,7 @@ impl Confined {
     /// Starts a program, with pipes as its standard streams. Nothing else may start processes.
     #[allow(unsafe_code, reason = "the child has to confine itself")]
     pub fn start(&self, mut command: Command, name: &str) -> io::Result<Running> {
-        let rules = self.landlock.as_raw_fd();
+        let rules = self.landlock.as_ref().map(AsRawFd::as_raw_fd);
         // With the same rules once more, the program is in a domain of its own. It can then neither
         // signal nor inspect this process.
         // SAFETY: between fork and exec, the closure only makes system calls.
@@ -116,7 +51,7 @@ impl Confined {
                 libc::signal(libc::SIGTERM, libc::SIG_DFL);
                 keeper::mask_termination(libc::SIG_UNBLOCK);
                 system::set_parent_process_death_signal(Some(Signal::KILL))?;
-                restrict(rules)
+                rules.map_or(Ok(()), restrict)
             });
         }
         Running::start(command)
@@ -132,7 +67,7 @@ pub(super) fn landlock_version() -> i64 {
 
 /// Adds a set of Landlock's rules to those of this thread.
 #[allow(unsafe_code, reason = "the crate can apply a set of rules only once")]
-fn restrict(rules: i32) -> io::Result<()> {
+pub(super) fn restrict(rules: i32) -> io::Result<()> {
     // SAFETY: the call touches no memory.
     let result = unsafe { libc::syscall(libc::SYS_landlock_restrict_self, rules, 0) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
@@ -158,10 +93,8 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
             .into_iter()
             .try_for_each(|it| chown(it, Some(user.as_raw()), Some(group.as_raw())))?;
     }
-    if support.has_namespaces {
-        namespaces::isolate(rules)?;
-    }
-    let landlock = landlock(rules)?;
+    let mounted = if support.has_namespaces { namespaces::isolate(rules)? } else { Vec::new() };
+    let guards = rules.is_confined.then(|| guards(rules, support, mounted)).transpose()?;
     give_up_root();
     if is_root() {
         return Err("it stays root".into());
@@ -171,33 +104,61 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
     // A change of the user cancels the signal at the parent's death.
     system::set_parent_process_death_signal(Some(Signal::KILL))?;
     system::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
+    let Some((landlock, deputy)) = guards else { return Ok(Confined { landlock: None }) };
     rustix::thread::set_no_new_privs(true)?;
+    let (owns_files, mut calls) = (!support.has_namespaces && other.is_none(), deputy.calls()?);
+    if owns_files {
+        calls.extend(deputy::attribute_calls()?);
+    }
+    let deputy = support.has_deputy.then(|| deputy.start()).transpose()?;
     restrict(landlock.as_raw_fd())?;
-    seccomp(rules.has_network, !support.has_namespaces && other.is_none())?;
-    Ok(Confined { landlock })
+    filter::refuse(rules.has_network, owns_files, deputy.is_some())?;
+    if let Some(deputy) = deputy {
+        deputy.send(filter::listen(calls)?)?;
+    }
+    Ok(Confined { landlock: Some(landlock) })
 }
 
-/// Returns Landlock's form of the rules.
-fn landlock(rules: &Rules) -> Result<OwnedFd, Box<dyn Error>> {
-    const NEWEST: ABI = NEWEST_LANDLOCK;
+/// Returns Landlock's form of the rules, and the deputy's. `mounted` are the further paths of the
+/// folder for temporary files.
+fn guards(
+    rules: &Rules,
+    support: Support,
+    mounted: Vec<PathBuf>,
+) -> Result<(OwnedFd, Deputy), Box<dyn Error>> {
+    let version = if support.landlock < 2 { ABI::V1 } else { NEWEST_LANDLOCK };
     let mut listed = Vec::new();
     let mut visible = |paths: &[PathBuf]| {
         let mut whole = Vec::new();
         paths.iter().for_each(|path| without(path, &rules.hidden, &mut whole, &mut listed));
         whole
     };
-    let (mut read, mut write) = (visible(&rules.read), visible(&rules.write));
+    let (mut read, allowed) = (visible(&rules.read), visible(&rules.write));
     read.push(rules.folder.clone());
-    write.extend([&rules.work, &rules.temporary].map(PathBuf::clone));
-    write.extend(DEVICES.map(PathBuf::from));
-    let all = Ruleset::default()
-        .handle_access(AccessFs::from_all(NEWEST))?
-        .scope(Scope::from_all(NEWEST))?
+    let own = [&rules.work, &rules.temporary];
+    // Only the deputy makes sockets. Nor can a folder with one move in, since it would gain a right.
+    let own_rights = AccessFs::from_all(version) & !AccessFs::MakeSock;
+    let others = allowed.iter().map(PathBuf::as_path).chain(DEVICES.map(Path::new));
+    let mut all = Ruleset::default().handle_access(AccessFs::from_all(version))?;
+    if version >= ABI::V6 {
+        all = all.scope(Scope::from_all(version))?;
+    }
+    let all = all
         .create()?
-        .add_rules(path_beneath_rules(read, AccessFs::from_read(NEWEST)))?
-        .add_rules(path_beneath_rules(write, AccessFs::from_all(NEWEST)))?
+        .add_rules(path_beneath_rules(read, AccessFs::from_read(version)))?
+        .add_rules(path_beneath_rules(own, own_rights))?
+        .add_rules(path_beneath_rules(others, own_rights & !AccessFs::MakeBlock))?
         .add_rules(path_beneath_rules(listed, AccessFs::ReadDir))?;
-    Option::from(all).ok_or_else(|| "Landlock is missing".into())
+    let sockets = Ruleset::default().handle_access(AccessFs::MakeSock)?.create()?;
+    let sockets = sockets.add_rules(path_beneath_rules(own, AccessFs::MakeSock))?;
+    let (all, sockets) = Option::from(all).zip(sockets.into()).ok_or("Landlock is missing")?;
+    let memory = fs::canonicalize("/dev/shm").unwrap_or_default();
+    let has_memory = mounted.iter().chain(&allowed).any(|it| memory.starts_with(it));
+    let memory =
+        (!has_memory).then(|| fs::File::open(&rules.temporary)).transpose()?.map(Into::into);
+    let own = own.into_iter().cloned().chain(mounted).collect();
+    let (moves, secret) = (version == ABI::V1, Default::default());
+    Ok((all, Deputy { own, allowed, memory, moves, sockets, secret }))
 }
 
 /// Divides a folder into the largest parts that contain nothing `hidden`, because Landlock can only
@@ -214,54 +175,4 @@ fn without(path: &Path, hidden: &[PathBuf], whole: &mut Vec<PathBuf>, divided: &
     for entry in entries.filter(|it| it.file_type().is_ok_and(|kind| !kind.is_symlink())) {
         without(&entry.path(), hidden, whole, divided);
     }
-}
-
-/// Refuses system calls. `owns_files` is true if nothing else keeps a program from changing the
-/// permissions of its user's files.
-fn seccomp(has_network: bool, owns_files: bool) -> Result<(), seccompiler::Error> {
-    use SeccompCmpOp::{Eq, MaskedEq, Ne};
-    let is = |argument, operator, value: i32| {
-        SeccompCondition::new(argument, SeccompCmpArgLen::Dword, operator, value as u64)
-    };
-    let when = |argument, operator, value| SeccompRule::new(vec![is(argument, operator, value)?]);
-    let always = |calls: &[i64]| -> BTreeMap<_, _> {
-        calls.iter().map(|call| (*call, Vec::new())).collect()
-    };
-    let families = [libc::AF_INET, libc::AF_INET6, libc::AF_NETLINK];
-    let others = families.iter().map(|family| is(0, Ne, *family)).collect::<Result<_, _>>()?;
-    let new_user = MaskedEq(libc::CLONE_NEWUSER as u64);
-    // A datagram socket of a pair can send to any other one. SOCK_RAW makes one, too.
-    let kind = |kind| when(1, MaskedEq(0xf), kind);
-    let mut refused = BTreeMap::from([
-        // Local sockets lead to the node, to ssh's agent and to the desktop.
-        (libc::SYS_socket, vec![SeccompRule::new(others)?]),
-        (libc::SYS_socketpair, vec![kind(libc::SOCK_DGRAM)?, kind(libc::SOCK_RAW)?]),
-        (libc::SYS_clone, vec![when(0, new_user, libc::CLONE_NEWUSER)?]),
-    ]);
-    if owns_files {
-        let has_path = SeccompCondition::new(1, SeccompCmpArgLen::Qword, Ne, 0)?;
-        refused.extend(always(BY_PATH));
-        refused.insert(libc::SYS_utimensat, vec![SeccompRule::new(vec![has_path])?]);
-        refused.insert(libc::SYS_prlimit64, vec![when(0, Ne, 0)?]);
-    }
-    let mut filters = vec![(always(MISSING), libc::ENOSYS)];
-    filters.push((refused, libc::EPERM));
-    if !has_network {
-        let rules = families.iter().map(|it| when(0, Eq, *it)).collect::<Result<_, _>>()?;
-        filters.push((BTreeMap::from([(libc::SYS_socket, rules)]), libc::ENETDOWN));
-    }
-    for (rules, error) in filters {
-        let (action, arch) =
-            (SeccompAction::Errno(error as u32), TargetArch::try_from(std::env::consts::ARCH)?);
-        let filter: BpfProgram =
-            SeccompFilter::new(rules, SeccompAction::Allow, action, arch)?.try_into()?;
-        let step = |code: u32, jf, k| sock_filter { code: code as u16, jt: 0, jf, k };
-        let without_x32 = [
-            step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
-            step(libc::BPF_JMP | libc::BPF_JGE, 1, X32),
-            step(libc::BPF_RET, 0, libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32),
-        ];
-        seccompiler::apply_filter(&[&without_x32[..], &filter].concat())?;
-    }
-    Ok(())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{self as system, Pid, Signal, WaitOptions, getpid};
 
-use super::{confinement, namespaces, remove_all, tree};
+use super::{confinement, deputy, namespaces, remove_all, tree};
 use crate::native::Support;
 
 /// Signal that tells a keeper to end. A shutdown and Slurm send SIGTERM to all processes at once.
@@ -17,19 +17,16 @@ const END: Signal = Signal::USR1;
 /// Finds out how this system can confine native programs. The process must have one thread only.
 ///
 /// # Errors
-/// Returns the reason why it cannot confine them.
+/// Returns the reason why it cannot even watch them.
 pub fn support() -> Result<Support, &'static str> {
-    let landlock = confinement::landlock_version();
-    if landlock < 1 {
-        return Err("its kernel has no Landlock, which came with Linux 5.13");
-    } else if !Path::new("/proc/thread-self/children").exists() {
+    if !Path::new("/proc/thread-self/children").exists() {
         return Err("its /proc does not list the children of a process");
     } else if crate::confine::is_root() && super::super::confine::unprivileged().is_none() {
         return Err("it runs as root, and cannot change to another user");
     }
     let trial = || in_child(|| namespaces::enter().is_ok() && in_child(namespaces::can_mount));
-    let has_namespaces = trial();
-    Ok(Support { has_namespaces, guards_signals: has_namespaces || landlock >= 6 })
+    let landlock = confinement::landlock_version().try_into().unwrap_or(0);
+    Ok(Support { has_namespaces: trial(), has_deputy: in_child(deputy::is_possible), landlock })
 }
 
 /// Calls a function in a copy of this process, and returns its result.

@@ -1,7 +1,9 @@
 //! Native programs on Linux.
 
 mod confinement;
+mod deputy;
 mod files;
+mod filter;
 mod keeper;
 mod namespaces;
 mod running;

@@ -18,7 +18,7 @@ use crate::native::Rules;
 const TEMPORARY: [&str; 2] = ["/tmp", "/dev/shm"];
 
 #[allow(unsafe_code, reason = "the function is unsafe for flags that are not used here")]
-fn unshare(flags: UnshareFlags) -> io::Result<()> {
+pub(super) fn unshare(flags: UnshareFlags) -> io::Result<()> {
     // SAFETY: the table of open files stays shared.
     Ok(unsafe { rustix::thread::unshare_unsafe(flags) }?)
 }
@@ -40,21 +40,20 @@ pub(super) fn can_mount() -> bool {
     separate().and_then(|()| seal(&[])).is_ok()
 }
 
-/// Gives this process mounts of its own, in which only what `rules` allow can be changed.
-pub(super) fn isolate(rules: &Rules) -> io::Result<()> {
+/// Gives this process mounts of its own, in which only what `rules` allow can be changed. Returns the
+/// further paths of the folder for temporary files.
+pub(super) fn isolate(rules: &Rules) -> io::Result<Vec<PathBuf>> {
     let own = rules.work.parent().unwrap_or(&rules.work).to_owned();
     let writable: Vec<PathBuf> = rules.write.iter().cloned().chain([own]).collect();
     separate()?;
     // Without it, the working folder is empty.
     let _ = rules.beneath.as_ref().map(|beneath| lay_over(beneath, rules));
     seal(&writable)?;
-    for folder in TEMPORARY.iter().filter_map(|folder| fs::canonicalize(folder).ok()) {
-        // The mount would hide what the programs need there.
-        if !rules.read.iter().chain(&writable).any(|path| path.starts_with(&folder)) {
-            mount_bind_recursive(&rules.temporary, folder)?;
-        }
-    }
-    Ok(())
+    let mut folders: Vec<_> = TEMPORARY.iter().filter_map(|it| fs::canonicalize(it).ok()).collect();
+    // The mount would hide what the programs need there.
+    folders.retain(|folder| !rules.read.iter().chain(&writable).any(|it| it.starts_with(folder)));
+    folders.iter().try_for_each(|folder| mount_bind_recursive(&rules.temporary, folder))?;
+    Ok(folders)
 }
 
 /// Gives this process mounts of its own.

@@ -4,6 +4,8 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use essaim_os::native::Support;
+
 use super::host::Allowance;
 
 /// Texts of the C library for a refused file, and for a folder that cannot be changed.
@@ -14,22 +16,33 @@ const OFFLINE: [&str; 5] =
     ["network is down", "name resolution", "resolve host", "couldn't connect", "failed to connect"];
 
 /// Returns advice for a program that has failed, and has written `stderr`.
-pub(super) fn of_failure(stderr: &str, allowance: &Allowance) -> Option<String> {
+pub(super) fn of_failure(stderr: &str, allowance: &Allowance, support: Support) -> Option<String> {
     let has = |text: &str| stderr.to_lowercase().contains(text);
     of_refusal(stderr, allowance).or_else(|| {
         let missing =
             "a chunk has only the files of --per-file, --in and --data, in its working folder";
-        let forbidden = "no option allows local sockets, and some other calls (docs/sandbox.md)";
+        let forbidden = match support.has_deputy {
+            true => {
+                "chunks cannot use the sockets of other programs, and some other calls \
+                     (docs/sandbox.md), unless their machine has --allow-all"
+            }
+            false => {
+                "on its machine's kernel or container, chunks have no local sockets, and may be \
+                      unable to change or move their files, unless it has --allow-all"
+            }
+        };
+        let is_forbidden =
+            has("operation not permitted") || !support.has_deputy && has("cross-device link");
         let hint = has("no such file").then_some(missing);
         let hint =
             hint.or(has("file size limit exceeded").then_some("raise --disk on its machine"));
-        hint.or(has("operation not permitted").then_some(forbidden)).map(str::to_owned)
+        hint.or((is_forbidden && !allowance.is_unconfined).then_some(forbidden)).map(str::to_owned)
     })
 }
 
 /// Returns the option that would have allowed what a program complains about in `stderr`.
 pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> {
-    stderr.lines().rev().find_map(|line| {
+    stderr.lines().rev().filter(|_| !allowance.is_unconfined).find_map(|line| {
         let has = |text: &str| line.to_lowercase().contains(text);
         if !allowance.has_network && OFFLINE.into_iter().any(has) {
             return Some("chunks have no network, unless their machine has --allow-network".to_owned());

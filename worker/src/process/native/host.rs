@@ -42,6 +42,9 @@ const SYSTEM: [&str; 17] = [
 /// Folders with commands, if this process has no variable `PATH`.
 const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 
+/// Environment variable by which tests get the first version of Landlock on a later kernel.
+const FIRST_LANDLOCK: &str = "ESSAIM_FIRST_LANDLOCK";
+
 /// Rights of native programs, beyond the system's folders and their own. The paths are absolute.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allowance {
@@ -51,6 +54,8 @@ pub struct Allowance {
     pub write: Vec<PathBuf>,
     /// True if programs may use the network.
     pub has_network: bool,
+    /// True if programs may do all that their user may, whatever the other fields say.
+    pub is_unconfined: bool,
 }
 
 impl Allowance {
@@ -69,12 +74,13 @@ impl Allowance {
             paths.iter().map(real).collect::<Result<Vec<_>, _>>()
         };
         let (read, write) = (real("allow-read", &self.read)?, real("allow-write", &self.write)?);
-        Ok(Allowance { read, write, has_network: self.has_network })
+        Ok(Allowance { read, write, ..*self })
     }
 
     /// True if a resolved allowance includes a path that leads through no links.
     pub(super) fn can_read(&self, path: &Path) -> bool {
-        self.read.iter().chain(&self.write).any(|allowed| path.starts_with(allowed))
+        self.is_unconfined
+            || self.read.iter().chain(&self.write).any(|allowed| path.starts_with(allowed))
     }
 }
 
@@ -125,9 +131,17 @@ pub(super) struct Place {
     /// Folders in which commands are looked up.
     pub(super) commands: Vec<PathBuf>,
     pub(super) disk_bytes: u64,
+    /// Highest version of Landlock that is to be used.
+    landlock: u8,
 }
 
 impl Place {
+    /// Returns the part of a system's protection that programs get here.
+    pub(super) fn used(&self, support: Support) -> Support {
+        let landlock = support.landlock.min(self.landlock);
+        if self.allowance.is_unconfined { Support::NONE } else { Support { landlock, ..support } }
+    }
+
     /// Returns the file of a command that programs may run. `command` is a name or a path.
     pub(super) fn find(&self, command: &str) -> Option<PathBuf> {
         let may_run =
@@ -155,6 +169,14 @@ impl Host {
                 let hint = "docs/sandbox.md lists what native programs need";
                 Diagnostic::new(format!("it cannot confine native programs: {reason}"), hint)
             })?;
+            if protection.landlock == 0 && !terms.allowance.is_unconfined {
+                let message = "it cannot confine native programs: its kernel has no Landlock, which \
+                               came with Linux 5.13";
+                return Err(Diagnostic::new(
+                    message,
+                    "with --allow-all there, they run all the same",
+                ));
+            }
             let scratch = system::scratch_path(terms.scratch.as_deref());
             let scratch =
                 scratch.and_then(|it| system::open_scratch(&it).map(|()| it)).map_err(|error| {
@@ -163,15 +185,16 @@ impl Host {
                 })?;
             let mut allowance = terms.allowance.resolved()?;
             allowance.read.extend(SYSTEM.iter().filter_map(|it| Path::new(it).canonicalize().ok()));
+            allowance.read.extend(resolver().filter(|_| allowance.has_network));
             let is_allowed =
                 |it: &PathBuf| it.canonicalize().is_ok_and(|it| allowance.can_read(&it));
             let commands = search_path().into_iter().filter(is_allowed).collect();
             let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
             let secrets = terms.secrets.iter().chain([&scratch]).map(real).collect();
-            Ok((
-                Place { scratch, allowance, secrets, commands, disk_bytes: terms.disk_bytes },
-                protection,
-            ))
+            let landlock = if std::env::var_os(FIRST_LANDLOCK).is_some() { 1 } else { u8::MAX };
+            let disk_bytes = terms.disk_bytes;
+            let place = Place { scratch, allowance, secrets, commands, disk_bytes, landlock };
+            Ok((place.clone(), place.used(protection)))
         };
         Host { state: state(), terms }
     }
@@ -269,6 +292,14 @@ pub fn folder_to_allow(command: &Path) -> &Path {
     let is_prefix =
         |above: &&Path| folder.ends_with("bin") && std::env::home_dir().as_deref() != Some(above);
     folder.parent().filter(is_prefix).unwrap_or(folder)
+}
+
+/// Returns the place to which the list of name servers links. It is a folder if there is one for this
+/// purpose, because programs such as NetworkManager replace the file.
+fn resolver() -> Option<PathBuf> {
+    let file = Path::new("/etc/resolv.conf").canonicalize().ok()?;
+    let folder = file.parent().filter(|it| it.parent() == Some(Path::new("/run")));
+    Some(folder.unwrap_or(&file).to_owned())
 }
 
 /// Returns the folders in which this process would look for a command.

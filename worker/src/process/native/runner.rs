@@ -14,7 +14,7 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
 use essaim_os::file::{AtOffset, try_lock};
-use essaim_os::native::{self as system, Confined, Rules, Running, send_file};
+use essaim_os::native::{self as system, Confined, Rules, Running, Support, send_file};
 use essaim_os::process::{Death, death, describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
 use essaim_wasi::{
@@ -64,6 +64,7 @@ struct Runner {
     native: Native,
     host: Place,
     confined: Confined,
+    support: Support,
     /// Folder with the environment, or with the executable that has come with the job.
     tree: PathBuf,
     temporary: PathBuf,
@@ -119,7 +120,7 @@ impl Runner {
         file.read_exact_at(&mut order, 0)?;
         let Order { native, executable, layers, common, host } =
             postcard::from_bytes(&order).map_err(io::Error::other)?;
-        let support = system::support().map_err(io::Error::other)?;
+        let support = host.used(system::support().map_err(io::Error::other)?);
         system::open_scratch(&host.scratch)?;
         let folder = private::temporary_folder(&host.scratch, scratch::PROCESS_FOLDER)?;
         let lock = File::open(folder.path())?;
@@ -142,6 +143,7 @@ impl Runner {
             write: host.allowance.write.clone(),
             hidden: host.secrets.clone(),
             has_network: host.allowance.has_network,
+            is_confined: !host.allowance.is_unconfined,
             file_bytes: host.disk_bytes,
             // The watch ends a chunk earlier, with a better message.
             threads: 4 * THREADS,
@@ -154,6 +156,7 @@ impl Runner {
             native,
             host,
             confined,
+            support,
             tree,
             temporary,
             scratch,
@@ -341,7 +344,8 @@ impl Runner {
 
     /// Returns the failure of a program that has ended with a status that is no success.
     fn failure(&self, status: ExitStatus, stderr: String) -> Failure {
-        let (code, hint) = (status.code(), advice::of_failure(&stderr, &self.host.allowance));
+        let (code, hint) =
+            (status.code(), advice::of_failure(&stderr, &self.host.allowance, self.support));
         let message = match (code, &hint) {
             _ if death(status) == Some(Death::FileTooLong) => {
                 return watch::no_room(self.host.disk_bytes, stderr);

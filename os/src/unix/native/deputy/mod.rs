@@ -1,0 +1,121 @@
+//! Deputy: a thread beside the confined one that makes some system calls for programs, once it knows
+//! which file they concern. A filter alone could only refuse these calls for all files.
+//!
+//! The deputy works with copies of the arguments, and with files that it has opened itself. So a
+//! program gains nothing by changing them meanwhile. It passes a call back to the kernel only if
+//! Landlock guards this call anyway.
+
+mod attributes;
+mod call;
+mod names;
+mod sockets;
+
+use std::collections::BTreeMap;
+use std::hash::RandomState;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::{fs, io, thread};
+
+use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
+use seccompiler::SeccompRule;
+
+use call::{Answer, Call};
+
+use super::filter;
+
+pub(super) use attributes::calls as attribute_calls;
+
+/// Facts by which the deputy decides. All paths lead through no links.
+pub(super) struct Deputy {
+    /// Folders of the chunk.
+    pub(super) own: Vec<PathBuf>,
+    /// Files and folders that the machine's owner lets programs change.
+    pub(super) allowed: Vec<PathBuf>,
+    /// Open folder that stands for `/dev/shm`, if no mount does.
+    pub(super) memory: Option<OwnedFd>,
+    /// True if Landlock lets no file move between folders, as in its first version.
+    pub(super) moves: bool,
+    /// Landlock's rules that allow new sockets only in the chunk's folders.
+    pub(super) sockets: OwnedFd,
+    /// Secret by which abstract sockets get names that no other program has.
+    pub(super) secret: RandomState,
+}
+
+/// Kind of place in which programs may change files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Own,
+    Allowed,
+}
+
+/// True if this system lets a deputy work. Confines the calling process.
+pub(super) fn is_possible() -> bool {
+    // From this level of Yama on, no process may read the memory of its children.
+    let yama = fs::read_to_string("/proc/sys/kernel/yama/ptrace_scope");
+    let listens = || {
+        rustix::thread::set_no_new_privs(true)?;
+        let listener =
+            filter::listen(BTreeMap::new()).map_err(|it| io::Error::other(it.to_string()))?;
+        let me = pidfd_open(getpid(), PidfdFlags::empty())?;
+        io::Result::Ok(pidfd_getfd(me, listener.as_raw_fd(), PidfdGetfdFlags::empty())?)
+    };
+    yama.map_or(true, |level| level.trim() < "2") && listens().is_ok()
+}
+
+impl Deputy {
+    /// Returns the calls that the deputy has to make, except those for [attributes](attribute_calls).
+    pub(super) fn calls(&self) -> Result<BTreeMap<i64, Vec<SeccompRule>>, seccompiler::Error> {
+        let mut calls = names::calls(self)?;
+        calls.extend(filter::always(sockets::CALLS));
+        Ok(calls)
+    }
+
+    /// Starts the deputy with the rights that the calling thread has now. It waits for the listener of a filter.
+    #[allow(unsafe_code, reason = "there is no safe way to block a signal")]
+    pub(super) fn start(self) -> io::Result<SyncSender<OwnedFd>> {
+        let (sender, listener) = sync_channel(1);
+        thread::Builder::new().name("deputy".into()).spawn(move || {
+            // A call can cause a signal, such as that for a file that is too long.
+            // SAFETY: the calls write only to the set, which consists of numbers.
+            unsafe {
+                let mut all: libc::sigset_t = std::mem::zeroed();
+                libc::sigfillset(&raw mut all);
+                libc::pthread_sigmask(libc::SIG_BLOCK, &raw const all, std::ptr::null_mut());
+            }
+            let Ok(listener) = listener.recv().map(Arc::new) else { return };
+            let deputy = Arc::new(self);
+            // Without a listener, the calls fail.
+            while let Ok(call) = Call::next(&listener) {
+                deputy.serve(call);
+            }
+        })?;
+        Ok(sender)
+    }
+
+    fn serve(self: &Arc<Deputy>, call: Call) {
+        if sockets::CALLS.contains(&call.number) {
+            // A connection can take minutes.
+            let (deputy, copy) = (Arc::clone(self), call.clone());
+            let serve = move || copy.answer(Answer::Done(sockets::make(&deputy, &copy)));
+            return thread::Builder::new()
+                .spawn(serve)
+                .map_or_else(|error| call.answer(Answer::Done(Err(error))), drop);
+        }
+        let made = attributes::make(self, &call).or_else(|| names::make(self, &call));
+        call.answer(made.map_or(Answer::Pass, Answer::Done));
+    }
+
+    /// Returns the kind of the place of an open file or folder, if programs may change it.
+    fn place_of(&self, file: &OwnedFd) -> Option<Place> {
+        let path = fs::read_link(path_of(file)).ok()?;
+        let is_in = |folders: &[PathBuf]| folders.iter().any(|folder| path.starts_with(folder));
+        is_in(&self.own).then_some(Place::Own).or(is_in(&self.allowed).then_some(Place::Allowed))
+    }
+}
+
+/// Returns a path that leads to an open file, whatever happens to its names.
+fn path_of(file: &OwnedFd) -> String {
+    format!("/proc/self/fd/{}", file.as_raw_fd())
+}

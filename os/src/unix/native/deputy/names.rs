@@ -1,0 +1,124 @@
+//! Calls that add, move or remove names of files. The first version of Landlock lets no file move between
+//! folders. And without namespaces, no mount gives programs the `/dev/shm` in which the C library keeps semaphores.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::OwnedFd;
+
+use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, linkat, openat, renameat_with, unlinkat};
+use seccompiler::SeccompCmpOp::{Eq, MaskedEq};
+use seccompiler::SeccompRule;
+
+use super::super::filter::is;
+use super::Deputy;
+use super::call::Call;
+
+const MEMORY: &[u8] = b"/dev/shm/";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Open,
+    Unlink,
+    Link,
+    Rename,
+}
+
+/// Number of each call, its action, and true if a folder precedes each of its paths.
+const FORMS: &[(i64, Action, bool)] = &[
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_open, Action::Open, false),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_unlink, Action::Unlink, false),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_link, Action::Link, false),
+    #[cfg(target_arch = "x86_64")]
+    (libc::SYS_rename, Action::Rename, false),
+    (libc::SYS_openat, Action::Open, true),
+    (libc::SYS_unlinkat, Action::Unlink, true),
+    (libc::SYS_linkat, Action::Link, true),
+    (if cfg!(target_arch = "x86_64") { 264 } else { 38 }, Action::Rename, true),
+    (libc::SYS_renameat2, Action::Rename, true),
+];
+
+/// Returns the calls that a deputy has to see.
+pub(super) fn calls(
+    deputy: &Deputy,
+) -> Result<BTreeMap<i64, Vec<SeccompRule>>, seccompiler::Error> {
+    let (mut calls, has_memory) = (BTreeMap::new(), deputy.memory.is_some());
+    for &(number, action, has_folders) in FORMS {
+        let rule = |condition| SeccompRule::new(vec![condition]);
+        let flag = |flag: i32| rule(is(1 + u8::from(has_folders), MaskedEq(flag as u64), flag)?);
+        let rules = match action {
+            // The C library opens its files there with one of these flags, and most other files with neither.
+            Action::Open if has_memory => vec![flag(libc::O_RDWR)?, flag(libc::O_NOFOLLOW)?],
+            Action::Unlink if has_memory && has_folders => vec![rule(is(0, Eq, libc::AT_FDCWD)?)?],
+            Action::Unlink | Action::Link if has_memory => Vec::new(),
+            Action::Link | Action::Rename if deputy.moves => Vec::new(),
+            _ => continue,
+        };
+        calls.insert(number, rules);
+    }
+    Ok(calls)
+}
+
+/// Makes a call. Returns `None` if the kernel is to make it.
+pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
+    let &(_, action, has_folders) = FORMS.iter().find(|(number, ..)| *number == call.number)?;
+    let step = 1 + usize::from(has_folders);
+    // Returns the folder of the first or second path, and the name in it.
+    let place = |nth: usize| -> Option<(OwnedFd, Vec<u8>)> {
+        let path = call.text(nth * step + step - 1).ok()?.into_bytes();
+        let last = path.iter().rposition(|byte| *byte != b'/')?;
+        let (above, name) =
+            path.split_at(path[..last].iter().rposition(|it| *it == b'/').map_or(0, |at| at + 1));
+        let folder = match &deputy.memory {
+            // Such names follow links, or lead to other folders.
+            Some(_) if above == MEMORY && (name.ends_with(b"/") || name == b"..") => return None,
+            Some(memory) if above == MEMORY => memory.try_clone(),
+            _ if !deputy.moves || matches!(action, Action::Open | Action::Unlink) => return None,
+            _ => call.find(
+                if has_folders { call.args[nth * step] as i32 } else { libc::AT_FDCWD },
+                above,
+                true,
+            ),
+        };
+        Some((folder.ok()?, name.to_vec()))
+    };
+    let (folder, name) = place(0)?;
+    let done = match action {
+        Action::Open => {
+            let asked = OFlags::from_bits_retain(call.args[step] as u32);
+            let harmless = OFlags::ACCMODE | OFlags::CREATE | OFlags::EXCL | OFlags::TRUNC;
+            // A named pipe would otherwise keep the deputy waiting.
+            let flags = asked & harmless | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+            let file =
+                openat(folder, name, flags, Mode::from_bits_truncate(call.args[step + 1] as u32));
+            let give = |file| call.give(&file, asked.contains(OFlags::CLOEXEC));
+            return Some(file.map_err(Into::into).and_then(give));
+        }
+        Action::Unlink if has_folders && call.args[2] as u32 != 0 => return None,
+        Action::Unlink => unlinkat(folder, name, AtFlags::empty()),
+        Action::Link | Action::Rename => {
+            let (new_folder, new_name) = place(1)?;
+            let has_flags = [libc::SYS_linkat, libc::SYS_renameat2].contains(&call.number);
+            let flags = if has_flags { call.args[4] as u32 } else { 0 };
+            if deputy.place_of(&folder)? != deputy.place_of(&new_folder)? {
+                return None;
+            } else if action == Action::Rename {
+                renameat_with(
+                    folder,
+                    name,
+                    new_folder,
+                    new_name,
+                    RenameFlags::from_bits_retain(flags),
+                )
+            } else if flags == 0 {
+                linkat(folder, name, new_folder, new_name, AtFlags::empty())
+            } else {
+                // The call follows a link, which may lead anywhere.
+                return None;
+            }
+        }
+    };
+    Some(done.map(|()| 0).map_err(Into::into))
+}
