@@ -273,8 +273,8 @@ pub static TABLE: &[Row] = rows! {
     "collect": Texts "[DIR=]PATH", out_folder => |run, it| run.out_files.push(it);
     /// Save the file or folder that the program writes to PATH under the same path on this machine
     ///
-    /// PATH can contain placeholders, as in `--return {.}.mp4`. Folders keep what they do with --in. The
-    /// option can be repeated.
+    /// PATH can contain placeholders, as in `--return {.}.mp4`. Folders keep what they do with --in.
+    /// `--return .` saves all that the chunks write, as if they ran here. The option can be repeated.
     "return": Texts "PATH", returned => |run, it| { run.out_files.push(it); run.more.has_trees = true };
     /// Do the same as `--transfer --return PATH`
     "trc": Texts "PATH", returned => |run, it| { run.out_files.push(it); run.more.add_input("{}".to_owned()) };

@@ -232,7 +232,7 @@ impl Paths {
                 replace_in_path(path.as_str(), writes.values, &chunk.input, chunk.number);
             replaced.map_err(|error| Error::new(&error, error.hint()).wrong_use())
         };
-        for OutFile { path, destination } in writes.out_files {
+        for file @ OutFile { path, destination } in writes.out_files {
             let is_folder = replace(path)?.ends_with('/');
             let pattern = destination.as_ref().filter(|_| writes.output.folder.is_none());
             let Some(pattern) = pattern else { continue };
@@ -252,7 +252,7 @@ impl Paths {
                 check_place(&full)?;
                 self.folders.extend(full.parent().map(Path::to_owned));
             }
-            if !self.written.insert(caseless(full)) {
+            if !(writes.has_trees && is_common(file)) && !self.written.insert(caseless(full)) {
                 let message = format!("{destination} would be written twice");
                 let hint = if pattern.as_str().contains("{/") {
                     "if inputs in two folders have one name, write {} or {.}, which keep the \
@@ -283,6 +283,11 @@ impl Paths {
             None => Ok(()),
         }
     }
+}
+
+/// True if an output is that of `--return .`. All chunks then write into one folder, as they would in a shell.
+pub fn is_common(file: &OutFile) -> bool {
+    file.destination.as_ref() == Some(&file.path) && file.path.as_str() == "."
 }
 
 /// Returns the number of steps to the folder above in a path.

@@ -2,6 +2,7 @@
 
 pub mod bench;
 mod convert;
+pub mod correction;
 mod global;
 mod help;
 mod hosts;

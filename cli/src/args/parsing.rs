@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use clap::FromArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
-use essaim_jobs::split;
+use essaim_jobs::{Diagnostic, split};
 use essaim_net::SwarmName;
 use essaim_store::Home;
 
 use super::bench::Own;
 use super::service::{ServiceAction, ServiceArgs};
-use super::{Cli, Command, Typed, command, help, mistakes};
+use super::{Cli, Command, Typed, command, correction, help, mistakes};
 use crate::config::Config;
 
 /// Kinds of clap's errors that are help texts.
@@ -45,6 +45,7 @@ fn leaves_swarm(command: &clap::Command, words: &[OsString]) -> bool {
 /// Returns an error if the settings file or the command line is wrong, or if help was requested.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut words: Vec<OsString> = words.into_iter().collect();
+    let typed = words.clone();
     let list_begin = |words: &[OsString]| {
         words.iter().position(|word| split::begins_list(word.as_encoded_bytes()))
     };
@@ -69,6 +70,12 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
             return Err(help::requested(defaults, &words).unwrap_or(error));
         }
         Err(error) => {
+            if let (ErrorKind::UnknownArgument, Some(hint)) =
+                (error.kind(), correction::hint(&typed))
+            {
+                let text = Diagnostic::new("the program's own arguments go after `--`", hint);
+                return Err(mistakes::of_verb(&mut command, &words, error.kind(), text));
+            }
             let error =
                 mistakes::explain(&mut command, &words, parameters.is_some(), without_key(error));
             return Err(config.explain(&mut command, error));

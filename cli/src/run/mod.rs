@@ -14,6 +14,7 @@ use essaim_service::{Service, Storage};
 use serde_json::json;
 
 use self::progress::ProgressView;
+use crate::args::correction;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts, while_building};
@@ -37,8 +38,21 @@ pub async fn run(
     (run, invite): (Choices, Option<Terms>),
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
-    let invocation = Invocation::of(run, console.reporter())?;
-    let invocation = while_building(&invocation.program.clone(), invocation.build()).await?;
+    // An installed program may have the name of a command, and only values exclude an INPUT.
+    let may_be_command = match run.is_native {
+        true => run.input.values.is_some() && !run.input.files.is_empty(),
+        false => std::env::args_os().any(|word| word == run.program),
+    };
+    let corrected = |fail: Fail| match may_be_command
+        .then(|| correction::hint(&std::env::args_os().collect::<Vec<_>>()))
+        .flatten()
+    {
+        Some(hint) => Fail::new(fail.parts().0, hint).of_kind(fail.kind()),
+        None => fail,
+    };
+    let invocation = Invocation::of(run, console.reporter()).map_err(corrected)?;
+    let built = while_building(&invocation.program.clone(), invocation.build()).await;
+    let invocation = built.map_err(corrected)?;
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();
     let earlier = earlier::home(options, &command);
     // A detached job must survive this machine, and the copies of a chunk need several nodes.

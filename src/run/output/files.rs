@@ -5,23 +5,25 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use essaim_base::blob::{Blob, HEAVY_BYTES, PIECE};
+use essaim_base::locking::Locking;
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Entry, Kind, Tree, is_inner};
 use essaim_jobs::{OutFile, ability, bounds};
 use essaim_node::{ChunkLabels, Segment};
-use essaim_os::file::{copy_range, identify, persist, set_executable, symlink, uncache};
+use essaim_os::file::{caseless, copy_range, identify, persist, set_executable, symlink, uncache};
 use essaim_service::report::Error;
 
 use super::remarks::Remarks;
 use super::sink::new_beside;
 use super::{OutputError, copy, not_written, unreadable};
 use crate::used_files::{UsedFiles, check_name, check_names};
+use crate::writes::is_common;
 
 /// Checks that files can be written into a folder. The folder must exist.
 ///
@@ -63,6 +65,8 @@ pub struct ChunkFiles {
     pub remarks: Remarks,
     /// Time after which a change to a file keeps it from being replaced or removed.
     pub spared_after: Option<SystemTime>,
+    /// Files and links that chunks have written into their [common](is_common) folder.
+    pub common: Arc<Mutex<HashSet<PathBuf>>>,
 }
 
 impl ChunkFiles {
@@ -77,7 +81,7 @@ impl ChunkFiles {
         (files, tree): (&[(String, Blob)], &Tree),
     ) -> Result<(), OutputError> {
         let now = SystemTime::now();
-        for OutFile { path, destination } in &segment.manifest.out_files {
+        for wanted @ OutFile { path, destination } in &segment.manifest.out_files {
             let Some(destination) = destination else { continue };
             let mut replace = |path: &Arg| {
                 let replaced = labels.replace_in_path(chunk, path.as_str());
@@ -96,6 +100,9 @@ impl ChunkFiles {
                 });
                 self.write(&destination, file)?;
                 entry.map_or(Ok(()), |entry| self.restore(&destination, entry, now))?;
+            } else if is_common(wanted) {
+                self.claim(&destination, (files, tree))?;
+                self.write_tree(&destination, &inside, (files, tree), now)?;
             } else if path.ends_with('/') || tree.entries.iter().any(is_there) {
                 self.write_tree(&destination, &inside, (files, tree), now)?;
             } else if tree.entries.is_empty() && !segment.manifest.needs().contains(&ability::TREES)
@@ -104,6 +111,33 @@ impl ChunkFiles {
             }
         }
         Ok(())
+    }
+
+    /// Checks that an output replaces nothing else that a chunk has written into the common folder.
+    fn claim(
+        &self,
+        folder: &Path,
+        (files, tree): (&[(String, Blob)], &Tree),
+    ) -> Result<(), OutputError> {
+        let claim = |name: &str, is_same: &dyn Fn(&Path) -> bool| {
+            let path = place_inside(folder, name)?;
+            if self.common.locked().insert(caseless(path.clone())) || is_same(&path) {
+                return Ok(());
+            }
+            let message =
+                format!("two chunks have written {}, with different contents", path.display());
+            let hint = "`essaim attach JOB --results DIR` gives each chunk a folder of its own";
+            Err(OutputError::Refused(Error::new(message, hint)))
+        };
+        for (name, content) in files {
+            claim(name, &|path| has_content(path, content).unwrap_or(false))?;
+        }
+        tree.entries.iter().try_for_each(|entry| match &entry.kind {
+            Kind::Link(to) => claim(entry.path.as_str(), &|it| {
+                fs::read_link(it).is_ok_and(|it| it == Path::new(to.as_str()))
+            }),
+            _ => Ok(()),
+        })
     }
 
     /// Writes what an output has in its folder `inside` into `folder`, with the attributes in `tree`. The
@@ -199,7 +233,10 @@ impl ChunkFiles {
         let is_earlier = |path: &PathBuf| {
             !own.contains(path) && !links.contains(path) && self.used.check(path).is_ok()
         };
-        self.remarks.add_earlier(files_below(folder).filter(is_earlier));
+        // The common folder is the user's own.
+        if folder != self.base.join(".") {
+            self.remarks.add_earlier(files_below(folder).filter(is_earlier));
+        }
         for (path, id, content) in written {
             let full = folder.join(path);
             if identity(path) != id && !has_content(&full, content)? {

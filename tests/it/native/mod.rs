@@ -3,6 +3,7 @@
 mod confinement;
 mod consent;
 mod continuing;
+mod correction;
 mod everyday;
 mod files;
 mod jobs;

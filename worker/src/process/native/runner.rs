@@ -387,8 +387,8 @@ impl Runner {
         );
         if let Some(lost) = &lost {
             streams.remark(&format!(
-                "the program has written files that are lost: {lost}; --return FILE or --out-file \
-                 'PLACE=FILE' saves one, and --collect 'FOLDER/{{#}}=.' all"
+                "the program has written files that are lost: {lost}; `--return .` saves them all here, \
+                 --out-file 'PLACE=FILE' one, and --collect 'FOLDER/{{#}}=.' those of each chunk"
             ));
         } else if is_empty && let Some(name) = outputs::visible_file(&self.temporary) {
             streams.remark(&format!(

@@ -1,0 +1,60 @@
+//! A command that was typed as for a shell needs one correction.
+
+use std::fs;
+use std::process::Command;
+
+use essaim_test_support::{World, copy_env, essaim, run};
+
+use super::{fails, private, sh, text};
+
+/// Returns the line that essaim proposes for `words`.
+fn corrected(world: &World, words: &[&str]) -> String {
+    let ran = run(world.author("run").current_dir(world.dir.path()).args(words), b"");
+    fails(&ran, &["is a command of the system"]);
+    let said = ran.stderr.replace("\\n", "\n");
+    let line = said
+        .lines()
+        .map(str::trim)
+        .find(|line| line.starts_with("essaim ") && line.contains("--native"));
+    line.unwrap().split("\",\"").next().unwrap().to_owned()
+}
+
+#[test]
+fn the_corrected_command_does_what_the_shell_does() {
+    let world = private();
+    for name in ["a.log", "b c.log"] {
+        world.file(name, name);
+    }
+    let line = corrected(&world, &["gzip", "-k", "{}", ":::", "a.log", "b c.log"]);
+    assert!(
+        line.ends_with(" --native --transfer --return . gzip -- -k {} ::: a.log 'b c.log'"),
+        "{line}"
+    );
+    let mut shell = Command::new("sh");
+    copy_env(&world.author("run"), &mut shell);
+    let script = format!("essaim() {{ \"$0\" \"$@\"; }}; {line} && zcat *.gz");
+    let ran = run(shell.current_dir(world.dir.path()).args(["-c", &script]).arg(essaim()), b"");
+    assert!(!ran.stderr.contains("earlier-"), "{}", ran.stderr);
+    assert_eq!(text(ran), "a.logb c.log");
+    for (typed, right) in [
+        (&["wc", "-l", ":::", "1", "2"][..], "--native wc -- -l {} ::: 1 2"),
+        (&["--native", "echo", "x{}", ":::", "1"], "--native echo -- 'x{}' ::: 1"),
+        (&["gzip", "-9", "a.log"], "--native gzip a.log -- -9"),
+        (&["gzip", "--lines", "5", "a.log", "--", "-9"], "--native gzip --lines 5 a.log -- -9"),
+    ] {
+        let line = corrected(&world, typed);
+        assert!(line.ends_with(right), "{line}");
+    }
+}
+
+#[test]
+fn chunks_that_return_all_they_write_cannot_replace_each_others_files() {
+    let world = private();
+    let script = "echo same >both; mkdir -p out; echo $1 >out/$1";
+    text(sh(&world, &["--return", "."], script, &["1", "2"]));
+    let read = |name: &str| fs::read_to_string(world.dir.path().join(name)).unwrap();
+    assert_eq!(["both", "out/1", "out/2"].map(read), ["same\n", "1\n", "2\n"]);
+    for script in ["echo $1 >both", "ln -s $1 link"] {
+        fails(&sh(&world, &["--return", "."], script, &["1", "2"]), &["two chunks have written"]);
+    }
+}
