@@ -271,9 +271,10 @@ impl SwarmName {
         let path = Path::new(&value);
         // Names and keys are ASCII, so any other value is the path of a file.
         let Some(value) = path.to_str() else { return SwarmName::read(path) };
-        let is_file =
-            || value.contains(is_separator) || value.ends_with(EXTENSION) || path.is_file();
-        if value == SwarmName::default().as_str() || SwarmName::is_secret(value) || !is_file() {
+        // A path can have the length of a key. A message about a missing file would show a real one.
+        let is_path = value.contains(is_separator) || value.ends_with(EXTENSION);
+        let is_file = path.is_file() || is_path && !SwarmName::is_secret(value);
+        if value == SwarmName::default().as_str() || !is_file {
             return value.parse();
         }
         SwarmName::read(path)
@@ -449,5 +450,15 @@ mod tests {
         // A private swarm's scope cannot be the name of a public one.
         assert!(lab().scope().parse::<SwarmName>().is_err());
         assert_eq!(format!("{:?}", lab().key), "Some(SwarmKey)");
+    }
+
+    #[test]
+    fn a_key_file_is_read_whatever_the_length_of_its_path() {
+        let dir = tempfile::tempdir().unwrap();
+        for len in [CODE_CHARS, LONG_CODE_CHARS] {
+            let path = dir.path().join(format!("my-{}", "k".repeat(len)));
+            lab().write(&path).unwrap();
+            assert_eq!(SwarmName::open(&path), Ok(lab()));
+        }
     }
 }
