@@ -178,7 +178,10 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
     let addresses: Vec<_> = own.iter().map(ToString::to_string).collect();
     let id = node.net().node();
     // Otherwise, a warning follows.
-    let protection = match node.protection().is_some_and(|it| sandbox::gaps(it).is_empty()) {
+    let is_protected = node.protection().is_some_and(|it| sandbox::gaps(it).is_empty());
+    let protection = match is_protected
+        && node.native().is_none_or(|it| !it.terms.allowance.is_unconfined)
+    {
         true => {
             "\n  WebAssembly, Landlock and seccomp keep programs from your files and your network"
         }

@@ -20,7 +20,11 @@ fn joining_says_what_the_key_allows_and_needs_a_private_swarm() {
         "{said}"
     );
     let ran = run(world.alone("join").args(["--native", "--allow-all", "--for", "1s"]), b"");
-    assert!(ran.well().stderr.contains("which can do all that its user can"));
+    let said = ran.well().stderr;
+    assert!(
+        said.contains("which can do all that its user can") && !said.contains("Landlock"),
+        "{said}"
+    );
 }
 
 #[test]

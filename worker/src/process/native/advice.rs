@@ -45,7 +45,7 @@ pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> 
     stderr.lines().rev().filter(|_| !allowance.is_unconfined).find_map(|line| {
         let has = |text: &str| line.to_lowercase().contains(text);
         if !allowance.has_network && OFFLINE.into_iter().any(has) {
-            return Some("chunks have no network, unless their machine has --allow-network".to_owned());
+            return Some("chunks have no network, unless their own machine has --allow-network".to_owned());
         } else if !has(DENIED) && !has(READ_ONLY) {
             return None;
         }
@@ -67,7 +67,8 @@ pub(super) fn of_refusal(stderr: &str, allowance: &Allowance) -> Option<String> 
                 path.parent().filter(|it| it.parent().is_some()).unwrap_or(path).display()
             ),
             None => "chunks read only the system's folders and their own, unless their machine has \
-                     --allow-read DIR or --allow-write DIR"
+                     --allow-read DIR or --allow-write DIR; temporary files belong in $TMPDIR, which Java \
+                     learns by -Djava.io.tmpdir"
                 .to_owned(),
         })
     })

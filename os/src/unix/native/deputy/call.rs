@@ -133,13 +133,22 @@ impl Call {
         self.still(found)
     }
 
+    /// Returns a number in the status of the calling thread, whose digits have the base `radix`.
+    fn status(&self, name: &str, radix: u32) -> io::Result<u32> {
+        let status = fs::read(format!("/proc/{}/status", self.thread))?;
+        let number = |line: &str| u32::from_str_radix(line.strip_prefix(name)?.trim(), radix).ok();
+        Ok(String::from_utf8_lossy(&status).lines().find_map(number).ok_or(Errno::SRCH)?)
+    }
+
+    /// Returns the permissions that the program's new files do not get.
+    pub(super) fn umask(&self) -> io::Result<Mode> {
+        self.status("Umask:", 8).map(Mode::from_bits_truncate)
+    }
+
     /// Returns the open file that the first argument names, such as a socket.
     pub(super) fn file(&self) -> io::Result<OwnedFd> {
-        let status = fs::read(format!("/proc/{}/status", self.thread))?;
-        let status = String::from_utf8_lossy(&status);
-        let process = status.lines().find_map(|it| it.strip_prefix("Tgid:")?.trim().parse().ok());
-        let process =
-            pidfd_open(process.and_then(Pid::from_raw).ok_or(Errno::SRCH)?, PidfdFlags::empty())?;
+        let process = Pid::from_raw(self.status("Tgid:", 10)?.cast_signed()).ok_or(Errno::SRCH)?;
+        let process = pidfd_open(process, PidfdFlags::empty())?;
         self.still(pidfd_getfd(process, self.args[0] as i32, PidfdGetfdFlags::empty())?)
     }
 }

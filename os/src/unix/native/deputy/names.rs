@@ -91,8 +91,8 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
             let harmless = OFlags::ACCMODE | OFlags::CREATE | OFlags::EXCL | OFlags::TRUNC;
             // A named pipe would otherwise keep the deputy waiting.
             let flags = asked & harmless | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            let file =
-                openat(folder, name, flags, Mode::from_bits_truncate(call.args[step + 1] as u32));
+            let mode = Mode::from_bits_truncate(call.args[step + 1] as u32) - call.umask().ok()?;
+            let file = openat(folder, name, flags, mode);
             let give = |file| call.give(&file, asked.contains(OFlags::CLOEXEC));
             return Some(file.map_err(Into::into).and_then(give));
         }

@@ -40,6 +40,7 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> io::Result<i64> {
             let folder = call.find(libc::AT_FDCWD, b"", true)?;
             unshare(UnshareFlags::FS)?;
             rustix::process::fchdir(folder)?;
+            rustix::process::umask(call.umask()?);
             restrict(deputy.sockets.as_raw_fd())?;
         }
         Some(path) => {
