@@ -340,3 +340,16 @@ def test_a_call_that_opens_a_file_which_was_not_sent_warns_with_the_right_hint(r
 
 def test_machine_code_may_have_changed_a_file_of_hdf5():
     assert _outputs._is_doubtful("secret", memoryview(b"\x89HDF\r\n"))
+
+
+def test_a_file_above_the_size_of_an_argument_reaches_another_machine(worker):
+    def end():
+        with open("film", "rb") as file:
+            return file.seek(-3, os.SEEK_END), file.read()
+
+    with open("film", "wb") as file:
+        file.seek(260 << 20)
+        file.write(b"end")
+    worker()
+    with Swarm(cpus=0, files="film", trust="own") as swarm:
+        assert swarm.submit(end).result() == (260 << 20, b"end")
