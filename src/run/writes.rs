@@ -252,7 +252,8 @@ impl Paths {
                 check_place(&full)?;
                 self.folders.extend(full.parent().map(Path::to_owned));
             }
-            if !(writes.has_trees && is_common(file)) && !self.written.insert(caseless(full)) {
+            let is_own = !(writes.has_trees && is_common(file));
+            if is_own && !self.written.insert(caseless(full)) {
                 let message = format!("{destination} would be written twice");
                 let hint = if pattern.as_str().contains("{/") {
                     "if inputs in two folders have one name, write {} or {.}, which keep the \
