@@ -126,7 +126,7 @@ impl ChunkFiles {
             }
             let message =
                 format!("two chunks have written {}, with different contents", path.display());
-            let hint = "`essaim attach JOB --results DIR` gives each chunk a folder of its own";
+            let hint = "add --results DIR, which gives each chunk a folder of its own";
             Err(OutputError::Refused(Error::new(message, hint)))
         };
         for (name, content) in files {
