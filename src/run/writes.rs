@@ -18,7 +18,9 @@ use essaim_store::{JobFiles, JobFilesExt};
 
 use super::files::name_for_program;
 use super::input::Method;
-use super::output::{check_destination, check_folder, check_place, no_destination, result_names};
+use super::output::{
+    check_destination, check_folder, check_place, is_common, no_destination, result_names,
+};
 use super::remembered::Remembered;
 use crate::options::{OutputOptions, RunOptions, is_dash};
 use crate::used_files::{Purpose, UsedFiles, check_names, full_path};
@@ -284,11 +286,6 @@ impl Paths {
             None => Ok(()),
         }
     }
-}
-
-/// True if an output is that of `--return .`. All chunks then write into one folder, as they would in a shell.
-pub fn is_common(file: &OutFile) -> bool {
-    file.destination.as_ref() == Some(&file.path) && file.path.as_str() == "."
 }
 
 /// Returns the number of steps to the folder above in a path.

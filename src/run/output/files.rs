@@ -23,7 +23,6 @@ use super::remarks::Remarks;
 use super::sink::new_beside;
 use super::{OutputError, copy, not_written, unreadable};
 use crate::used_files::{UsedFiles, check_name, check_names};
-use crate::writes::is_common;
 
 /// Checks that files can be written into a folder. The folder must exist.
 ///
@@ -52,6 +51,11 @@ pub fn check_place(path: &Path) -> Result<(), Error> {
         return Err(Error::new(message, "move it to another place"));
     }
     Ok(())
+}
+
+/// True if an output is that of `--return .`. All chunks then write into one folder, as they would in a shell.
+pub fn is_common(file: &OutFile) -> bool {
+    file.destination.as_ref() == Some(&file.path) && file.path.as_str() == "."
 }
 
 /// Writer of the files of single chunks. A worker or a stream may name files that were not known

@@ -43,7 +43,7 @@ use super::queue::SegmentQueue;
 use crate::options::{OutputOptions, is_dash};
 use crate::used_files::{UsedFiles, full_path};
 
-pub use self::files::{check_folder, check_place};
+pub use self::files::{check_folder, check_place, is_common};
 pub use self::fold::{fold_failure, not_folded, note_of};
 pub use self::folder::result_names;
 
