@@ -1,5 +1,5 @@
 //! Filters of the system calls of native programs (seccomp). They refuse some calls, and leave some to the
-//! [deputy](super::deputy).
+//! [deputy].
 
 use std::collections::BTreeMap;
 use std::error::Error;
