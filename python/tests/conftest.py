@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 import essaim
-from essaim import Swarm
+from essaim import Swarm, _session
 from essaim._connection import command
 
 # The cache keeps the compiled interpreters from one run of the tests to the next.
@@ -70,6 +70,8 @@ def _folders():
         )
         os.environ.pop("ESSAIM_HOME", None)
         yield
+        # A node that a test has left running would write to its home while that is removed.
+        _session._end_all()
 
 
 @pytest.fixture(autouse=True)
