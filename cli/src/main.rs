@@ -193,17 +193,40 @@ async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Res
     let invite = run.invite.terms();
     let hosts = run.machine.ssh.hosts()?;
     let terms = run.machine.native.terms();
+    let arguments =
+        Some(run.args.iter().map(Into::into).collect()).filter(|_| !run.args.is_empty());
+    let typed = args::correction::Words {
+        options: run.typed.clone(),
+        lists: run.parameters.clone(),
+        arguments,
+    };
+    let is_here = machine.cpus > 0 || !hosts.is_empty();
+    native::check_rights(console, &run.machine.native, is_here);
     let mut run = run.choices(&options.swarm_with(&hosts))?;
     let options = &options.with_native(run.is_native.then_some(terms));
+    let program = run.program.clone();
     if !run.is_native {
         run.program = programs::locate(console, options, run.program.clone())?;
     }
+    // An installed program may have the name of a command.
+    let is_installed = run.program != program;
+    let corrected = |fail: Fail| match args::correction::hint(&typed).filter(|_| !is_installed) {
+        Some(hint) => Fail::new(fail.parts().0, hint).of_kind(fail.kind()),
+        None => fail,
+    };
     let show = async |service: &Service| {
         server = http::show(console, listener, service, options, Owner::Command).await?;
         Ok(())
     };
-    let done =
-        run::run(console, options, (machine, hosts), (run, invite), has_page.then_some(show)).await;
+    let done = run::run(
+        console,
+        options,
+        (machine, hosts),
+        (run, invite),
+        corrected,
+        has_page.then_some(show),
+    )
+    .await;
     if let Some(server) = server {
         server.close().await;
     }

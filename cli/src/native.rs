@@ -7,6 +7,7 @@ use essaim_os::native::Support;
 use essaim_worker::native::Allowance;
 use serde_json::json;
 
+use crate::args::NativeArgs;
 use crate::console::Console;
 use crate::fail::Fail;
 
@@ -31,6 +32,18 @@ pub fn words(allowance: Option<&Allowance>) -> Vec<String> {
     let switches = ["--native"].into_iter().chain(has_network.then_some("--allow-network"));
     let switches = switches.chain(is_unconfined.then_some("--allow-all"));
     switches.map(str::to_owned).chain(paths).collect()
+}
+
+/// Warns of rights that no program gets. A machine `works` if it, or a host that it starts, offers cores.
+pub fn check_rights(console: Console, args: &NativeArgs, works: bool) {
+    let given = words(Some(&args.terms().allowance));
+    let (Some(option), false) = (given.get(1), args.native && works) else { return };
+    let hint = match args.native {
+        true => "each machine decides for itself: give the option to `essaim join --native` there",
+        false => "add --native",
+    };
+    let message = format!("{option} has no effect, because no native program runs here");
+    console.warn(&Diagnostic::new(message, hint), "unused-right");
 }
 
 /// Says what the holders of the swarm's key can do on this machine, and which protection it lacks.

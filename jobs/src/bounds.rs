@@ -63,6 +63,9 @@ pub const FILE_BYTES: u64 = 2 << 40;
 /// Maximum length of a WebAssembly program, in bytes. Interpreters with their libraries have more
 /// than 100 MB.
 pub const PROGRAM_BYTES: u64 = BLOB_BYTES;
+/// Length from which a blob is worth remembering, in bytes: its hash, the nodes that hold it, and the
+/// part that has arrived.
+pub const HEAVY_BYTES: u64 = 8 << 20;
 /// Maximum number of intervals in an encoded set of numbers ([`crate::IntervalSet`]).
 pub const INTERVALS: usize = 16_384;
 /// Maximum number of chunk results in one message.

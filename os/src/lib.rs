@@ -17,6 +17,7 @@ mod system;
 
 /// Reading and writing at offsets, durability, and facts about files.
 pub mod file {
+    use std::fs::File;
     use std::io;
     use std::path::{Path, PathBuf};
 
@@ -26,11 +27,26 @@ pub mod file {
         allow_holes, bytes_on_disk, copy_range, free_bytes, identify, identify_open, is_device,
         is_executable, is_of_this_process, is_pipe, is_regular, lock_holder, make_hole,
         open_shared, read_within, remove_folder, rename, set_executable, stamp, successor, symlink,
-        sync, sync_open, touched, try_lock, try_lock_shared, uncache, unlock,
+        sync, sync_open, touched, try_lock, try_lock_shared, unlock, write_behind,
     };
     pub use crate::system::names::{
         bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches, with_slashes,
     };
+
+    /// Works as [`copy_range`] does, for bytes that are not read again soon. The memory in which the system
+    /// keeps them then serves the copy.
+    pub fn hand_on(from: &File, at: u64, to: &File, len: u64) -> u64 {
+        const STEP: u64 = 8 << 20;
+        let mut copied = 0;
+        loop {
+            let more = copy_range(from, at + copied, to, STEP.min(len - copied));
+            copied += more;
+            if more < STEP {
+                return copied;
+            }
+            crate::system::file::uncache(from, at + copied - STEP, STEP);
+        }
+    }
 
     /// Gives a temporary file its final name, and replaces any file with this name, even an open one.
     pub fn persist(draft: NamedTempFile, path: &Path) -> io::Result<()> {
@@ -45,7 +61,7 @@ pub mod file {
         text.map(str::to_lowercase).map_or(path, Into::into)
     }
 
-    /// Access to a [`File`](std::fs::File) at offsets in bytes. Several threads may use one file at
+    /// Access to a [`File`] at offsets in bytes. Several threads may use one file at
     /// the same time. The position in the file is undefined afterwards.
     pub trait AtOffset {
         /// Reads some bytes, and returns their number. Returns 0 at the end of the file.
@@ -292,8 +308,8 @@ pub mod native {
 
     pub use system::{
         Confined, Running, create_file, dismiss, end_descendants, files_being_written, hand_over,
-        keep, open_scratch, reaped_cpu, remove_all, scratch_path, send_file, share_new_files,
-        stamp, support, suspend_descendants, usage, was_terminated,
+        is_private, keep, open_scratch, reaped_cpu, remove_all, scratch_path, send_file,
+        share_new_files, stamp, support, suspend_descendants, usage, was_terminated,
     };
 
     /// Protection that a system has.

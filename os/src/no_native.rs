@@ -132,3 +132,8 @@ pub fn files_being_written() -> Vec<PathBuf> {
 pub fn was_terminated(_: Duration) -> bool {
     false
 }
+
+/// Returns false.
+pub fn is_private(_: &Metadata) -> bool {
+    false
+}

@@ -13,9 +13,7 @@ use essaim_os::file::AtOffset;
 /// Size of each read operation when a whole blob is read, in bytes.
 pub const PIECE: usize = 256 << 10;
 
-/// Length from which a blob is worth remembering, in bytes: its hash, the nodes that hold it, and the
-/// part that has arrived.
-pub const HEAVY_BYTES: u64 = 8 << 20;
+pub use essaim_jobs::bounds::HEAVY_BYTES;
 
 /// The bytes of a blob, in memory or in a file. A file is read on demand.
 #[derive(Clone, Debug)]

@@ -360,7 +360,8 @@ impl BlobCache {
     /// the budget (`is_over`).
     fn free(&self, payer: Option<AuthorId>, bytes: u64, is_over: bool) -> io::Result<()> {
         // The file system needs space of its own.
-        let wanted = Some(bytes.saturating_mul(2)).filter(|wanted| *wanted > self.free_bytes());
+        let wanted = Some(bytes.saturating_add(bytes.min(HEAVY_BYTES)))
+            .filter(|wanted| *wanted > self.free_bytes());
         if is_over || wanted.is_some() {
             self.evict(&mut self.state.locked(), payer, wanted.unwrap_or(0))?;
         }

@@ -42,9 +42,10 @@ impl NewOutput {
             }
             None => self.file.insert(NewBlob::new(self.blobs.cache(), self.payer)?),
         };
-        if !self.waiting.is_empty() {
-            file.add(&Blob::Memory(self.waiting.clone().into()))?;
-            self.waiting = Vec::new();
+        let waiting = Bytes::from(std::mem::take(&mut self.waiting));
+        if !waiting.is_empty() {
+            file.add(&Blob::Memory(waiting.clone()))
+                .inspect_err(|_| self.waiting = waiting.into())?;
         }
         file.add(part)
     }

@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use clap::FromArgMatches;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
-use essaim_jobs::{Diagnostic, split};
+use essaim_jobs::Diagnostic;
 use essaim_net::SwarmName;
 use essaim_store::Home;
 
 use super::bench::Own;
+use super::correction::Words;
 use super::service::{ServiceAction, ServiceArgs};
 use super::{Cli, Command, Typed, command, correction, help, mistakes};
 use crate::config::Config;
@@ -38,46 +39,34 @@ fn leaves_swarm(command: &clap::Command, words: &[OsString]) -> bool {
 
 /// Parses the command line.
 ///
-/// The words behind `:::`, `::::` and `--` are separated first, since clap does not parse them. The
-/// value lists and the arguments behind `--` may be in any order.
-///
 /// # Errors
 /// Returns an error if the settings file or the command line is wrong, or if help was requested.
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
-    let mut words: Vec<OsString> = words.into_iter().collect();
-    let typed = words.clone();
-    let list_begin = |words: &[OsString]| {
-        words.iter().position(|word| split::begins_list(word.as_encoded_bytes()))
-    };
-    let dashes = |words: &[OsString]| words.iter().position(|word| word == "--");
-    let mut parameters = list_begin(&words).map(|at| words.split_off(at));
-    let mut arguments = dashes(&words).map(|at| words.split_off(at).split_off(1));
-    if let (Some(values), None) = (&mut parameters, &arguments) {
-        arguments = dashes(values).map(|at| values.split_off(at).split_off(1));
-    }
+    let typed = Words::of(words);
+    let words = &typed.options;
     let mut command = command();
     let config = Config::read(&command).map_err(|error| command.error(ErrorKind::Io, error))?;
     // After `essaim pair`, the default is the user's own private swarm.
-    let is_used = |file: &PathBuf| SwarmName::read(file).is_ok() || !leaves_swarm(&command, &words);
+    let is_used = |file: &PathBuf| SwarmName::read(file).is_ok() || !leaves_swarm(&command, words);
     if let Some(file) = Home::swarm_file().ok().filter(|file| file.is_file() && is_used(file)) {
         command = command.mut_arg("swarm", |swarm| swarm.default_value(file.into_os_string()));
     }
     command = config.apply(command);
     let mut defaults = command.clone();
-    let mut matches = match command.try_get_matches_from_mut(&words) {
+    let mut matches = match command.try_get_matches_from_mut(words) {
         Ok(matches) => matches,
         Err(error) if HELP.contains(&error.kind()) => {
-            return Err(help::requested(defaults, &words).unwrap_or(error));
+            return Err(help::requested(defaults, words).unwrap_or(error));
         }
         Err(error) => {
-            if let (ErrorKind::UnknownArgument, Some(hint)) =
-                (error.kind(), correction::hint(&typed))
+            if error.kind() == ErrorKind::UnknownArgument
+                && let Some(hint) = correction::hint(&typed)
             {
                 let text = Diagnostic::new("the program's own arguments go after `--`", hint);
-                return Err(mistakes::of_verb(&mut command, &words, error.kind(), text));
+                return Err(mistakes::of_verb(&mut command, words, error.kind(), text));
             }
             let error =
-                mistakes::explain(&mut command, &words, parameters.is_some(), without_key(error));
+                mistakes::explain(&mut command, words, typed.lists.is_some(), without_key(error));
             return Err(config.explain(&mut command, error));
         }
     };
@@ -101,6 +90,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
     cli.global.swarm_file = swarm_file.filter(|file| file.is_file());
     cli.global.are_peers_typed = peers_from == Some(ValueSource::CommandLine);
     cli.global.is_disk_chosen = is_disk_chosen;
+    let Words { options: ref words, lists: parameters, mut arguments } = typed;
     let run = match &mut cli.command {
         Command::Run(run) => Some(run),
         Command::Bench(bench) => bench.own.as_mut().map(|Own::Run(run)| run),
@@ -124,6 +114,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
                 command.error(ErrorKind::InvalidUtf8, format!("the argument {word:?} is not UTF-8"))
             })?;
             run.parameters = parameters;
+            run.typed = words.clone();
             run.prefer_typed(&of_run);
         }
         None if parameters.is_some() || arguments.is_some() => {
@@ -135,7 +126,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
         None => {}
     }
     if let Some(text) = mistakes::contradiction(&cli.command) {
-        return Err(mistakes::of_verb(&mut command, &words, ErrorKind::ArgumentConflict, text));
+        return Err(mistakes::of_verb(&mut command, words, ErrorKind::ArgumentConflict, text));
     }
     Ok(cli)
 }

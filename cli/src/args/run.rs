@@ -198,6 +198,9 @@ pub struct Run {
     /// Arguments for the program, given after `--` on the command line.
     #[arg(skip)]
     pub args: Vec<String>,
+    /// Words of the command line, without the values and the program's arguments.
+    #[arg(skip)]
+    pub typed: Vec<OsString>,
     #[command(flatten)]
     pub given: JobOptions,
 }

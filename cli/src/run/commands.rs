@@ -10,7 +10,7 @@ use essaim_jobs::Diagnostic;
 use essaim_jobs::native::{Native, Origin};
 use essaim_run::Invocation;
 use essaim_service::Service;
-use essaim_worker::native::folder_to_allow;
+use essaim_worker::native::{folder_to_allow, in_path};
 
 use crate::console::Console;
 
@@ -59,10 +59,8 @@ fn names(invocation: &Invocation, native: &Native) -> BTreeSet<String> {
 
 /// Returns the file that the user's shell runs for a name, unless it is one of the system.
 fn of_shell(name: &str) -> Option<PathBuf> {
-    let folder =
-        std::env::split_paths(&std::env::var_os("PATH")?).find(|it| it.join(name).is_file())?;
-    let is_of_system = SYSTEM.iter().any(|system| folder == Path::new(system));
-    std::path::absolute(folder.join(name)).ok().filter(|_| !is_of_system)
+    in_path(name)
+        .filter(|file| SYSTEM.iter().all(|system| file.parent() != Some(Path::new(system))))
 }
 
 /// Warns of the commands of a job that chunks do not take from where the user's shell does. The job

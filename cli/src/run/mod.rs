@@ -14,7 +14,6 @@ use essaim_service::{Service, Storage};
 use serde_json::json;
 
 use self::progress::ProgressView;
-use crate::args::correction;
 use crate::console::{Console, print};
 use crate::fail::Fail;
 use crate::interrupts::{Interrupt, Interrupts, while_building};
@@ -26,7 +25,7 @@ const CANCEL_WITHIN: Duration = Duration::from_secs(3);
 
 /// Runs a program on the machines of the swarm, and prints its output. With `on_start`, the command
 /// has a node of its own in any case, and calls the function when that has started. With `invite`, it uses
-/// a running node only if that has a link already.
+/// a running node only if that has a link already. `corrected` gets the errors about the program and its input.
 ///
 /// # Errors
 /// Returns an error if the options contradict one another, if the program or the input cannot be
@@ -36,21 +35,10 @@ pub async fn run(
     options: &NodeOptions,
     (machine, hosts): (Machine, Vec<Login>),
     (run, invite): (Choices, Option<Terms>),
+    corrected: impl Fn(Fail) -> Fail,
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
-    // An installed program may have the name of a command, and only values exclude an INPUT.
-    let may_be_command = match run.is_native {
-        true => run.input.values.is_some() && !run.input.files.is_empty(),
-        false => std::env::args_os().any(|word| word == run.program),
-    };
-    let corrected = |fail: Fail| match may_be_command
-        .then(|| correction::hint(&std::env::args_os().collect::<Vec<_>>()))
-        .flatten()
-    {
-        Some(hint) => Fail::new(fail.parts().0, hint).of_kind(fail.kind()),
-        None => fail,
-    };
-    let invocation = Invocation::of(run, console.reporter()).map_err(corrected)?;
+    let invocation = Invocation::of(run, console.reporter()).map_err(&corrected)?;
     let built = while_building(&invocation.program.clone(), invocation.build()).await;
     let invocation = built.map_err(corrected)?;
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();

@@ -303,6 +303,9 @@ pub fn touched(about: &Metadata) -> SystemTime {
 /// Does nothing: the bytes keep their space.
 pub fn make_hole(_file: &File, _at: u64, _len: u64) {}
 
+/// Does nothing: the system chooses when to write.
+pub fn write_behind(_file: &File, _at: u64, _len: u64) {}
+
 /// Does nothing: the system chooses what stays in memory.
 pub fn uncache(_file: &File, _at: u64, _len: u64) {}
 

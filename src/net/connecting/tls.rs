@@ -25,8 +25,9 @@ use libp2p_tls::certificate;
 
 const TLS: &str = "/tls/1.0.0";
 const NOISE: &str = "/noise";
-/// Number of bytes that one system call reads, and writes, at most.
+/// Maximum number of bytes that one system call reads.
 const BYTES: usize = 128 << 10;
+/// Maximum number of bytes that one system call writes. A piece fits.
 const WRITTEN: usize = 320 << 10;
 /// Length of a frame that shares a record and a system call with its head, in bytes.
 const FRAME_BYTES: usize = 17 << 10;

@@ -3,7 +3,7 @@
 //! A node compresses for at most a tenth of its time. That is enough for all bytes on a slow line,
 //! and for few on a fast one, where compression would only take a core from the chunks.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -30,10 +30,8 @@ pub struct Packer(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Connected peers that can read compressed pieces.
-    readers: HashSet<NodeId>,
-    /// Those of them that can read a whole piece in one frame.
-    wide: HashSet<NodeId>,
+    /// Connected peers that can read compressed pieces, and true for those that can read a whole piece in one frame.
+    readers: HashMap<NodeId, bool>,
     /// Time until which the part for compression is used up.
     used_until: Option<Instant>,
 }
@@ -42,26 +40,23 @@ impl Packer {
     /// Notes the version text of a connected peer.
     pub fn learn(&self, peer: NodeId, agent: &str) {
         self.forget(&peer);
-        let mut state = self.0.locked();
-        state.readers.extend(versions::has_ability(agent, ability::ZSTD).then_some(peer));
-        state.wide.extend(versions::has_ability(agent, ability::LARGE).then_some(peer));
+        let has = |ability| versions::has_ability(agent, ability);
+        self.0.locked().readers.extend(has(ability::ZSTD).then(|| (peer, has(ability::LARGE))));
     }
 
     /// Forgets a peer whose last connection has closed.
     pub fn forget(&self, peer: &NodeId) {
-        let mut state = self.0.locked();
-        state.readers.remove(peer);
-        state.wide.remove(peer);
+        self.0.locked().readers.remove(peer);
     }
 
     /// True if a peer can read a whole piece in one frame.
     pub fn is_wide(&self, peer: &NodeId) -> bool {
-        self.0.locked().wide.contains(peer)
+        self.0.locked().readers.get(peer) == Some(&true)
     }
 
     /// True if a peer can read compressed pieces.
     pub fn is_reader(&self, peer: &NodeId) -> bool {
-        self.0.locked().readers.contains(peer)
+        self.0.locked().readers.contains_key(peer)
     }
 
     /// True if the part of the time for compression is not used up.

@@ -254,9 +254,10 @@ pub(super) fn on_finished(ctx: &mut Context, number: u32, finished: Finished) {
     let run = KeptRun { cpu_micros: cpu_micros / count, wall_micros: wall_micros / count };
     for (chunk, leaf) in &results {
         keep(state, &ctx.node.blobs, *chunk, leaf, Some(run));
-        state.postponed.drop_chunks(&[*chunk]);
-        state.prefetch.drop_chunks(&[*chunk]);
     }
+    let chunks: Vec<_> = results.iter().map(|(chunk, _)| *chunk).collect();
+    state.postponed.drop_chunks(&chunks);
+    state.prefetch.drop_chunks(&chunks);
     if let Some(author) = &mut state.author {
         author.work.measure(results.len() as u32, Duration::from_micros(cpu_micros));
     }

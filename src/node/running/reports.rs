@@ -2,7 +2,6 @@
 //! stored on the pool's own threads, so that the event loop handles only their names.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -193,10 +192,10 @@ impl Reporter {
                 }
                 Report::File { ticket, at, len, file } => {
                     let file =
-                        file.file().map_or(Err(io::ErrorKind::NotFound.into()), File::try_clone);
-                    let part = file.map(|file| Blob::File { file: Arc::new(file), offset: 0, len });
-                    let coming =
-                        part.map_err(|it| unstored(&it)).and_then(|it| self.add(ticket, at, &it));
+                        file.into_file().ok_or_else(|| unstored(&io::ErrorKind::NotFound.into()));
+                    let coming = file.and_then(|file| {
+                        self.add(ticket, at, &Blob::File { file, offset: 0, len })
+                    });
                     self.coming().insert(ticket, coming);
                 }
                 Report::Finished {

@@ -198,14 +198,15 @@ impl Table {
         };
         // The semaphore is never closed.
         let _turn = self.heavy.acquire_many(weight).await;
+        let is_fetched = weight > 0 && !self.source.blobs.cache().contains(name);
         let input = match self.source.find_file(name).await? {
             (Blob::Memory(bytes), _) => bytes.into(),
-            (Blob::File { file, offset, len }, held) => Input::File(Stretch::new(
-                file,
-                offset,
-                len,
-                Some(Arc::new((Arc::clone(permits), held))),
-            )),
+            (Blob::File { file, offset, len }, held) => {
+                let mut stretch =
+                    Stretch::new(file, offset, len, Some(Arc::new((Arc::clone(permits), held))));
+                stretch.is_fetched = is_fetched;
+                Input::File(stretch)
+            }
         };
         Ok((input, witness))
     }

@@ -5,18 +5,17 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use essaim_base::blob::{Blob, HEAVY_BYTES, PIECE};
-use essaim_base::locking::Locking;
+use essaim_base::blob::{Blob, PIECE};
 use essaim_jobs::archive::malformed;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Entry, Kind, Tree, is_inner};
 use essaim_jobs::{OutFile, ability, bounds};
 use essaim_node::{ChunkLabels, Segment};
-use essaim_os::file::{caseless, copy_range, identify, persist, set_executable, symlink, uncache};
+use essaim_os::file::{hand_on, identify, persist, set_executable, symlink};
 use essaim_service::report::Error;
 
 use super::remarks::Remarks;
@@ -69,8 +68,8 @@ pub struct ChunkFiles {
     pub remarks: Remarks,
     /// Time after which a change to a file keeps it from being replaced or removed.
     pub spared_after: Option<SystemTime>,
-    /// Files and links that chunks have written into their [common](is_common) folder.
-    pub common: Arc<Mutex<HashSet<PathBuf>>>,
+    /// True while an output goes into the [common](is_common) folder, whose other files are the user's.
+    pub is_common: bool,
 }
 
 impl ChunkFiles {
@@ -105,8 +104,13 @@ impl ChunkFiles {
                 self.write(&destination, file)?;
                 entry.map_or(Ok(()), |entry| self.restore(&destination, entry, now))?;
             } else if is_common(wanted) {
-                self.claim(&destination, (files, tree))?;
-                self.write_tree(&destination, &inside, (files, tree), now)?;
+                check_new(&destination, (files, tree))?;
+                ChunkFiles { is_common: true, ..self.clone() }.write_tree(
+                    &destination,
+                    &inside,
+                    (files, tree),
+                    now,
+                )?;
             } else if path.ends_with('/') || tree.entries.iter().any(is_there) {
                 self.write_tree(&destination, &inside, (files, tree), now)?;
             } else if tree.entries.is_empty() && !segment.manifest.needs().contains(&ability::TREES)
@@ -115,33 +119,6 @@ impl ChunkFiles {
             }
         }
         Ok(())
-    }
-
-    /// Checks that an output replaces nothing else that a chunk has written into the common folder.
-    fn claim(
-        &self,
-        folder: &Path,
-        (files, tree): (&[(String, Blob)], &Tree),
-    ) -> Result<(), OutputError> {
-        let claim = |name: &str, is_same: &dyn Fn(&Path) -> bool| {
-            let path = place_inside(folder, name)?;
-            if self.common.locked().insert(caseless(path.clone())) || is_same(&path) {
-                return Ok(());
-            }
-            let message =
-                format!("two chunks have written {}, with different contents", path.display());
-            let hint = "add --results DIR, which gives each chunk a folder of its own";
-            Err(OutputError::Refused(Error::new(message, hint)))
-        };
-        for (name, content) in files {
-            claim(name, &|path| has_content(path, content).unwrap_or(false))?;
-        }
-        tree.entries.iter().try_for_each(|entry| match &entry.kind {
-            Kind::Link(to) => claim(entry.path.as_str(), &|it| {
-                fs::read_link(it).is_ok_and(|it| it == Path::new(to.as_str()))
-            }),
-            _ => Ok(()),
-        })
     }
 
     /// Writes what an output has in its folder `inside` into `folder`, with the attributes in `tree`. The
@@ -198,11 +175,7 @@ impl ChunkFiles {
                 )
             }
             Kind::Folder => fs::create_dir_all(path),
-            Kind::Link(target)
-                if fs::read_link(path).is_ok_and(|it| it == Path::new(target.as_str())) =>
-            {
-                Ok(())
-            }
+            Kind::Link(target) if is_link(path, target.as_str()) => Ok(()),
             Kind::Link(target) => {
                 self.remove(path)?;
                 path.parent()
@@ -237,8 +210,7 @@ impl ChunkFiles {
         let is_earlier = |path: &PathBuf| {
             !own.contains(path) && !links.contains(path) && self.used.check(path).is_ok()
         };
-        // The common folder is the user's own.
-        if folder != self.base.join(".") {
+        if !self.is_common {
             self.remarks.add_earlier(files_below(folder).filter(is_earlier));
         }
         for (path, id, content) in written {
@@ -297,6 +269,35 @@ impl ChunkFiles {
     }
 }
 
+/// Checks that an output replaces nothing in the common folder. A program cannot see the files there, so it
+/// could neither append to one, nor refuse to replace it.
+fn check_new(folder: &Path, (files, tree): (&[(String, Blob)], &Tree)) -> Result<(), OutputError> {
+    let check = |name: &str, is_same: &dyn Fn(&Path) -> bool| {
+        let path = place_inside(folder, name)?;
+        if fs::symlink_metadata(&path).is_err() || is_same(&path) {
+            return Ok(());
+        }
+        let message =
+            format!("`--return .` replaces no file, and {} has another content", path.display());
+        let hint =
+            "remove it, or name it with --return; if several chunks write it, add --results DIR";
+        Err(OutputError::Refused(Error::new(message, hint)))
+    };
+    for (name, content) in files {
+        check(name, &|path| {
+            check_place(path).is_ok() && has_content(path, content).unwrap_or(false)
+        })?;
+    }
+    tree.entries.iter().try_for_each(|entry| match &entry.kind {
+        Kind::Link(target) => check(entry.path.as_str(), &|path| is_link(path, target.as_str())),
+        _ => Ok(()),
+    })
+}
+
+fn is_link(path: &Path, target: &str) -> bool {
+    fs::read_link(path).is_ok_and(|it| it == Path::new(target))
+}
+
 /// Returns the place of a file in a folder. The machine that has run the chunk has chosen `path`, which
 /// begins at this folder. Therefore the path may not lead out of the folder, or to a device.
 fn place_inside(folder: &Path, path: &str) -> Result<PathBuf, OutputError> {
@@ -327,16 +328,10 @@ fn replace(path: &Path, content: &Blob) -> Result<(), OutputError> {
         fs::create_dir_all(folder).map_err(not_written)?;
     }
     let mut file = new_beside(path).map_err(not_written)?;
-    let mut copied = 0;
-    while let Blob::File { file: from, offset, len } = content.part(copied, HEAVY_BYTES) {
-        let more = copy_range(&from, offset, file.as_file(), len);
-        copied += more;
-        if more < HEAVY_BYTES {
-            break;
-        }
-        // The stored output is not read again, so its memory can serve the copy.
-        uncache(&from, offset, len);
-    }
+    let copied = match content {
+        Blob::File { file: from, offset, len } => hand_on(from, *offset, file.as_file(), *len),
+        Blob::Memory(_) => 0,
+    };
     copy(&content.part(copied, u64::MAX), &mut file)?;
     persist(file, path).map_err(not_written)
 }

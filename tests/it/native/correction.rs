@@ -48,13 +48,33 @@ fn the_corrected_command_does_what_the_shell_does() {
 }
 
 #[test]
-fn chunks_that_return_all_they_write_cannot_replace_each_others_files() {
+fn chunks_that_return_all_they_write_replace_no_file() {
     let world = private();
     let script = "echo same >both; mkdir -p out; echo $1 >out/$1";
-    text(sh(&world, &["--return", "."], script, &["1", "2"]));
+    for _ in 0..2 {
+        text(sh(&world, &["--return", "."], script, &["1", "2"]));
+    }
     let read = |name: &str| fs::read_to_string(world.dir.path().join(name)).unwrap();
     assert_eq!(["both", "out/1", "out/2"].map(read), ["same\n", "1\n", "2\n"]);
-    for script in ["echo $1 >both", "ln -s $1 link"] {
-        fails(&sh(&world, &["--return", "."], script, &["1", "2"]), &["two chunks have written"]);
+    for (script, values) in [
+        ("echo $1 >new", &["1", "2"][..]),
+        ("ln -s $1 link", &["1", "2"]),
+        ("echo more >>both", &["1"]),
+    ] {
+        fails(&sh(&world, &["--return", "."], script, values), &["`--return .` replaces no file"]);
     }
+    assert_eq!(read("both"), "same\n");
+}
+
+#[test]
+fn a_returned_file_that_only_its_owner_could_read_is_named() {
+    let ran = sh(&private(), &["--return", "secret"], "umask 077; echo $1 >secret", &["1"]);
+    assert!(ran.stderr.contains("only its owner could read `secret`"), "{}", ran.stderr);
+}
+
+#[test]
+fn rights_that_no_program_gets_are_named() {
+    let words = ["--allow-network", "--dry-run", "primes", "0..9"];
+    let ran = run(private().author("run").args(words), b"");
+    assert!(ran.stderr.contains("--allow-network has no effect"), "{}", ran.stderr);
 }

@@ -69,10 +69,8 @@ impl Collector {
     /// Counts `len` bytes whose length was checked, and which the caller passes on itself. Passes on those
     /// before them, and returns their offset.
     pub fn skip(&mut self, len: u64) -> u64 {
-        if let Some(drain) = self.drain.as_mut().filter(|_| !self.rest.is_empty()) {
-            let at = self.passed;
-            self.passed += self.rest.len() as u64;
-            drain(at, mem::take(&mut self.rest).into());
+        if !self.rest.is_empty() {
+            self.pass_all_but(0);
         }
         self.passed += len;
         self.passed - len
@@ -97,10 +95,14 @@ impl Collector {
     }
 
     fn pass(&mut self) {
-        let Some(drain) = self.drain.as_mut().filter(|_| self.rest.len() > PART_BYTES) else {
-            return;
-        };
-        let tail = self.rest.split_off(self.rest.len() - TAIL_BYTES as usize);
+        if self.rest.len() > PART_BYTES {
+            self.pass_all_but(TAIL_BYTES as usize);
+        }
+    }
+
+    fn pass_all_but(&mut self, kept: usize) {
+        let Some(drain) = &mut self.drain else { return };
+        let tail = self.rest.split_off(self.rest.len() - kept);
         let part = mem::replace(&mut self.rest, tail);
         let at = self.passed;
         self.passed += part.len() as u64;

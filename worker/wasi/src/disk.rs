@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io;
 use std::sync::Arc;
 
-use essaim_os::file::{AtOffset, copy_range};
+use essaim_os::file::{AtOffset, copy_range, hand_on};
 
 use crate::given::DataFile;
 use crate::input::{Handle, Input, Readable};
@@ -35,7 +35,9 @@ impl Input {
     /// # Errors
     /// Returns the system's error, also if the input has become shorter.
     pub fn copy_to(&self, to: &File) -> io::Result<()> {
-        let copied = self.place().map_or(0, |(from, at)| copy_range(from, at, to, self.len()));
+        let copy =
+            if self.stretch().is_some_and(|it| it.is_fetched) { hand_on } else { copy_range };
+        let copied = self.place().map_or(0, |(from, at)| copy(from, at, to, self.len()));
         self.part(copied, u64::MAX).write_to(to)
     }
 }
@@ -45,6 +47,12 @@ impl Handle {
     #[must_use]
     pub fn file(&self) -> Option<&File> {
         (self.0.as_deref()? as &dyn Any).downcast_ref()
+    }
+
+    /// Returns the same file as [`Handle::file`], to keep it.
+    #[must_use]
+    pub fn into_file(self) -> Option<Arc<File>> {
+        (self.0? as Arc<dyn Any + Send + Sync>).downcast().ok()
     }
 }
 

@@ -31,6 +31,8 @@ pub struct Stretch {
     pub file: Handle,
     pub(crate) offset: u64,
     len: u64,
+    /// True if the bytes have come to this machine for this one reader.
+    pub is_fetched: bool,
     /// Resource held until the last clone of the file range is dropped.
     #[serde(skip)]
     held: Held,
@@ -103,12 +105,12 @@ impl Stretch {
         len: u64,
         held: Option<Arc<dyn Any + Send + Sync>>,
     ) -> Stretch {
-        Stretch { file: Handle::new(file), offset, len, held: Held(held) }
+        Stretch { file: Handle::new(file), offset, len, is_fetched: false, held: Held(held) }
     }
 
     /// Creates a range of the first `len` bytes of a file.
     pub fn of(file: Handle, len: u64) -> Stretch {
-        Stretch { file, offset: 0, len, held: Held::default() }
+        Stretch { file, offset: 0, len, is_fetched: false, held: Held::default() }
     }
 
     /// Returns a part of this file range that begins at offset `at`. The part has `len` bytes, or

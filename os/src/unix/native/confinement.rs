@@ -16,7 +16,7 @@ use rustix::process::{self as system, DumpableBehavior, Resource, Signal};
 use rustix::thread::{CapabilitySet, CapabilitySets, set_capabilities};
 
 use super::super::confine::{NEWEST_LANDLOCK, give_up_root, limit, unprivileged};
-use super::deputy::{self, Deputy};
+use super::deputy::Deputy;
 use super::{Running, filter, keeper, namespaces};
 use crate::confine::is_root;
 use crate::native::{Rules, Support};
@@ -106,14 +106,13 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
     system::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     let Some((landlock, deputy)) = guards else { return Ok(Confined { landlock: None }) };
     rustix::thread::set_no_new_privs(true)?;
-    let (owns_files, mut calls) = (!support.has_namespaces && other.is_none(), deputy.calls()?);
-    if owns_files {
-        calls.extend(deputy::attribute_calls()?);
-    }
-    let deputy = support.has_deputy.then(|| deputy.start()).transpose()?;
+    let owns_files = !support.has_namespaces && other.is_none();
+    let started =
+        |deputy: Deputy| Ok::<_, Box<dyn Error>>((deputy.calls(owns_files)?, deputy.start()?));
+    let deputy = deputy.map(started).transpose()?;
     restrict(landlock.as_raw_fd())?;
     filter::refuse(rules.has_network, owns_files, deputy.is_some())?;
-    if let Some(deputy) = deputy {
+    if let Some((calls, deputy)) = deputy {
         deputy.send(filter::listen(calls)?)?;
     }
     Ok(Confined { landlock: Some(landlock) })
@@ -125,7 +124,7 @@ fn guards(
     rules: &Rules,
     support: Support,
     mounted: Vec<PathBuf>,
-) -> Result<(OwnedFd, Deputy), Box<dyn Error>> {
+) -> Result<(OwnedFd, Option<Deputy>), Box<dyn Error>> {
     let version = if support.landlock < 2 { ABI::V1 } else { NEWEST_LANDLOCK };
     let mut listed = Vec::new();
     let mut visible = |paths: &[PathBuf]| {
@@ -149,16 +148,20 @@ fn guards(
         .add_rules(path_beneath_rules(own, own_rights))?
         .add_rules(path_beneath_rules(others, own_rights & !AccessFs::MakeBlock))?
         .add_rules(path_beneath_rules(listed, AccessFs::ReadDir))?;
+    let all = Option::from(all).ok_or("Landlock is missing")?;
+    if !support.has_deputy {
+        return Ok((all, None));
+    }
     let sockets = Ruleset::default().handle_access(AccessFs::MakeSock)?.create()?;
     let sockets = sockets.add_rules(path_beneath_rules(own, AccessFs::MakeSock))?;
-    let (all, sockets) = Option::from(all).zip(sockets.into()).ok_or("Landlock is missing")?;
+    let sockets = Option::from(sockets).ok_or("Landlock is missing")?;
     let memory = fs::canonicalize("/dev/shm").unwrap_or_default();
     let has_memory = mounted.iter().chain(&allowed).any(|it| memory.starts_with(it));
     let memory =
         (!has_memory).then(|| fs::File::open(&rules.temporary)).transpose()?.map(Into::into);
     let own = own.into_iter().cloned().chain(mounted).collect();
     let (moves, secret) = (version == ABI::V1, Default::default());
-    Ok((all, Deputy { own, allowed, memory, moves, sockets, secret }))
+    Ok((all, Some(Deputy { own, allowed, memory, moves, sockets, secret })))
 }
 
 /// Divides a folder into the largest parts that contain nothing `hidden`, because Landlock can only

@@ -65,6 +65,11 @@ pub fn send_file(mut parent: &ToParent, bytes: &[u8], file: &File) -> io::Result
     parent.write_all(&bytes[sent..])
 }
 
+/// True if only its owner may read a file.
+pub fn is_private(about: &Metadata) -> bool {
+    about.mode() & 0o044 == 0
+}
+
 /// Returns numbers that change whenever a file is replaced or changed.
 pub fn stamp(about: &Metadata) -> [i128; 5] {
     let time = |seconds: i64, nanos: i64| i128::from(seconds) * 1_000_000_000 + i128::from(nanos);

@@ -54,7 +54,7 @@ const MISSING: &[i64] = &[
 const X32: u32 = 0x4000_0000;
 
 /// Calls by their numbers. If a call has rules, one of them must hold.
-type Calls = BTreeMap<i64, Vec<SeccompRule>>;
+pub(super) type Calls = BTreeMap<i64, Vec<SeccompRule>>;
 
 pub(super) fn always(calls: impl IntoIterator<Item = i64>) -> Calls {
     calls.into_iter().map(|call| (call, Vec::new())).collect()

@@ -39,6 +39,8 @@ const LAST: u8 = 2;
 const LAST_PACKED: u8 = 3;
 /// Length of the parts that this node sends, in bytes. With its head, one takes two writes.
 const SENT_PART: usize = limits::PART - 9;
+/// Memory for a piece of which nothing has arrived, in bytes.
+const FIRST_READ: usize = 32 << 10;
 /// Number of pieces that are sent as they are after one that could not be compressed.
 const UNTRIED: u32 = 15;
 /// Number of pieces that a fast line carries within a time. It gets each piece in one frame.
@@ -183,8 +185,6 @@ impl SessionContext {
                     }
                     if bytes.is_empty() {
                         reported = (0, Instant::now());
-                    } else {
-                        bytes.reserve_exact(encoded_most(&self.layout) - bytes.len());
                     }
                     // The first part tells the peer's latency.
                     let is_told = bytes.is_empty() || kind != PART;
@@ -211,8 +211,12 @@ impl SessionContext {
         reported: &mut (usize, Instant),
     ) -> io::Result<()> {
         let (mut at, end) = (bytes.len(), bytes.len() + len);
-        bytes.resize(end, 0);
         while at < end {
+            // The length is only a claim, so a piece gets its memory once its beginning has arrived.
+            if at == bytes.len() {
+                bytes.reserve_exact(if at == 0 { 0 } else { encoded_most(&self.layout) - at });
+                bytes.resize(if at == 0 { end.min(FIRST_READ) } else { end }, 0);
+            }
             match with_stall_timeout(stream.read(&mut bytes[at..])).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 n => at += n,

@@ -131,17 +131,11 @@ pub(super) struct Place {
     /// Folders in which commands are looked up.
     pub(super) commands: Vec<PathBuf>,
     pub(super) disk_bytes: u64,
-    /// Highest version of Landlock that is to be used.
-    landlock: u8,
+    /// Part of the system's protection that programs get.
+    pub(super) support: Support,
 }
 
 impl Place {
-    /// Returns the part of a system's protection that programs get here.
-    pub(super) fn used(&self, support: Support) -> Support {
-        let landlock = support.landlock.min(self.landlock);
-        if self.allowance.is_unconfined { Support::NONE } else { Support { landlock, ..support } }
-    }
-
     /// Returns the file of a command that programs may run. `command` is a name or a path.
     pub(super) fn find(&self, command: &str) -> Option<PathBuf> {
         let may_run =
@@ -157,7 +151,7 @@ pub struct Host {
     /// Conditions of the machine's owner.
     pub terms: Terms,
     /// State of the machine, or the reason why it runs no native programs.
-    state: Result<(Place, Support), Diagnostic>,
+    state: Result<Place, Diagnostic>,
 }
 
 impl Host {
@@ -192,29 +186,38 @@ impl Host {
             let real = |path: &PathBuf| path.canonicalize().unwrap_or_else(|_| path.clone());
             let secrets = terms.secrets.iter().chain([&scratch]).map(real).collect();
             let landlock = if std::env::var_os(FIRST_LANDLOCK).is_some() { 1 } else { u8::MAX };
-            let disk_bytes = terms.disk_bytes;
-            let place = Place { scratch, allowance, secrets, commands, disk_bytes, landlock };
-            Ok((place.clone(), place.used(protection)))
+            let support = match allowance.is_unconfined {
+                true => Support::NONE,
+                false => Support { landlock: protection.landlock.min(landlock), ..protection },
+            };
+            Ok(Place {
+                scratch,
+                allowance,
+                secrets,
+                commands,
+                disk_bytes: terms.disk_bytes,
+                support,
+            })
         };
         Host { state: state(), terms }
     }
 
     /// Returns the protection against native programs, or the reason why none run here.
     pub fn protection(&self) -> Result<Support, &Diagnostic> {
-        self.state.as_ref().map(|(_, protection)| *protection)
+        self.state.as_ref().map(|place| place.support)
     }
 
     /// Returns the file that chunks run here for the name of a command.
     #[must_use]
     pub fn find(&self, command: &str) -> Option<PathBuf> {
-        self.state.as_ref().ok()?.0.find(command)
+        self.state.as_ref().ok()?.find(command)
     }
 
     /// Returns the reason why this machine, which offers `cores` cores, cannot run a program.
     #[must_use]
     pub fn refusal(&self, native: &Native, cores: u16) -> Option<Diagnostic> {
         let place = match &self.state {
-            Ok((place, _)) => place,
+            Ok(place) => place,
             Err(reason) => return Some(reason.clone()),
         };
         let (message, hint);
@@ -259,7 +262,7 @@ impl Host {
         program: &Input,
     ) -> Result<(File, Option<CommonCopy>), ProgramError> {
         let prepare = || {
-            let (host, support) = self.state.clone().map_err(|it| io::Error::other(it.message))?;
+            let host = self.state.clone().map_err(|it| io::Error::other(it.message))?;
             let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;
             let executable =
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
@@ -273,7 +276,7 @@ impl Host {
             // Without the copy, each process makes its own, and reports the error.
             let copied = || CommonCopy::new(&host.scratch, data).ok();
             let (copy, common) =
-                (is_common && support.has_namespaces).then(copied).flatten().unzip();
+                (is_common && host.support.has_namespaces).then(copied).flatten().unzip();
             let mut file = tempfile::tempfile_in(&host.scratch)?;
             let order = postcard::to_allocvec(&Order { native, executable, layers, common, host });
             file.write_all(&order.map_err(io::Error::other)?).map(|()| (file, copy))
@@ -300,6 +303,15 @@ fn resolver() -> Option<PathBuf> {
     let file = Path::new("/etc/resolv.conf").canonicalize().ok()?;
     let folder = file.parent().filter(|it| it.parent() == Some(Path::new("/run")));
     Some(folder.unwrap_or(&file).to_owned())
+}
+
+/// Returns the file that a shell with the `PATH` of this process runs for a name.
+#[must_use]
+pub fn in_path(name: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    let file =
+        std::env::split_paths(&path).map(|folder| folder.join(name)).find(|it| it.is_file())?;
+    std::path::absolute(file).ok()
 }
 
 /// Returns the folders in which this process would look for a command.

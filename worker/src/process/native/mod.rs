@@ -14,6 +14,6 @@ mod watch;
 pub(super) use common::CommonCopy;
 pub use common::has_common_data;
 pub use essaim_wasi::Layer;
-pub use host::{Allowance, Host, Terms, folder_to_allow};
+pub use host::{Allowance, Host, Terms, folder_to_allow, in_path};
 pub use layers::remove_layers;
 pub use scratch::is_executable;

@@ -14,7 +14,7 @@ use essaim_jobs::output::archive_path;
 use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
 use essaim_os::file::{AtOffset, try_lock};
-use essaim_os::native::{self as system, Confined, Rules, Running, Support, send_file};
+use essaim_os::native::{self as system, Confined, Rules, Running, send_file};
 use essaim_os::process::{Death, death, describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
 use essaim_wasi::{
@@ -49,8 +49,6 @@ const CORES: [&str; 9] = [
     "PYTHON_CPU_COUNT",
 ];
 
-/// Length from which on the node copies an output file itself, in bytes. Some disks then share its bytes.
-const PASSED_BYTES: u64 = 8 << 20;
 /// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
 const SIGNALS: Duration = Duration::from_millis(200);
 /// Time for which a chunk waits after such a signal, so that a node that ends can stop it.
@@ -64,7 +62,6 @@ struct Runner {
     native: Native,
     host: Place,
     confined: Confined,
-    support: Support,
     /// Folder with the environment, or with the executable that has come with the job.
     tree: PathBuf,
     temporary: PathBuf,
@@ -120,7 +117,7 @@ impl Runner {
         file.read_exact_at(&mut order, 0)?;
         let Order { native, executable, layers, common, host } =
             postcard::from_bytes(&order).map_err(io::Error::other)?;
-        let support = host.used(system::support().map_err(io::Error::other)?);
+        let support = host.support;
         system::open_scratch(&host.scratch)?;
         let folder = private::temporary_folder(&host.scratch, scratch::PROCESS_FOLDER)?;
         let lock = File::open(folder.path())?;
@@ -156,7 +153,6 @@ impl Runner {
             native,
             host,
             confined,
-            support,
             tree,
             temporary,
             scratch,
@@ -345,7 +341,7 @@ impl Runner {
     /// Returns the failure of a program that has ended with a status that is no success.
     fn failure(&self, status: ExitStatus, stderr: String) -> Failure {
         let (code, hint) =
-            (status.code(), advice::of_failure(&stderr, &self.host.allowance, self.support));
+            (status.code(), advice::of_failure(&stderr, &self.host.allowance, self.host.support));
         let message = match (code, &hint) {
             _ if death(status) == Some(Death::FileTooLong) => {
                 return watch::no_room(self.host.disk_bytes, stderr);
@@ -396,11 +392,20 @@ impl Runner {
                  it write into its working folder instead of ~ or /tmp, and add --out-file"
             ));
         }
+        let is_private = |path: &&String| {
+            self.scratch.folder.join(path).metadata().is_ok_and(|it| system::is_private(&it))
+        };
+        if let Some(path) = files.keys().find(is_private) {
+            streams.remark(&format!(
+                "only its owner could read `{path}`, but it is saved as any new file is; to keep it private, begin with `umask 077`"
+            ));
+        }
         let Streams { stdout, stderr } = streams;
         let lost_files = is_empty && lost.is_some();
         let add = |output: &mut Collector, path: &str, len| {
             let add = |file: File| {
-                if len < PASSED_BYTES {
+                // The node copies a heavy file itself. Some disks then share its bytes.
+                if len < bounds::HEAVY_BYTES {
                     return output.copy(len, |into, at| file.read_exact_at(into, at));
                 }
                 let report =

@@ -1,12 +1,12 @@
 //! Calls that change the permissions, owner, times or length of a file by its path. Landlock does not
 //! check them in all its versions, so they need the deputy wherever no read-only mounts protect the user's files.
 
-use std::collections::BTreeMap;
 use std::io;
 
 use rustix::io::Errno;
 use seccompiler::{SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompRule};
 
+use super::super::filter::Calls;
 use super::call::{Call, checked};
 use super::{Deputy, path_of};
 
@@ -68,7 +68,8 @@ const FORMS: &[Form] = &[
 ];
 
 /// Returns the calls that change a file by its path.
-pub(in super::super) fn calls() -> Result<BTreeMap<i64, Vec<SeccompRule>>, seccompiler::Error> {
+pub(in super::super) fn calls() -> Result<Calls, seccompiler::Error> {
+    // Unlike the arguments of other rules, a pointer has 64 bits.
     let has_path = SeccompCondition::new(1, SeccompCmpArgLen::Qword, SeccompCmpOp::Ne, 0)?;
     let has_path = SeccompRule::new(vec![has_path])?;
     let call = |(number, naming, _): &Form| {

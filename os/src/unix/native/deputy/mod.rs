@@ -10,7 +10,6 @@ mod call;
 mod names;
 mod sockets;
 
-use std::collections::BTreeMap;
 use std::hash::RandomState;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::PathBuf;
@@ -19,11 +18,10 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{fs, io, thread};
 
 use rustix::process::{PidfdFlags, PidfdGetfdFlags, getpid, pidfd_getfd, pidfd_open};
-use seccompiler::SeccompRule;
 
 use call::{Answer, Call};
 
-use super::filter;
+use super::filter::{self, Calls};
 
 pub(super) use attributes::calls as attribute_calls;
 
@@ -57,7 +55,7 @@ pub(super) fn is_possible() -> bool {
     let listens = || {
         rustix::thread::set_no_new_privs(true)?;
         let listener =
-            filter::listen(BTreeMap::new()).map_err(|it| io::Error::other(it.to_string()))?;
+            filter::listen(Calls::new()).map_err(|it| io::Error::other(it.to_string()))?;
         let me = pidfd_open(getpid(), PidfdFlags::empty())?;
         io::Result::Ok(pidfd_getfd(me, listener.as_raw_fd(), PidfdGetfdFlags::empty())?)
     };
@@ -65,10 +63,12 @@ pub(super) fn is_possible() -> bool {
 }
 
 impl Deputy {
-    /// Returns the calls that the deputy has to make, except those for [attributes](attribute_calls).
-    pub(super) fn calls(&self) -> Result<BTreeMap<i64, Vec<SeccompRule>>, seccompiler::Error> {
+    /// Returns the calls that the deputy has to make. Those for [attributes](attribute_calls) are among them if a
+    /// program `owns_files` of its user.
+    pub(super) fn calls(&self, owns_files: bool) -> Result<Calls, seccompiler::Error> {
         let mut calls = names::calls(self)?;
         calls.extend(filter::always(sockets::CALLS));
+        calls.extend(if owns_files { attribute_calls()? } else { Calls::new() });
         Ok(calls)
     }
 

@@ -1,7 +1,6 @@
 //! Calls that add, move or remove names of files. The first version of Landlock lets no file move between
 //! folders. And without namespaces, no mount gives programs the `/dev/shm` in which the C library keeps semaphores.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
 
@@ -9,7 +8,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, linkat, openat, renameat_wi
 use seccompiler::SeccompCmpOp::{Eq, MaskedEq};
 use seccompiler::SeccompRule;
 
-use super::super::filter::is;
+use super::super::filter::{Calls, is};
 use super::Deputy;
 use super::call::Call;
 
@@ -41,10 +40,8 @@ const FORMS: &[(i64, Action, bool)] = &[
 ];
 
 /// Returns the calls that a deputy has to see.
-pub(super) fn calls(
-    deputy: &Deputy,
-) -> Result<BTreeMap<i64, Vec<SeccompRule>>, seccompiler::Error> {
-    let (mut calls, has_memory) = (BTreeMap::new(), deputy.memory.is_some());
+pub(super) fn calls(deputy: &Deputy) -> Result<Calls, seccompiler::Error> {
+    let (mut calls, has_memory) = (Calls::new(), deputy.memory.is_some());
     for &(number, action, has_folders) in FORMS {
         let rule = |condition| SeccompRule::new(vec![condition]);
         let flag = |flag: i32| rule(is(1 + u8::from(has_folders), MaskedEq(flag as u64), flag)?);
@@ -64,61 +61,63 @@ pub(super) fn calls(
 /// Makes a call. Returns `None` if the kernel is to make it.
 pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
     let &(_, action, has_folders) = FORMS.iter().find(|(number, ..)| *number == call.number)?;
+    let is_move = matches!(action, Action::Link | Action::Rename);
     let step = 1 + usize::from(has_folders);
-    // Returns the folder of the first or second path, and the name in it.
-    let place = |nth: usize| -> Option<(OwnedFd, Vec<u8>)> {
-        let path = call.text(nth * step + step - 1).ok()?.into_bytes();
-        let last = path.iter().rposition(|byte| *byte != b'/')?;
-        let (above, name) =
-            path.split_at(path[..last].iter().rposition(|it| *it == b'/').map_or(0, |at| at + 1));
-        let folder = match &deputy.memory {
-            // Such names follow links, or lead to other folders.
-            Some(_) if above == MEMORY && (name.ends_with(b"/") || name == b"..") => return None,
-            Some(memory) if above == MEMORY => memory.try_clone(),
-            _ if !deputy.moves || matches!(action, Action::Open | Action::Unlink) => return None,
-            _ => call.find(
-                if has_folders { call.args[nth * step] as i32 } else { libc::AT_FDCWD },
-                above,
-                true,
-            ),
-        };
-        Some((folder.ok()?, name.to_vec()))
+    let place = |nth: usize| {
+        let folder = if has_folders { call.args[nth * step] as i32 } else { libc::AT_FDCWD };
+        place(deputy, call, (folder, nth * step + step - 1), is_move)
     };
     let (folder, name) = place(0)?;
     let done = match action {
-        Action::Open => {
-            let asked = OFlags::from_bits_retain(call.args[step] as u32);
-            let harmless = OFlags::ACCMODE | OFlags::CREATE | OFlags::EXCL | OFlags::TRUNC;
-            // A named pipe would otherwise keep the deputy waiting.
-            let flags = asked & harmless | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            let mode = Mode::from_bits_truncate(call.args[step + 1] as u32) - call.umask().ok()?;
-            let file = openat(folder, name, flags, mode);
-            let give = |file| call.give(&file, asked.contains(OFlags::CLOEXEC));
-            return Some(file.map_err(Into::into).and_then(give));
-        }
+        Action::Open => return open(call, (folder, name), step),
         Action::Unlink if has_folders && call.args[2] as u32 != 0 => return None,
         Action::Unlink => unlinkat(folder, name, AtFlags::empty()),
         Action::Link | Action::Rename => {
             let (new_folder, new_name) = place(1)?;
             let has_flags = [libc::SYS_linkat, libc::SYS_renameat2].contains(&call.number);
-            let flags = if has_flags { call.args[4] as u32 } else { 0 };
-            if deputy.place_of(&folder)? != deputy.place_of(&new_folder)? {
-                return None;
-            } else if action == Action::Rename {
-                renameat_with(
-                    folder,
-                    name,
-                    new_folder,
-                    new_name,
-                    RenameFlags::from_bits_retain(flags),
-                )
-            } else if flags == 0 {
-                linkat(folder, name, new_folder, new_name, AtFlags::empty())
-            } else {
-                // The call follows a link, which may lead anywhere.
-                return None;
+            let flags =
+                RenameFlags::from_bits_retain(if has_flags { call.args[4] as u32 } else { 0 });
+            match action {
+                _ if deputy.place_of(&folder)? != deputy.place_of(&new_folder)? => return None,
+                Action::Rename => renameat_with(folder, name, new_folder, new_name, flags),
+                // With a flag, the call follows a link, which may lead anywhere.
+                _ if !flags.is_empty() => return None,
+                _ => linkat(folder, name, new_folder, new_name, AtFlags::empty()),
             }
         }
     };
     Some(done.map(|()| 0).map_err(Into::into))
+}
+
+/// Returns the folder of the path that is argument `at` and begins at `start`, and the last name in the path.
+/// Returns `None` if the deputy has nothing to do with it.
+fn place(
+    deputy: &Deputy,
+    call: &Call,
+    (start, at): (i32, usize),
+    is_move: bool,
+) -> Option<(OwnedFd, Vec<u8>)> {
+    let path = call.text(at).ok()?.into_bytes();
+    let last = path.iter().rposition(|byte| *byte != b'/')?;
+    let (above, name) =
+        path.split_at(path[..last].iter().rposition(|it| *it == b'/').map_or(0, |at| at + 1));
+    let folder = match &deputy.memory {
+        // Such names follow links, or lead to other folders.
+        Some(_) if above == MEMORY && (name.ends_with(b"/") || name == b"..") => return None,
+        Some(memory) if above == MEMORY => memory.try_clone(),
+        _ if deputy.moves && is_move => call.find(start, above, true),
+        _ => return None,
+    };
+    Some((folder.ok()?, name.to_vec()))
+}
+
+/// Opens a file for a program. The flags of the call are argument `at`, and the permissions follow.
+fn open(call: &Call, (folder, name): (OwnedFd, Vec<u8>), at: usize) -> Option<io::Result<i64>> {
+    let asked = OFlags::from_bits_retain(call.args[at] as u32);
+    let harmless = OFlags::ACCMODE | OFlags::CREATE | OFlags::EXCL | OFlags::TRUNC;
+    // A named pipe would otherwise keep the deputy waiting.
+    let flags = asked & harmless | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let mode = Mode::from_bits_truncate(call.args[at + 1] as u32) - call.umask().ok()?;
+    let give = |file| call.give(&file, asked.contains(OFlags::CLOEXEC));
+    Some(openat(folder, name, flags, mode).map_err(Into::into).and_then(give))
 }
