@@ -10,7 +10,7 @@ use bytes::Bytes;
 use essaim_base::blob::{Blob, PieceError, Pieces};
 use essaim_jobs::{BlobRef, IntervalSet, bounds};
 
-use super::hash_tree::{self, Hashed};
+use super::hash_tree::{self, Hashed, Nodes};
 use super::{Hashes, Inputs};
 
 /// A complete blob with its hash tree, which has 0.4 % of the blob's bytes.
@@ -60,9 +60,9 @@ impl CompleteBlob {
         Some(CompleteBlob { name, layout, blob, hashes, saved, hashed, jobs: Vec::new() })
     }
 
-    fn outboard<'a>(&self, hashes: &'a Blob) -> PostOrderOutboard<hash_tree::At<'a>> {
+    fn outboard(&self, hashes: &Blob) -> PostOrderOutboard<Nodes> {
         let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
-        PostOrderOutboard { root, tree, data: hash_tree::At(hashes) }
+        PostOrderOutboard { root, tree, data: Nodes::of(hashes.clone()) }
     }
 
     /// Computes a saved tree again, once. Returns none if the bytes have changed, and not the tree.

@@ -1,6 +1,7 @@
 //! Verification of individual pieces of a blob, using the blob's BLAKE3 hash tree. The root of the
 //! tree is the blob's identifier. Storage of bytes and hashes is the caller's task.
 
+use std::cell::RefCell;
 use std::io::{self, BufReader, IoSlice, Read, Write};
 use std::time::{Duration, SystemTime};
 
@@ -10,6 +11,7 @@ use bao_tree::{BaoTree, BlockSize, ChunkNum, ChunkRanges, TreeNode};
 use blake3::Hash;
 use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_root};
 use blob_exchange::Layout;
+use bytes::Bytes;
 use essaim_base::blob::{Blob, GROUP_BYTES, PIECE, encoded_most};
 use essaim_jobs::{BlobId, BlobRef};
 use essaim_os::file::{Stamp, stamp};
@@ -67,12 +69,24 @@ fn reader(blob: &Blob) -> impl Read {
     BufReader::with_capacity(PIECE, Reader(blob, 0))
 }
 
-/// Reads a blob at any offset.
-pub(super) struct At<'a>(pub &'a Blob);
+/// Inner nodes of a tree. The latest block of them stays in memory, because those of a piece are neighbours.
+pub(super) struct Nodes(Blob, RefCell<(u64, Bytes)>);
 
-impl ReadAt for At<'_> {
+impl Nodes {
+    const BLOCK: u64 = 4_096;
+
+    pub(super) fn of(blob: Blob) -> Nodes {
+        Nodes(blob, RefCell::new((u64::MAX, Bytes::new())))
+    }
+}
+
+impl ReadAt for Nodes {
     fn read_at(&self, at: u64, into: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(into, at)
+        let (start, mut block) = (at - at % Nodes::BLOCK, self.1.borrow_mut());
+        if block.0 != start {
+            *block = (start, self.0.read(start, Nodes::BLOCK as usize)?);
+        }
+        block.1.get((at - start) as usize..).unwrap_or_default().read(into)
     }
 }
 
@@ -99,20 +113,25 @@ pub(super) fn encode(
 ) -> io::Result<Vec<u8>> {
     let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
     let name = BlobRef { id: BlobId(*hashes.root().as_bytes()), len: hashes.tree().size() };
-    let mut encoded = Vec::with_capacity(encoded_most(layout));
+    // The bytes are read to the end with one call, and then move forward between the hashes.
+    let (range, mut encoded) = (layout.range(piece), vec![0; encoded_most(layout)]);
+    let (mut next, mut len) = (encoded.len() - layout.bytes(piece) as usize, 0);
+    data.read_at(&mut encoded[next..], range.start).map_err(invalid)?;
     for part in hashes.tree().ranges_pre_order_chunks_iter_ref(&chunks(layout, piece), 0) {
         match part {
             BaoChunk::Parent { node, .. } => {
                 let (left, right) = hashes.load(node)?.ok_or(io::ErrorKind::InvalidData)?;
-                encoded.extend([left, right].iter().flat_map(Hash::as_bytes));
+                let pair = [*left.as_bytes(), *right.as_bytes()];
+                encoded[len..][..size_of_val(&pair)].copy_from_slice(pair.as_flattened());
+                len += size_of_val(&pair);
             }
-            BaoChunk::Leaf { start_chunk, size, .. } => {
-                let at = encoded.len();
-                encoded.resize(at + size, 0);
-                data.read_at(&mut encoded[at..], start_chunk.to_bytes()).map_err(invalid)?;
+            BaoChunk::Leaf { size, .. } => {
+                encoded.copy_within(next..next + size, len);
+                (next, len) = (next + size, len + size);
             }
         }
     }
+    encoded.truncate(len);
     let is_valid = hashed.is_some_and(|it| it.is_fresh(data))
         || decode(name, layout, piece, &encoded).is_some();
     is_valid.then_some(encoded).ok_or_else(|| invalid(io::Error::other("a hash does not match")))

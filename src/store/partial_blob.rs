@@ -16,18 +16,19 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::SystemTime;
 
 use bao_tree::blake3::Hash;
-use bao_tree::io::sync::{Outboard, OutboardMut};
+use bao_tree::io::outboard::PreOrderOutboard;
+use bao_tree::io::sync::OutboardMut;
 use bao_tree::{BaoTree, TreeNode};
 use blob_exchange::Layout;
 use bytes::Bytes;
 use easy_ext::ext;
-use essaim_base::blob::{Blob, PieceError, Pieces};
+use essaim_base::blob::{Blob, HEAVY_BYTES, PieceError, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{BlobRef, IntervalSet};
-use essaim_os::file::{AtOffset, Stamp, allow_holes, stamp, sync};
+use essaim_os::file::{AtOffset, Stamp, allow_holes, stamp, sync, write_behind};
 
-use super::hash_tree::{self, Hashed};
+use super::hash_tree::{self, Hashed, Nodes};
 
 /// A blob that arrives in pieces, which are served to other nodes once they are stored.
 #[derive(Debug)]
@@ -42,8 +43,8 @@ pub struct PartialBlob {
     have: OnceLock<Mutex<IntervalSet>>,
     /// State of the file with the bytes when the blob was found complete.
     completed: OnceLock<Option<Stamp>>,
-    /// The same, if this process has made the blob itself.
-    hashed: Option<Hashed>,
+    /// Time at which this process has hashed the blob, if it has made it.
+    hashed: Option<SystemTime>,
     /// Disk space of the blob while it is in use. The cache counts the bytes of other blobs itself.
     space: Mutex<Option<Weak<dyn Space>>>,
 }
@@ -86,23 +87,21 @@ impl PartialBlob {
     pub(super) fn written(dir: &Path, name: BlobRef) -> io::Result<PartialBlob> {
         let blob = PartialBlob::create(dir, name)?;
         let have = Mutex::new((0..blob.layout.pieces()).into());
-        let hashed = blob.stamp().map(|stamp| Hashed(stamp, SystemTime::now()));
+        let hashed = Some(SystemTime::now());
         Ok(PartialBlob { have: have.into(), hashed, ..blob }).inspect(PartialBlob::verify)
     }
 
     /// Writes the hash tree of a blob to a file in the form that this type has, and returns the blob's
     /// name.
     pub(super) fn write_tree(blob: &Blob, file: File) -> io::Result<BlobRef> {
-        let tree = hash_tree::of_len(blob.len());
-        let mut new = NewHashes(Hashes { root: [0; 32].into(), tree, file }, Vec::new());
+        let mut new = NewHashes(file, hash_tree::of_len(blob.len()), Vec::new());
         let name = hash_tree::compute(blob, &mut new)?;
         new.sync().map(|()| name)
     }
 
     /// Returns the name of a part of the complete blob. Reads it, unless it is the blob's beginning.
     pub(super) fn name_of(&self, offset: u64, len: u64) -> io::Result<BlobRef> {
-        let (data, hashes) = self.files()?;
-        let data = self.bytes_in(data);
+        let (data, hashes) = self.stored()?;
         if offset > 0 {
             data.part(offset, len).name()
         } else {
@@ -146,8 +145,7 @@ impl PartialBlob {
     /// Returns the indices of the pieces whose stored bytes are valid.
     fn valid_pieces(&self) -> IntervalSet {
         // A file that cannot be opened has no piece that could be used.
-        let Ok((data, hashes)) = self.files() else { return IntervalSet::new() };
-        let data = self.bytes_in(data);
+        let Ok((data, hashes)) = self.stored() else { return IntervalSet::new() };
         let is_valid =
             |piece: &u32| hash_tree::encode(&self.layout, *piece, &data, &hashes, None).is_ok();
         (0..self.layout.pieces()).filter(is_valid).collect()
@@ -158,11 +156,17 @@ impl PartialBlob {
     }
 
     /// Opens the files of the blob, which must exist.
-    fn files(&self) -> io::Result<(File, Hashes)> {
-        let [data, hashes] = &self.paths;
-        let open = |path| private_files::options().open(path);
-        let (root, tree) = (hash_tree::root(self.name), hash_tree::of(self.name));
-        Ok((open(data)?, Hashes { root, tree, file: open(hashes)? }))
+    fn files(&self) -> io::Result<(File, File)> {
+        let [data, hashes] = self.paths.each_ref().map(|path| private_files::options().open(path));
+        Ok((data?, hashes?))
+    }
+
+    /// Returns the bytes and the hashes in the files.
+    fn stored(&self) -> io::Result<(Blob, PreOrderOutboard<Nodes>)> {
+        let (root, tree, (data, hashes)) =
+            (hash_tree::root(self.name), hash_tree::of(self.name), self.files()?);
+        let hashes = Blob::File { file: Arc::new(hashes), offset: 0, len: tree.outboard_size() };
+        Ok((self.bytes_in(data), PreOrderOutboard { root, tree, data: Nodes::of(hashes) }))
     }
 
     /// Returns the common name of a blob's two files, without an extension.
@@ -204,7 +208,7 @@ fn lengthen(path: &Path, len: u64) -> io::Result<()> {
 }
 
 /// Writes bytes to a file from `offset` on, with one call if the system can.
-fn write_parts(mut file: File, mut parts: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
+fn write_parts(mut file: &File, mut parts: &mut [IoSlice<'_>], offset: u64) -> io::Result<()> {
     file.seek(SeekFrom::Start(offset))?;
     while !parts.is_empty() {
         match file.write_vectored(parts) {
@@ -255,9 +259,9 @@ impl Pieces for PartialBlob {
         if !self.has(piece) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let (data, hashes) = self.files()?;
-        hash_tree::encode(&self.layout, piece, &self.bytes_in(data), &hashes, self.hashed.as_ref())
-            .map(Bytes::from)
+        let (data, hashes) = self.stored()?;
+        let hashed = self.completed.get().and_then(|stamp| Some(Hashed((*stamp)?, self.hashed?)));
+        hash_tree::encode(&self.layout, piece, &data, &hashes, hashed.as_ref()).map(Bytes::from)
     }
 
     fn write(&self, piece: u32, encoded: &[u8]) -> Result<(), PieceError> {
@@ -267,78 +271,62 @@ impl Pieces for PartialBlob {
         let known = piece < self.layout.pieces();
         let decoded =
             if known { hash_tree::decode(self.name, &self.layout, piece, encoded) } else { None };
-        let (mut leaves, pairs) = decoded.ok_or(PieceError::Wrong(piece))?;
+        let (mut leaves, mut pairs) = decoded.ok_or(PieceError::Wrong(piece))?;
         let disk = |error| PieceError::Disk(piece, error);
         let space = self.space.locked().clone();
         let space = space.and_then(|space| space.upgrade());
         space.map_or(Ok(()), |space| space.grow(self.layout.bytes(piece))).map_err(disk)?;
         let (data, hashes) = self.files().map_err(disk)?;
         // Concurrent writes of one piece are harmless, since both have verified, equal bytes.
-        write_parts(data, &mut leaves, self.offset + self.layout.range(piece).start)
+        write_parts(&data, &mut leaves, self.offset + self.layout.range(piece).start)
             .map_err(disk)?;
-        hashes.write(&pairs).map_err(disk)?;
-        self.lock().insert(piece..piece + 1);
+        // The nodes above another stored piece are in the file.
+        let (have, piece_bytes) = (self.have(), self.layout.bytes(0));
+        pairs.retain(|(node, _)| {
+            let [start, end] = [node.chunk_range().start, node.chunk_range().end]
+                .map(|it| it.to_bytes() / piece_bytes);
+            let next = have.spans().partition_point(|span| u64::from(span.end) <= start);
+            have.spans().get(next).is_none_or(|span| u64::from(span.start) >= end)
+        });
+        write_nodes(&hashes, hash_tree::of(self.name), &pairs).map_err(disk)?;
+        let stored = {
+            let mut have = self.lock();
+            have.add(piece);
+            have.len()
+        };
+        // Otherwise the disk would idle during a transfer, and a sync at its end would wait for all of it.
+        if (stored * piece_bytes).is_multiple_of(2 * HEAVY_BYTES) {
+            write_behind(&data, self.offset, self.name.len);
+        }
         self.verify();
         Ok(())
     }
 }
 
-/// File with the inner nodes of a blob's hash tree. They are in pre-order, 64 bytes each. On Windows,
-/// bao-tree's own type for it would map the file for each read.
-#[derive(Debug)]
-struct Hashes {
-    root: Hash,
-    tree: BaoTree,
-    file: File,
-}
-
-impl Hashes {
-    /// Saves nodes, and those that are neighbours in the file with one call.
-    fn write(&self, pairs: &[hash_tree::Pair]) -> io::Result<()> {
-        let placed = |(node, (left, right)): &hash_tree::Pair| {
-            Some((self.tree.pre_order_offset(*node)?, [*left.as_bytes(), *right.as_bytes()]))
-        };
-        let placed: Vec<_> = pairs.iter().filter_map(placed).collect();
-        placed.chunk_by(|(at, _), (next, _)| at + 1 == *next).try_for_each(|row| {
-            let bytes: Vec<u8> =
-                row.iter().flat_map(|(_, pair)| pair.as_flattened()).copied().collect();
-            self.file.write_all_at(&bytes, row[0].0 * 64)
-        })
-    }
+/// Saves inner nodes of a tree to its file, where they are in pre-order, 64 bytes each. Neighbours take one call.
+fn write_nodes(file: &File, tree: BaoTree, pairs: &[hash_tree::Pair]) -> io::Result<()> {
+    let placed = |(node, (left, right)): &hash_tree::Pair| {
+        Some((tree.pre_order_offset(*node)?, [*left.as_bytes(), *right.as_bytes()]))
+    };
+    let mut placed: Vec<_> = pairs.iter().filter_map(placed).collect();
+    placed.sort_unstable_by_key(|(at, _)| *at);
+    placed.chunk_by(|(at, _), (next, _)| at + 1 == *next).try_for_each(|row| {
+        let pairs: Vec<_> = row.iter().map(|(_, pair)| *pair).collect();
+        file.write_all_at(pairs.as_flattened().as_flattened(), row[0].0 * 64)
+    })
 }
 
 /// File of a tree that is being computed, and the nodes that are not in it yet.
-struct NewHashes(Hashes, Vec<hash_tree::Pair>);
+struct NewHashes(File, BaoTree, Vec<hash_tree::Pair>);
 
 impl OutboardMut for NewHashes {
     fn save(&mut self, node: TreeNode, pair: &(Hash, Hash)) -> io::Result<()> {
-        self.1.push((node, *pair));
-        if self.1.len() < 1_024 { Ok(()) } else { self.sync() }
+        self.2.push((node, *pair));
+        if self.2.len() < 1_024 { Ok(()) } else { self.sync() }
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.1.sort_by_cached_key(|(node, _)| self.0.tree.pre_order_offset(*node));
-        self.0.write(&std::mem::take(&mut self.1))
-    }
-}
-
-impl Outboard for &Hashes {
-    fn root(&self) -> Hash {
-        self.root
-    }
-
-    fn tree(&self) -> BaoTree {
-        self.tree
-    }
-
-    fn load(&self, node: TreeNode) -> io::Result<Option<(Hash, Hash)>> {
-        let Some(at) = self.tree.pre_order_offset(node) else { return Ok(None) };
-        let mut pair = [0; 64];
-        self.file.read_exact_at(&mut pair, at * 64)?;
-        let [mut left, mut right] = [[0; 32]; 2];
-        left.copy_from_slice(&pair[..32]);
-        right.copy_from_slice(&pair[32..]);
-        Ok(Some((Hash::from_bytes(left), Hash::from_bytes(right))))
+        write_nodes(&self.0, self.1, &std::mem::take(&mut self.2))
     }
 }
 
