@@ -24,10 +24,10 @@ pub mod file {
     use tempfile::NamedTempFile;
 
     pub use crate::system::file::{
-        allow_holes, bytes_on_disk, copy_range, free_bytes, identify, identify_open, is_device,
-        is_executable, is_of_this_process, is_pipe, is_regular, lock_holder, make_hole,
+        allow_holes, begin_sync, bytes_on_disk, copy_range, free_bytes, identify, identify_open,
+        is_device, is_executable, is_of_this_process, is_pipe, is_regular, lock_holder, make_hole,
         open_shared, read_within, remove_folder, rename, set_executable, stamp, successor, symlink,
-        sync, sync_open, touched, try_lock, try_lock_shared, unlock, write_behind,
+        sync, sync_open, touched, try_lock, try_lock_shared, unlock,
     };
     pub use crate::system::names::{
         bytes_of_name, name_of_bytes, quoted, refusal, wildcard_matches, with_slashes,

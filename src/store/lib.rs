@@ -48,6 +48,7 @@ mod saved_job;
 mod sealed_output;
 #[cfg(test)]
 mod tests;
+mod write_behind;
 
 pub use account::{Account, Given};
 pub use blob_cache::{BlobCache, BlobCacheExt, CachedBlob, CachedBlobExt};

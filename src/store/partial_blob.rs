@@ -26,9 +26,10 @@ use essaim_base::blob::{Blob, HEAVY_BYTES, PieceError, Pieces};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{BlobRef, IntervalSet};
-use essaim_os::file::{AtOffset, Stamp, allow_holes, stamp, sync, write_behind};
+use essaim_os::file::{AtOffset, Stamp, allow_holes, stamp, sync};
 
 use super::hash_tree::{self, Hashed, Nodes};
+use super::write_behind::write_behind;
 
 /// A blob that arrives in pieces, which are served to other nodes once they are stored.
 #[derive(Debug)]
@@ -294,9 +295,8 @@ impl Pieces for PartialBlob {
             have.add(piece);
             have.len()
         };
-        // Otherwise the disk would idle during a transfer, and a sync at its end would wait for all of it.
         if (stored * piece_bytes).is_multiple_of(2 * HEAVY_BYTES) {
-            write_behind(&data, self.offset, self.name.len);
+            write_behind(data, self.offset, self.name.len);
         }
         self.verify();
         Ok(())

@@ -120,7 +120,7 @@ pub fn make_hole(file: &File, at: u64, len: u64) {
 /// Lets the disk begin to write `len` bytes of a file, from offset `at` on, without waiting for the end.
 #[cfg_attr(not(linux), allow(unused_variables, reason = "only Linux has the call"))]
 #[allow(unsafe_code, reason = "no crate in use has sync_file_range(2)")]
-pub fn write_behind(file: &File, at: u64, len: u64) {
+pub fn begin_sync(file: &File, at: u64, len: u64) {
     // SAFETY: the call touches no memory.
     #[cfg(linux)]
     unsafe {

@@ -304,7 +304,7 @@ pub fn touched(about: &Metadata) -> SystemTime {
 pub fn make_hole(_file: &File, _at: u64, _len: u64) {}
 
 /// Does nothing: the system chooses when to write.
-pub fn write_behind(_file: &File, _at: u64, _len: u64) {}
+pub fn begin_sync(_file: &File, _at: u64, _len: u64) {}
 
 /// Does nothing: the system chooses what stays in memory.
 pub fn uncache(_file: &File, _at: u64, _len: u64) {}

@@ -18,6 +18,7 @@ use tempfile::NamedTempFile;
 
 use super::{BlobCache, CachedBlob, Space};
 use crate::sealed_output::{self, Written};
+use crate::write_behind::write_behind;
 use crate::{CompleteBlob, PartialBlob};
 
 /// Beginning of the names of the files that are being written.
@@ -62,6 +63,9 @@ impl NewBlob {
         };
         let mut rest = (copied..bytes.len()).step_by(COPIED);
         rest.try_for_each(|at| file.write_all(&bytes.read(at, COPIED)?))?;
+        if payer.is_some() && len / HEAVY_BYTES > self.len / HEAVY_BYTES {
+            write_behind(file.try_clone()?, 0, len);
+        }
         self.len = len;
         Ok(())
     }
