@@ -40,7 +40,7 @@ const FOR_WORKERS: [&str; 16] = [
 /// # Errors
 /// Returns an error if the node cannot start, or if Slurm refuses the workers.
 pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Result<(), Fail> {
-    crate::native::check_rights(console, &join.native, true);
+    crate::native::check_rights(console, &join.native, join.gpus.clone(), true);
     let options = &options.with_native(join.native());
     let (hosts, slurm) = (join.cluster.ssh().hosts()?, join.cluster.slurm);
     let (terms, until) = match slurm {

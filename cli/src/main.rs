@@ -20,6 +20,7 @@ mod invite;
 mod jobs;
 mod join;
 mod lending;
+mod logs;
 #[cfg(test)]
 mod module_graph;
 mod native;
@@ -171,6 +172,7 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Peers(peers) => peers::peers(console, options, &peers).await,
         Command::Pair(pair) => pair::pair(console, options, pair.code.as_ref()).await,
         Command::Swarm(keys) => swarm::manage(console, options, &keys.action).await,
+        Command::Logs(logs) => logs::logs(console, options, &logs).await,
         Command::Explain(explain) => explain::explain(console, options, &explain).await,
         Command::Doctor { repair } => doctor::doctor(console, options, repair).await,
         Command::Top => top::top(console, options).await,
@@ -187,12 +189,16 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
 
 /// Runs the job of `essaim run`, perhaps with a page on which the user can watch it, and with a link
 /// for browsers.
-async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Result<(), Fail> {
+async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) -> Result<(), Fail> {
+    let (repeated, is_live, mut options) = (run.repeat, run.line_buffer, options.clone());
+    if repeated.is_some() {
+        (run.machine.cpus, run.machine.ssh, options.swarm, options.peers) = Default::default();
+    }
     let (listener, mut server) = (Listener::bind_if_wanted(&run.http).await?, None);
     let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
     let invite = run.invite.terms();
     let hosts = run.machine.ssh.hosts()?;
-    let terms = run.machine.native.terms();
+    let mut terms = run.machine.native.terms();
     let arguments =
         Some(run.args.iter().map(Into::into).collect()).filter(|_| !run.args.is_empty());
     let typed = args::correction::Words {
@@ -201,8 +207,16 @@ async fn run_job(console: Console, options: &NodeOptions, run: args::Run) -> Res
         arguments,
     };
     let is_here = machine.cpus > 0 || !hosts.is_empty();
-    native::check_rights(console, &run.machine.native, is_here);
+    native::check_rights(console, &run.machine.native, None, is_here);
     let mut run = run.choices(&options.swarm_with(&hosts))?;
+    (run.more.repeated, run.more.is_live) = (repeated, is_live);
+    // Whoever lets chunks read an environment has it on each machine.
+    run.more.installed.extend(terms.allowance.read.iter().cloned());
+    terms.allowance.gpus = (run.more.gpus > 0).then(Vec::new);
+    let kept = repeated
+        .filter(|_| run.is_native)
+        .map(|chunk| native::kept_folder(console, terms.scratch.as_deref(), chunk));
+    terms.kept = kept.transpose()?;
     let options = &options.with_native(run.is_native.then_some(terms));
     let program = run.program.clone();
     if !run.is_native {

@@ -1,15 +1,19 @@
 //! Consent of a command's node to native programs, and the messages about it.
 
+use std::path::{Path, PathBuf};
+
 use essaim_jobs::Diagnostic;
 use essaim_jobs::native::Native;
 use essaim_node::Node;
-use essaim_os::native::Support;
+use essaim_os::native::{Support, scratch_path};
+use essaim_os::private::temporary_folder;
 use essaim_worker::native::Allowance;
 use serde_json::json;
 
 use crate::args::NativeArgs;
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, cannot};
+use crate::format::count;
 
 /// Ways to get further machines for native programs.
 const PAIR: &str = "`essaim pair` makes a private swarm, and -S uses machines by ssh";
@@ -22,7 +26,7 @@ pub fn public_swarm() -> Fail {
 
 /// Returns the options of `essaim join` that allow native programs, with these rights.
 pub fn words(allowance: Option<&Allowance>) -> Vec<String> {
-    let Some(Allowance { read, write, has_network, is_unconfined }) = allowance else {
+    let Some(Allowance { read, write, has_network, is_unconfined, gpus }) = allowance else {
         return Vec::new();
     };
     let paths = [("allow-read", read), ("allow-write", write)];
@@ -31,12 +35,13 @@ pub fn words(allowance: Option<&Allowance>) -> Vec<String> {
         .flat_map(|(name, all)| all.iter().map(move |path| format!("--{name}={}", path.display())));
     let switches = ["--native"].into_iter().chain(has_network.then_some("--allow-network"));
     let switches = switches.chain(is_unconfined.then_some("--allow-all"));
-    switches.map(str::to_owned).chain(paths).collect()
+    let switches = switches.chain(gpus.as_ref().map(|_| "--gpus")).map(str::to_owned);
+    switches.chain(gpus.iter().flatten().map(|gpu| format!("--gpus={gpu}"))).chain(paths).collect()
 }
 
 /// Warns of rights that no program gets. A machine `works` if it, or a host that it starts, offers cores.
-pub fn check_rights(console: Console, args: &NativeArgs, works: bool) {
-    let given = words(Some(&args.terms().allowance));
+pub fn check_rights(console: Console, args: &NativeArgs, gpus: Option<Vec<String>>, works: bool) {
+    let given = words(Some(&Allowance { gpus, ..args.terms().allowance }));
     let (Some(option), false) = (given.get(1), args.native && works) else { return };
     let hint = match args.native {
         true => "each machine decides for itself: give the option to `essaim join --native` there",
@@ -59,12 +64,12 @@ pub fn report_consent(console: Console, node: &Node) {
     if !host.terms.lends {
         return;
     }
-    let Ok(Allowance { read, write, has_network, is_unconfined }) =
+    let Ok(Allowance { read, write, has_network, is_unconfined, gpus }) =
         &host.terms.allowance.resolved()
     else {
         return;
     };
-    let and = |paths: &[std::path::PathBuf]| -> String {
+    let and = |paths: &[PathBuf]| -> String {
         paths.iter().map(|path| format!(" and {}", path.display())).collect()
     };
     let rights = format!(
@@ -89,6 +94,19 @@ pub fn report_consent(console: Console, node: &Node) {
         "confined": !is_unconfined,
     });
     console.report(message, "native", fields);
+    if gpus.is_some() {
+        let ids: Vec<_> = host.gpus().iter().map(|gpu| gpu.id.clone()).collect();
+        let hint = if ids.is_empty() {
+            "\n  hint: check them with `nvidia-smi` or `rocm-smi`"
+        } else {
+            ""
+        };
+        console.report(
+            format!("essaim: offers {}{hint}", count(ids.len() as u64, "GPU")),
+            "gpus",
+            json!({ "gpus": ids }),
+        );
+    }
     if *is_unconfined {
         return;
     } else if !has_deputy {
@@ -118,9 +136,9 @@ pub fn report_consent(console: Console, node: &Node) {
 ///
 /// # Errors
 /// Returns an error if this machine cannot run the job, either.
-pub fn check_alone(node: &Node, native: &Native) -> Result<(), Fail> {
+pub fn check_alone(node: &Node, native: &Native, gpus: u16) -> Result<(), Fail> {
     let refusal = match (node.native(), node.terms().cpus) {
-        (Some(host), cpus @ 1..) => host.refusal(native, cpus),
+        (Some(host), cpus @ 1..) => host.refusal(native, gpus, cpus),
         _ => Some(Diagnostic::new("it offers no cores", "leave out --cpus 0")),
     };
     let Some(Diagnostic { message, hint }) = refusal else { return Ok(()) };
@@ -133,4 +151,29 @@ pub fn report_alone(console: Console) {
     let message =
         format!("essaim: a native program uses no public swarm, so it runs only here; {PAIR}");
     console.report(message, "native-alone", json!({}));
+}
+
+/// Creates the working folder for a chunk that is repeated, beside the folder for native programs in `scratch`.
+///
+/// # Errors
+/// Returns an error if the folder cannot be created.
+pub fn kept_folder(console: Console, scratch: Option<&Path>, chunk: u32) -> Result<PathBuf, Fail> {
+    let create = |it: PathBuf| {
+        temporary_folder(it.parent().unwrap_or(&it), &format!("essaim-chunk-{chunk}-"))
+    };
+    let folder = scratch_path(scratch).and_then(create).map(|folder| folder.keep());
+    let folder = folder.map_err(|error| {
+        cannot(
+            "write",
+            scratch.unwrap_or(Path::new("/var/tmp")),
+            error,
+            "name another folder with --scratch DIR",
+        )
+    })?;
+    console.report(
+        format!("essaim: chunk {chunk} runs in {}, which stays", folder.display()),
+        "kept",
+        json!({ "folder": folder }),
+    );
+    Ok(folder)
 }

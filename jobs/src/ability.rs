@@ -1,6 +1,8 @@
 //! Optional abilities of nodes. A node advertises those that it has by name, and a manifest lists
 //! those that its job needs ([`crate::Manifest::needs`]). A name never changes its meaning.
 
+/// Ability to understand the [`crate::extras`] of a job.
+pub const EXTRAS: &str = "extras";
 /// Ability to work with blobs of more than [`crate::bounds::BLOB_BYTES`], and to read a piece in one frame.
 pub const LARGE: &str = "large";
 /// Ability to run programs that make symbolic or hard links.
@@ -20,4 +22,4 @@ pub const ZSTD: &str = "zstd";
 pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];
 /// Abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the first
 /// 96 characters of the version text.
-pub const KNOWN: &[&str] = &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES];
+pub const KNOWN: &[&str] = &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS];

@@ -240,6 +240,7 @@ impl Manifest {
         let parts = names.clone().filter(is_part).count().min(bounds::ENVIRONMENT_PARTS);
         let fits = [
             ("native program", !is_native || self.native().is_some()),
+            ("extras", crate::extras::Extras::of(self).is_some()),
             ("number of chunks", self.chunks > 0 && pages <= bounds::PAGES),
             ("first chunk's number", self.first_chunk.checked_add(self.chunks).is_some()),
             ("number of pages", self.pages.len() == pages),

@@ -4,6 +4,7 @@
 //! The manifest of such a job needs the ability [`crate::ability::NATIVE`], and has the description
 //! of the program among its environment variables.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::bounds;
@@ -15,7 +16,7 @@ pub const VARIABLE: &str = "ESSAIM_NATIVE";
 /// environment. Their names go on with the number of the layer, a slash, and that of the part.
 pub const ENVIRONMENT: &str = "essaim/environment/";
 /// Text that stands for the folder of the environment, in the arguments and the variables of a
-/// program from there.
+/// program from there, and in the variables of a job with [software](crate::software).
 pub const ENVIRONMENT_FOLDER: &str = "{environment}";
 
 /// Place from which a worker gets a native program.
@@ -73,19 +74,28 @@ impl Native {
     /// Returns the name and the value of the environment variable that makes a job native.
     #[must_use]
     pub fn variable(&self) -> (String, String) {
-        (VARIABLE.to_owned(), encode(self).iter().map(|byte| format!("{byte:02x}")).collect())
+        (VARIABLE.to_owned(), to_digits(self))
     }
 
     /// Reads the value of [`VARIABLE`]. Returns `None` if it is malformed, or if the command would
     /// lie outside its folder.
     #[must_use]
     pub fn parse(digits: &str) -> Option<Native> {
-        let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-        let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
-        let native: Native = decode(&bytes, bounds::ARG_BYTES).ok()?;
+        let native: Native = from_digits(digits)?;
         let is_plain = crate::manifest::check_names([native.command.as_str()].into_iter()).is_ok();
         (is_plain && native.cores > 0).then_some(native)
     }
+}
+
+/// Encodes a value as hexadecimal digits.
+pub(crate) fn to_digits(value: &impl Serialize) -> String {
+    encode(value).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub(crate) fn from_digits<T: DeserializeOwned>(digits: &str) -> Option<T> {
+    let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
+    let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect::<Option<_>>()?;
+    decode(&bytes, bounds::ARG_BYTES).ok()
 }
 
 /// Returns the name of this machine's system and processor, such as `linux-x86_64`.

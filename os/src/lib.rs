@@ -307,9 +307,10 @@ pub mod native {
     use crate::system::native as system;
 
     pub use system::{
-        Confined, Running, create_file, dismiss, end_descendants, files_being_written, hand_over,
-        is_private, keep, open_scratch, reaped_cpu, remove_all, scratch_path, send_file,
-        share_new_files, stamp, support, suspend_descendants, usage, was_terminated,
+        Confined, Running, create_file, create_folder, dismiss, end_descendants,
+        files_being_written, hand_over, is_private, keep, open_scratch, reaped_cpu, remove_all,
+        scratch_path, send_file, share_new_files, stamp, support, suspend_descendants, usage,
+        was_terminated,
     };
 
     /// Protection that a system has.
@@ -340,12 +341,18 @@ pub mod native {
     pub struct Rules {
         /// Folder of the keeper, which programs may read.
         pub folder: PathBuf,
-        /// Working folder of programs. Its parent is in `folder`, and contains `temporary`, too.
+        /// Working folder of programs. It usually lies beside `temporary`.
         pub work: PathBuf,
         /// Folder whose files `work` shows at first, if the system can do that. They never change.
         pub beneath: Option<PathBuf>,
-        /// Folder for the temporary files of programs.
+        /// Folder for the temporary files of programs. Its parent is in `folder`.
         pub temporary: PathBuf,
+        /// Folder with the software of programs, which they may read and run.
+        pub software: Option<PathBuf>,
+        /// Devices of which each program gets some.
+        pub devices: Vec<PathBuf>,
+        /// True if programs may make the calls that the driver of a GPU needs.
+        pub has_gpu: bool,
         /// Further files and folders that programs may read and run.
         pub read: Vec<PathBuf>,
         /// Further files and folders that programs may change.

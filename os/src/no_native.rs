@@ -32,7 +32,7 @@ impl Confined {
     }
 
     /// Cannot be called.
-    pub fn start(&self, _: Command, _: &str) -> io::Result<Running> {
+    pub fn start(&self, _: Command, _: &str, _: &[PathBuf]) -> io::Result<Running> {
         match self.0 {}
     }
 }
@@ -76,6 +76,11 @@ pub fn open_scratch(_: &Path) -> io::Result<()> {
 
 /// Fails.
 pub fn create_file(_: &Path, _: bool) -> io::Result<File> {
+    refused()
+}
+
+/// Fails.
+pub fn create_folder(_: &Path, _: bool) -> io::Result<()> {
     refused()
 }
 

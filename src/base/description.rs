@@ -5,6 +5,7 @@
 //! uses the [`Description`], and does not know where the manifest has these facts.
 
 use essaim_jobs::bounds::{Text, TooLong};
+use essaim_jobs::extras::{self, Extras};
 use essaim_jobs::manifest::{FIRST_PART, VERSION};
 use essaim_jobs::native::{self, Native};
 use essaim_jobs::{AuthorId, BlobId, BlobRef, JobOptions, Manifest, Mount, OutFile, Role, ability};
@@ -52,6 +53,7 @@ pub struct Description {
     pub out_files: Vec<OutFile>,
     /// True if chunks may find trees of files, and leave their output files as one ([`essaim_jobs::tree`]).
     pub has_trees: bool,
+    pub extras: Extras,
     pub options: JobOptions,
 }
 
@@ -62,7 +64,12 @@ impl Description {
         let native = manifest.native();
         let variables = manifest.variables().iter();
         let variables = variables.map(|(name, value)| (name.as_str(), value.as_str()));
-        let is_seen = |(name, _): &(&str, &str)| native.is_none() || *name != native::VARIABLE;
+        let extras = Extras::of(manifest).unwrap_or_default();
+        let hidden = [
+            native.as_ref().map(|_| native::VARIABLE),
+            extras.variable().map(|_| extras::VARIABLE),
+        ];
+        let is_seen = |(name, _): &(&str, &str)| !hidden.contains(&Some(name));
         Description {
             name: manifest.program_name().to_owned(),
             purpose: match manifest.role {
@@ -79,6 +86,7 @@ impl Description {
             out_files: manifest.out_files.clone(),
             has_trees: manifest.needs().contains(&ability::TREES),
             options: manifest.options,
+            extras,
             native,
         }
     }
@@ -90,7 +98,11 @@ impl Description {
     /// Returns an error if a name, an argument or a variable is too long.
     pub fn manifest(self, program: BlobRef, needs: &[&str]) -> Result<Manifest, TooLong> {
         let variable = |(name, value)| Ok((Text::try_from(name)?, Text::try_from(value)?));
-        let env = self.env.into_iter().chain(self.native.as_ref().map(Native::variable));
+        let extras = self.extras.variable();
+        let optional =
+            [self.has_trees.then_some(ability::TREES), extras.as_ref().map(|_| ability::EXTRAS)];
+        let env =
+            self.env.into_iter().chain(self.native.as_ref().map(Native::variable)).chain(extras);
         let keep_seconds =
             if self.purpose == Purpose::User { self.options.keep_seconds } else { 0 };
         let manifest = Manifest {
@@ -113,10 +125,10 @@ impl Description {
             created_ms: 0,
             nonce: 0,
         };
-        let trees = self.has_trees.then_some(ability::TREES);
-        manifest.needing(
-            &[self.native.map(|_| ability::NATIVE).as_slice(), needs, trees.as_slice()].concat(),
-        )
+        let native = self.native.map(|_| ability::NATIVE).into_iter();
+        manifest.needing(&Vec::from_iter(
+            native.chain(needs.iter().copied()).chain(optional.into_iter().flatten()),
+        ))
     }
 
     /// True if the author lets the members of a private swarm pass the job on to their browsers.
@@ -166,6 +178,7 @@ mod tests {
         for description in [
             plain(),
             Description { has_trees: true, ..plain() },
+            Description { extras: Extras { gpus: 50, ..Extras::default() }, ..plain() },
             Description { native: Some(Native::new(Origin::Worker, "xz".into())), ..plain() },
             Description { purpose: Purpose::Part, first_chunk: first_part(7), options, ..plain() },
             Description { purpose: Purpose::Combine, options, ..plain() },

@@ -235,6 +235,8 @@ pub struct AuthorSide {
     pub acquainted: BTreeSet<NodeId>,
     /// Mean size of the inputs that members must fetch for a chunk, in bytes.
     pub input_bytes: u64,
+    /// True if the limit on the job's outputs is only a default, and the same for that on memory.
+    pub defaults: (bool, bool),
     /// Members that were told about the job's files, each with the time of that.
     pub informed: HashMap<NodeId, Instant>,
     /// True if the program printed nothing on a chunk that this node has run, but wrote files, none

@@ -24,6 +24,7 @@ mod failure;
 mod gossip;
 mod job;
 mod lending;
+mod log_book;
 mod observing;
 mod released;
 mod running;
@@ -74,6 +75,7 @@ pub use lending::claims::CoreClaim;
 pub use lending::governor::{Terms, When, Whose};
 pub use lending::hours::{HourRange, Hours, HoursError};
 pub use lending::power::on_battery;
+pub use log_book::{ChunkRun, Excerpt, LogReader, RunState};
 pub use observing::bottleneck::{Bottleneck, Limit};
 pub use observing::chunk_label::{ChunkLabel, ChunkLabels, ChunkLabelsExt};
 pub use observing::diagnosis::standby::StandbyNotice;
@@ -434,3 +436,17 @@ async fn write_to_disk<E: Display + Send + 'static>(
 
 #[cfg(test)]
 mod tests;
+
+#[ext(NodeLogsExt)]
+pub impl Node {
+    /// Returns the logs of a job of this node's user that a reader has not seen, and the reader after that. For some
+    /// seconds, the members then send those of their running chunks.
+    async fn logs(&self, reader: LogReader) -> (Vec<Excerpt>, LogReader) {
+        let (home, mut stored) = (self.home().dir().to_owned(), reader.clone());
+        if let Some(read) = self.ask(|reply| Command::Logs(reader.clone(), reply)).await.flatten() {
+            return read;
+        }
+        let read = tokio::task::spawn_blocking(move || (stored.read_stored(&home), stored));
+        read.await.unwrap_or((Vec::new(), reader))
+    }
+}

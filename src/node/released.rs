@@ -67,6 +67,7 @@ impl TryFrom<Submission> for NewJob {
             purpose,
             first_chunk,
             has_trees: false,
+            extras: essaim_jobs::extras::Extras::default(),
             argv,
             values,
             invoke,

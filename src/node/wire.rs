@@ -14,6 +14,8 @@ use essaim_jobs::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::log_book::{Excerpt, RUNS};
+
 /// Maximum number of network addresses in one job announcement.
 pub const ADDRESSES: usize = 16;
 /// Maximum length of one network address as text, in bytes.
@@ -290,6 +292,21 @@ pub enum Added {
         is_unbounded: bool,
         /// Mean size of a chunk's inputs, in bytes.
         input_bytes: u64,
+        /// True if chunks may exceed the manifest's limit on memory. Only a private swarm heeds that.
+        grows: bool,
+    },
+    /// Request for the logs of a job's running chunks, from the author's node. It holds for some seconds.
+    Watch {
+        /// Identifier of the job.
+        job: JobId,
+    },
+    /// Logs of chunks that the sender runs, for the author's node.
+    Logs {
+        /// Identifier of the job.
+        job: JobId,
+        /// Parts of the logs.
+        #[serde(deserialize_with = "bounds::seq::<_, _, RUNS>")]
+        excerpts: Vec<Excerpt>,
     },
 }
 

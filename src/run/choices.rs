@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Deref, DerefMut};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_base::description::is_command_line;
@@ -31,11 +32,37 @@ pub struct More {
     pub has_trees: bool,
     /// True if the user has set the limit on a chunk's output.
     pub limits_output: bool,
+    /// True if the user has set the limit on a chunk's memory.
+    pub limits_memory: bool,
+    /// Text with placeholders for that limit.
+    pub memory: Option<String>,
+    /// Number of GPUs for each chunk, in hundredths.
+    pub gpus: u16,
+    /// Folders and commands that travel with the job.
+    pub with: Vec<String>,
+    /// Folders whose environments do not travel unless they are named.
+    pub installed: Vec<PathBuf>,
+    /// Indices of the log files among the output files.
+    pub logs: Vec<usize>,
+    /// True if the lines of running chunks are printed.
+    pub is_live: bool,
+    /// Index of the only chunk that runs. Its outputs are only printed.
+    pub repeated: Option<u32>,
     /// True if a command line has started the run. The same one then continues an unfinished job.
     pub is_of_command: bool,
 }
 
 impl More {
+    /// True if the environment at `prefix` travels because a command of the job lies in it.
+    pub(crate) fn finds_software_in(&self, prefix: &Path) -> bool {
+        let real = prefix.canonicalize().unwrap_or_default();
+        self.is_of_command
+            && !self
+                .installed
+                .iter()
+                .any(|folder| prefix.starts_with(folder) || real.starts_with(folder))
+    }
+
     pub(crate) fn add_input(&mut self, path: String) {
         self.inputs.push(path);
         self.has_trees = true;
@@ -43,10 +70,12 @@ impl More {
 }
 
 impl Choices {
-    /// True if chunks are to get files that arguments or values name.
+    /// True if chunks are to get files that options, arguments or values name.
     #[must_use]
     pub fn names_own_files(&self) -> bool {
-        !self.more.inputs.is_empty() || self.input.per_file && self.input.values_per_chunk.is_some()
+        !self.more.inputs.is_empty()
+            || !self.more.with.is_empty()
+            || self.input.per_file && self.input.values_per_chunk.is_some()
     }
 }
 
@@ -55,6 +84,8 @@ impl From<RunOptions> for Choices {
         let more = More {
             is_of_command: is_command_line(&released.command),
             limits_output: released.limits.output_bytes != Limits::default().output_bytes,
+            limits_memory: released.limits.memory_bytes
+                != Limits::default().memory_bytes * u64::from(released.native.cores),
             ..More::default()
         };
         Choices { released, more }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use essaim_jobs::manifest::check_names;
+use essaim_jobs::native::ENVIRONMENT;
 use essaim_jobs::tree::{self, Tree};
 use essaim_jobs::{BlobRef, Mount, bounds};
 use essaim_service::Storage;
@@ -17,6 +18,7 @@ use essaim_worker::{DataFile, Handle};
 
 use super::archive::{self, Item, not_utf8};
 use super::files::{OpenInput, StoredInput, hash, not_stored, unreadable};
+use super::software::Layer;
 use super::trees::{Known, Large, Listing};
 use crate::options::DataOption;
 
@@ -153,6 +155,26 @@ impl Data {
         Ok(())
     }
 
+    /// Adds the layers of the job's software, also to the job in preparation.
+    ///
+    /// # Errors
+    /// Returns an error if a layer cannot be read.
+    pub fn add_layers(&mut self, layers: Vec<Layer>, draft: &mut Draft) -> Result<(), Error> {
+        for (number, Layer { blob, path }) in layers.into_iter().enumerate() {
+            let unread = |error| unreadable(path.as_os_str(), &error);
+            let file = Arc::new(File::open(&path).map_err(unread)?);
+            draft
+                .file(&path, Arc::clone(&file))
+                .map(|number| draft.data(blob, number))
+                .map_err(unread)?;
+            self.mount(
+                format!("{ENVIRONMENT}{number}/0"),
+                Location { blob, file, place: Ok(path) },
+            )?;
+        }
+        Ok(())
+    }
+
     /// Adds a data file, or an archive without a name.
     fn add(
         &mut self,
@@ -184,11 +206,12 @@ impl Data {
     /// # Errors
     /// Returns an error if the disk is full.
     pub fn add_to(&self, draft: &mut Draft) -> io::Result<()> {
-        let Some(copies) = &self.copies else { return Ok(()) };
         for Location { blob, file, place } in &self.locations {
             let number = match place {
                 Ok(path) => draft.file(path, Arc::clone(file))?,
-                Err(number) => draft.share(copies, *number)?,
+                Err(number) => {
+                    draft.share(self.copies.as_ref().ok_or(io::ErrorKind::NotFound)?, *number)?
+                }
             };
             draft.data(*blob, number);
         }

@@ -257,8 +257,8 @@ impl Division<'_> {
         let Segment { manifest, inputs, outputs } = self.segment;
         let mut draft = self.shared.step.service.home().draft()?;
         let (wrong_below, serves) = (outputs.runs().wrong_below(), Some(manifest.id()));
-        let is_unbounded = outputs.runs().is_unbounded();
-        draft.set_demands(Demands { wrong_below, serves, is_fresh: false, is_unbounded });
+        let (is_unbounded, grows) = (outputs.runs().is_unbounded(), outputs.runs().grows());
+        draft.set_demands(Demands { wrong_below, serves, is_fresh: false, is_unbounded, grows });
         inputs.cutting().filter(|_| !is_retried).into_iter().for_each(|it| draft.set_cutting(it));
         for data in &manifest.data {
             let (path, _) = inputs.place(&data.blob.id).ok_or(io::ErrorKind::NotFound)?;

@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use easy_ext::ext;
 use essaim_jobs::bounds;
+use essaim_jobs::extras::{self as of_job, Extras};
 use essaim_jobs::native::{Native, Origin, VARIABLE};
 use essaim_jobs::placeholder::without_values;
 use essaim_jobs::split::{List, Source, parameter_lists};
@@ -17,7 +18,8 @@ use essaim_store::Home;
 
 use super::files::{check, metadata};
 use super::input::{self, InPaths, Method, file_names};
-use super::{inner_names, native, program, writes};
+use super::software::{Software, names};
+use super::{extras, inner_names, native, program, writes};
 use crate::choices::{Choices, More};
 use crate::compile;
 use crate::options::{DataOption, RunOptions, is_dash};
@@ -51,6 +53,8 @@ pub struct Invocation {
     /// Method for splitting the input into chunks.
     pub(super) method: Method,
     pub(super) more: More,
+    pub(super) extras: Extras,
+    pub(super) software: Software,
     pub(super) in_paths: InPaths,
     /// Options of the run.
     pub options: RunOptions,
@@ -132,13 +136,28 @@ impl Invocation {
 
 #[ext(InvocationExt)]
 pub impl Invocation {
+    /// Returns the words of a native job that may be names of commands, except those that travel with it.
+    fn installed_commands(&self) -> Vec<String> {
+        let names = self.native.iter().flat_map(|native| names(&self.options, native));
+        names.filter(|name| !self.software.has(name)).collect()
+    }
+
     /// Works as [`Invocation::new`] does, with all options.
     fn of(choices: Choices, reporter: Reporter) -> Result<Invocation, Error> {
         let Choices { released: mut options, mut more } = choices;
         let began = Instant::now();
         check_words(&options)?;
-        let native = options.is_native.then(|| native::describe(&options)).transpose()?;
-        if native.is_none() {
+        if more.repeated.is_some() {
+            (options.cache, options.detach, options.retries, more.is_live) =
+                (false, false, 0, true);
+            (options.halt, options.native.tags) = Default::default();
+        }
+        let (has_slot, mut software, mut native) =
+            (extras::hide_slots(&mut options)?, Software::default(), None);
+        if options.is_native {
+            software = Software::named(&mut options, &more)?;
+            software.complete(&options, &more, native.insert(native::describe(&options)?))?;
+        } else {
             check_program(&options.program)?;
         }
         let method = input::method(&mut options, &mut more, &reporter)?;
@@ -150,6 +169,12 @@ pub impl Invocation {
             Some(list) => file_names(list, &options.input, &reporter)?,
             None => options.input.files.clone(),
         };
+        let extras = Extras {
+            has_slot,
+            software: software.folders(),
+            ..extras::of(&mut options, &more, &method, &files)?
+        };
+        software.add_variables(&mut options.env);
         if method.values_for(&options.args, &options.out_files) > 0 {
             inner_names::check(&options, &files, &reporter)?;
         }
@@ -167,6 +192,8 @@ pub impl Invocation {
             in_paths: InPaths::of(&more.inputs, &method, &files)?,
             program: options.program.clone(),
             native,
+            extras,
+            software,
             script: None,
             args: arguments(&options.args, &method)?,
             data: options.data.clone(),
@@ -233,9 +260,11 @@ fn check_words(options: &RunOptions) -> Result<(), Error> {
         );
         return wrong(message, "put it into a file, and name the file with --data");
     }
-    if env.iter().any(|(name, _)| name == VARIABLE) {
+    if let Some((name, _)) =
+        env.iter().find(|(name, _)| name == VARIABLE || name == of_job::VARIABLE)
+    {
         return wrong(
-            format!("the environment variable {VARIABLE} is essaim's own"),
+            format!("the environment variable {name} is essaim's own"),
             "choose another name",
         );
     }

@@ -13,7 +13,7 @@ use essaim_os::stdio::stdin_path;
 use essaim_service::Storage;
 use essaim_service::report::format::{count, size};
 use essaim_service::report::{Error, Reporter};
-use essaim_store::Draft;
+use essaim_store::{Draft, DraftExt, Hashes};
 use essaim_worker::ProgramSpec;
 use serde_json::json;
 
@@ -79,14 +79,18 @@ impl Plan {
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
         let common = Listing::of(&invocation.in_paths.common, options.is_native)?;
         let has_warned = input::warn_of_moved(&common, reporter);
-        let data = Data::open((&data, common), reporter, home, &mut draft)?;
+        let mut data = Data::open((&data, common), reporter, home, &mut draft)?;
+        data.add_layers(invocation.software.pack(&Hashes::of(home.dir()), reporter)?, &mut draft)?;
         let too_long =
             || Error::new("an argument is too long", "give the paths of --in without `..`");
         let args = args.iter().map(|arg| data.tree.relocate(arg).ok_or_else(too_long));
         let args = args.collect::<Result<Vec<_>, _>>()?;
         let has_trees = invocation.more.has_trees || !data.tree.entries.is_empty();
         let seed = BlobId::of(&program.bytes).0;
-        let values = method.values_for(&args, &options.out_files);
+        let values = method.values_for(
+            &Vec::from_iter(args.iter().chain(&invocation.extras.memory).cloned()),
+            &options.out_files,
+        );
         let spec = ProgramSpec {
             name: program.name.clone(),
             argv: args.clone(),
@@ -127,6 +131,7 @@ impl Plan {
             home: Some(home),
             work,
             ends_at_failure,
+            may_grow: !invocation.more.limits_memory && !options.of_job().are_results_checked(),
         };
         let own_files = OwnFiles {
             paths: &invocation.in_paths.own,
@@ -151,6 +156,9 @@ impl Plan {
                 invocation.more.has_trees,
             )?;
         }
+        if let Some(chunk) = invocation.more.repeated {
+            keep_only(&mut draft, chunk, &cut)?;
+        }
         let notes = notes(&sources, &draft, &cut, &options.output);
         let description = Description {
             name: program.name.clone(),
@@ -162,6 +170,7 @@ impl Plan {
             data: data.mounts.clone(),
             out_files: options.out_files.clone(),
             has_trees,
+            extras: invocation.extras,
             options: JobOptions { reduces: folds, ..options.of_job() },
             ..Description::default()
         };
@@ -228,6 +237,26 @@ impl Plan {
         });
         reporter.report(message, "dry-run", fields);
     }
+}
+
+/// Removes all chunks from a draft but the one that is to be repeated.
+fn keep_only(draft: &mut Draft, chunk: u32, cut: &Cut) -> Result<(), Error> {
+    if cut.size.chosen.is_some() || cut.rest.is_some() {
+        let hint = "give the input as a file, and add --block with the size that the job has printed at its start";
+        return Err(Error::new(
+            "--repeat needs the same chunks as before, but their size may differ",
+            hint,
+        )
+        .wrong_use());
+    }
+    let chunks = count(draft.chunks(), "chunk");
+    draft.keep_only(chunk as usize).map_err(|error| {
+        Error::new(
+            format!("cannot repeat chunk {chunk}: {error}"),
+            format!("the job has {chunks}, counted from 0"),
+        )
+        .wrong_use()
+    })
 }
 
 /// Returns the notes for the jobs of a run that reads `sources`, and writes to `output`.

@@ -161,3 +161,9 @@ fn lasting(path: &Path) -> Option<OsString> {
     let is_own = is_dash(path) || is_of_this_process(path);
     absolute(path).ok().filter(|_| !is_own).map(Into::into)
 }
+
+/// Returns the size of a stored job's chunks, if essaim has chosen it.
+#[must_use]
+pub fn chosen_block(job: &JobFiles) -> Option<u64> {
+    Remembered::of(job).size.map(|(_, size)| size.block)
+}

@@ -11,6 +11,7 @@ use essaim_service::report::{Error, Reporter};
 use essaim_service::{Continuing, Opened, Service, ServiceExt, blocking};
 use essaim_store::{Origin, RunsExt};
 use serde_json::json;
+use tokio::runtime::Handle;
 
 use super::choices::Choices;
 use super::combine::{CombineStep, Combiner};
@@ -20,7 +21,7 @@ use super::handle::{Channels, Run};
 use super::input;
 use super::invocation::Invocation;
 use super::options::RunOptions;
-use super::output::Destination;
+use super::output::{Destination, Logs};
 use super::plan::Plan;
 use super::steps::{Jobs, Source};
 use super::template::JobTemplate;
@@ -76,8 +77,12 @@ impl Plan {
         let (template, home) = (Arc::new(template), service.home());
         let JobTemplate { options, folds, .. } = &*template;
         let is_written = reader.is_none() && !options.output.is_kept;
-        let to =
-            || Destination::new(&reporter, &options.output)?.with_out_files(&options.out_files);
+        let to = || match options.more.repeated {
+            Some(_) => Destination::new(&reporter, &Default::default()),
+            None => {
+                Destination::new(&reporter, &options.output)?.with_out_files(&options.out_files)
+            }
+        };
         let to = is_written.then(to).transpose()?.filter(|_| !options.detach);
         if *folds && options.resume {
             // A stored job is not touched if its outputs could not be folded.
@@ -89,7 +94,9 @@ impl Plan {
             false if may_continue && options.more.is_of_command => Continuing::IfSame,
             false => Continuing::Never,
         };
-        let job = service.open(template.submission(draft, 0), rule).await?;
+        let job = service
+            .open(template.submission(draft, options.more.repeated.unwrap_or(0)), rule)
+            .await?;
         if job.again {
             notes.store(&reporter, home.dir(), job.id);
         }
@@ -116,6 +123,7 @@ impl Plan {
         let divider = if divides { Divider::new(&step, &reporter) } else { Divider::default() };
         let writer = to.map(|to| {
             let to = to.at(service.me()).beside(used, PathBuf::new()).dividing(divider.clone());
+            let to = to.with_logs(Logs(service.clone(), Handle::current()), options.more.is_live);
             let to = if job.again { to.continuing(0) } else { to };
             let compile = folds.then_some(move || program.compiled().cloned());
             to.writer(compile, job.spec(), combiner)

@@ -59,8 +59,22 @@ pub static TABLE: &[Row] = rows! {
             run.native.cores = cores.into();
             run.limits.memory_bytes *= u64::from(cores);
         };
+    /// Give each chunk N GPUs, or a part of one, such as 0.5
+    ///
+    /// The job uses this machine, the hosts of -S, and the machines that have joined with --gpus. A chunk finds its
+    /// devices in CUDA_VISIBLE_DEVICES or ROCR_VISIBLE_DEVICES, and can open no others. Chunks that share a device must
+    /// keep to their part of its memory themselves.
+    "gpus": Text "N" [after: "cores", fits: |job| job.is_native], gpus => |run, it| run.more.gpus = it;
+    /// Send a folder with software, or a command of the system with its libraries (can be repeated)
+    ///
+    /// Chunks then find the command, or those in the folder's `bin`, on machines that lack them. Each file travels once.
+    /// If your shell finds the job's command in a venv, or in an environment of conda or pixi, essaim sends that
+    /// without this option.
+    "with": Texts "PREFIX|COMMAND" [fits: |job| job.is_native], path => |run, it| run.more.with.push(it);
+    /// Send no environment unless --with names it, and use what each machine has installed
+    "no-software": Switch [fits: |job| job.is_native], switch => |run, on| run.more.installed.extend(on.then(|| "/".into()));
     /// Use only machines that have joined with `--tag TAG` (can be repeated)
-    "needs": Texts "TAG" [after: "cores", fits: |job| job.is_native],
+    "needs": Texts "TAG" [fits: |job| job.is_native],
         tags => |run, tags| run.native.tags.extend(tags);
     /// Let an idle machine run a copy of a slow chunk, and take the first result
     ///
@@ -196,9 +210,14 @@ pub static TABLE: &[Row] = rows! {
         chunk_time => |run, it| run.limits.millis = it.as_millis() as u64;
     /// Limit the program's memory to SIZE for each chunk of the input
     ///
-    /// With a high limit, a machine may run the program on fewer cores at once.
+    /// With a high limit, a machine may run the program on fewer cores at once. SIZE can contain
+    /// placeholders, as in `--memory {2}GiB`. For native programs, and in a private swarm unless results
+    /// are checked, the default is only a first guess: a chunk gets more if a machine has it.
     "memory": Size "SIZE" [default: "512MiB", aliases: &["max-memory"]],
-        chunk_memory => |run, it| run.limits.memory_bytes = it;
+        memory => |run, it| {
+            (run.more.limits_memory, run.more.memory) = (true, it.clone().err());
+            run.limits.memory_bytes = it.unwrap_or(run.limits.memory_bytes);
+        };
     /// Stop the program with an error if it prints more than SIZE for one chunk of the input
     ///
     /// The files that --out-file and --collect save count, too. In a private swarm, only the disks
@@ -276,6 +295,12 @@ pub static TABLE: &[Row] = rows! {
     /// PATH can contain placeholders, as in `--return {.}.mp4`. Folders keep what they do with --in.
     /// `--return .` saves all that the chunks write, as if they ran here. The option can be repeated.
     "return": Texts "PATH", returned => |run, it| { run.out_files.push(it); run.more.has_trees = true };
+    /// Do the same as `--return PATH`, and save the last 256 KiB of the file also if the chunk fails
+    "log": Texts "PATH" [fits: |job| job.is_native], returned => |run, it| {
+        run.more.logs.push(run.released.out_files.len());
+        run.out_files.push(it);
+        run.more.has_trees = true;
+    };
     /// Do the same as `--transfer --return PATH`
     "trc": Texts "PATH", returned => |run, it| { run.out_files.push(it); run.more.add_input("{}".to_owned()) };
     /// Do nothing: the files of a chunk are always removed after it

@@ -56,7 +56,14 @@ impl JobTemplate {
         let is_bounded = options.more.limits_output
             || self.folds
             || self.description.options.are_results_checked();
-        draft.set_demands(Demands { is_fresh, wrong_below, serves, is_unbounded: !is_bounded });
+        let grows = !options.more.limits_memory && !self.description.options.are_results_checked();
+        draft.set_demands(Demands {
+            is_fresh,
+            wrong_below,
+            serves,
+            is_unbounded: !is_bounded,
+            grows,
+        });
         if !options.command.is_empty() {
             draft.set_command(&options.command);
         }

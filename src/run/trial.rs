@@ -217,6 +217,8 @@ pub struct Trial<'a> {
     /// True if the job would end at its first failed chunk. Then the first chunk is tried, too, if
     /// the program fails on a sample of the input.
     pub ends_at_failure: bool,
+    /// True if a chunk may get more memory than a trial has.
+    pub may_grow: bool,
 }
 
 /// Description of an input that needs a chunk size.
@@ -316,6 +318,7 @@ impl Trial<'_> {
         let Ok(Some((input, _))) = sample(0, len) else { return Ok(()) };
         let (label, position) = (ChunkLabel::of(&ChunkInput::of(&input)), position(&input));
         match self.run(input, FIRST_CHUNK_MILLIS)? {
+            Err((Failure::OutOfMemory { .. }, _)) if self.may_grow => Ok(()),
             Err((failure, _)) if failure.is_deterministic() => {
                 let Diagnostic { message, hint } = failure.note().diagnostic();
                 let print = position.as_ref().map(|position| position.hint(0)).unwrap_or_default();

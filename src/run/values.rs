@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use encoding_rs::Encoding;
 use essaim_base::saved::format::Format;
+use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::manifest::{Arg, Name};
 use essaim_jobs::{ExitStatuses, Halt, HaltError, OutFile, Trust, bounds, split};
 use essaim_os::file::with_slashes;
@@ -60,6 +61,24 @@ fn limited_bytes(text: &str, bounds: RangeInclusive<u64>) -> Result<u64, Error> 
 /// Parses the limit on the memory of a chunk.
 pub fn chunk_memory(text: &str) -> Result<u64, Error> {
     limited_bytes(text, PAGE_BYTES..=bounds::NATIVE_MEMORY_BYTES)
+}
+
+/// Parses the value of `--memory`, which is a size, or else a text with placeholders.
+pub fn memory(text: &str) -> Result<Result<u64, String>, Error> {
+    if text.contains('{') { Ok(Err(text.to_owned())) } else { chunk_memory(text).map(Ok) }
+}
+
+/// Parses a number of GPUs, and returns it in hundredths.
+pub fn gpus(text: &str) -> Result<u16, Error> {
+    let is_valid = |it: &f64| {
+        *it == 0.0 || (0.01..1.0).contains(it) || (1.0..=64.0).contains(it) && it.fract() == 0.0
+    };
+    let gpus =
+        text.parse().ok().filter(is_valid).ok_or_else(|| {
+            wrong("write a whole number up to 64, or a part of one GPU from 0.01 on")
+        })?;
+    // Three times 0.333 fits into one device.
+    Ok((gpus * f64::from(WHOLE_GPU) + 1e-6) as u16)
 }
 
 /// Parses the limit on the length of a chunk's output.

@@ -9,8 +9,8 @@ use coordinator_free::message::Reason;
 use essaim_jobs::JobId;
 use essaim_net::{Found, SwarmName};
 use essaim_node::{
-    CoreClaim, Job, NewJob, Node, NodeExt, NodeSubmitExt, ProgressExt, SubmitError, Whose,
-    runs_here,
+    CoreClaim, Job, NewJob, Node, NodeExt, NodeLogsExt, NodeSubmitExt, ProgressExt, SubmitError,
+    Whose, runs_here,
 };
 use essaim_store::{DraftExt, HomeExt, SavedJob, SavedJobExt};
 use futures::future::{BoxFuture, Either};
@@ -143,6 +143,7 @@ impl Host {
             Call::HasDistantPeers => {
                 reply(Ok(net.peers().await.iter().any(|peer| !runs_here(&peer.node))))
             }
+            Call::Logs(reader) => reply(Ok(node.logs(reader).await)),
             Call::Work => reply(Ok(node.work().await)),
             Call::Lenders => {
                 let lender = |Found { node, advert, rtt, is_relayed, .. }| Lender {

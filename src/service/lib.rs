@@ -23,7 +23,9 @@ use std::time::Duration;
 use easy_ext::ext;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
-use essaim_node::{Bottleneck, Finding, Job, NewJob, Node, Submission, WorkReport};
+use essaim_node::{
+    Bottleneck, Excerpt, Finding, Job, LogReader, NewJob, Node, Submission, WorkReport,
+};
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
@@ -301,9 +303,32 @@ pub impl Service {
         }
     }
 
+    /// Returns the logs of a job that a reader has not seen.
+    async fn logs(&self, reader: &mut LogReader) -> Vec<Excerpt> {
+        let read: Option<(_, _)> = self.ask(Call::Logs(reader.clone())).await.ok();
+        read.map_or_else(Vec::new, |(excerpts, after)| {
+            *reader = after;
+            excerpts
+        })
+    }
+
     /// Takes charge of a job that the caller has submitted to [`Service::node`].
     fn adopt(&self, job: Job) -> Option<Opened> {
         self.host.as_ref().map(|host| host.hold(job, None))
+    }
+}
+
+/// Returns the logs of a job in a home folder that a reader has not seen. Without a node there, only those of failed
+/// chunks are known.
+pub async fn logs(home: &Path, reader: &mut LogReader) -> Vec<Excerpt> {
+    match tokio::time::timeout(messages::GREETING, client::ask(home, &Call::Logs(reader.clone())))
+        .await
+    {
+        Ok(Ok((excerpts, after))) => {
+            *reader = after;
+            excerpts
+        }
+        _ => blocking(|| reader.read_stored(home)),
     }
 }
 

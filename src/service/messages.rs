@@ -8,7 +8,7 @@ use std::time::Duration;
 use coordinator_free::io::Notice;
 use essaim_base::description::Description;
 use essaim_jobs::{BlobRef, FailureNote, JobId, NodeId, decode, encode};
-use essaim_node::{End, NewJob, Progress, SubmitError};
+use essaim_node::{End, LogReader, NewJob, Progress, SubmitError};
 use essaim_store::{
     ChunkSizeKey, Code, Draft, DraftParcel, DraftParcelExt, Home, IndexPart, JobFiles, StoreError,
     StoredChunkSize,
@@ -21,7 +21,7 @@ use crate::control::Request;
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/5");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/6");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -95,6 +95,7 @@ pub enum Call {
     HasDistantPeers,
     Lenders,
     Work,
+    Logs(LogReader),
 }
 
 /// Request that needs only a home. The method of [`Storage`](super::Storage) describes it.

@@ -21,7 +21,7 @@ use crate::report::Error;
 
 /// Answers a connection that has begun with `line`.
 pub async fn serve(host: Arc<Host>, line: String, mut client: Connection) -> io::Result<()> {
-    // The node of a single command only answers for its home.
+    // The node of a single command only answers for its home and its logs.
     let is_embedded = host.about.network.is_none();
     let response = match (Line::parse(&line), host.inviter.get()) {
         (Line::Calls(protocol), _) if protocol != PROTOCOL => return Ok(()),
@@ -43,7 +43,7 @@ pub async fn serve(host: Arc<Host>, line: String, mut client: Connection) -> io:
 async fn answer(host: Arc<Host>, mut client: Connection, is_embedded: bool) -> io::Result<()> {
     let call = receive(&mut client).await?;
     let (opening, cores) = match decode(&call, call.len()).map_err(io::Error::other)? {
-        call if is_embedded && !matches!(call, Call::Home(_)) => return Ok(()),
+        call if is_embedded && !matches!(call, Call::Home(_) | Call::Logs(_)) => return Ok(()),
         Call::Open(opening, cores) => (opening, cores),
         call => return send(&mut client, &host.answer(call).await).await,
     };

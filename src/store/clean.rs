@@ -12,7 +12,7 @@ use essaim_jobs::JobId;
 use essaim_os::file::{bytes_on_disk, try_lock};
 
 use super::http_files::UPLOADS;
-use super::layout::{BLOBS, COMPILED, HASHES, HTTP, JOBS, KEPT, PAST, STORE, jobs_in};
+use super::layout::{BLOBS, COMPILED, HASHES, HTTP, JOBS, KEPT, LOGS, PAST, STORE, jobs_in};
 use super::{Home, HomeError, result_cache};
 use crate::HomeExt;
 
@@ -98,7 +98,7 @@ impl Cleaning {
         } else if only.is_none() {
             self.unfinished.kept += size(&dir.join(JOBS)) + size(&dir.join(KEPT));
             for (space, folders) in [
-                (&mut self.blobs, &[dir.join(BLOBS), dir.join(HASHES)][..]),
+                (&mut self.blobs, &[dir.join(BLOBS), dir.join(HASHES), dir.join(LOGS)][..]),
                 (&mut self.uploads, &[dir.join(HTTP).join(UPLOADS)]),
                 (&mut self.compiled, &[dir.join(COMPILED)]),
             ] {

@@ -82,6 +82,8 @@ pub struct Demands {
     pub serves: Option<JobId>,
     /// True if the limit on the outputs is only the default, which is for strangers and for releases.
     pub is_unbounded: bool,
+    /// True if the limit on memory is only the default, which in a private swarm is a first guess.
+    pub grows: bool,
 }
 
 /// What a draft knows about its job, and has not written to its folder yet. Clients send it to their
@@ -399,6 +401,7 @@ impl Draft {
         write(super::runs::WRONG_BELOW, demands.wrong_below.as_ref().map(encode))?;
         write(super::runs::SERVES, demands.serves.as_ref().map(encode))?;
         write(super::runs::UNBOUNDED, demands.is_unbounded.then(Vec::new))?;
+        write(super::runs::GROWS, demands.grows.then(Vec::new))?;
         self.pages.flush()?;
         for entry in fs::read_dir(self.dir.path())? {
             sync(&entry?.path())?;
@@ -451,6 +454,29 @@ pub impl Draft {
         self.contents.bytes += len + bytes;
         self.page.trees.push(TreeRef { tree, blobs: blobs.len() as u16, bytes });
         Ok(())
+    }
+
+    /// Removes all chunks but one. Fails with [`io::ErrorKind::NotFound`] if there is no such chunk.
+    fn keep_only(&mut self, chunk: usize) -> io::Result<()> {
+        let (pages, count) = (self.pages()?, self.chunks() as usize);
+        let (number, at) = (chunk / bounds::PAGE_CHUNKS, chunk % bounds::PAGE_CHUNKS);
+        let mut page = vec![
+            0;
+            pages.get(number).filter(|_| chunk < count).ok_or(io::ErrorKind::NotFound)?.len
+                as usize
+        ];
+        self.pages.flush()?;
+        let file = self.pages.get_mut();
+        file.read_exact_at(&mut page, pages[..number].iter().map(|page| page.len).sum())?;
+        file.set_len(0).and_then(|()| file.rewind())?;
+        let TablePage { inputs, trees } = TablePage::decode(&page).map_err(io::Error::other)?;
+        let Contents { page_refs, chunks, bytes, positions, names, .. } = &mut self.contents;
+        let position = positions.len() / count;
+        *positions = positions[chunk * position..][..position].to_vec();
+        *names = names.split_inclusive(|byte| *byte == 0).nth(chunk).unwrap_or_default().to_vec();
+        (*page_refs, *chunks, *bytes) = (Vec::new(), 0, 0);
+        self.page.trees.extend(trees.into_iter().nth(at));
+        self.add(inputs[at].clone())
     }
 
     /// True if a blob of the job is too long for the releases.

@@ -13,7 +13,8 @@ use essaim_jobs::{JobId, Keypair};
 use essaim_os::place::{self, Kind};
 
 use super::layout::{
-    self, AUTHOR_KEY, BLOBS, CONTROL, HASHES, HTTP, JOBS, LOCK, NAMES, PAST, PEERS, STORE, TURN,
+    self, AUTHOR_KEY, BLOBS, CONTROL, HASHES, HTTP, JOBS, LOCK, LOGS, NAMES, PAST, PEERS, STORE,
+    TURN,
 };
 use super::lock::{Holder, Lock};
 use super::{Repair, Store, StoreError, database_file, is_full, migration, repair, result_cache};
@@ -431,7 +432,7 @@ fn is_only_home(dir: &Path) -> bool {
 /// Returns a file or folder in `dir` that a node would overwrite, although `dir` is no home yet. A
 /// node deletes whatever it does not know in its folders.
 fn foreign(dir: &Path) -> Option<PathBuf> {
-    let names = [JOBS, BLOBS, HASHES, PAST, CONTROL, HTTP];
+    let names = [JOBS, BLOBS, HASHES, LOGS, PAST, CONTROL, HTTP];
     let found = names.iter().map(|name| dir.join(name)).find(|path| path.exists())?;
     // Another process may be creating the home at this moment. It creates the lock first.
     let is_home = dir.join(LOCK).exists() || dir.join(STORE).exists();

@@ -18,6 +18,8 @@ pub(super) const KEPT: &str = "kept";
 pub(super) const BLOBS: &str = "blobs";
 /// Name of the folder with the hashes of the user's heavy files, and with the record of their holders.
 pub(super) const HASHES: &str = "hashes";
+/// Name of the folder with the logs of failed chunks, in one file per job.
+pub(super) const LOGS: &str = "logs";
 pub(super) const PAST: &str = "past";
 pub(super) const CONTROL: &str = "control";
 pub(super) const PEERS: &str = "peers";
@@ -44,7 +46,7 @@ pub(super) const SLURM: &str = "slurm";
 /// Name of the file with the work that the node has done.
 pub(super) const HISTORY: &str = "history";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 22] = [
+pub(super) const NAMES: [&str; 23] = [
     STORE,
     LOCK,
     TURN,
@@ -52,6 +54,7 @@ pub(super) const NAMES: [&str; 22] = [
     KEPT,
     BLOBS,
     HASHES,
+    LOGS,
     PAST,
     CONTROL,
     PEERS,

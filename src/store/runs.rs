@@ -36,6 +36,8 @@ pub(super) const WRONG_BELOW: &str = "wrong-below";
 pub(super) const SERVES: &str = "serves";
 /// Name of the empty file that a job has if its outputs may exceed the limit in its manifest.
 pub(super) const UNBOUNDED: &str = "unbounded";
+/// Name of the empty file that a job has if its chunks may exceed the memory limit in its manifest.
+pub(super) const GROWS: &str = "grows";
 /// Beginning of the name of a file with the outputs of a chunk's parts. The index of the chunk follows.
 pub(super) const PARTS: &str = "parts-";
 /// Name of the file with the encoded [`Tabs`].
@@ -209,6 +211,11 @@ pub impl Runs {
     /// True if the job's user has set no limit on its outputs. Reads the disk.
     fn is_unbounded(&self) -> bool {
         self.dir.as_ref().is_some_and(|dir| dir.join(UNBOUNDED).exists())
+    }
+
+    /// True if the job's user has set no limit on the memory of its chunks. Reads the disk.
+    fn grows(&self) -> bool {
+        self.dir.as_ref().is_some_and(|dir| dir.join(GROWS).exists())
     }
 
     /// Stores the evidence that the job has earned. An error is only logged.

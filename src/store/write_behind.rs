@@ -13,7 +13,7 @@ pub(super) fn write_behind(file: File, at: u64, len: u64) {
     static REQUESTS: LazyLock<SyncSender<(File, u64, u64)>> = LazyLock::new(|| {
         let (sender, requests) = sync_channel(WAITING);
         let write = move || {
-            requests.iter().for_each(|(file, at, len)| essaim_os::file::begin_sync(&file, at, len))
+            requests.iter().for_each(|(file, at, len)| essaim_os::file::begin_sync(&file, at, len));
         };
         // Without the thread, all requests are dropped.
         let _ = std::thread::Builder::new().name("write-behind".into()).spawn(write);

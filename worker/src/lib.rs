@@ -22,6 +22,7 @@ mod linker;
 mod message;
 mod meter;
 mod module;
+mod outbox;
 mod pool;
 pub mod process;
 mod program;

@@ -49,6 +49,7 @@ impl ResourceLimiter for Hosted {
         let is_granted = limit.grow(current as u64, desired as u64, maximum)?;
         if is_granted {
             limit.trim(essaim_os::memory::return_free);
+            self.0.show_memory();
         }
         Ok(is_granted)
     }

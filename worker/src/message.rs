@@ -1,8 +1,11 @@
 //! Messages between a node and its workers. They are plain data, addressed by numbers, so that they
 //! can cross to another process.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use essaim_jobs::Role;
+use essaim_jobs::logs::Pieces;
 use essaim_wasi::{Chunk, Handle, Input, Output, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
@@ -114,6 +117,22 @@ pub enum Report {
         /// Finished percentage of the chunk's work.
         percent: u8,
     },
+    /// New bytes in the logs of a chunk. They come five times per second, and before the last report.
+    Log {
+        /// Ticket number that identifies the chunk.
+        ticket: u64,
+        /// New bytes of the chunk's streams.
+        pieces: Pieces,
+        /// True if earlier pieces, if there are any, belong to another run of the chunk.
+        is_first: bool,
+    },
+    /// A chunk whose memory may grow ([`ProgramSpec::first_memory`]) has outgrown what it has asked for before.
+    Needs {
+        /// Ticket number that identifies the chunk.
+        ticket: u64,
+        /// Memory to be booked for the chunk, in bytes.
+        bytes: u64,
+    },
     /// Part of an output that is too long for one message. `Finished` brings the last part. If a part
     /// begins at 0 again, or the chunk fails, the earlier parts are void.
     Part {
@@ -170,7 +189,22 @@ pub enum Report {
     },
 }
 
+/// Time between two reports with the logs of a running chunk.
+pub(crate) const LOG_EVERY: Duration = Duration::from_millis(200);
+
 impl Report {
+    /// Returns the report with new pieces of a chunk's logs, if there are any.
+    pub(crate) fn log(ticket: u64, (pieces, is_first): (Pieces, bool)) -> Option<Report> {
+        (!pieces.0.is_empty()).then_some(Report::Log { ticket, pieces, is_first })
+    }
+
+    /// Returns the request for more memory if a chunk has `used` more than it has `asked` for, and raises that.
+    pub(crate) fn needs(ticket: u64, used: u64, asked: &mut Option<u64>) -> Option<Report> {
+        let bytes = asked.as_mut().filter(|asked| used > **asked)?;
+        *bytes = used.saturating_add(used / 4);
+        Some(Report::Needs { ticket, bytes: *bytes })
+    }
+
     /// Returns the last report about a chunk. An output comes with the fuel that it took.
     pub(crate) fn last(
         ticket: u64,

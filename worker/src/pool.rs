@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use essaim_jobs::Role;
-use essaim_wasi::{Chunk, Disk, Input, ProgramSpec, Progress, StopFlag, with_values};
+use essaim_wasi::{Chunk, Disk, Input, ProgramSpec, StopFlag, with_values};
 
 use crate::admission::Lanes;
 use crate::engine::{Engine, Mode};
@@ -22,6 +22,7 @@ use crate::limits::OnTurn;
 use crate::message::{Compilation, ProgramId, Report, Request};
 use crate::meter::Meter;
 use crate::module::PROGRAM_BYTES;
+use crate::outbox::Outbox;
 use crate::program::{Hooks, Program};
 use crate::stack::THREAD_STACK_BYTES;
 
@@ -296,9 +297,9 @@ impl Shared {
     /// Queues chunks of a loaded program, and wakes idle threads to run them.
     fn enqueue(self: &Arc<Self>, queue: &mut Queue, program: Program, held: Held) {
         let work = Arc::new(Work { program, spec: held.spec, role: held.role });
-        // A chunk gets at most this machine's limit.
-        let bytes = work.spec.limits.memory_bytes.min(work.program.host_memory_bytes());
         for chunk in held.chunks {
+            // A chunk gets at most this machine's limit.
+            let bytes = work.spec.memory_of(&chunk).min(work.program.host_memory_bytes());
             queue.ready.push((), bytes, Item { work: work.clone(), chunk });
         }
         let wanted = queue.ready.len().min(self.stops.len() - queue.active);
@@ -442,12 +443,8 @@ impl Shared {
         let Some(me) = rayon::current_thread_index() else {
             return;
         };
-        let outbox = Arc::new(Outbox {
-            shared: self.clone(),
-            pending: Mutex::default(),
-            sending: Mutex::default(),
-            progress: Progress::default(),
-        });
+        let shared = Arc::clone(&self);
+        let outbox = Arc::new(Outbox::new(move |reports| (shared.report)(reports)));
         let on_turn: OnTurn = {
             let outbox = outbox.clone();
             Arc::new(move || outbox.turn())
@@ -456,7 +453,7 @@ impl Shared {
         let mut sent = meter.read_at();
         while let Some(Item { work, chunk }) = self.next(me) {
             let (ticket, stop) = (chunk.ticket, &self.stops[me]);
-            outbox.begin(ticket);
+            outbox.begin(ticket, work.spec.first_memory);
             let parts = Arc::clone(&outbox);
             let hooks = Hooks {
                 on_turn: Some(on_turn.clone()),
@@ -500,87 +497,6 @@ impl Shared {
             self.threads.spawn(move || shared.drain());
         }
         item
-    }
-}
-
-/// Unsent reports of one thread in the pool.
-struct Outbox {
-    shared: Arc<Shared>,
-    pending: Mutex<Pending>,
-    /// Lock of the thread that is sending reports, which must keep their order.
-    sending: Mutex<()>,
-    /// Progress of the thread's running chunk.
-    progress: Progress,
-}
-
-#[derive(Default)]
-struct Pending {
-    reports: Vec<Report>,
-    /// Ticket number of a running chunk whose start has not been reported yet. The bool is true if
-    /// the epoch has ticked since the start.
-    unannounced: Option<(u64, bool)>,
-    /// Ticket number of the running chunk.
-    running: Option<u64>,
-}
-
-impl Outbox {
-    fn pending(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn begin(&self, ticket: u64) {
-        // A progress report of the last chunk may not have been read.
-        self.progress.take();
-        let mut pending = self.pending();
-        (pending.unannounced, pending.running) = (Some((ticket, false)), Some(ticket));
-    }
-
-    /// Queues the final report of a chunk, and returns the number of unsent reports.
-    fn end(&self, report: Report) -> usize {
-        let mut pending = self.pending();
-        (pending.unannounced, pending.running) = (None, None);
-        pending.reports.push(report);
-        pending.reports.len()
-    }
-
-    /// Sends the pending reports while a chunk runs. Called at each tick of the engine's timer.
-    fn turn(&self) {
-        let mut pending = self.pending();
-        // The first tick may follow the start immediately: only the second shows that the chunk is
-        // longer than one tick.
-        match pending.unannounced.take() {
-            Some((ticket, true)) => pending.reports.push(Report::Started { ticket }),
-            unannounced => pending.unannounced = unannounced.map(|(ticket, _)| (ticket, true)),
-        }
-        if let Some(ticket) = pending.running.filter(|_| pending.unannounced.is_none()) {
-            pending
-                .reports
-                .extend(self.progress.take().map(|percent| Report::Progress { ticket, percent }));
-        }
-        drop(pending);
-        // The timer serves all threads, and does not wait for one of them.
-        if let Ok(_sending) = self.sending.try_lock() {
-            self.flush();
-        }
-    }
-
-    /// Sends a part of an output at once.
-    fn pass(&self, part: Report) {
-        let _sending = self.sending.lock();
-        self.pending().reports.push(part);
-        self.flush();
-    }
-
-    fn send(&self) {
-        let _sending = self.sending.lock();
-        self.flush();
-    }
-
-    fn flush(&self) {
-        let reports = std::mem::take(&mut self.pending().reports);
-        if !reports.is_empty() {
-            (self.shared.report)(reports);
-        }
     }
 }
 

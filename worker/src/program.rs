@@ -175,7 +175,7 @@ impl Program {
         stop: &StopFlag,
         Hooks { on_turn, progress, drain, disk }: Hooks,
     ) -> Result<Gave, Failure> {
-        let (Chunk { chunk, file, input, tree, ticket: _ }, mut job) = (chunk, Cow::Borrowed(job));
+        let (Chunk { chunk, file, input, tree, .. }, mut job) = (chunk, Cow::Borrowed(job));
         let mut given = Given::of_chunk(&tree, &mut job)?;
         given.extend(file.map(|name| Given::file(&name, input.clone())));
         let sink = Sink::Output(Collector::new(job.limits.output_bytes, drain));

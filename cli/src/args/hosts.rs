@@ -13,7 +13,7 @@ use crate::fail::Fail;
 const HOSTS: &str = "Machines that you can log in to";
 
 /// Hosts that work for a command.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Default, Clone, Args)]
 pub struct SshArgs {
     /// Also use the cores of HOSTS, such as n1,ada@n2, through ssh
     ///

@@ -45,8 +45,8 @@ const OF_PARALLEL: &[(&[&str], &str)] = &[
     (&["--skip-first-line"], "--header 1 takes the first line for the heading"),
     (&["--tagstring", "--ctag"], "--tag begins each line of the output with the value"),
     (
-        &["-u", "--ungroup", "--group", "--line-buffer", "--linebuffer", "--lb"],
-        "--unordered prints each output as soon as it arrives; outputs are never mixed",
+        &["-u", "--ungroup", "--group"],
+        "--unordered prints each output as soon as it arrives, and --line-buffer each line",
     ),
     (&["--files", "--output-as-files"], "--results DIR writes each output to a file of its own"),
     (

@@ -118,6 +118,7 @@ pub enum Command {
     Pair(Pair),
     Swarm(SwarmKeys),
     Explain(Explain),
+    Logs(Logs),
     /// Check this machine for problems, and suggest solutions
     ///
     /// The command checks the keys, disk, network, sandbox, limits and clock of this machine.
@@ -266,7 +267,13 @@ pub struct Join {
     pub sandbox: Option<SandboxArg>,
     #[command(flatten)]
     pub native: NativeArgs,
-    /// Offer this machine to native jobs that have `--needs TAG`, such as gpu (can be repeated)
+    /// Offer all GPUs, or those with these indices or UUIDs, to native jobs that have --gpus
+    ///
+    /// All GPUs are those of NVIDIA or AMD that essaim can open, within CUDA_VISIBLE_DEVICES if that is set.
+    #[arg(long, value_name = "GPU,…", num_args = 0..=1, require_equals = true, value_delimiter = ',', help_heading = NATIVE)]
+    #[arg(hide_short_help = true)]
+    pub gpus: Option<Vec<String>>,
+    /// Offer this machine to native jobs that have `--needs TAG`, such as ssd (can be repeated)
     #[arg(long = "tag", value_name = "TAG", value_parser = tags, help_heading = NATIVE)]
     #[arg(hide_short_help = true)]
     pub tags: Vec<Tags>,
@@ -490,6 +497,24 @@ pub struct Explain {
     /// Explain only what happened to chunk number CHUNK of the input, counted from 0
     #[arg(value_name = "CHUNK")]
     pub chunk: Option<u32>,
+}
+
+/// Print what the running and the failed chunks of a job have written.
+///
+/// The command shows the last 256 KiB of standard output, of standard error and of each file of
+/// --log, from whichever machine runs the chunk. Those of the last 32 failures stay after the job.
+/// Logs are no results: nobody checks them, and a line says if a part is left out.
+#[derive(Debug, Args)]
+pub struct Logs {
+    /// Identifier of the job, or at least its first four digits [default: the latest job]
+    #[arg(value_name = "JOB")]
+    pub job: Option<String>,
+    /// Print only the logs of chunk number CHUNK of the input, counted from 0
+    #[arg(value_name = "CHUNK")]
+    pub chunk: Option<u32>,
+    /// Go on printing new lines until the job or the chunk has ended
+    #[arg(long, short)]
+    pub follow: bool,
 }
 
 /// List the machines that lend their processor cores.

@@ -62,7 +62,7 @@ impl NativeArgs {
     pub fn terms(&self) -> Terms {
         let (read, write) = (self.allow_read.clone(), self.allow_write.clone());
         let (has_network, is_unconfined) = (self.allow_network, self.allow_all);
-        let allowance = Allowance { read, write, has_network, is_unconfined };
+        let allowance = Allowance { read, write, has_network, is_unconfined, gpus: None };
         Terms { allowance, scratch: self.scratch.clone(), ..Terms::default() }
     }
 

@@ -40,7 +40,7 @@ const MORE_EXAMPLES: &str = "
 /// Help of the option `--native`.
 const NATIVE: &str = "Run a command of the system, such as ffmpeg, not WebAssembly";
 const MORE_NATIVE: &str = "\
-A name is looked up on each machine. A path to an executable or a script is sent to machines with \
+A name is looked up on each machine, unless its software is sent (see --with). A path to an executable or a script is sent to machines with \
 the same system and processor. No shell reads the arguments. The job uses this machine, the hosts \
 of -S, and those machines of a private swarm that run `essaim join --native`.
 
@@ -70,6 +70,7 @@ the input file.
   {//}  the folder                       photos
   {/.}  the file name without extension  bee.tar
   {#}   the number of the value          1
+  {%}   the slot of a native chunk       1, unless another one there has that
 If there are several values, {1} is the first and {2/} the file name of the
 second, for example. An argument with {} is repeated for each value. For a {}
 that is not to be replaced, write \\{}.
@@ -164,6 +165,13 @@ pub struct Run {
     pub program_options: ProgramArgs,
     #[command(flatten)]
     pub out: Out,
+    /// Print the lines of running chunks as they come, although they are not final
+    ///
+    /// Lines of different chunks are then mixed. If a chunk runs again and prints something else, essaim
+    /// warns, and prints its whole output. Lines of standard error go to standard error. With -k, -o, --results, a
+    /// table or a fold, only these come early. If results are checked, only this machine's lines do.
+    #[arg(long, aliases = ["lb", "linebuffer"], help_heading = "Output", conflicts_with = "detach")]
+    pub line_buffer: bool,
     /// Combine all outputs into one result, on this machine (`here`) or on all machines (`tree`)
     ///
     /// This needs a program with a `reduce` or `combine` function. Such a program combines its
@@ -188,6 +196,11 @@ pub struct Run {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(0..=1024))]
     #[arg(help_heading = NATIVE_HEADING)]
     pub cores: Option<u16>,
+    /// Run only chunk number CHUNK, on this machine, and keep its folder
+    ///
+    /// The chunk's output is printed, and no file here is changed. `essaim explain` prints such a command.
+    #[arg(long, value_name = "CHUNK", help_heading = NATIVE_HEADING, hide_short_help = true)]
+    pub repeat: Option<u32>,
     #[command(flatten)]
     pub http: HttpArgs,
     #[command(flatten)]

@@ -1,6 +1,7 @@
 //! `essaim explain`: prints why a job is waiting or has failed, and what to do.
 
 mod diagnosis;
+mod more;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
 
+use self::more::More;
 use super::args::Explain;
 use super::console::{Console, print};
 use super::fail::Fail;
@@ -62,6 +64,8 @@ struct Report {
     progress: String,
     /// Reasons why the job is waiting or has failed, starting with the most direct one.
     findings: Vec<Finding>,
+    /// Commands that show more of a failed chunk.
+    more: Option<More>,
 }
 
 /// Prints why a job is waiting or has failed. Without the name of a job, reports on each unfinished
@@ -95,7 +99,7 @@ pub async fn explain(
 }
 
 /// Returns the error for an unknown job.
-fn nothing_known(job: Option<&str>) -> Fail {
+pub fn nothing_known(job: Option<&str>) -> Fail {
     let status = "`essaim status` prints the state of a node that lends this machine's cores";
     match job {
         Some(job) => Fail::new(
@@ -130,7 +134,16 @@ impl Report {
         let (job, state) = (&record.summary, record.state());
         let progress = counts(job.chunks.into(), job.sealed.into(), job.failed.into(), "here");
         let (name, progress) = (printable_line(&job.name), format!("{progress}, {}", state.name()));
-        Report { job: job.job.to_string(), name, state, result: None, progress, findings }
+        let command = record.outcome.as_ref().and_then(|it| it.command.as_deref());
+        Report {
+            job: job.job.to_string(),
+            name,
+            state,
+            result: None,
+            progress,
+            more: More::of(&record.home, job.job, command, &findings),
+            findings,
+        }
     }
 
     /// Formats the report as several lines of text. A hint for several findings follows the first.
@@ -148,7 +161,7 @@ impl Report {
             text = Diagnostic::new(text, new).indented(4);
             hints.push(hint);
         }
-        text
+        text + &self.more.as_ref().map(More::text).unwrap_or_default()
     }
 
     /// Formats the report as lines of JSON, one per reason.
@@ -159,6 +172,10 @@ impl Report {
             fields["name"] = self.name.as_str().into();
             fields["state"] = self.state.name().into();
             fields["result"] = self.result.into();
+            if let Some(more) = self.more.as_ref().filter(|more| Some(more.chunk) == finding.chunk)
+            {
+                fields["repeat"] = more.repeat.as_deref().into();
+            }
             fields.to_string()
         });
         lines.collect()
@@ -193,6 +210,8 @@ fn of_ended(home: &Path, outcome: &JobOutcome, chunk: Option<u32>) -> Result<Rep
         state: State::Ended,
         result: Some(result(outcome)),
         progress: ending(outcome),
+        more: JobId::parse(&outcome.job)
+            .and_then(|job| More::of(home, job, outcome.command.as_deref(), &findings)),
         findings: findings.into_iter().map(complete).collect(),
     })
 }

@@ -216,7 +216,7 @@ impl Server {
     async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {
         if let (true, Some(node), Some(native)) = (self.is_alone, self.service.node(), &job.native)
         {
-            crate::native::check_alone(node, &native.described())?;
+            crate::native::check_alone(node, &native.described(), 0)?;
         }
         let rule = if job.keep { Continuing::Never } else { Continuing::Transient };
         let work = block_in_place(|| self.files.submission(&self.service.home(), job, &inputs))?;

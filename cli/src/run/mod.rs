@@ -38,14 +38,19 @@ pub async fn run(
     corrected: impl Fn(Fail) -> Fail,
     on_start: Option<impl AsyncFnOnce(&Service) -> Result<(), Fail>>,
 ) -> Result<(), Fail> {
+    let (gpus, is_repeated) = (run.more.gpus, run.more.repeated.is_some());
     let invocation = Invocation::of(run, console.reporter()).map_err(&corrected)?;
     let built = while_building(&invocation.program.clone(), invocation.build()).await;
     let invocation = built.map_err(corrected)?;
     let RunOptions { command, dry_run, detach, copies, limits, .. } = invocation.options.clone();
     let earlier = earlier::home(options, &command);
     // A detached job must survive this machine, and the copies of a chunk need several nodes.
-    let may_share =
-        earlier.is_none() && on_start.is_none() && !detach && copies == 1 && hosts.is_empty();
+    let may_share = earlier.is_none()
+        && on_start.is_none()
+        && !detach
+        && copies == 1
+        && hosts.is_empty()
+        && !is_repeated;
     let running = match may_share {
         true => options.running_for_jobs(console, machine, limits.memory_bytes).await,
         false => None,
@@ -69,8 +74,10 @@ pub async fn run(
             let service = options.embed(console, home, machine).await?;
             if let (true, Some(node), Some(native)) = (is_alone, service.node(), &invocation.native)
             {
-                crate::native::check_alone(node, native)?;
-                crate::native::report_alone(console);
+                crate::native::check_alone(node, native, gpus)?;
+                if !is_repeated {
+                    crate::native::report_alone(console);
+                }
             }
             (service, kept)
         }

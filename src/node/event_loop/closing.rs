@@ -72,6 +72,7 @@ impl EventLoop {
         if reason.is_some() {
             self.ends.remember_end(job, statement, keep_time(&state.manifest.options));
         }
+        self.logs.on_close(&self.ctx, job, state.author.is_some()).await;
         let segment = state.segment().filter(|_| state.is_of_user());
         let JobState { author, member, manifest, traffic, .. } = state;
         if let Some(mut author) = author {

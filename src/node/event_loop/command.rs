@@ -13,6 +13,7 @@ use tracing::Instrument;
 use super::{EventLoop, spans};
 use crate::authoring::job_handle::OpenJob;
 use crate::job::AuthorSide;
+use crate::log_book::{Excerpt, LogReader};
 use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::Finding;
 use crate::observing::snapshot::Snapshot;
@@ -41,6 +42,8 @@ pub enum Command {
     Diagnose(JobId, Option<u32>, oneshot::Sender<Option<(Vec<Finding>, Segment)>>),
     /// Asks for the bottleneck of a job.
     Bottleneck(JobId, oneshot::Sender<Option<Bottleneck>>),
+    /// Reads the logs of a job. The answer is none if the node has nothing of the job.
+    Logs(LogReader, oneshot::Sender<Option<(Vec<Excerpt>, LogReader)>>),
     /// Offers later jobs to the given peers alone.
     OnlyWith(HashSet<NodeId>),
     /// Ends a job on all its members, using a statement signed by the author. Reports the number of
@@ -80,6 +83,9 @@ impl EventLoop {
             }
             Command::Bottleneck(job, reply) => {
                 answer(reply, self.diagnoses.bottleneck(&self.ctx, self.cores.own(&self.ctx), job));
+            }
+            Command::Logs(mut reader, reply) => {
+                answer(reply, self.logs.read(&self.ctx, &mut reader).map(|read| (read, reader)));
             }
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => {

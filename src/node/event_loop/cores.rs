@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 
 use coordinator_free::io::Input;
+use essaim_base::description::Description;
+use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::{AuthorId, JobId};
 use essaim_worker::Workers;
 use tokio::sync::watch;
@@ -109,10 +111,15 @@ impl Cores {
 
 fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {
     let cores = if state.author.is_some() { lent.max(claimed) } else { lent };
+    let Description { native, extras, .. } = &state.description;
+    let at_once = native.as_ref().map_or(u16::MAX, |native| (cores / native.cores).max(1));
+    let gpus = ctx.node.native.as_ref().map_or(0, |host| host.gpus().len() as u16);
     let at_once =
-        state.description.native.as_ref().map_or(u16::MAX, |native| (cores / native.cores).max(1));
+        at_once.min((gpus * WHOLE_GPU).checked_div(extras.gpus).unwrap_or(u16::MAX).max(1));
     let load = state.member.load();
-    let limit = state.manifest.options.limits.memory_bytes;
+    // If each chunk has a limit of its own, only the worker knows how many fit.
+    let limit =
+        if extras.memory.is_some() { 0 } else { state.manifest.options.limits.memory_bytes };
     Need {
         author: state.payer(),
         chunks: load.running + load.queued.saturating_sub(load.blocked),

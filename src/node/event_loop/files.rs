@@ -1,4 +1,4 @@
-//! Facts about the files of a job that its manifest lacks: the limit that its outputs really have, the
+//! Facts about the files of a job that its manifest lacks: the limits that its outputs and its memory really have, the
 //! size of its inputs, and the nodes that hold them.
 //!
 //! A job without a limit of its user has the default one in its manifest, so that the releases can work
@@ -11,7 +11,7 @@ use essaim_base::blob::HEAVY_BYTES;
 use essaim_jobs::{BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, NodeId, bounds};
 use essaim_net::HandleExt;
 use essaim_store::{BlobsExt, InputsExt};
-use essaim_worker::{ProgramSpec, Request};
+use essaim_worker::{ProgramSpec, Request, Workers};
 use tokio::time::Instant;
 
 use super::context::Context;
@@ -25,12 +25,21 @@ use crate::write_to_disk;
 /// Maximum number of the members of a job that are remembered as told.
 const INFORMED: usize = 4_096;
 
-/// Gives the chunks of a job the room that this node's swarm allows.
-pub(super) fn widen(ctx: &Context, spec: &mut ProgramSpec, is_unbounded: bool) {
+/// Gives the chunks of a job the room that this node's swarm allows, if its limits on outputs or memory are only defaults.
+pub(super) fn widen(ctx: &Context, spec: &mut ProgramSpec, (is_unbounded, grows): (bool, bool)) {
     if ctx.node.net.swarm().is_private() {
         let most = &mut spec.limits.output_bytes;
         *most = if is_unbounded { bounds::FILE_BYTES } else { *most };
         spec.has_disk = *most > bounds::BLOB_BYTES && spec.native.is_none();
+        // Only the supervisor of sandbox processes can book more memory for a running chunk.
+        if grows && spec.first_memory.is_none() && matches!(*ctx.node.pool, Workers::Processes(_)) {
+            let most = if spec.native.is_some() {
+                bounds::NATIVE_MEMORY_BYTES
+            } else {
+                bounds::CHUNK_MEMORY_BYTES
+            };
+            spec.first_memory = Some(std::mem::replace(&mut spec.limits.memory_bytes, most));
+        }
     }
 }
 
@@ -38,16 +47,18 @@ pub(super) fn widen(ctx: &Context, spec: &mut ProgramSpec, is_unbounded: bool) {
 /// message precedes the answer to the member's own.
 pub(super) fn inform(ctx: &mut Context, job: JobId, member: NodeId) {
     let Some(state) = ctx.jobs.get_mut(&job) else { return };
-    let is_unbounded = state.spec.limits != state.manifest.options.limits;
     let Some(author) = &mut state.author else { return };
-    let (input_bytes, told) = (author.input_bytes, &mut author.informed);
+    let (input_bytes, (is_unbounded, grows), told) =
+        (author.input_bytes, author.defaults, &mut author.informed);
+    let is_wider = (is_unbounded || grows) && ctx.node.net.swarm().is_private();
     let is_told = told.get(&member).is_some_and(|at| at.elapsed() < TUNING.repeat_notice_after);
-    if !is_told && (is_unbounded || input_bytes >= HEAVY_BYTES) {
+    if !is_told && (is_wider || input_bytes >= HEAVY_BYTES) {
         if told.len() >= INFORMED {
             told.clear();
         }
         told.insert(member, Instant::now());
-        ctx.node.post_bytes(member, Added::Files { job, is_unbounded, input_bytes }.encode());
+        ctx.node
+            .post_bytes(member, Added::Files { job, is_unbounded, input_bytes, grows }.encode());
     }
 }
 
@@ -63,12 +74,12 @@ pub(super) fn on_facts(
     ctx: &mut Context,
     from: NodeId,
     job: JobId,
-    is_unbounded: bool,
+    defaults: (bool, bool),
     input_bytes: u64,
 ) {
     let Some(state) = ctx.jobs.get(&job).filter(|it| it.author_node == Some(from)) else { return };
     let mut spec = state.spec.clone();
-    widen(ctx, &mut spec, is_unbounded);
+    widen(ctx, &mut spec, defaults);
     let Some(state) = ctx.jobs.get_mut(&job) else { return };
     state.member.set_input_bytes(input_bytes);
     if std::mem::replace(&mut state.spec, spec.clone()).limits != spec.limits {

@@ -73,8 +73,18 @@ impl EventLoop {
             Some(Added::Fellows { job, fellows }) => {
                 return fellows::on_fellows(&self.ctx, from, job, fellows).await;
             }
-            Some(Added::Files { job, is_unbounded, input_bytes }) => {
-                return files::on_facts(&mut self.ctx, from, job, is_unbounded, input_bytes);
+            Some(Added::Files { job, is_unbounded, input_bytes, grows }) => {
+                return files::on_facts(
+                    &mut self.ctx,
+                    from,
+                    job,
+                    (is_unbounded, grows),
+                    input_bytes,
+                );
+            }
+            Some(Added::Watch { job }) => return self.logs.on_watch(&self.ctx, from, job),
+            Some(Added::Logs { job, excerpts }) => {
+                return self.logs.on_excerpts(&self.ctx, from, job, &excerpts);
             }
             None => {}
         }
@@ -160,7 +170,18 @@ impl EventLoop {
                 self.tabs.on_finished(&mut self.ctx, number, results, cpu_micros);
                 self.status.on_finished(results);
                 self.work.add(&self.ctx, number, results.len(), cpu_micros);
+                if let Some(job) = self.ctx.jobs.by_number(number) {
+                    let ends = results
+                        .iter()
+                        .map(|(chunk, leaf)| (*chunk, matches!(leaf, Leaf::Failed(_))));
+                    self.logs.on_ended(&self.ctx, job, ends);
+                }
                 outputs::on_finished(&mut self.ctx, number, finished);
+            }
+            PoolEvent::Logged { number, chunk, pieces, is_first } => {
+                if let Some(job) = self.ctx.jobs.by_number(number) {
+                    self.logs.on_pieces(&self.ctx, job, chunk, pieces, is_first);
+                }
             }
             PoolEvent::LostFiles { number } => {
                 if let Some(job) = self.ctx.jobs.by_number(number)

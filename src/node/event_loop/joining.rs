@@ -16,7 +16,7 @@ use super::{EventLoop, absent_author};
 use crate::lending::admission::{lacking_ability, native_refusal};
 use crate::observing::diagnosis::Cause;
 use crate::observing::diagnosis::standby::StandbyNotice;
-use crate::running::assets::{Assets, program_of};
+use crate::running::assets::{Assets, program_of, unpacked};
 use crate::running::source::{Holders, Lack, Source};
 use crate::since_1970;
 use crate::tuning::TUNING;
@@ -64,12 +64,8 @@ impl EventLoop {
         }
         let manifest = announcement.manifest();
         // The author learns at once which of its machines lack something.
-        let native = native_refusal(
-            self.ctx.node.native.as_deref(),
-            manifest.native().as_ref(),
-            self.ctx.node.cpus,
-            false,
-        );
+        let native =
+            native_refusal(self.ctx.node.native.as_deref(), manifest, self.ctx.node.cpus, false);
         if native.is_none() && !is_invited(&self.ctx, &announcement).await {
             return;
         }
@@ -201,7 +197,10 @@ async fn is_invited(ctx: &Context, announcement: &VerifiedAnnouncement) -> bool 
     let (program, data) = (manifest.program.len, data.fold(0, u64::saturating_add));
     let joining = if manifest.is_native() {
         let is_here = |blob: &&BlobRef| ctx.node.blobs.cache().has_for(manifest.author, **blob);
-        let all = manifest.data.iter().map(|mount| &mount.blob).chain([&manifest.program]);
+        let unpacked = unpacked(manifest, ctx.node.native.as_deref(), false);
+        let all =
+            manifest.data.iter().map(|mount| &mount.blob).filter(|blob| !unpacked.contains(blob));
+        let all = all.chain([&manifest.program]);
         joining_time(0, all.filter(|blob| !is_here(blob)).map(|blob| blob.len).sum())
     } else if ctx.node.pool.is_compiled(program_of(manifest, None)) {
         // The earlier job has probably had the same data.
@@ -248,13 +247,14 @@ fn join(
     let (blobs, net) = (Arc::clone(&ctx.node.blobs), ctx.node.net.clone());
     let payer = Some(announcement.manifest().author);
     let source = Source { blobs, net, holders, shared: true, payer };
-    let program = programs.recent(announcement.manifest().program);
+    let (program, host) =
+        (programs.recent(announcement.manifest().program), ctx.node.native.clone());
     ctx.tasks.spawn_event(async move {
         if let Some(author) = author {
             source.net.add_address(author, addresses).await;
         }
         let assets = tokio::select! {
-            assets = Assets::fetch(&source, announcement.manifest(), program) => assets,
+            assets = Assets::fetch(&source, announcement.manifest(), program, host) => assets,
             () = source.ended() => return None,
         };
         Some(TaskEvent::Fetched { announcement: Box::new(announcement), assets })

@@ -18,6 +18,7 @@
 //! | [`WorkLog`] | the work that this node has done, by day, author and program |
 //! | [`Cores`] | the lent and the claimed cores, and the authors' weights |
 //! | [`Standby`] | the reasons that keep this node from working, and who knows them |
+//! | [`Logs`] | the logs of chunks, and who reads them |
 //! | [`Tabs`] | the browsers that work for this node, and their chunks |
 //! | [`StatusBoard`], [`Diagnoses`] | counters, problems and bottlenecks |
 
@@ -36,6 +37,7 @@ mod history;
 mod incoming;
 mod joining;
 mod kept;
+mod logs;
 mod opening;
 mod outputs;
 mod programs;
@@ -65,6 +67,7 @@ use essaim_net::{self as net, Events, Topic};
 use essaim_store::Blobs;
 use essaim_worker::{EngineError, Sandbox, Workers};
 use history::WorkLog;
+use logs::Logs;
 use programs::Programs;
 use restoring::DormantJobs;
 use search::Search;
@@ -128,6 +131,7 @@ pub struct EventLoop {
     standby: Standby,
     status: StatusBoard,
     diagnoses: Diagnoses,
+    logs: Logs,
     tabs: Tabs,
     /// Queue of events that concern tabs.
     tab_events: mpsc::Receiver<TabEvent>,
@@ -221,6 +225,7 @@ impl EventLoop {
             standby: Standby::new(lent, is_crowded, disk.clone()),
             status: StatusBoard::new(parts.status, disk, gauges),
             diagnoses: Diagnoses::default(),
+            logs: Logs::default(),
             tabs,
             tab_events,
             payers,
@@ -338,6 +343,7 @@ impl EventLoop {
         }
         files::fail_changed(&mut self.ctx);
         kept::limit(&mut self.ctx);
+        self.logs.send_watched(&self.ctx);
         self.cores.share_threads(&mut self.ctx, &self.accounts);
         self.tabs.publish(&mut self.ctx);
         self.status.refresh(&mut self.ctx, self.cores.lent());
@@ -415,6 +421,11 @@ impl EventLoop {
                 other => {
                     if let (Output::Stop(chunks), Some(state)) = (&other, self.ctx.jobs.get(&job)) {
                         self.tabs.on_stopped(state.number, chunks);
+                        self.logs.on_ended(
+                            &self.ctx,
+                            job,
+                            chunks.iter().map(|chunk| (*chunk, false)),
+                        );
                     }
                     outputs::carry_out(&mut self.ctx, job, other);
                 }

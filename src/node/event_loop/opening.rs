@@ -144,7 +144,7 @@ impl EventLoop {
         let description = Description::of(&manifest);
         let native = description.native.as_ref();
         let refusal =
-            native_refusal(self.ctx.node.native.as_deref(), native, cores, author.is_some());
+            native_refusal(self.ctx.node.native.as_deref(), &manifest, cores, author.is_some());
         let will_run = self.ctx.node.cpus > 0 && refusal.is_none();
         let mut spec = spec_of(&manifest, description.clone(), assets.data);
         if let Some(author) = &author {
@@ -159,7 +159,7 @@ impl EventLoop {
         files::widen(
             &self.ctx,
             &mut wide,
-            author.as_ref().is_some_and(|it| it.outputs.runs().is_unbounded()),
+            author.as_ref().map(|it| it.defaults).unwrap_or_default(),
         );
         let keep = self.ctx.node.admission.keep(&manifest.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
@@ -185,7 +185,7 @@ impl EventLoop {
         let prefetch = start_prefetch(&self.ctx, number, &manifest, watching, payer);
         let mut state = JobState {
             number,
-            program: program_of(&manifest, native),
+            program: program_of(&manifest, Some(&description)),
             spec: wide,
             description,
             manifest,

@@ -220,7 +220,7 @@ async fn read_files(ctx: &Context, dormant: &mut Dormant) -> io::Result<Option<A
     };
     let (net, holders) = (ctx.node.net.clone(), watch::channel(Holders::default()).1);
     let source = Source { blobs, net, holders, shared: true, payer: Some(manifest.author) };
-    Ok(Assets::fetch(&source, &manifest, None).await.ok())
+    Ok(Assets::fetch(&source, &manifest, None, None).await.ok())
 }
 
 /// Asks peers if they are members of a job whose author is absent. The author would otherwise

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use essaim_jobs::native::Native;
+use essaim_jobs::extras::Extras;
 use essaim_jobs::{AuthorId, JobOptions, Manifest, ability};
 use essaim_worker::native::Host;
 
@@ -82,16 +82,16 @@ impl Admission {
 /// `is_own` is true for a job of the node's user.
 pub(crate) fn native_refusal(
     host: Option<&Host>,
-    native: Option<&Native>,
+    manifest: &Manifest,
     cores: u16,
     is_own: bool,
 ) -> Option<StandbyNotice> {
-    let native = native?;
+    let (native, gpus) = (manifest.native()?, Extras::of(manifest)?.gpus);
     let Some(host) = host.filter(|host| is_own || host.terms.lends) else {
         let hint = "its owner can allow native programs with `essaim join --native`";
         return Some(StandbyNotice::of(Cause::Refuses, "it runs no native programs", hint));
     };
-    host.refusal(native, cores).map(|text| StandbyNotice::new(Cause::Refuses, text))
+    host.refusal(&native, gpus, cores).map(|text| StandbyNotice::new(Cause::Refuses, text))
 }
 
 /// Returns the reason why a node refuses a job that needs an ability of a later version.

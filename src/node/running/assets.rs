@@ -7,13 +7,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
-use essaim_jobs::native::{Native, layer_of};
+use essaim_jobs::extras::Extras;
+use essaim_jobs::native::layer_of;
 use essaim_jobs::{BlobId, BlobRef, Manifest, encode};
 use essaim_store::{BlobCacheExt, CachedBlob};
-use essaim_worker::native::{Layer, has_common_data};
+use essaim_worker::native::{Host, Layer, has_common_data};
 use essaim_worker::{
     Author, DataFile, Input, Mode, PROGRAM_BYTES, ProgramId, ProgramSpec, Stretch,
 };
+use tokio::task::spawn_blocking;
 
 use super::source::{Lack, Source};
 
@@ -30,7 +32,8 @@ pub struct Assets {
 
 impl Assets {
     /// Fetches the program and the data files of a job. The data files come first, one after
-    /// another. `program` is the program, if this node has it in memory.
+    /// another. `program` is the program, if this node has it in memory. The parts of the layers that `host` has
+    /// stay without a file.
     ///
     /// # Errors
     /// Returns an error if a blob cannot be fetched or stored, or exceeds its size limit.
@@ -38,18 +41,34 @@ impl Assets {
         source: &Source,
         manifest: &Manifest,
         program: Option<Bytes>,
+        host: Option<Arc<Host>>,
     ) -> Result<Assets, Lack> {
         let missing = |text: String| Lack::Missing(text);
         let (cache, mut held) = (source.blobs.cache(), Vec::new());
+        let mut spared = BTreeSet::new();
+        if has_software(manifest) {
+            let manifest = manifest.clone();
+            spared = spawn_blocking(move || unpacked(&manifest, host.as_deref(), true))
+                .await
+                .unwrap_or_default();
+        }
         let absent = manifest
             .data
             .iter()
             .map(|it| it.blob)
-            .filter(|it| !cache.has_for(manifest.author, *it));
+            .filter(|it| !spared.contains(it) && !cache.has_for(manifest.author, *it));
         let absent: BTreeSet<BlobRef> = absent.collect();
         cache.check(source.payer, absent.iter().map(|it| it.len).sum()).map_err(Lack::Disk)?;
         let mut data = Vec::with_capacity(manifest.data.len());
         for mount in &manifest.data {
+            if spared.contains(&mount.blob) && layer_of(mount.name.as_str()).is_some() {
+                data.push(DataFile {
+                    name: mount.name.as_str().to_owned(),
+                    len: mount.blob.len,
+                    file: Default::default(),
+                });
+                continue;
+            }
             let (partial, blob) = source.download(mount.blob).await?;
             let Blob::File { file, .. } = blob else {
                 return Err(missing("its data is not in a file".into()));
@@ -82,10 +101,10 @@ impl Assets {
 }
 
 /// Returns the identifier of a job's program in the worker pool.
-pub fn program_of(manifest: &Manifest, native: Option<&Native>) -> ProgramId {
+pub fn program_of(manifest: &Manifest, description: Option<&Description>) -> ProgramId {
     let mode =
         Mode { metered: manifest.options.limits.fuel.is_some(), strict: manifest.options.strict };
-    let Some(native) = native else {
+    let Some(Description { native: Some(native), extras, .. }) = description else {
         return ProgramId { hash: manifest.program.id.0, mode };
     };
     let (mut parts, data): (Vec<_>, Vec<_>) =
@@ -96,23 +115,32 @@ pub fn program_of(manifest: &Manifest, native: Option<&Native>) -> ProgramId {
     // No WebAssembly program can have this hash.
     let hash = blake3::derive_key(
         "essaim 2026 native program v1",
-        &encode(&(manifest.program, native, parts)),
+        &encode(&(manifest.program, native, parts, &extras.software, extras.gpus > 0)),
     );
     ProgramId::plain(hash)
 }
 
-/// Returns the layers of a native job's environment. `data` are all data files of the job.
-fn environment(manifest: &Manifest, data: &[DataFile]) -> Arc<[Layer]> {
-    let all = manifest.data.iter().map(|mount| mount.blob).zip(data);
-    let parts: Vec<_> = all.filter(|(_, file)| layer_of(&file.name).is_some()).collect();
-    let layers =
-        parts.chunk_by(|(_, one), (_, other)| layer_of(&one.name) == layer_of(&other.name));
-    let layer = |parts: &[(BlobRef, &DataFile)]| {
-        let (blobs, parts): (Vec<_>, _) =
-            parts.iter().map(|(blob, it)| (*blob, (*it).clone())).unzip();
-        Layer { id: BlobId::of(&encode(&blobs)), parts }
+/// Returns the identifier of each layer of a native job's environment, and the indices of its parts among the data files.
+fn layers(manifest: &Manifest) -> Vec<(BlobId, Vec<usize>)> {
+    let layer = |at: &usize| layer_of(manifest.data[*at].name.as_str());
+    let parts: Vec<usize> = (0..manifest.data.len()).filter(|at| layer(at).is_some()).collect();
+    let named = |parts: &[usize]| {
+        let blobs: Vec<BlobRef> = parts.iter().map(|at| manifest.data[*at].blob).collect();
+        (BlobId::of(&encode(&blobs)), parts.to_vec())
     };
-    layers.map(layer).collect()
+    parts.chunk_by(|one, other| layer(one) == layer(other)).map(named).collect()
+}
+
+/// Returns the parts of a job's software that need no transfer, because this machine has unpacked their layers for an
+/// earlier job. `is_checked` is as in [`Host::has_layer`].
+pub fn unpacked(manifest: &Manifest, host: Option<&Host>, is_checked: bool) -> BTreeSet<BlobRef> {
+    let Some(host) = host.filter(|_| has_software(manifest)) else { return BTreeSet::new() };
+    let here = layers(manifest).into_iter().filter(|(id, _)| host.has_layer(*id, is_checked));
+    here.flat_map(|(_, parts)| parts).map(|at| manifest.data[at].blob).collect()
+}
+
+fn has_software(manifest: &Manifest) -> bool {
+    Extras::of(manifest).is_some_and(|extras| !extras.software.is_empty())
 }
 
 /// Returns the part of a job's manifest needed by the worker pool. The author counts as a stranger.
@@ -126,11 +154,16 @@ pub fn spec_of(
     description: Description,
     data: Arc<[DataFile]>,
 ) -> ProgramSpec {
-    let Description { name, native, argv, values, invoke, env, has_trees, .. } = description;
+    let Description { name, native, argv, values, invoke, env, has_trees, extras, .. } =
+        description;
     let (environment, data) = match native {
         Some(_) => {
             let others = data.iter().filter(|file| layer_of(&file.name).is_none());
-            (environment(manifest, &data), others.cloned().collect())
+            let layer = |(id, parts): (_, Vec<usize>)| Layer {
+                id,
+                parts: parts.into_iter().filter_map(|at| data.get(at).cloned()).collect(),
+            };
+            (layers(manifest).into_iter().map(layer).collect(), others.cloned().collect())
         }
         None => (Arc::default(), data),
     };
@@ -150,6 +183,8 @@ pub fn spec_of(
         seed: manifest.program.id.0,
         limits: manifest.options.limits,
         has_trees,
+        first_memory: None,
+        extras,
         has_disk: false,
         author: Author::Other(manifest.author),
     }

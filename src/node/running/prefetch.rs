@@ -9,8 +9,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use essaim_base::locking::Locking;
+use essaim_jobs::extras::Extras;
+use essaim_jobs::placeholder::replace_in_path;
 use essaim_jobs::{ChunkIndex, Manifest};
-use essaim_worker::{Chunk, Request, Workers};
+use essaim_worker::{Chunk, Input, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
 use tokio::sync::mpsc;
@@ -191,7 +193,8 @@ async fn run(
         })
         .buffered(FETCHES)
         .ready_chunks(BATCH);
-    let mut inputs = std::pin::pin!(inputs);
+    let (mut inputs, memory) =
+        (std::pin::pin!(inputs), Extras::of(&config.manifest).and_then(|it| it.memory));
     while let Some(batch) = inputs.next().await {
         // With the place reserved, a chunk is either wanted or in the queue of the event loop.
         let place = OptionFuture::from(detour.get().map(mpsc::Sender::reserve)).await;
@@ -205,7 +208,11 @@ async fn run(
                     config.witnesses.watch((config.number, Some(chunk)), witnesses);
                     let ticket = ticket(config.number, chunk);
                     let chunk = config.manifest.first_chunk + chunk.0;
-                    chunks.push(Chunk { ticket, chunk, file, input, tree });
+                    let mut chunk = Chunk { file, tree, ..Chunk::new(ticket, chunk, input) };
+                    chunk.share.memory_bytes = memory
+                        .as_ref()
+                        .and_then(|it| own_limit(it, config.manifest.values, &chunk));
+                    chunks.push(chunk);
                 }
                 Err(lack) => {
                     let lost = LostInput { number: config.number, chunk, lack };
@@ -221,4 +228,16 @@ async fn run(
             _ => config.pool.submit(Request::Run { job: job.into(), role, chunks }),
         }
     }
+}
+
+/// Returns the memory limit for which `template` stands with the values of a chunk, in bytes. The author has checked them.
+fn own_limit(template: &str, values: u8, chunk: &Chunk) -> Option<u64> {
+    let input = match (&chunk.file, &chunk.input) {
+        (Some(name), _) => name.as_bytes(),
+        (None, Input::Bytes(bytes)) => bytes,
+        (None, Input::File(_)) => return None,
+    };
+    let size: bytesize::ByteSize =
+        replace_in_path(template, values, input, chunk.chunk).ok()?.parse().ok()?;
+    Some(size.as_u64())
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
+use essaim_jobs::logs::Pieces;
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, Diagnostic, FailureKind, FailureNote, Leaf, bounds,
 };
@@ -37,6 +38,8 @@ pub enum PoolEvent {
     Refused { program: ProgramId, error: ProgramError },
     /// The worker pool has started a chunk.
     Started { number: u32, chunk: ChunkIndex },
+    /// A running chunk has written to its streams. `is_first` is as in [`Report::Log`].
+    Logged { number: u32, chunk: ChunkIndex, pieces: Pieces, is_first: bool },
     /// The worker pool has finished chunks of one job.
     Finished { number: u32, finished: Finished },
     /// A program has printed nothing on a chunk, but wrote files, which are lost.
@@ -186,6 +189,12 @@ impl Reporter {
                 Report::Progress { ticket, percent } => {
                     self.gauges.lock().insert(ticket, percent.min(100));
                 }
+                Report::Log { ticket, pieces, is_first } => {
+                    let (number, chunk) = of_ticket(ticket);
+                    done.push(PoolEvent::Logged { number, chunk, pieces, is_first });
+                }
+                // Only sandbox processes ask, and their supervisor answers.
+                Report::Needs { .. } => {}
                 Report::Part { ticket, at, bytes } => {
                     let coming = self.add(ticket, at, &Blob::Memory(bytes));
                     self.coming().insert(ticket, coming);

@@ -121,7 +121,7 @@ impl Node {
         let chunks = row.manifest.body.chunks;
         let (data, held) = if row.remote {
             let source = self.source().await;
-            let assets = Assets::fetch(&source, &row.manifest.body, None).await;
+            let assets = Assets::fetch(&source, &row.manifest.body, None, None).await;
             let assets = assets.map_err(|lack| SubmitError::Unreachable(lack.into()))?;
             (assets.data, assets.held)
         } else {
@@ -169,6 +169,11 @@ impl Node {
             usage: Default::default(),
             acquainted: Default::default(),
             input_bytes,
+            // A chunk that can be divided needs no more memory.
+            defaults: (
+                outputs.runs().is_unbounded(),
+                outputs.runs().grows() && inputs.cutting().is_none(),
+            ),
             holders,
             informed: Default::default(),
             lost_files: false,

@@ -37,6 +37,8 @@ pub fn obstacle(job: &Description) -> Option<Diagnostic> {
             "a browser gets and returns no trees of files",
             "use --data and --out-file instead of --in and --return",
         )
+    } else if job.extras.memory.is_some() {
+        ("a browser gives all chunks the same memory", "give --memory a size without placeholders")
     } else if options.limits.fuel.is_some() {
         ("a browser cannot count instructions", "leave out --fuel")
     } else if options.strict {

@@ -26,7 +26,7 @@ pub struct InPaths {
     pub own: Vec<Vec<String>>,
 }
 
-/// Determines how the input is split, as [`Method::of`] does. Names of values in the paths of `--in` become
+/// Determines how the input is split, as [`Method::of`] does. Names of values in `--in` and `--memory` become
 /// numbers, too. With `--per-file -N`, the names of the files become values.
 ///
 /// # Errors
@@ -53,7 +53,9 @@ pub fn method(
     }
     let count = options.args.len();
     options.args.append(&mut more.inputs);
+    options.args.extend(more.memory.clone());
     let method = Method::of(options, reporter);
+    more.memory = more.memory.take().and_then(|_| options.args.pop());
     more.inputs = options.args.split_off(count);
     method
 }

@@ -6,13 +6,19 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{Builder, JoinHandle};
 use std::{io, iter};
 
-use essaim_node::{ChunkLabels, Lost, Segment};
+use essaim_base::blob::Blob;
+use essaim_jobs::Diagnostic;
+use essaim_jobs::extras::Extras;
+use essaim_jobs::logs::{FIRST_FILE, Piece};
+use essaim_node::{ChunkLabels, ChunkRun, Excerpt, LogReader, Lost, Segment};
+use essaim_service::report::format::size;
 use essaim_service::report::{Error, Reporter};
 use essaim_store::{SealedOutput, SealedOutputExt};
 use serde_json::json;
 
 use super::files::ChunkFiles;
 use super::job_log::JobLog;
+use super::live::Logs;
 use super::{OutputError, unreadable};
 
 /// Thread that handles the outputs as they arrive. Dropping the sender ends it. The sender waits
@@ -25,6 +31,8 @@ pub struct Arrivals {
     pub log: Option<JobLog>,
     /// Writer of output files, if they go to the paths that the user has chosen for them.
     pub out_files: Option<ChunkFiles>,
+    /// Source of the log files of failed chunks, which go where output files do.
+    pub logs: Option<Logs>,
     /// Settings for messages. With `--verbose`, standard error is shown.
     pub reporter: Reporter,
     /// First error that can concern a single chunk, such as a wrong output. The files of the others
@@ -63,7 +71,49 @@ impl Arrivals {
         }
         let logged = self.log.as_mut().map_or(Ok(()), |log| log.add_fatal(segment, &mut labels));
         self.postpone(logged)?;
+        self.save_logs(segment, &mut labels);
         self.flush()
+    }
+
+    /// Saves the log files of the chunks that have failed. An error is only a warning: the failures matter more.
+    fn save_logs(&self, segment: &Segment, labels: &mut ChunkLabels) {
+        let paths = Extras::of(&segment.manifest).unwrap_or_default().logs;
+        let Some((logs, to)) =
+            self.logs.as_ref().zip(self.out_files.as_ref()).filter(|_| !paths.is_empty())
+        else {
+            return;
+        };
+        for Excerpt { run: ChunkRun { chunk, .. }, pieces, .. } in
+            logs.read(&mut LogReader::new(segment.manifest.id(), None))
+        {
+            for Piece { stream, at, bytes } in pieces
+                .0
+                .into_iter()
+                .filter(|_| segment.outputs.get(chunk).is_none_or(|it| it.failed))
+            {
+                let path =
+                    stream.checked_sub(FIRST_FILE).and_then(|nth| paths.get(usize::from(nth)));
+                let Some(path) = path.and_then(|path| labels.replace_in_path(chunk, path).ok())
+                else {
+                    continue;
+                };
+                let gap = if at > 0 { format!("[{} left out]\n", size(at)) } else { String::new() };
+                if let Err(error) = to.write(
+                    &to.base.join(&path),
+                    &Blob::Memory([gap.as_bytes(), &bytes].concat().into()),
+                ) {
+                    let hint = if let OutputError::Refused(error) = &error {
+                        error.parts().0
+                    } else {
+                        "`essaim logs` shows it"
+                    };
+                    self.reporter.warn(
+                        &Diagnostic::new(format!("the log file {path} was not saved"), hint),
+                        "no-log",
+                    );
+                }
+            }
+        }
     }
 
     /// Writes all lines of the log to its file.

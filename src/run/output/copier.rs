@@ -2,8 +2,10 @@
 //! heading only once, or as rows of a table.
 
 use std::io::{BufWriter, Write};
+use std::sync::Mutex;
 
 use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
 use essaim_base::saved::heading::marked_lines;
 use essaim_jobs::Diagnostic;
 use essaim_node::{Lost, Segment};
@@ -14,6 +16,7 @@ use serde_json::json;
 use super::complaints::Complaints;
 use super::heading::Heading;
 use super::labels::{Labels, Tagger};
+use super::live::Live;
 use super::remarks::split_remarks;
 use super::sink::Sink;
 use super::table::Table;
@@ -69,9 +72,15 @@ impl Copier {
         segment: &Segment,
         chunk: u32,
         sealed: &SealedOutput,
+        live: Option<&Mutex<Live>>,
     ) -> Result<(), OutputError> {
         for part in self.divider.outputs(segment, chunk, Some(sealed.clone())) {
-            self.copy_part(segment, chunk, &part.map_err(|Lost| OutputError::JobEnded)?)?;
+            let (part, mut live) =
+                (part.map_err(|Lost| OutputError::JobEnded)?, live.map(Locking::locked));
+            self.copy_part(segment, chunk, &part, live.as_deref_mut())?;
+            if live.is_some() {
+                self.to.flush().map_err(not_written)?;
+            }
         }
         Ok(())
     }
@@ -81,11 +90,12 @@ impl Copier {
         segment: &Segment,
         chunk: u32,
         sealed: &SealedOutput,
+        live: Option<&mut Live>,
     ) -> Result<(), OutputError> {
         self.has_any = true;
         let printed = sealed.printed().map_err(|e| unreadable(&e))?;
         if segment.manifest.is_native() {
-            if !self.reporter.0.wants().stderr {
+            if !self.reporter.0.wants().stderr && live.is_none() {
                 self.complaints.add(segment.number(chunk), split_remarks(&sealed.stderr()).0);
             }
         } else if !printed.is_empty() || !segment.manifest.out_files.is_empty() {
@@ -94,6 +104,7 @@ impl Copier {
             let stderr = sealed.stderr();
             self.complaint = (!stderr.is_empty()).then(|| (segment.number(chunk), stderr));
         }
+        let printed = if let Some(live) = live { live.rest_of(chunk, printed) } else { printed };
         let (printed, heading_bytes) = match &mut self.heading {
             Some(heading) => heading.remove(printed, segment.number(chunk))?,
             None => {

@@ -10,6 +10,7 @@ mod folder;
 mod heading;
 mod job_log;
 mod labels;
+mod live;
 mod remarks;
 mod sink;
 mod table;
@@ -21,6 +22,7 @@ use std::thread::JoinHandle;
 use std::time::SystemTime;
 
 use essaim_base::blob::{Blob, PIECE};
+use essaim_base::locking::Locking;
 use essaim_jobs::manifest::Arg;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path};
 use essaim_jobs::{FailureNote, NodeId, OutFile, printable_line};
@@ -35,6 +37,7 @@ use self::copier::Copier;
 use self::files::ChunkFiles;
 use self::folder::Folder;
 use self::job_log::JobLog;
+use self::live::Live;
 use self::remarks::Remarks;
 use self::sink::Sink;
 use super::combine::Combiner;
@@ -46,6 +49,7 @@ use crate::used_files::{UsedFiles, full_path};
 pub use self::files::{check_folder, check_place, is_common};
 pub use self::fold::{fold_failure, not_folded, note_of};
 pub use self::folder::result_names;
+pub use self::live::Logs;
 
 /// Reason why the output of a job is incomplete.
 #[derive(Debug)]
@@ -92,6 +96,9 @@ pub struct Destination {
     /// Number of the job's first chunk, if an earlier command may have logged a part of the job.
     continued: Option<u32>,
     divider: Divider,
+    logs: Option<Logs>,
+    /// True if the lines of running chunks are printed.
+    is_live: bool,
 }
 
 /// Opened destination of the outputs.
@@ -113,7 +120,16 @@ impl Destination {
         }
         let (options, files) = (options.clone(), ChunkFiles::default());
         let (reporter, divider) = (reporter.clone(), Divider::default());
-        Ok(Destination { reporter, options, has_out_files: false, files, continued: None, divider })
+        Ok(Destination {
+            reporter,
+            options,
+            has_out_files: false,
+            files,
+            continued: None,
+            divider,
+            logs: None,
+            is_live: false,
+        })
     }
 
     /// Lets a divider replace the chunks that have exceeded a limit.
@@ -125,6 +141,11 @@ impl Destination {
     /// output files begin.
     pub fn beside(self, used: Arc<UsedFiles>, base: PathBuf) -> Destination {
         Destination { files: ChunkFiles { used, base, ..self.files }, ..self }
+    }
+
+    /// Names the source of the logs, from which log files are saved, and lines are printed if the output `is_live`.
+    pub fn with_logs(self, logs: Logs, is_live: bool) -> Destination {
+        Destination { logs: Some(logs), is_live, ..self }
     }
 
     /// Names the node that has submitted the run.
@@ -188,7 +209,7 @@ impl Destination {
 
     /// Creates the files and folders. Blocks until a pipe has a reader.
     fn open(self) -> Result<(Target, Arrivals), OutputError> {
-        let Destination { reporter, options, has_out_files, files, continued, .. } = self;
+        let Destination { reporter, options, has_out_files, files, continued, logs, .. } = self;
         let file = options.file.as_deref().filter(|_| !options.is_printed());
         let target = match (&options.folder, file) {
             (Some(dir), _) => Folder::open(dir, files.clone()).map(Target::Files),
@@ -199,7 +220,7 @@ impl Destination {
         let log = |path| JobLog::open(path, options.appends_log, continued, &reporter);
         let log = options.job_log.as_deref().map(log).transpose()?;
         let out_files = has_out_files.then_some(files);
-        Ok((target, Arrivals { log, out_files, reporter, failure: None }))
+        Ok((target, Arrivals { log, out_files, logs, reporter, failure: None }))
     }
 }
 
@@ -260,7 +281,23 @@ pub fn write_outputs(
     let (options, reporter, divider) =
         (to.options.clone(), to.reporter.clone(), to.divider.clone());
     let remarks = to.files.remarks.clone();
+    let logs = to.logs.clone().filter(|_| to.is_live);
     let (target, arrivals) = to.open()?;
+    let is_plain = options.is_printed()
+        && !options.csv
+        && options.heading.is_none()
+        && !options.keep_order
+        && fold.is_none();
+    let lines = (logs.is_some() && is_plain)
+        .then(|| Sink::stdout(&reporter))
+        .transpose()
+        .map_err(OutputError::Refused)?;
+    let in_order = !options.unordered && lines.is_none();
+    let live = logs.map(|logs| Live::start(logs, reporter.clone(), lines, options.tag));
+    let (live, following) =
+        live.transpose().map_err(|error| no_thread(&error))?.map(|it| (it.clone(), it)).unzip();
+    let segments = segments
+        .inspect(move |segment| following.iter().for_each(|it| it.locked().follow(Some(segment))));
     let (thread, sender) = arrivals.start()?.unzip();
     let segments = in_step(sender, segments);
     let written = match (target, fold) {
@@ -280,14 +317,17 @@ pub fn write_outputs(
         }
         (Target::Text(sink), _) => {
             let mut copier = Copier::new(sink, &options, reporter.clone(), divider.clone());
-            let copy = |segment: &_, chunk, sealed: &_| copier.copy(segment, chunk, sealed);
-            each_output(segments, !options.unordered, &remarks, copy).and_then(|()| copier.finish())
+            let copy = |segment: &_, chunk, sealed: &_| {
+                copier.copy(segment, chunk, sealed, live.as_deref())
+            };
+            each_output(segments, in_order, &remarks, copy).and_then(|()| copier.finish())
         }
         (Target::Files(mut folder), _) => {
             let write = |segment: &_, chunk, sealed: &_| folder.write(segment, chunk, sealed);
             each_output(segments, false, &remarks, write).map(|()| folder.finish())
         }
     };
+    live.iter().for_each(|live| live.locked().follow(None));
     let written = divider.take_trouble().map_or(written, |it| Err(OutputError::Failed(it)));
     if !matches!(written, Ok(()) | Err(OutputError::JobEnded | OutputError::AllFailed)) {
         // The job still runs: the other thread would wait for its outputs.

@@ -6,11 +6,15 @@ mod continuing;
 mod correction;
 mod everyday;
 mod files;
+mod gpus;
 mod jobs;
 mod large;
+mod logs;
 mod losses;
 mod machines;
+mod memory;
 mod shells;
+mod software;
 
 use std::fs;
 use std::path::Path;

@@ -186,6 +186,7 @@ fn framed(reports: Vec<Report>) -> Vec<Vec<Report>> {
     for report in reports {
         let output = match &report {
             Report::Part { bytes, .. } | Report::Finished { output: bytes, .. } => bytes.len(),
+            Report::Log { pieces, .. } => pieces.0.iter().map(|piece| piece.bytes.len()).sum(),
             _ => 0,
         };
         bytes += output;

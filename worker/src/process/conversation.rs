@@ -144,6 +144,10 @@ pub(super) struct Sorted {
     pub(super) back: Vec<Item>,
     /// Ticket numbers of the chunks to request back from the sandbox process.
     pub(super) recall: Vec<u64>,
+    /// True if a chunk needs more memory than before.
+    pub(super) has_grown: bool,
+    /// Job of each chunk that has ended and could grow, with the memory that it has needed.
+    pub(super) ended: Vec<(u64, u64)>,
 }
 
 /// Updates the state of a sandbox process after one of its reports.
@@ -156,6 +160,8 @@ pub(super) fn sort(
     let ticket = match report {
         Report::Started { ticket }
         | Report::Progress { ticket, .. }
+        | Report::Log { ticket, .. }
+        | Report::Needs { ticket, .. }
         | Report::Part { ticket, .. }
         | Report::File { ticket, .. }
         | Report::Finished { ticket, .. }
@@ -186,7 +192,11 @@ pub(super) fn sort(
             sorted.recall.extend(behind.filter(|other| !state.recalled.contains(other)));
             state.recalled.extend(&sorted.recall);
         }
-        Report::Progress { .. } => sorted.told.push(report),
+        Report::Progress { .. } | Report::Log { .. } => sorted.told.push(report),
+        Report::Needs { bytes, .. } => {
+            state.window[at].needed = bytes;
+            sorted.has_grown = true;
+        }
         Report::Part { at: begins, .. } | Report::File { at: begins, .. } => {
             let len = match &mut report {
                 Report::File { len, file, .. } => {
@@ -212,6 +222,7 @@ pub(super) fn sort(
             if state.started == Some(ticket) {
                 (state.started, process.started) = (None, None);
             }
+            sorted.ended.extend(item.spec.first_memory.map(|_| (item.job, item.needed)));
             let recalled = state.recalled.remove(&ticket);
             let abandoned = state.abandoned.remove(&ticket);
             if abandoned {

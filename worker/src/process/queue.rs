@@ -6,6 +6,8 @@
 
 mod compiling;
 mod cores;
+mod devices;
+mod memory;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs::File;
@@ -18,7 +20,7 @@ use essaim_wasi::{Author, Chunk, Input, ProgramSpec};
 
 use super::compile::Cancel;
 use super::handle::Handle;
-use super::native::CommonCopy;
+use super::native::Held;
 use super::shares::{Shares, TURN};
 use crate::admission::{Lane, Lanes};
 use crate::error::Failure;
@@ -63,6 +65,10 @@ pub(super) struct Queue {
     pub(super) claimed: usize,
     /// Maximum memory of one chunk on this machine, in bytes.
     pub(super) memory_bytes: u64,
+    /// Memory that the latest chunks of a job have needed, in bytes, if that is more than at first.
+    pub(super) learned: HashMap<u64, u64>,
+    /// Number of the GPUs for native chunks.
+    pub(super) gpus: usize,
     pub(super) waiting: usize,
     pub(super) workers: Vec<WorkerState>,
     pub(super) quit: bool,
@@ -90,8 +96,8 @@ pub(super) struct Loading {
     /// after one rebuild.
     pub(super) bytes: Option<Input>,
     pub(super) compiled: Option<Arc<File>>,
-    /// Copies of the data of a native program's jobs, which its processes may be using.
-    pub(super) copies: Vec<CommonCopy>,
+    /// Data and software of a native program, which its processes may be using.
+    pub(super) copies: Vec<Held>,
     pub(super) cancel: Cancel,
     /// Chunks waiting for the compilation of the program.
     pub(super) held: Vec<Item>,
@@ -120,15 +126,11 @@ pub(super) struct Item {
     /// Number of times that the chunk was given back to the queue because it left no room for
     /// another author.
     pub(super) evictions: u32,
+    /// Memory that the chunk has asked for, in bytes.
+    pub(super) needed: u64,
 }
 
 impl Item {
-    /// Returns the memory limit of the chunk, in bytes. It is at most `most`, the maximum that this
-    /// machine gives one chunk of WebAssembly.
-    fn bytes(&self, most: u64) -> u64 {
-        self.spec.limits.memory_bytes.min(if self.spec.native.is_some() { u64::MAX } else { most })
-    }
-
     /// Returns the number of cores that the chunk uses.
     fn cores(&self) -> usize {
         self.spec.native.as_ref().map_or(1, |native| native.cores.into())
@@ -152,7 +154,9 @@ pub(super) struct WorkerState {
     pub(super) started: Option<u64>,
     /// Ticket number and failure of the chunk that caused the sandbox process to be killed.
     pub(super) killed: Option<(u64, Failure)>,
-    /// True if the sandbox process was killed to make room for another author.
+    /// Time at which the sandbox process got its latest chunks.
+    pub(super) since: Option<Instant>,
+    /// True if the sandbox process was killed to make room for another chunk.
     pub(super) evicted: bool,
     /// Ticket numbers of chunks whose output is no longer needed.
     pub(super) abandoned: HashSet<u64>,
@@ -253,14 +257,13 @@ impl WorkerState {
 impl Queue {
     /// Adds chunks of a known program to the queue.
     pub(super) fn push(&mut self, program: ProgramId, items: impl IntoIterator<Item = Item>) {
-        let mut loading =
-            self.programs.get_mut(&program).filter(|loading| loading.compiled.is_none());
         for item in items {
             self.waiting += 1;
-            let service = Service::of(&item.spec, program);
-            match &mut loading {
+            match self.programs.get_mut(&program).filter(|loading| loading.compiled.is_none()) {
                 Some(loading) => loading.held.push(item),
-                None => self.ready.push(service, item.bytes(self.memory_bytes), item),
+                None => {
+                    self.ready.push(Service::of(&item.spec, program), self.booking(&item), item);
+                }
             }
         }
     }
@@ -272,7 +275,7 @@ impl Queue {
         self.waiting += items.len();
         for item in items.into_iter().rev() {
             let service = Service::of(&item.spec, program);
-            self.ready.push_front(service, item.bytes(self.memory_bytes), item);
+            self.ready.push_front(service, self.booking(&item), item);
         }
     }
 
@@ -385,7 +388,11 @@ impl Queue {
             .filter(|(other, state)| *other != worker && core.serves(state.author()))
             .map(|(_, other)| other.taken());
         let open = self.ready.open(others, self.workers[worker].taken(), now, self.has_turn());
-        let open: Vec<_> = open.filter(|lane| self.has_cores_for(worker, lane)).collect();
+        let has_gpus = |lane: &&Lane<Service, Item>| {
+            lane.front().is_none_or(|item| self.free_gpus(item).is_some())
+        };
+        let open: Vec<_> =
+            open.filter(|lane| self.has_cores_for(worker, lane)).filter(has_gpus).collect();
         let authors = || {
             let suspended = self.suspended().map(|(_, author)| author);
             let all = open.iter().map(|lane| lane.kind.author).chain(suspended);
@@ -526,7 +533,11 @@ impl Queue {
         let compiled = self.programs.get(&service.program)?.compiled.clone()?;
         // A batch is at most a share of the queue, so that other processes have chunks too.
         let share = (self.ready.count(service) as u64).div_ceil(2 * self.cores().max(1) as u64);
-        let first = self.ready.pop(service, memory, now)?;
+        let mut first = self.ready.pop(service, memory, now)?;
+        if first.spec.native.is_some() {
+            (first.chunk.share.slot, first.chunk.share.gpus) =
+                (self.free_slot(), self.free_gpus(&first).unwrap_or_default());
+        }
         let most = BATCH_MICROS.checked_div(micros).unwrap_or(1).clamp(1, BATCH_CHUNKS);
         // A process receives the next chunk before it has finished a short one.
         let is_idle = self.workers[worker].window.is_empty();
@@ -554,7 +565,7 @@ impl Queue {
         let chunks = taken.iter().map(|item| item.chunk.clone()).collect();
         let state = &mut self.workers[worker];
         state.bytes = state.taken().max(memory);
-        state.service = Some(service);
+        (state.service, state.since) = (Some(service), Some(now));
         state.window.extend(taken);
         Some(Batch { service, compiled, job, spec, role, chunks })
     }

@@ -66,6 +66,7 @@ impl Shared {
                 chunk,
                 alone: false,
                 evictions: 0,
+                needed: 0,
             });
             queue.push(program, items);
             drop(queue);
@@ -152,8 +153,8 @@ impl Shared {
         let (program, stops) = (*program, cancel.stops());
         let mut copies = Vec::new();
         let compiled = match (native, &self.config.native) {
-            (Some(job), Some(host)) => host.prepare(job, bytes).map(|(order, copy)| {
-                copies.extend(copy);
+            (Some(job), Some(host)) => host.prepare(job, bytes).map(|(order, held)| {
+                copies.push(held);
                 order
             }),
             (Some(_), None) => Err(cannot_compile("native programs are not allowed")),

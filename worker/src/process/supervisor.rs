@@ -49,6 +49,7 @@ impl Processes {
         let queue = Queue {
             ready: Lanes::new(config.total_bytes),
             memory_bytes: config.memory_bytes,
+            gpus: config.native.as_ref().map_or(0, |host| host.gpus().len()),
             lent: config.cpus,
             ..Queue::default()
         };
@@ -93,6 +94,7 @@ impl Processes {
             Request::ForgetJob { job } => {
                 let mut queue = self.shared.queue();
                 queue.jobs.remove(&job);
+                queue.learned.remove(&job);
                 queue.suspend_compilers();
                 drop(queue);
                 // An idle process may have the data files of the job.

@@ -216,7 +216,11 @@ fn handle_reports(
         sort(state, process, report, &mut sorted)?;
     }
     let left = state.window.len() as u64;
-    let Sorted { mut told, back, recall } = sorted;
+    let Sorted { mut told, back, recall, has_grown, ended } = sorted;
+    if has_grown {
+        queue.book(worker);
+    }
+    ended.into_iter().for_each(|(job, bytes)| queue.learn(job, bytes));
     if back.is_empty() {
         drop(queue);
     } else {

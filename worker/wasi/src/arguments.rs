@@ -3,6 +3,8 @@
 
 use std::borrow::Cow;
 
+use essaim_jobs::Limits;
+use essaim_jobs::extras::Extras;
 use essaim_jobs::placeholder::{PlaceholderError, replace_in_path, replace_placeholders};
 use essaim_jobs::{Role, bounds};
 
@@ -12,7 +14,8 @@ use crate::input::{Input, Stretch};
 use crate::spec::{Chunk, ProgramSpec};
 
 /// Returns the data of a job with the values of one chunk in place of the placeholders, in the
-/// arguments and in the paths of output files. Only a map has such values.
+/// arguments and in the paths of output files. Only a map has such values, and perhaps a
+/// memory limit of its own.
 ///
 /// # Errors
 /// Returns an error if the values cannot be read, or cannot stand in an argument.
@@ -42,10 +45,14 @@ pub fn with_values<'a>(
         };
         let replace = |path: &String| replace_in_path(path, values, input, number);
         let out_files: Result<Vec<String>, _> = job.out_files.iter().map(replace).collect();
-        Ok::<_, PlaceholderError>((argv, out_files?))
+        let logs: Result<Vec<String>, _> = job.extras.logs.iter().map(replace).collect();
+        Ok::<_, PlaceholderError>((argv, out_files?, logs?))
     };
-    let (argv, out_files) = replaced().map_err(|error| ChunkError::Arguments(error.to_string()))?;
-    Ok(Cow::Owned(ProgramSpec { argv, out_files, ..job.clone() }))
+    let (argv, out_files, logs) =
+        replaced().map_err(|error| ChunkError::Arguments(error.to_string()))?;
+    let limits = Limits { memory_bytes: job.memory_of(chunk), ..job.limits };
+    let extras = Extras { logs, ..job.extras.clone() };
+    Ok(Cow::Owned(ProgramSpec { argv, out_files, limits, extras, ..job.clone() }))
 }
 
 /// Reads the values of a chunk from a file. Of values that are too long, it reads just enough for

@@ -7,6 +7,8 @@ use std::io;
 
 use rand_chacha::rand_core::Rng;
 
+use essaim_jobs::logs::{STDERR, STDOUT};
+
 use crate::content::FILE_BYTES;
 use crate::errno::{self, Answer, attempt};
 use crate::error::Breach;
@@ -156,9 +158,15 @@ fn write(
         return Ok(Err(errno::BADF));
     }
     match open.kind {
-        Kind::Device(Device::Stdout) => guest.stdio.print(bytes)?,
+        Kind::Device(Device::Stdout) => {
+            guest.progress.with_logs(|logs| logs.write(STDOUT, bytes));
+            guest.stdio.print(bytes)?;
+        }
         Kind::Device(Device::Stderr) if guest.progress.record(bytes) => {}
-        Kind::Device(Device::Stderr) => guest.stdio.complain(bytes),
+        Kind::Device(Device::Stderr) => {
+            guest.progress.with_logs(|logs| logs.write(STDERR, bytes));
+            guest.stdio.complain(bytes);
+        }
         Kind::Device(Device::Stdin) => return Ok(Err(errno::BADF)),
         Kind::Device(Device::Null | Device::Zero | Device::Random) => {}
         Kind::File | Kind::Folder | Kind::Link => {

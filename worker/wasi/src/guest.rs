@@ -122,7 +122,12 @@ impl Guest {
     /// Counts the memory of the files. `refused` is true if a file found no memory.
     pub(crate) fn count_files(&mut self, refused: bool) -> Result<(), Breach> {
         self.check_disk()?;
-        self.memory.count_files(self.files.used_bytes(), refused)
+        self.memory.count_files(self.files.used_bytes(), refused).map(|()| self.show_memory())
+    }
+
+    /// Tells the worker how much memory the program and its files have.
+    pub fn show_memory(&self) {
+        self.progress.note_memory(self.memory.total());
     }
 }
 

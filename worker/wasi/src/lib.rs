@@ -53,7 +53,7 @@ pub use limits::{MemoryLimit, StopFlag};
 pub use memory::{Memory, PAGE_BYTES};
 pub use out_files::{Output, attributes, lost_link, with_archive};
 pub use progress::Progress;
-pub use spec::{Author, Chunk, ChunkSpec, ProgramSpec};
+pub use spec::{Author, Chunk, ChunkSpec, ProgramSpec, Share};
 pub use spill::{Disk, Writable};
 pub use stdio::{Sink, Source, Stdio, Tail};
 

@@ -73,6 +73,10 @@ impl MemoryLimit {
         self.most_files > REUSED_BYTES
     }
 
+    pub(crate) fn total(&self) -> u64 {
+        self.used.saturating_add(self.files)
+    }
+
     /// Returns the memory that the job's limit leaves for files, in bytes.
     pub(crate) fn left_for_files(&self) -> u64 {
         self.job.saturating_sub(self.used)

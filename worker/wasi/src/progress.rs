@@ -1,7 +1,9 @@
 //! Progress of a running chunk, as reported by its program on standard error.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use essaim_jobs::logs::Unsent;
 
 /// Prefix of the progress reports written to standard error by a program. A number from 0 to 100
 /// and a line feed follow, and nothing else.
@@ -9,27 +11,57 @@ const MARK: &[u8] = b"\x1eessaim-progress ";
 /// Special value meaning that there is no new progress report.
 const SILENT: u8 = u8::MAX;
 
-/// Latest progress report of a chunk. Of several reports between two readings, the last one counts.
+/// What a chunk shows while it runs: its latest progress report, and for a worker its logs and its memory.
 #[derive(Debug, Clone)]
-pub struct Progress(Arc<AtomicU8>);
+pub struct Progress {
+    percent: Arc<AtomicU8>,
+    watched: Option<Arc<Watched>>,
+}
+
+#[derive(Debug, Default)]
+struct Watched {
+    logs: Mutex<Unsent>,
+    memory_bytes: AtomicU64,
+}
 
 impl Default for Progress {
     fn default() -> Progress {
-        Progress(Arc::new(AtomicU8::new(SILENT)))
+        Progress { percent: Arc::new(AtomicU8::new(SILENT)), watched: None }
     }
 }
 
 impl Progress {
+    /// Returns a value that also keeps logs and memory.
+    #[must_use]
+    pub fn watching() -> Progress {
+        Progress { watched: Some(Arc::default()), ..Progress::default() }
+    }
+
+    /// Calls a function with the logs, if they are kept.
+    pub fn with_logs<T>(&self, call: impl FnOnce(&mut Unsent) -> T) -> Option<T> {
+        Some(call(&mut self.watched.as_ref()?.logs.lock().unwrap_or_else(PoisonError::into_inner)))
+    }
+
+    pub(crate) fn note_memory(&self, bytes: u64) {
+        self.watched.iter().for_each(|it| _ = it.memory_bytes.fetch_max(bytes, Ordering::Relaxed));
+    }
+
+    /// Returns the most memory to which the chunk has grown since the last call, in bytes.
+    #[must_use]
+    pub fn take_memory(&self) -> u64 {
+        self.watched.as_ref().map_or(0, |it| it.memory_bytes.swap(0, Ordering::Relaxed))
+    }
+
     /// Stores the progress if a text written to standard error is a progress report. Returns true
     /// in this case.
     pub(crate) fn record(&self, written: &[u8]) -> bool {
         let percent = percent(written);
-        percent.inspect(|percent| self.0.store(*percent, Ordering::Relaxed)).is_some()
+        percent.inspect(|percent| self.percent.store(*percent, Ordering::Relaxed)).is_some()
     }
 
     /// Returns the latest progress report, unless it was returned before.
     pub fn take(&self) -> Option<u8> {
-        Some(self.0.swap(SILENT, Ordering::Relaxed)).filter(|percent| *percent != SILENT)
+        Some(self.percent.swap(SILENT, Ordering::Relaxed)).filter(|percent| *percent != SILENT)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use essaim_jobs::extras::Extras;
 use essaim_jobs::native::Native;
 use essaim_jobs::{AuthorId, ExitStatuses, Limits, Role};
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,10 @@ pub struct ProgramSpec {
     pub seed: [u8; 32],
     /// Resource limits of each chunk.
     pub limits: Limits,
+    /// Memory that is booked for a chunk at first, in bytes, if that grows with its needs up to the limit.
+    pub first_memory: Option<u64>,
+    /// Further needs of the chunks.
+    pub extras: Extras,
     /// True if the files that a WebAssembly program writes go to a disk, and take little memory.
     pub has_disk: bool,
     /// Author of the job.
@@ -58,6 +63,14 @@ pub struct ProgramSpec {
     /// Environment of the native program. Only the node needs it.
     #[serde(skip)]
     pub environment: Arc<[Layer]>,
+}
+
+impl ProgramSpec {
+    /// Returns the memory limit of a chunk of the job, in bytes.
+    #[must_use]
+    pub fn memory_of(&self, chunk: &Chunk) -> u64 {
+        chunk.share.memory_bytes.unwrap_or(u64::MAX).min(self.limits.memory_bytes)
+    }
 }
 
 /// Number and role (such as map or reduce) of a chunk.
@@ -111,13 +124,33 @@ pub struct Chunk {
     pub input: Input,
     /// Blob of the chunk's tree of files, and then the tree's other blobs. Empty if it has none.
     pub tree: Vec<Input>,
+    /// What the chunk has for itself.
+    pub share: Share,
+}
+
+/// Resources of one chunk that differ from those of others in its job.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    /// Limit on memory that takes the place of the job's, in bytes.
+    pub memory_bytes: Option<u64>,
+    /// Number from 1 on that no other running native chunk of this worker has. The worker chooses it.
+    pub slot: u16,
+    /// Indices of the worker's GPUs that the chunk may use. The worker chooses them.
+    pub gpus: Vec<u8>,
 }
 
 impl Chunk {
     /// Creates a chunk whose input is not a file with a name.
     #[must_use]
     pub fn new(ticket: u64, chunk: u32, input: impl Into<Input>) -> Chunk {
-        Chunk { ticket, chunk, file: None, input: input.into(), tree: Vec::new() }
+        Chunk {
+            ticket,
+            chunk,
+            file: None,
+            input: input.into(),
+            tree: Vec::new(),
+            share: Share::default(),
+        }
     }
 
     /// Returns all inputs of the chunk.

@@ -102,8 +102,15 @@ function Story({ job, chunk }) {
   return html`<${Facts} rows=${rows} />
     ${findings.length > 0 && html`<h3>What happened</h3><${Findings} key=${path} findings=${findings} />`}
     ${story.stderr && html`<h3>Standard error</h3><${Printed} label="Standard error" text=${story.stderr} />`}
+    ${story.logs.map((log) => html`<${Log} log=${log} />`)}
     ${story.state === "done" && html`<${Output} key=${path} path="${path}/output" name="${job.name}.${chunk}.out" />`}
     ${story.files.length > 0 && html`<h3>${count(story.files.length, "file")}</h3><ul>${story.files.map(file)}</ul>`}`;
+}
+
+/** End of one stream of a chunk that is running or has failed. */
+function Log({ log }) {
+  const label = `Log of ${log.stream} on ${machineName(log)} (${log.state})`;
+  return html`<h3>${label}</h3><${Printed} label=${label} text=${log.text} />`;
 }
 
 /** Returns the start of an output as `{ text, note }`. An output that is not text appears as hexadecimal numbers. */

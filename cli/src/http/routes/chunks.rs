@@ -3,7 +3,9 @@
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use essaim_jobs::printable;
-use essaim_node::{Cause, ChunkLabels, Finding, Segment};
+use essaim_node::{Cause, ChunkLabels, Excerpt, Finding, LogReader, Segment};
+use essaim_run::{Lines, stream_name};
+use essaim_service::ServiceExt;
 use essaim_service::control::JobSummary;
 use essaim_store::{OutputParts, RunsExt, SealedOutput, Written};
 use serde::{Deserialize, Serialize};
@@ -15,6 +17,7 @@ use crate::http::api::Api;
 use crate::http::monitor::fatal_chunks;
 use crate::http::problem::Problem;
 use crate::http::state::{JobInfo, JobState};
+use crate::logs::state_name;
 use crate::peer_label::peer_name;
 
 /// Usual and maximum number of chunks in one page of a list.
@@ -67,6 +70,38 @@ pub struct ChunkStory {
     /// Files that the job keeps because of `--out-file` or `--collect`.
     files: Vec<OutputFile>,
     findings: Vec<Explanation>,
+    /// Ends of the streams of the chunk's runs, unless it is done. Those of a chunk that is running elsewhere arrive
+    /// after the first request.
+    logs: Vec<ChunkLog>,
+}
+
+/// End of one stream of one run of a chunk. Nobody checks it.
+#[derive(Serialize, ToSchema)]
+pub struct ChunkLog {
+    /// Identifier of the machine of the run, in hexadecimal.
+    peer: String,
+    /// Name that this machine has given itself.
+    name: Option<String>,
+    /// State of the run: `running`, `ended` or `failed`.
+    state: &'static str,
+    /// Name of the stream, such as `standard error`.
+    stream: String,
+    /// Lines of at most the last 256 KiB, with control characters escaped.
+    text: String,
+}
+
+impl ChunkLog {
+    fn of(excerpt: &Excerpt) -> Vec<ChunkLog> {
+        let (worker, lines) = (excerpt.run.worker, Lines::default().add(excerpt, true));
+        let log = |lines: &[(u8, String)]| ChunkLog {
+            peer: worker.to_string(),
+            name: peer_name(&worker),
+            state: state_name(excerpt.state),
+            stream: stream_name(lines[0].0),
+            text: lines.iter().flat_map(|(_, line)| [line, "\n"]).collect(),
+        };
+        lines.chunk_by(|one, other| one.0 == other.0).map(log).collect()
+    }
 }
 
 /// File that the program has written.
@@ -195,7 +230,7 @@ pub async fn list_chunks(
     Ok(Json(tokio::task::spawn_blocking(move || chunks.page(&filter, limit)).await?))
 }
 
-/// Returns a chunk, with its standard error, its files, and the reasons for its state.
+/// Returns a chunk, with its standard error, its logs, its files, and the reasons for its state.
 #[utoipa::path(
     get, path = "/jobs/{job}/chunks/{chunk}", tag = "chunks", params(ChunkPath),
     responses((
@@ -208,6 +243,8 @@ pub async fn show_chunk(State(api): Shared, Path(path): Path<ChunkPath>) -> Repl
     let index = index_of(&job.summary, path.chunk)?;
     let findings = explain(&api, &job, Some(path.chunk)).await?;
     let mut chunks = Chunks::open(&api, &job.summary).await?;
+    let excerpts =
+        api.monitor.service.logs(&mut LogReader::new(job.summary.job, Some(index))).await;
     let story = move || {
         let output = chunks.output(index);
         let Written { files, stderr } =
@@ -215,7 +252,12 @@ pub async fn show_chunk(State(api): Shared, Path(path): Path<ChunkPath>) -> Repl
         let files =
             files.into_iter().map(|(path, file)| OutputFile { path, bytes: file.len() }).collect();
         let chunk = chunks.describe(index, output.as_ref());
-        ChunkStory { chunk, stderr: printable(&stderr), files, findings }
+        let logs = excerpts
+            .iter()
+            .filter(|_| chunk.state != ChunkState::Done)
+            .flat_map(ChunkLog::of)
+            .collect();
+        ChunkStory { chunk, stderr: printable(&stderr), files, findings, logs }
     };
     Ok(Json(tokio::task::spawn_blocking(story).await?))
 }

@@ -118,7 +118,7 @@ async fn submit(
     let plan = async {
         let mut options = Settings::read()?.choose(spec, given, swarm)?;
         if options.names_own_files() {
-            let message = "the API does not accept --in, --transfer, --trc and --per-file -N: they name files of this machine";
+            let message = "the API does not accept --in, --transfer, --trc, --with and --per-file -N: they name files of this machine";
             return Err(Fail::new(
                 message,
                 "upload the files, and give them as `inputs` or `data`",

@@ -27,7 +27,8 @@ const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random"
 /// Proof that this process is confined as far as its rules demand.
 #[derive(Debug)]
 pub struct Confined {
-    landlock: Option<OwnedFd>,
+    /// Rights of programs, and Landlock's rules for them and for all devices.
+    landlock: Option<(Rights, OwnedFd)>,
 }
 
 impl Confined {
@@ -39,10 +40,25 @@ impl Confined {
         confine(rules, support).map_err(|error| format!("cannot confine it: {error}"))
     }
 
-    /// Starts a program, with pipes as its standard streams. Nothing else may start processes.
+    /// Starts a program, with pipes as its standard streams. Nothing else may start processes. Of the
+    /// devices in the rules, the program gets only `devices`, if that names any.
     #[allow(unsafe_code, reason = "the child has to confine itself")]
-    pub fn start(&self, mut command: Command, name: &str) -> io::Result<Running> {
-        let rules = self.landlock.as_ref().map(AsRawFd::as_raw_fd);
+    pub fn start(
+        &self,
+        mut command: Command,
+        name: &str,
+        devices: &[PathBuf],
+    ) -> io::Result<Running> {
+        let narrower = self
+            .landlock
+            .as_ref()
+            .filter(|_| !devices.is_empty())
+            .map(|(rights, _)| rights.with(devices));
+        let narrower = narrower.transpose().map_err(|error| io::Error::other(error.to_string()))?;
+        let rules = narrower
+            .as_ref()
+            .or(self.landlock.as_ref().map(|(_, all)| all))
+            .map(AsRawFd::as_raw_fd);
         // With the same rules once more, the program is in a domain of its own. It can then neither
         // signal nor inspect this process.
         // SAFETY: between fork and exec, the closure only makes system calls.
@@ -94,7 +110,11 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
             .try_for_each(|it| chown(it, Some(user.as_raw()), Some(group.as_raw())))?;
     }
     let mounted = if support.has_namespaces { namespaces::isolate(rules)? } else { Vec::new() };
-    let guards = rules.is_confined.then(|| guards(rules, support, mounted)).transpose()?;
+    let guards = |rights: Rights| {
+        let deputy = support.has_deputy.then(|| rights.deputy(rules, mounted)).transpose()?;
+        Ok::<_, Box<dyn Error>>((rights.with(&rules.devices)?, deputy, rights))
+    };
+    let guards = rules.is_confined.then(|| guards(Rights::of(rules, support))).transpose()?;
     give_up_root();
     if is_root() {
         return Err("it stays root".into());
@@ -104,64 +124,95 @@ fn confine(rules: &Rules, support: Support) -> Result<Confined, Box<dyn Error>> 
     // A change of the user cancels the signal at the parent's death.
     system::set_parent_process_death_signal(Some(Signal::KILL))?;
     system::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-    let Some((landlock, deputy)) = guards else { return Ok(Confined { landlock: None }) };
+    let Some((landlock, deputy, rights)) = guards else { return Ok(Confined { landlock: None }) };
     rustix::thread::set_no_new_privs(true)?;
     let owns_files = !support.has_namespaces && other.is_none();
     let started =
         |deputy: Deputy| Ok::<_, Box<dyn Error>>((deputy.calls(owns_files)?, deputy.start()?));
     let deputy = deputy.map(started).transpose()?;
     restrict(landlock.as_raw_fd())?;
-    filter::refuse(rules.has_network, owns_files, deputy.is_some())?;
+    filter::refuse(rules, owns_files, deputy.is_some())?;
     if let Some((calls, deputy)) = deputy {
         deputy.send(filter::listen(calls)?)?;
     }
-    Ok(Confined { landlock: Some(landlock) })
+    Ok(Confined { landlock: Some((rights, landlock)) })
 }
 
-/// Returns Landlock's form of the rules, and the deputy's. `mounted` are the further paths of the
-/// folder for temporary files.
-fn guards(
-    rules: &Rules,
-    support: Support,
-    mounted: Vec<PathBuf>,
-) -> Result<(OwnedFd, Option<Deputy>), Box<dyn Error>> {
-    let version = if support.landlock < 2 { ABI::V1 } else { NEWEST_LANDLOCK };
-    let mut listed = Vec::new();
-    let mut visible = |paths: &[PathBuf]| {
-        let mut whole = Vec::new();
-        paths.iter().for_each(|path| without(path, &rules.hidden, &mut whole, &mut listed));
-        whole
-    };
-    let (mut read, allowed) = (visible(&rules.read), visible(&rules.write));
-    read.push(rules.folder.clone());
-    let own = [&rules.work, &rules.temporary];
-    // Only the deputy makes sockets. Nor can a folder with one move in, since it would gain a right.
-    let own_rights = AccessFs::from_all(version) & !AccessFs::MakeSock;
-    let others = allowed.iter().map(PathBuf::as_path).chain(DEVICES.map(Path::new));
-    let mut all = Ruleset::default().handle_access(AccessFs::from_all(version))?;
-    if version >= ABI::V6 {
-        all = all.scope(Scope::from_all(version))?;
+/// Rights to files in the form that Landlock needs.
+#[derive(Debug)]
+struct Rights {
+    version: ABI,
+    read: Vec<PathBuf>,
+    /// Folders that may only be listed.
+    listed: Vec<PathBuf>,
+    /// Folders of the chunk.
+    own: [PathBuf; 2],
+    /// Files and folders that the machine's owner lets programs change.
+    allowed: Vec<PathBuf>,
+}
+
+impl Rights {
+    fn of(rules: &Rules, support: Support) -> Rights {
+        let mut listed = Vec::new();
+        let mut visible = |paths: &[PathBuf]| {
+            let mut whole = Vec::new();
+            paths.iter().for_each(|path| without(path, &rules.hidden, &mut whole, &mut listed));
+            whole
+        };
+        let (mut read, allowed) = (visible(&rules.read), visible(&rules.write));
+        read.extend(rules.software.iter().chain([&rules.folder]).cloned());
+        let version = if support.landlock < 2 { ABI::V1 } else { NEWEST_LANDLOCK };
+        Rights {
+            version,
+            read,
+            listed,
+            own: [rules.work.clone(), rules.temporary.clone()],
+            allowed,
+        }
     }
-    let all = all
-        .create()?
-        .add_rules(path_beneath_rules(read, AccessFs::from_read(version)))?
-        .add_rules(path_beneath_rules(own, own_rights))?
-        .add_rules(path_beneath_rules(others, own_rights & !AccessFs::MakeBlock))?
-        .add_rules(path_beneath_rules(listed, AccessFs::ReadDir))?;
-    let all = Option::from(all).ok_or("Landlock is missing")?;
-    if !support.has_deputy {
-        return Ok((all, None));
+
+    /// Returns Landlock's rules for these rights, and for some devices.
+    fn with(&self, devices: &[PathBuf]) -> Result<OwnedFd, Box<dyn Error>> {
+        let Rights { version, ref read, ref listed, ref own, ref allowed } = *self;
+        // Only the deputy makes sockets. Nor can a folder with one move in, since it would gain a right.
+        let own_rights = AccessFs::from_all(version) & !AccessFs::MakeSock;
+        let others =
+            allowed.iter().chain(devices).map(PathBuf::as_path).chain(DEVICES.map(Path::new));
+        let mut all = Ruleset::default().handle_access(AccessFs::from_all(version))?;
+        if version >= ABI::V6 {
+            all = all.scope(Scope::from_all(version))?;
+        }
+        let all = all
+            .create()?
+            .add_rules(path_beneath_rules(read, AccessFs::from_read(version)))?
+            .add_rules(path_beneath_rules(own, own_rights))?
+            .add_rules(path_beneath_rules(others, own_rights & !AccessFs::MakeBlock))?
+            .add_rules(path_beneath_rules(listed, AccessFs::ReadDir))?;
+        Ok(Option::from(all).ok_or("Landlock is missing")?)
     }
-    let sockets = Ruleset::default().handle_access(AccessFs::MakeSock)?.create()?;
-    let sockets = sockets.add_rules(path_beneath_rules(own, AccessFs::MakeSock))?;
-    let sockets = Option::from(sockets).ok_or("Landlock is missing")?;
-    let memory = fs::canonicalize("/dev/shm").unwrap_or_default();
-    let has_memory = mounted.iter().chain(&allowed).any(|it| memory.starts_with(it));
-    let memory =
-        (!has_memory).then(|| fs::File::open(&rules.temporary)).transpose()?.map(Into::into);
-    let own = own.into_iter().cloned().chain(mounted).collect();
-    let (moves, secret) = (version == ABI::V1, Default::default());
-    Ok((all, Some(Deputy { own, allowed, memory, moves, sockets, secret })))
+
+    /// Returns the facts for a deputy. `mounted` are the further paths of the folder for temporary files.
+    fn deputy(&self, rules: &Rules, mounted: Vec<PathBuf>) -> Result<Deputy, Box<dyn Error>> {
+        let sockets = Ruleset::default().handle_access(AccessFs::MakeSock)?.create()?;
+        let sockets = sockets.add_rules(path_beneath_rules(&self.own, AccessFs::MakeSock))?;
+        let sockets = Option::from(sockets).ok_or("Landlock is missing")?;
+        let memory = fs::canonicalize("/dev/shm").unwrap_or_default();
+        let has_memory = mounted.iter().chain(&self.allowed).any(|it| memory.starts_with(it));
+        let memory =
+            (!has_memory).then(|| fs::File::open(&rules.temporary)).transpose()?.map(Into::into);
+        let (own, allowed) =
+            (self.own.iter().cloned().chain(mounted).collect(), self.allowed.clone());
+        let (moves, names_threads) = (self.version == ABI::V1, rules.has_gpu);
+        Ok(Deputy {
+            own,
+            allowed,
+            memory,
+            moves,
+            names_threads,
+            sockets,
+            secret: Default::default(),
+        })
+    }
 }
 
 /// Divides a folder into the largest parts that contain nothing `hidden`, because Landlock can only

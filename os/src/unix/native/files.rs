@@ -59,6 +59,22 @@ pub fn create_file(path: &Path, is_executable: bool) -> io::Result<File> {
     Ok(file)
 }
 
+/// Creates a folder that programs may read, unless it exists. If it `is_outermost`, other users may not.
+pub fn create_folder(path: &Path, is_outermost: bool) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
+        created => created?,
+    }
+    match unprivileged().filter(|_| is_root()) {
+        _ if !is_outermost => fs::set_permissions(path, Permissions::from_mode(0o755)),
+        Some((_, group)) => {
+            lchown(path, None, Some(group.as_raw()))?;
+            fs::set_permissions(path, Permissions::from_mode(0o750))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Sends bytes to the parent of this process, and an open file with the first of them.
 pub fn send_file(mut parent: &ToParent, bytes: &[u8], file: &File) -> io::Result<()> {
     let sent = send(parent.as_fd(), bytes, &[file.as_fd()])?;

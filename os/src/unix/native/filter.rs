@@ -13,6 +13,7 @@ use seccompiler::{
 };
 
 use super::deputy;
+use crate::native::Rules;
 
 /// Calls that seem to be missing. They reach other processes, the user's secrets or rare parts of
 /// the kernel, would evade this filter, or make objects that outlive the program or do not count as
@@ -32,7 +33,6 @@ const MISSING: &[i64] = &[
     libc::SYS_unshare,
     libc::SYS_setns,
     libc::SYS_clone3,
-    libc::SYS_memfd_create,
     libc::SYS_shmget,
     libc::SYS_shmat,
     libc::SYS_shmctl,
@@ -72,7 +72,7 @@ pub(super) fn is(
 /// Refuses system calls. `owns_files` is true if nothing else keeps a program from changing the
 /// permissions of its user's files. Without a deputy, its calls are refused, too.
 pub(super) fn refuse(
-    has_network: bool,
+    rules: &Rules,
     owns_files: bool,
     has_deputy: bool,
 ) -> Result<(), seccompiler::Error> {
@@ -97,8 +97,10 @@ pub(super) fn refuse(
         refused.insert(libc::SYS_prlimit64, vec![when(0, Ne, 0)?]);
         refused.extend(if has_deputy { Calls::new() } else { deputy::attribute_calls()? });
     }
-    let mut filters = vec![(always(MISSING.iter().copied()), libc::ENOSYS), (refused, libc::EPERM)];
-    if !has_network {
+    // Such a file does not count as memory either, but CUDA needs one.
+    let missing = MISSING.iter().copied().chain((!rules.has_gpu).then_some(libc::SYS_memfd_create));
+    let mut filters = vec![(always(missing), libc::ENOSYS), (refused, libc::EPERM)];
+    if !rules.has_network {
         let rules = families.iter().map(|it| when(0, Eq, *it)).collect::<Result<_, _>>()?;
         filters.push((BTreeMap::from([(libc::SYS_socket, rules)]), libc::ENETDOWN));
     }

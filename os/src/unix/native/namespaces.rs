@@ -43,8 +43,11 @@ pub(super) fn can_mount() -> bool {
 /// Gives this process mounts of its own, in which only what `rules` allow can be changed. Returns the
 /// further paths of the folder for temporary files.
 pub(super) fn isolate(rules: &Rules) -> io::Result<Vec<PathBuf>> {
-    let own = rules.work.parent().unwrap_or(&rules.work).to_owned();
-    let writable: Vec<PathBuf> = rules.write.iter().cloned().chain([own]).collect();
+    let own = rules.temporary.parent().unwrap_or(&rules.temporary);
+    let apart = Some(&rules.work).filter(|work| !work.starts_with(own));
+    let mut writable: Vec<PathBuf> =
+        rules.write.iter().chain(&rules.devices).chain(apart).cloned().collect();
+    writable.push(own.to_owned());
     separate()?;
     // Without it, the working folder is empty.
     let _ = rules.beneath.as_ref().map(|beneath| lay_over(beneath, rules));

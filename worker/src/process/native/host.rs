@@ -6,14 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use bytes::Bytes;
-use essaim_jobs::Diagnostic;
+use essaim_jobs::extras::WHOLE_GPU;
 use essaim_jobs::native::{Native, Origin, platform};
+use essaim_jobs::{BlobId, Diagnostic};
 use essaim_os::native::{self as system, Support};
 use essaim_wasi::{Author, Input, ProgramSpec};
 use serde::{Deserialize, Serialize};
 
 use super::common::{Common, CommonCopy, has_common_data};
+use super::gpus::{self, Gpu};
 use super::layers;
+use super::software::{self, with_interpreter};
 use crate::error::{ProgramError, bounded};
 use crate::process::Launch;
 
@@ -56,6 +59,8 @@ pub struct Allowance {
     pub has_network: bool,
     /// True if programs may do all that their user may, whatever the other fields say.
     pub is_unconfined: bool,
+    /// Indices or identifiers of the GPUs for the jobs that ask for some. An empty list stands for all.
+    pub gpus: Option<Vec<String>>,
 }
 
 impl Allowance {
@@ -74,7 +79,7 @@ impl Allowance {
             paths.iter().map(real).collect::<Result<Vec<_>, _>>()
         };
         let (read, write) = (real("allow-read", &self.read)?, real("allow-write", &self.write)?);
-        Ok(Allowance { read, write, ..*self })
+        Ok(Allowance { read, write, ..self.clone() })
     }
 
     /// True if a resolved allowance includes a path that leads through no links.
@@ -99,6 +104,8 @@ pub struct Terms {
     pub secrets: Vec<PathBuf>,
     /// Maximum size of all unpacked environments, and of the files of one chunk, in bytes.
     pub disk_bytes: u64,
+    /// Empty working folder for a single chunk, whose files stay there.
+    pub kept: Option<PathBuf>,
 }
 
 /// Starts a sandbox process, and returns the protection that it could give.
@@ -117,8 +124,17 @@ pub(super) struct Order {
     pub(super) executable: Bytes,
     /// Folders of the unpacked layers of the environment.
     pub(super) layers: Vec<PathBuf>,
+    /// Folder with the job's software.
+    pub(super) software: Option<PathBuf>,
     pub(super) common: Option<Common>,
+    /// State of the machine. It has GPUs only if the job asks for some.
     pub(super) host: Place,
+}
+
+/// What stays on the disk as long as a native program is loaded.
+pub(crate) struct Held {
+    _data: Option<CommonCopy>,
+    _software: Option<File>,
 }
 
 /// Folders and rights of native programs on this machine.
@@ -131,6 +147,8 @@ pub(super) struct Place {
     /// Folders in which commands are looked up.
     pub(super) commands: Vec<PathBuf>,
     pub(super) disk_bytes: u64,
+    pub(super) gpus: Vec<Gpu>,
+    pub(super) kept: Option<PathBuf>,
     /// Part of the system's protection that programs get.
     pub(super) support: Support,
 }
@@ -190,14 +208,9 @@ impl Host {
                 true => Support::NONE,
                 false => Support { landlock: protection.landlock.min(landlock), ..protection },
             };
-            Ok(Place {
-                scratch,
-                allowance,
-                secrets,
-                commands,
-                disk_bytes: terms.disk_bytes,
-                support,
-            })
+            let (disk_bytes, kept) = (terms.disk_bytes, terms.kept.clone());
+            let gpus = allowance.gpus.as_deref().map(gpus::find).unwrap_or_default();
+            Ok(Place { scratch, allowance, secrets, commands, disk_bytes, gpus, kept, support })
         };
         Host { state: state(), terms }
     }
@@ -213,9 +226,22 @@ impl Host {
         self.state.as_ref().ok()?.find(command)
     }
 
-    /// Returns the reason why this machine, which offers `cores` cores, cannot run a program.
+    /// Returns the GPUs that chunks can get.
     #[must_use]
-    pub fn refusal(&self, native: &Native, cores: u16) -> Option<Diagnostic> {
+    pub fn gpus(&self) -> &[Gpu] {
+        self.state.as_ref().map_or(&[], |place| &place.gpus)
+    }
+
+    /// True if a layer is unpacked, so that nothing needs its parts. Blocks briefly, and longer if it `is_checked`.
+    #[must_use]
+    pub fn has_layer(&self, layer: BlobId, is_checked: bool) -> bool {
+        self.state.as_ref().is_ok_and(|place| layers::has(&place.scratch, layer, is_checked))
+    }
+
+    /// Returns the reason why this machine, which offers `cores` cores, cannot run a program that needs `gpus`
+    /// hundredths of its GPUs.
+    #[must_use]
+    pub fn refusal(&self, native: &Native, gpus: u16, cores: u16) -> Option<Diagnostic> {
         let place = match &self.state {
             Ok(place) => place,
             Err(reason) => return Some(reason.clone()),
@@ -230,6 +256,13 @@ impl Host {
         } else if native.cores > cores {
             message = format!("each chunk needs {} cores, and it offers {cores}", native.cores);
             hint = "lower --cores, or raise --cpus there".to_owned();
+        } else if usize::from(gpus.div_ceil(WHOLE_GPU)) > place.gpus.len() {
+            let wanted = f64::from(gpus) / f64::from(WHOLE_GPU);
+            message = format!("the job has --gpus {wanted}, and it offers {}", place.gpus.len());
+            hint = match self.terms.allowance.gpus {
+                Some(_) => "check its GPUs with `nvidia-smi` or `rocm-smi`".to_owned(),
+                None => "if it has GPUs, run `essaim join --native --gpus` there".to_owned(),
+            };
         } else {
             let command = native.requires.iter().find(|command| place.find(command).is_none())?;
             let real = |folder: PathBuf| folder.join(command).canonicalize().ok();
@@ -242,12 +275,15 @@ impl Host {
                     let whole = folder_to_allow(&file);
                     (
                         format!("chunks may not read its command `{command}`, {}", file.display()),
-                        format!("allow it there with --allow-read {}", whole.display()),
+                        format!(
+                            "send yours with --with {command}, or allow it there with --allow-read {}",
+                            whole.display()
+                        ),
                     )
                 }
                 None => (
                     format!("it has no command `{command}`"),
-                    "install it there; a path such as ./program is sent with the job".to_owned(),
+                    format!("install it there, or send yours with --with {command}"),
                 ),
             };
         }
@@ -255,14 +291,14 @@ impl Host {
     }
 
     /// Unpacks the environment of a job, and returns a file with the [`Order`] for its sandbox
-    /// processes, and the copy of the data that they share. `program` is the job's program.
+    /// processes, and what they share. `program` is the job's program.
     pub(crate) fn prepare(
         &self,
         job: &ProgramSpec,
         program: &Input,
-    ) -> Result<(File, Option<CommonCopy>), ProgramError> {
+    ) -> Result<(File, Held), ProgramError> {
         let prepare = || {
-            let host = self.state.clone().map_err(|it| io::Error::other(it.message))?;
+            let mut host = self.state.clone().map_err(|it| io::Error::other(it.message))?;
             let native = job.native.clone().ok_or(io::ErrorKind::InvalidInput)?;
             let executable =
                 if native.origin == Origin::Job { program.bytes()? } else { Bytes::new() };
@@ -270,16 +306,36 @@ impl Host {
             system::open_scratch(&host.scratch)?;
             super::scratch::sweep(&host.scratch);
             let is_own = job.author == Author::Own;
-            let layers = layers::unpack(&host.scratch, &job.environment, host.disk_bytes, is_own)?;
+            let mut layers =
+                layers::unpack(&host.scratch, &job.environment, host.disk_bytes, is_own)?;
+            let has_software = !job.extras.software.is_empty();
+            let tree =
+                has_software.then(|| software::tree(&host.scratch, &std::mem::take(&mut layers)));
+            let (software, lock) = tree.transpose()?.unzip();
+            host.gpus.retain(|_| job.extras.gpus > 0);
+            let executable = match &software {
+                Some(root) => with_interpreter(executable, root, &job.extras.software),
+                None => executable,
+            };
             let data = job.data.files();
             let is_common = has_common_data(&native, data.iter().map(|file| file.len).sum());
             // Without the copy, each process makes its own, and reports the error.
             let copied = || CommonCopy::new(&host.scratch, data).ok();
-            let (copy, common) =
-                (is_common && host.support.has_namespaces).then(copied).flatten().unzip();
+            let (copy, common) = (is_common && host.support.has_namespaces && host.kept.is_none())
+                .then(copied)
+                .flatten()
+                .unzip();
             let mut file = tempfile::tempfile_in(&host.scratch)?;
-            let order = postcard::to_allocvec(&Order { native, executable, layers, common, host });
-            file.write_all(&order.map_err(io::Error::other)?).map(|()| (file, copy))
+            let order = postcard::to_allocvec(&Order {
+                native,
+                executable,
+                layers,
+                software,
+                common,
+                host,
+            });
+            file.write_all(&order.map_err(io::Error::other)?)
+                .map(|()| (file, Held { _data: copy, _software: lock }))
         };
         prepare().map_err(|error| ProgramError::Host {
             message: bounded(format!("cannot prepare the native program: {error}")),

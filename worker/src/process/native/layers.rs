@@ -1,6 +1,5 @@
 //! Layers of environments: archives that a machine unpacks once, for all jobs of its user's nodes.
-//! Each sandbox process links their files into a tree of its own, so a layer can be removed at any
-//! time.
+//! Their files are linked into trees, so a layer can be removed at any time.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -8,14 +7,15 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use essaim_jobs::archive::{Index, malformed};
+use essaim_jobs::archive::{Entry, Index, malformed};
 use essaim_jobs::manifest::check_names;
-use essaim_jobs::{decode, encode};
+use essaim_jobs::{BlobId, decode, encode};
 use essaim_os::native::scratch_path;
 use essaim_os::private::{is_own_folder, new_folder, temporary_folder};
 use essaim_wasi::{DataFile, Input, Layer, Stretch};
+use rayon::prelude::*;
 
-use super::scratch::{is_old, write_file};
+use super::scratch::{is_old, sweep_trees, write_file};
 
 /// Folder with the unpacked layers. In the folder of each, the files are named by their numbers.
 const LAYERS: &str = "layers";
@@ -43,7 +43,10 @@ fn unpack_one(layer: &Layer, layers: &Path, folder: &Path) -> io::Result<()> {
         Ok(bytes.into())
     })?;
     let names = index.0.iter().map(|entry| entry.path.as_str().trim_end_matches('/'));
-    check_names(names).map_err(|_| malformed())?;
+    // In software, an entry that is gone may have the name of a folder.
+    { names }
+        .try_for_each(|name| check_names([name].into_iter()).map(drop))
+        .map_err(|_| malformed())?;
     let (draft, mut at) = (temporary_folder(layers, "draft")?, 0);
     for (number, entry) in index.0.iter().enumerate() {
         write_file(&draft.path().join(number.to_string()), &pieces(layer, at, entry.len), true, 0)?;
@@ -56,6 +59,30 @@ fn unpack_one(layer: &Layer, layers: &Path, folder: &Path) -> io::Result<()> {
 
 fn read_index(folder: &Path) -> io::Result<Index> {
     decode(&fs::read(folder.join(INDEX))?, usize::MAX).map_err(|_| malformed())
+}
+
+/// Returns the index of an unpacked layer that has all its files. Otherwise removes the layer, and returns
+/// [`ErrorKind::NotFound`].
+pub(super) fn read_whole_index(layer: &Path) -> io::Result<Index> {
+    // After a loss of power, a file may be shorter.
+    let is_there = |(number, entry): (usize, &Entry)| {
+        fs::metadata(layer.join(number.to_string())).is_ok_and(|about| about.len() == entry.len)
+    };
+    read_index(layer).ok().filter(|index| index.0.iter().enumerate().all(is_there)).ok_or_else(
+        || {
+            let _ = fs::remove_dir_all(layer);
+            io::Error::new(ErrorKind::NotFound, "its environment is damaged")
+        },
+    )
+}
+
+/// True if `scratch` has an unpacked layer, which is then the last to be removed. If it `is_checked`, all its files
+/// must be there.
+pub(super) fn has(scratch: &Path, layer: BlobId, is_checked: bool) -> bool {
+    let folder = scratch.join(LAYERS).join(layer.to_string());
+    let index = File::options().append(true).open(folder.join(INDEX));
+    index.and_then(|index| index.set_modified(SystemTime::now())).is_ok()
+        && (!is_checked || read_whole_index(&folder).is_ok())
 }
 
 /// Unpacks the layers that `scratch` lacks, and returns the folders of all. Removes those that were
@@ -72,20 +99,19 @@ pub(super) fn unpack(
         return Err(io::Error::other(format!("it has {bytes} bytes, and --disk allows {most}")));
     }
     let folders: Vec<PathBuf> = wanted.iter().map(|it| layers.join(it.id.to_string())).collect();
-    let is_there = |folder: &Path| {
-        let index = File::options().append(true).open(folder.join(INDEX));
-        index.and_then(|index| index.set_modified(SystemTime::now())).is_ok()
-    };
-    let missing: Vec<_> = wanted.iter().zip(&folders).filter(|(_, it)| !is_there(it)).collect();
+    let missing: Vec<_> =
+        wanted.iter().zip(&folders).filter(|(it, _)| !has(scratch, it.id, false)).collect();
     if !missing.is_empty() {
         new_folder(&layers)?;
-        evict(&layers, &folders, most.saturating_sub(bytes), false);
+        if evict(&layers, &folders, most.saturating_sub(bytes), false) > 0 {
+            sweep_trees(scratch, None, 0);
+        }
     }
-    for (layer, folder) in missing {
+    missing.into_par_iter().try_for_each(|(layer, folder)| {
         // A cleaner of temporary files may have removed the index alone.
         let _ = fs::remove_dir_all(folder);
-        unpack_one(layer, &layers, folder)?;
-    }
+        unpack_one(layer, &layers, folder)
+    })?;
     Ok(folders)
 }
 
@@ -116,6 +142,7 @@ fn evict(layers: &Path, kept: &[PathBuf], mut most: u64, is_dry: bool) -> u64 {
 #[must_use]
 pub fn remove_layers(parent: Option<&Path>, is_dry: bool) -> u64 {
     let scratch = scratch_path(parent).ok().filter(|scratch| is_own_folder(scratch));
+    scratch.iter().filter(|_| !is_dry).for_each(|scratch| sweep_trees(scratch, None, 0));
     scratch.map_or(0, |scratch| evict(&scratch.join(LAYERS), &[], 0, is_dry))
 }
 
@@ -126,22 +153,13 @@ pub fn remove_layers(parent: Option<&Path>, is_dry: bool) -> u64 {
 pub(super) fn link(layers: &[PathBuf], tree: &Path) -> io::Result<()> {
     let mut folders = HashSet::new();
     for layer in layers {
-        let damaged = || {
-            let _ = fs::remove_dir_all(layer);
-            io::Error::new(ErrorKind::NotFound, "its environment is damaged")
-        };
-        for (number, entry) in read_index(layer).map_err(|_| damaged())?.0.iter().enumerate() {
+        for (number, entry) in read_whole_index(layer)?.0.iter().enumerate() {
             let (folder, name) =
                 entry.path.as_str().rsplit_once('/').unwrap_or(("", entry.path.as_str()));
             if folders.insert(folder.to_owned()) {
                 fs::create_dir_all(tree.join(folder))?;
             }
-            let file = layer.join(number.to_string());
-            // After a loss of power, a file may be shorter.
-            if !fs::metadata(&file).is_ok_and(|about| about.len() == entry.len) {
-                return Err(damaged());
-            }
-            match fs::hard_link(&file, tree.join(folder).join(name)) {
+            match fs::hard_link(layer.join(number.to_string()), tree.join(folder).join(name)) {
                 Err(error) if name.is_empty() || error.kind() == ErrorKind::AlreadyExists => {}
                 linked => linked?,
             }
@@ -154,9 +172,6 @@ pub(super) fn link(layers: &[PathBuf], tree: &Path) -> io::Result<()> {
 #[cfg(target_os = "linux")]
 mod tests {
     use std::io::Write;
-
-    use essaim_jobs::BlobId;
-    use essaim_jobs::archive::Entry;
 
     use super::*;
 

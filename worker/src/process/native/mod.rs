@@ -3,17 +3,21 @@
 //! an engine, a sandbox process is a `runner` of commands.
 
 mod advice;
+mod command;
 mod common;
+mod gpus;
 mod host;
 mod layers;
 mod outputs;
 pub(super) mod runner;
 mod scratch;
+mod software;
 mod watch;
 
-pub(super) use common::CommonCopy;
 pub use common::has_common_data;
 pub use essaim_wasi::Layer;
+pub use gpus::Gpu;
+pub(super) use host::Held;
 pub use host::{Allowance, Host, Terms, folder_to_allow, in_path};
 pub use layers::remove_layers;
 pub use scratch::is_executable;

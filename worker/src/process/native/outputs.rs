@@ -7,9 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::bounds;
+use essaim_jobs::logs::{LOG_BYTES, Piece};
 use essaim_jobs::output::archive_path;
 use essaim_jobs::tree::{Kind, Tree, is_inner};
-use essaim_os::file::is_executable;
+use essaim_os::file::{AtOffset, is_executable};
 use essaim_wasi::{ProgramSpec, attributes, lost_link};
 
 use super::scratch::Scratch;
@@ -69,6 +70,16 @@ pub(super) fn unsaved(scratch: &Scratch, saved: &Files) -> Option<String> {
     let named: Vec<String> = files.keys().take(NAMED).map(name).collect();
     let more = if files.len() > NAMED { " and more" } else { "" };
     (!named.is_empty()).then(|| named.join(", ") + more)
+}
+
+/// Returns the end of a log file as a piece of `stream`, if the program has written one.
+pub(super) fn end_of(scratch: &Scratch, path: &str, stream: u8) -> Option<Piece> {
+    let path = scratch.folder.join(archive_path(path));
+    let len = fs::metadata(&path).ok().filter(|about| about.is_file())?.len();
+    let at = len.saturating_sub(LOG_BYTES as u64);
+    let mut bytes = vec![0; (len - at) as usize];
+    fs::File::open(path).ok()?.read_exact_at(&mut bytes, at).ok()?;
+    Some(Piece { stream, at, bytes: bytes.into() })
 }
 
 /// Returns the name of any entry of a folder that is not hidden, as caches are.

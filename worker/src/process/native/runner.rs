@@ -5,11 +5,12 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::PathBuf;
-use std::process::{Command, ExitStatus};
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, Origin};
+use essaim_jobs::logs::{FIRST_FILE, Unsent};
+use essaim_jobs::native::Origin;
 use essaim_jobs::output::archive_path;
 use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
@@ -22,10 +23,11 @@ use essaim_wasi::{
     with_values,
 };
 
-use super::host::{Order, Place};
+use super::command::{Commands, with_slot};
+use super::host::Order;
 use super::scratch::{self, Scratch};
 use super::watch::{self, Streams, THREADS, Watch};
-use super::{advice, layers, outputs};
+use super::{advice, gpus, layers, outputs};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
 use crate::meter::Spent;
@@ -36,19 +38,6 @@ pub(crate) use super::host::CHECK;
 
 /// First command-line argument of a sandbox process that runs a native program.
 pub(crate) const RUN: &str = "run-native";
-/// Variables that tell a program, and the usual libraries, how many threads to start.
-const CORES: [&str; 9] = [
-    "ESSAIM_CORES",
-    "OMP_NUM_THREADS",
-    "OPENBLAS_NUM_THREADS",
-    "MKL_NUM_THREADS",
-    "NUMBA_NUM_THREADS",
-    "RAYON_NUM_THREADS",
-    "POLARS_MAX_THREADS",
-    "LOKY_MAX_CPU_COUNT",
-    "PYTHON_CPU_COUNT",
-];
-
 /// Time in which SIGTERM reaches this process, if it has ended a program and is meant for all.
 const SIGNALS: Duration = Duration::from_millis(200);
 /// Time for which a chunk waits after such a signal, so that a node that ends can stop it.
@@ -59,12 +48,10 @@ const TERMINATED: i32 = 143;
 
 /// State of a sandbox process.
 struct Runner {
-    native: Native,
-    host: Place,
+    commands: Commands,
     confined: Confined,
-    /// Folder with the environment, or with the executable that has come with the job.
-    tree: PathBuf,
-    temporary: PathBuf,
+    /// Logs of the running chunk, and the paths of its log files.
+    logs: (Unsent, Vec<String>),
     scratch: Scratch,
     /// Maximum memory of one chunk on this machine, in bytes.
     memory_bytes: u64,
@@ -115,7 +102,7 @@ impl Runner {
         let mut order = vec![0; file.metadata()?.len() as usize];
         // Several processes share the position in the file.
         file.read_exact_at(&mut order, 0)?;
-        let Order { native, executable, layers, common, host } =
+        let Order { native, executable, layers, software, common, host } =
             postcard::from_bytes(&order).map_err(io::Error::other)?;
         let support = host.support;
         system::open_scratch(&host.scratch)?;
@@ -133,9 +120,13 @@ impl Runner {
         let (beneath, found) = common.map(|it| (it.folder, it.sources)).unzip();
         let rules = Rules {
             folder: folder.keep(),
-            work,
+            work: host.kept.clone().unwrap_or(work),
             beneath,
             temporary,
+            software: software.clone(),
+            devices: host.gpus.iter().flat_map(|gpu| gpu.files.clone()).collect(),
+            has_gpu: !host.gpus.is_empty()
+                || host.allowance.write.iter().any(|it| gpus::is_device(it)),
             read: host.allowance.read.clone(),
             write: host.allowance.write.clone(),
             hidden: host.secrets.clone(),
@@ -150,11 +141,9 @@ impl Runner {
         let (scratch, temporary, node) =
             (Scratch::new(rules.work, found)?, rules.temporary, Arc::new(to_parent()?));
         Ok(Runner {
-            native,
-            host,
+            commands: Commands { native, host, tree, software, temporary },
             confined,
-            tree,
-            temporary,
+            logs: Default::default(),
             scratch,
             memory_bytes,
             server: None,
@@ -173,6 +162,18 @@ impl Runner {
         let file = chunk.file.as_deref().map(archive_path);
         system::was_terminated(Duration::ZERO);
         let result = self.run(job, chunk, file.as_deref());
+        if result.is_err() {
+            system::end_descendants();
+        }
+        let ((mut pieces, is_first), files) =
+            (self.logs.0.finish(result.is_ok()), std::mem::take(&mut self.logs.1));
+        let files = (FIRST_FILE..).zip(files).filter(|_| result.is_err());
+        pieces.0.extend(
+            files.filter_map(|(stream, path)| outputs::end_of(&self.scratch, &path, stream)),
+        );
+        if let Some(report) = Report::log(chunk.ticket, (pieces, is_first)) {
+            frame::write(&*self.node, &Message::Reports(vec![report]))?;
+        }
         let status = result.as_ref().err().and_then(|failure| failure.note().exit_status());
         let is_void = system::was_terminated(if status == Some(TERMINATED) {
             SIGNALS
@@ -183,9 +184,9 @@ impl Runner {
         let mut is_clean = true;
         if self.server.is_none() {
             system::end_descendants();
-            is_clean = scratch::empty(&self.temporary).is_ok();
+            is_clean = scratch::empty(&self.commands.temporary).is_ok();
         }
-        if !(is_clean && self.scratch.restore().is_ok()) {
+        if self.commands.host.kept.is_none() && !(is_clean && self.scratch.restore().is_ok()) {
             // The keeper can remove more.
             frame::write(&*self.node, &Message::Worn)?;
             return Ok(Some(if is_void { Err(terminated()) } else { result }));
@@ -225,7 +226,8 @@ impl Runner {
         };
         let name =
             file.map(|file| if has_dot(file) { format!("./{file}") } else { file.to_owned() });
-        let mut job = with_values(job, Role::Map, &Chunk { file: name, ..chunk.clone() })?;
+        let job = with_slot(job, chunk.share.slot);
+        let mut job = with_values(&job, Role::Map, &Chunk { file: name, ..chunk.clone() })?;
         let mut given = Given::of_chunk(&chunk.tree, &mut job)?;
         // The same file in the tree has its attributes.
         let file = file.filter(|file| given.iter().all(|other| other.path != *file));
@@ -239,9 +241,12 @@ impl Runner {
             say(Report::Started { ticket });
         }
         self.fill(&job, &given)?;
+        self.logs.1.clone_from(&job.extras.logs);
         let began = watch::cpu();
-        let serves = self.native.origin == Origin::Environment;
-        let mut command = self.command(&job)?;
+        let serves = self.commands.native.origin == Origin::Environment;
+        let command = self.commands.of(&job, &chunk.share);
+        let mut command = command.ok_or_else(|| self.not_started(&ErrorKind::NotFound.into()))?;
+        command.current_dir(&self.scratch.folder);
         let described = format!("{command:?}");
         let mut program = match self.server.take() {
             Some((server, same)) if same == described => {
@@ -250,20 +255,34 @@ impl Runner {
             }
             _ => {
                 system::end_descendants();
-                command.envs((!serves).then(|| ("ESSAIM_CHUNK", chunk.chunk.to_string())));
+                let numbers =
+                    [("ESSAIM_CHUNK", chunk.chunk), ("ESSAIM_SLOT", chunk.share.slot.into())];
+                command.envs(
+                    numbers.iter().filter(|_| !serves).map(|(name, it)| (name, it.to_string())),
+                );
+                let devices: Vec<_> = self
+                    .commands
+                    .gpus(&chunk.share)
+                    .iter()
+                    .flat_map(|it| it.files.clone())
+                    .collect();
                 let own = command.get_program().to_string_lossy().into_owned();
                 let name = if serves { &own } else { &job.name };
-                self.confined.start(command, name).map_err(|error| self.not_started(&error))?
+                self.confined
+                    .start(command, name, &devices)
+                    .map_err(|error| self.not_started(&error))?
             }
         };
-        let (pass, started) = (say.clone(), || say(Report::Started { ticket }));
+        let pass = say.clone();
         let drain = Box::new(move |at, bytes| pass(Report::Part { ticket, at, bytes }));
-        let own = self.temporary.parent().unwrap_or(&self.temporary);
+        let own = self.commands.temporary.parent().unwrap_or(&self.commands.temporary);
         let (limits, memory_bytes, disk) =
-            (job.limits, self.memory_bytes, (own, self.host.disk_bytes));
+            (job.limits, self.memory_bytes, (own, self.commands.host.disk_bytes));
         let stdout = Collector::new(limits.output_bytes, Some(drain));
         let mut streams = Streams { stdout, stderr: Tail::default() };
-        let watch = Watch { limits, memory_bytes, disk, serves, on_started: &started };
+        let (asked, logs) = (job.first_memory, &mut self.logs.0);
+        let mut watch =
+            Watch { limits, memory_bytes, disk, serves, asked, ticket, say: &say, logs };
         let Some(status) = watch.follow(&mut program, input, began, &mut streams)? else {
             system::suspend_descendants(std::process::id(), true);
             self.server = Some((program, described));
@@ -273,7 +292,8 @@ impl Runner {
         system::end_descendants();
         if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
             return Err(self.failure(status, streams.stderr.text()));
-        } else if let Some(hint) = advice::of_refusal(&streams.stderr.text(), &self.host.allowance)
+        } else if let Some(hint) =
+            advice::of_refusal(&streams.stderr.text(), &self.commands.host.allowance)
         {
             streams.remark(&hint);
         }
@@ -294,32 +314,6 @@ impl Runner {
         self.scratch.fill(given, &folders).map_err(|error| Failure::of_disk(&error))
     }
 
-    /// Returns the command for a chunk, whose values are among the arguments of `job`.
-    fn command(&self, job: &ProgramSpec) -> Result<Command, Failure> {
-        let Native { origin, command, cores, .. } = &self.native;
-        let file = match origin {
-            Origin::Worker => self.host.find(command),
-            Origin::Job | Origin::Environment => Some(self.tree.join(command)),
-        };
-        let mut command =
-            Command::new(file.ok_or_else(|| self.not_started(&ErrorKind::NotFound.into()))?);
-        let placed = |text: &String| match origin {
-            Origin::Environment => text.replace(ENVIRONMENT_FOLDER, &self.tree.to_string_lossy()),
-            Origin::Worker | Origin::Job => text.clone(),
-        };
-        let variables = job.env.iter();
-        command
-            .args(job.argv.iter().map(placed))
-            .current_dir(&self.scratch.folder)
-            .env_clear()
-            .env("PATH", std::env::join_paths(&self.host.commands).unwrap_or_default())
-            .envs([("HOME", &self.temporary), ("TMPDIR", &self.temporary)])
-            .env("LANG", "C.UTF-8")
-            .envs(CORES.map(|name| (name, cores.to_string())))
-            .envs(variables.map(|(name, value)| (name, placed(value))));
-        Ok(command)
-    }
-
     /// Returns the failure of a program that cannot be started. Another machine may start it.
     fn not_started(&self, error: &io::Error) -> Failure {
         let hint = match error.kind() {
@@ -329,7 +323,8 @@ impl Runner {
             }
             _ => "check that this machine has the program's interpreter and libraries",
         };
-        let message = bounded(format!("`{}` cannot be started: {error}", self.native.command));
+        let message =
+            bounded(format!("`{}` cannot be started: {error}", self.commands.native.command));
         Failure::Native {
             message,
             hint: hint.to_owned(),
@@ -340,11 +335,13 @@ impl Runner {
 
     /// Returns the failure of a program that has ended with a status that is no success.
     fn failure(&self, status: ExitStatus, stderr: String) -> Failure {
-        let (code, hint) =
-            (status.code(), advice::of_failure(&stderr, &self.host.allowance, self.host.support));
+        let (code, hint) = (
+            status.code(),
+            advice::of_failure(&stderr, &self.commands.host.allowance, self.commands.host.support),
+        );
         let message = match (code, &hint) {
             _ if death(status) == Some(Death::FileTooLong) => {
-                return watch::no_room(self.host.disk_bytes, stderr);
+                return watch::no_room(self.commands.host.disk_bytes, stderr);
             }
             (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
             (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
@@ -386,7 +383,7 @@ impl Runner {
                 "the program has written files that are lost: {lost}; `--return .` saves them all here, \
                  --out-file 'PLACE=FILE' one, and --collect 'FOLDER/{{#}}=.' those of each chunk"
             ));
-        } else if is_empty && let Some(name) = outputs::visible_file(&self.temporary) {
+        } else if is_empty && let Some(name) = outputs::visible_file(&self.commands.temporary) {
             streams.remark(&format!(
                 "the program has written only temporary files, such as `{name}`, which are lost; let \
                  it write into its working folder instead of ~ or /tmp, and add --out-file"

@@ -17,6 +17,10 @@ use essaim_wasi::{DataFile, Given, Input};
 
 /// Beginning of the name of each sandbox process's folder.
 pub(super) const PROCESS_FOLDER: &str = "run-";
+/// Folder with the trees of software. The time of each is that of its latest use.
+pub(super) const TREES: &str = "software";
+/// File in a complete tree that has the tree's size.
+pub(super) const MADE: &str = ".essaim-made";
 /// Time of the files that programs find: the beginning of 2020, as in WebAssembly.
 const WRITTEN: Duration = Duration::from_secs(1_577_836_800);
 
@@ -203,6 +207,25 @@ pub(super) fn sweep(scratch: &Path) {
             // The next program tries again.
             let _ = remove_all(&folder);
         }
+    }
+}
+
+/// Removes the unused trees, except `spared` and the latest `kept` others.
+pub(super) fn sweep_trees(scratch: &Path, spared: Option<&Path>, kept: usize) {
+    let all =
+        fs::read_dir(scratch.join(TREES)).into_iter().flatten().flatten().map(|entry| entry.path());
+    // Another node may be writing a draft.
+    let mut all: Vec<_> =
+        all.filter(|it| Some(&**it) != spared && (it.join(MADE).exists() || is_old(it))).collect();
+    all.sort_by_cached_key(|tree| fs::metadata(tree).and_then(|about| about.modified()).ok());
+    all.iter().rev().skip(kept).for_each(|tree| remove_tree(tree));
+}
+
+/// Removes a tree, unless a node uses it. What stays after an error is removed next time.
+pub(super) fn remove_tree(tree: &Path) {
+    if let Some(_lock) = File::open(tree).ok().filter(|lock| try_lock(lock).is_ok()) {
+        let _ = fs::remove_file(tree.join(MADE));
+        let _ = fs::remove_dir_all(tree);
     }
 }
 

@@ -7,12 +7,14 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
+use essaim_jobs::logs::{STDERR, STDOUT, Unsent};
 use essaim_jobs::{Limits, printable_line};
 use essaim_os::native::{Running, reaped_cpu, usage};
 use essaim_wasi::{Collector, Input, Tail};
 
 use super::scratch;
 use crate::error::{Failure, bounded};
+use crate::message::{LOG_EVERY, Report};
 
 /// Maximum number of processes and threads of a chunk.
 pub(super) const THREADS: u64 = 1_024;
@@ -42,8 +44,12 @@ pub(super) struct Watch<'a> {
     pub(super) disk: (&'a Path, u64),
     /// True if the program serves many chunks.
     pub(super) serves: bool,
-    /// Function that is called once if the chunk is no short one.
-    pub(super) on_started: &'a dyn Fn(),
+    /// Memory that the chunk has asked for, in bytes, if that may grow.
+    pub(super) asked: Option<u64>,
+    pub(super) ticket: u64,
+    /// Function that sends a report about the chunk.
+    pub(super) say: &'a dyn Fn(Report),
+    pub(super) logs: &'a mut Unsent,
 }
 
 /// Streams of a chunk.
@@ -72,7 +78,7 @@ impl Watch<'_> {
     /// end, or `None` as soon as a program that serves has answered. `began` is [`cpu`] before the
     /// chunk.
     pub(super) fn follow(
-        &self,
+        &mut self,
         program: &mut Running,
         input: &Input,
         began: Duration,
@@ -84,7 +90,7 @@ impl Watch<'_> {
         let mut head = Vec::new();
         let (mut piece, mut read, mut slept) = (vec![0; PIECE], 0, Duration::ZERO);
         let (mut looked, mut pause, mut has_looked) = (Instant::now(), LOOK, false);
-        let (mut files_due, mut leaving) = (looked + LOOK_AT_FILES, None);
+        let (mut files_due, mut logged, mut leaving) = (looked + LOOK_AT_FILES, looked, None);
         loop {
             if unsent.is_empty() && program.stdin.is_some() {
                 let len = input.read_at(&mut piece, read).map_err(|error| Failure::Internal {
@@ -102,8 +108,10 @@ impl Watch<'_> {
             let (start, output) = piece[..printed].split_at(printed.min(frame - head.len()));
             head.extend_from_slice(start);
             let fits = streams.stdout.add(output);
+            self.logs.write(STDOUT, if self.serves { &[] } else { output });
             let complained = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
             streams.stderr.write(&piece[..complained]);
+            self.logs.write(STDERR, &piece[..complained]);
             let announced = head.first_chunk().copied().map(u64::from_le_bytes);
             if !fits || announced > Some(self.limits.output_bytes) {
                 let (bytes, stderr) = (self.limits.output_bytes, streams.stderr.text());
@@ -121,9 +129,13 @@ impl Watch<'_> {
                     return Ok(Some(status));
                 }
             }
+            if logged.elapsed() >= LOG_EVERY {
+                logged = Instant::now();
+                Report::log(self.ticket, self.logs.take()).into_iter().for_each(self.say);
+            }
             if looked.elapsed() >= pause {
                 if !std::mem::replace(&mut has_looked, true) {
-                    (self.on_started)();
+                    (self.say)(Report::Started { ticket: self.ticket });
                 }
                 let now = Instant::now();
                 // The chunk may have been suspended in between.
@@ -136,7 +148,7 @@ impl Watch<'_> {
                 }
             } else if is_idle && sent == 0 {
                 // No file tells when the last process ends.
-                let most = if ended.is_some() { LOOK / 20 } else { pause };
+                let most = if ended.is_some() { LOOK / 20 } else { LOG_EVERY };
                 program.wait(!unsent.is_empty(), pause.saturating_sub(looked.elapsed()).min(most));
             }
         }
@@ -145,14 +157,20 @@ impl Watch<'_> {
     /// Checks the limits on processes. If all of them sleep, the time `passed` is added to `slept`,
     /// which has the same limit as CPU time. Otherwise a program could wait for ever.
     fn look(
-        &self,
+        &mut self,
         began: Duration,
         slept: &mut Duration,
         passed: Duration,
         streams: &Streams,
     ) -> Result<(), Failure> {
         let Limits { memory_bytes, millis, .. } = self.limits;
-        let used = usage(std::process::id(), memory_bytes.min(self.memory_bytes));
+        let most = memory_bytes.min(self.memory_bytes);
+        let used = usage(std::process::id(), self.asked.unwrap_or(most).min(most));
+        if used.memory_bytes <= most {
+            Report::needs(self.ticket, used.memory_bytes, &mut self.asked)
+                .into_iter()
+                .for_each(self.say);
+        }
         *slept += if used.is_busy { Duration::ZERO } else { passed };
         let stderr = || streams.stderr.text();
         Err(if used.threads > THREADS {

@@ -103,7 +103,7 @@ impl Machine {
             let ticket = self.chunks.len() as u64;
             let chunk = Chunk::new(ticket, 0, String::new());
             let (spec, role) = (Arc::clone(&spec), Role::Map);
-            let item = Item { job: 0, spec, role, chunk, alone: false, evictions: 0 };
+            let item = Item { job: 0, spec, role, chunk, alone: false, evictions: 0, needed: 0 };
             self.queue.push(program(), [item]);
             self.chunks.push(Submitted { author, needs, ran: Duration::ZERO, ended: None });
         }

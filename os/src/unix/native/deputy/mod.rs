@@ -35,6 +35,8 @@ pub(super) struct Deputy {
     pub(super) memory: Option<OwnedFd>,
     /// True if Landlock lets no file move between folders, as in its first version.
     pub(super) moves: bool,
+    /// True if programs may pretend to name their threads in `/proc`, without which CUDA does not start.
+    pub(super) names_threads: bool,
     /// Landlock's rules that allow new sockets only in the chunk's folders.
     pub(super) sockets: OwnedFd,
     /// Secret by which abstract sockets get names that no other program has.

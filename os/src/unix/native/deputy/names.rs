@@ -1,6 +1,7 @@
 //! Calls that add, move or remove names of files. The first version of Landlock lets no file move between
 //! folders. And without namespaces, no mount gives programs the `/dev/shm` in which the C library keeps semaphores.
 
+use std::fs::File;
 use std::io;
 use std::os::fd::OwnedFd;
 
@@ -47,7 +48,12 @@ pub(super) fn calls(deputy: &Deputy) -> Result<Calls, seccompiler::Error> {
         let flag = |flag: i32| rule(is(1 + u8::from(has_folders), MaskedEq(flag as u64), flag)?);
         let rules = match action {
             // The C library opens its files there with one of these flags, and most other files with neither.
-            Action::Open if has_memory => vec![flag(libc::O_RDWR)?, flag(libc::O_NOFOLLOW)?],
+            Action::Open if has_memory || deputy.names_threads => {
+                let flags = [libc::O_RDWR, libc::O_NOFOLLOW]
+                    .into_iter()
+                    .chain(deputy.names_threads.then_some(libc::O_WRONLY));
+                flags.map(flag).collect::<Result<_, _>>()?
+            }
             Action::Unlink if has_memory && has_folders => vec![rule(is(0, Eq, libc::AT_FDCWD)?)?],
             Action::Unlink | Action::Link if has_memory => Vec::new(),
             Action::Link | Action::Rename if deputy.moves => Vec::new(),
@@ -67,6 +73,12 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
         let folder = if has_folders { call.args[nth * step] as i32 } else { libc::AT_FDCWD };
         place(deputy, call, (folder, nth * step + step - 1), is_move)
     };
+    if action == Action::Open
+        && deputy.names_threads
+        && is_thread_name(call.text(step - 1).ok()?.as_bytes())
+    {
+        return open(call, (File::open("/dev").ok()?.into(), b"null".to_vec()), step);
+    }
     let (folder, name) = place(0)?;
     let done = match action {
         Action::Open => return open(call, (folder, name), step),
@@ -87,6 +99,12 @@ pub(super) fn make(deputy: &Deputy, call: &Call) -> Option<io::Result<i64>> {
         }
     };
     Some(done.map(|()| 0).map_err(Into::into))
+}
+
+/// True if a path is like `/proc/self/task/7/comm`.
+fn is_thread_name(path: &[u8]) -> bool {
+    let parts: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
+    matches!(parts[..], [b"", b"proc", _, b"task", _, b"comm"])
 }
 
 /// Returns the folder of the path that is argument `at` and begins at `start`, and the last name in the path.

@@ -1,0 +1,106 @@
+//! `essaim logs`: prints what the running and the failed chunks of a job have written.
+
+use std::time::Duration;
+
+use essaim_jobs::NodeId;
+use essaim_node::{ChunkRun, Excerpt, LogReader, RunState};
+use essaim_run::{Lines, stream_name};
+use essaim_service::control;
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::args::Logs;
+use crate::console::{Console, print};
+use crate::explain::{check_chunk, nothing_known};
+use crate::fail::Fail;
+use crate::jobs::catalog::{Catalog, JobRecord};
+use crate::jobs::job_prefix;
+use crate::node::NodeOptions;
+
+/// Interval between two looks at the logs, and number of the looks in which the members of a job have answered.
+const LOOK: Duration = Duration::from_millis(100);
+const LOOKS: usize = 8;
+
+/// Returns the word for the state of a run.
+pub fn state_name(state: RunState) -> &'static str {
+    match state {
+        RunState::Running => "running",
+        RunState::Done => "ended",
+        RunState::Failed => "failed",
+    }
+}
+
+/// Printer of logs, with a heading whenever the stream changes.
+struct Printer {
+    console: Console,
+    /// Number of the job's first chunk.
+    first: u32,
+    lines: Lines,
+    latest: Option<(ChunkRun, u8)>,
+}
+
+impl Printer {
+    fn print(&mut self, excerpt: &Excerpt, is_last: bool) -> Result<(), Fail> {
+        let (run, state) = (excerpt.run, state_name(excerpt.state));
+        let (chunk, peer): (u32, NodeId) = (self.first + run.chunk, run.worker);
+        for (stream, line) in self.lines.add(excerpt, is_last) {
+            let name = stream_name(stream);
+            if self.latest.replace((run, stream)) != Some((run, stream)) && !self.console.is_json()
+            {
+                print(format!("==> chunk {chunk} on {} ({state}): {name} <==", peer.short()))?;
+            }
+            self.console.print(json!({ "chunk": chunk, "peer": peer.to_string(), "state": state, "stream": name, "line": line }), &line)?;
+        }
+        Ok(())
+    }
+}
+
+/// Prints the logs of a job, or of the latest one.
+///
+/// # Errors
+/// Returns an error if there is no such job or chunk, or if the output cannot be written.
+pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Result<(), Fail> {
+    let prefix = wanted.job.as_deref().map(job_prefix).transpose()?;
+    let Catalog { jobs, .. } =
+        Catalog::read(&options.homes()?, &prefix.unwrap_or_default()).await?;
+    let latest = jobs.iter().min_by_key(|job| !job.summary.followed);
+    let JobRecord { summary: job, home, .. } =
+        latest.ok_or_else(|| nothing_known(wanted.job.as_deref()))?;
+    check_chunk(&job.job.short(), wanted.chunk, job.first_chunk, job.chunks.into())?;
+    let mut reader = LogReader::new(job.job, wanted.chunk.map(|chunk| chunk - job.first_chunk));
+    let mut printer =
+        Printer { console, first: job.first_chunk, lines: Lines::default(), latest: None };
+    let (mut goes_on, mut passing) = (job.followed, reader.clone());
+    while goes_on {
+        for _ in 0..LOOKS {
+            let excerpts =
+                essaim_service::logs(home, if wanted.follow { &mut reader } else { &mut passing })
+                    .await;
+            excerpts
+                .iter()
+                .filter(|_| wanted.follow)
+                .try_for_each(|excerpt| printer.print(excerpt, false))?;
+            goes_on &= wanted.chunk.is_none()
+                || excerpts.iter().all(|excerpt| excerpt.state != RunState::Done);
+            sleep(LOOK).await;
+        }
+        let is_followed = |jobs: Vec<control::JobSummary>| {
+            jobs.iter().any(|other| other.job == job.job && other.followed)
+        };
+        goes_on = goes_on
+            && wanted.follow
+            && control::jobs(home).await.ok().flatten().is_some_and(is_followed);
+    }
+    essaim_service::logs(home, &mut reader)
+        .await
+        .iter()
+        .try_for_each(|excerpt| printer.print(excerpt, true))?;
+    if printer.latest.is_none() {
+        let message = format!(
+            "essaim: job {} has no logs; only chunks that are running or have failed have any",
+            job.job.short()
+        );
+        console.report(message, "no-logs", json!({ "job": job.job.to_string() }));
+    }
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! [`Extras`] of a run, and the checks of their options.
+
+use std::ffi::OsString;
+
+use essaim_jobs::extras::{Extras, SLOT};
+use essaim_jobs::logs::LOG_FILES;
+use essaim_jobs::printable_line;
+use essaim_service::report::Error;
+
+use crate::choices::More;
+use crate::input::{InPaths, Method};
+use crate::options::RunOptions;
+use crate::{native, values};
+
+/// Makes plain text of each placeholder for the slot in the arguments of a native program, which only its worker can
+/// replace. Returns true if there is one.
+///
+/// # Errors
+/// Returns an error if the arguments have the plain text, too.
+pub fn hide_slots(options: &mut RunOptions) -> Result<bool, Error> {
+    let plain = format!("\\{SLOT}");
+    let count =
+        |text: &str| options.args.iter().map(|arg| arg.matches(text).count()).sum::<usize>();
+    if !options.is_native || count(SLOT) == count(&plain) {
+        return Ok(false);
+    } else if count(&plain) > 0 {
+        let message = format!("the arguments have both {SLOT} and {plain}");
+        return Err(Error::new(message, "the variable ESSAIM_SLOT has the slot, too").wrong_use());
+    }
+    options.args.iter_mut().for_each(|arg| *arg = arg.replace(SLOT, &plain));
+    Ok(true)
+}
+
+/// Returns the extras of a run, without its software and its slots. If each chunk has a memory limit of its own, gives the job
+/// the highest one.
+///
+/// # Errors
+/// Returns an error if the options do not fit the program, or if the limit of a chunk is no size.
+pub fn of(
+    options: &mut RunOptions,
+    more: &More,
+    method: &Method,
+    files: &[OsString],
+) -> Result<Extras, Error> {
+    let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
+    if !options.is_native
+        && (more.gpus > 0
+            || !more.with.is_empty()
+            || !more.logs.is_empty()
+            || more.repeated.is_some())
+    {
+        return wrong(
+            "only native programs have --gpus, --with, --log and --repeat",
+            "add --native",
+        );
+    } else if more.logs.len() > LOG_FILES {
+        return wrong(
+            &format!("a job can have at most {LOG_FILES} log files"),
+            "save the others with --return",
+        );
+    }
+    if let Some(template) = &more.memory {
+        let sizes = InPaths::of(std::slice::from_ref(template), method, files)?.own;
+        let parse = |(chunk, size): (usize, &Vec<String>)| {
+            let size = size.join(" ");
+            values::chunk_memory(&size).map_err(|error| {
+                let message = format!(
+                    "--memory is `{}` for chunk {chunk}: {}",
+                    printable_line(&size),
+                    error.parts().0
+                );
+                Error::new(message, "let it name one value, as in --memory {2} or --memory {2}GiB")
+                    .wrong_use()
+            })
+        };
+        let Some(most) =
+            sizes.iter().enumerate().map(parse).collect::<Result<Vec<_>, _>>()?.into_iter().max()
+        else {
+            return wrong(
+                &format!("--memory {} names no value", printable_line(template)),
+                "give the sizes after `:::`, or in a table",
+            );
+        };
+        options.limits.memory_bytes = most;
+        native::check(options)?;
+    }
+    let logs = more
+        .logs
+        .iter()
+        .filter_map(|at| options.out_files.get(*at))
+        .map(|file| file.path.as_str().to_owned());
+    Ok(Extras {
+        gpus: more.gpus,
+        memory: more.memory.clone(),
+        logs: logs.collect(),
+        ..Extras::default()
+    })
+}

@@ -1,0 +1,108 @@
+//! Entries of the tree of a job's software, and the places in their contents that lead into the tree.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use essaim_jobs::software::Kind;
+use essaim_os::file::{identify, is_executable};
+
+/// Entry of the tree.
+#[derive(Clone, Debug)]
+pub struct Item {
+    /// Path in the tree. That of an empty folder ends with a slash.
+    pub path: String,
+    pub kind: Kind,
+    pub content: Content,
+    pub len: u64,
+    /// Number that changes with the content.
+    pub version: u64,
+}
+
+#[derive(Clone, Debug)]
+pub enum Content {
+    /// File of this machine, with the time of its last change in seconds.
+    File(PathBuf, u64),
+    /// Text in which [`essaim_jobs::native::ENVIRONMENT_FOLDER`] stands for the tree.
+    Text(String),
+}
+
+pub fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl Item {
+    /// Returns an entry that no file of this machine has.
+    pub fn text(path: String, kind: Kind, text: String) -> Item {
+        Item {
+            path,
+            kind,
+            len: text.len() as u64,
+            version: hash((kind as u8, &text)),
+            content: Content::Text(text),
+        }
+    }
+
+    /// Returns the entry at `path` with the content of a file, if that is a regular one. Follows links.
+    pub fn file(path: String, file: &Path) -> Option<Item> {
+        let (id, about) = identify(file).ok().filter(|(_, about)| about.is_file())?;
+        let modified = about
+            .modified()
+            .ok()
+            .and_then(|at| at.duration_since(UNIX_EPOCH).ok())
+            .unwrap_or_default();
+        let kind = if is_executable(&about) { Kind::Program } else { Kind::File };
+        // The time of the status would also change if conda links the file into another environment.
+        let version = hash((id.number, about.len(), modified, kind as u8));
+        Some(Item {
+            path,
+            kind,
+            content: Content::File(file.to_owned(), modified.as_secs()),
+            len: about.len(),
+            version,
+        })
+    }
+}
+
+/// Returns the offsets at which one of the `prefixes` begins a path.
+pub fn places(content: &[u8], prefixes: &[String]) -> Vec<u32> {
+    let is_in_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-+".contains(byte);
+    let begins = |at: usize, len: usize| {
+        let (before, after) = (&content[at.saturating_sub(16)..at], content.get(at + len));
+        let word = before
+            .rsplit(|byte| !is_in_name(byte) && !b"/})".contains(byte))
+            .next()
+            .unwrap_or_default();
+        // As in `-L/prefix/lib` and `file:///prefix`.
+        let is_option = word.starts_with(b"-") && !word.contains(&b'/');
+        !after.is_some_and(is_in_name) && (word.is_empty() || word == b"//" || is_option)
+    };
+    let found = |prefix: &String| {
+        Vec::from_iter(
+            memchr::memmem::find_iter(content, prefix).filter(|at| begins(*at, prefix.len())),
+        )
+    };
+    let mut places: Vec<u32> = prefixes.iter().flat_map(found).map(|at| at as u32).collect();
+    places.sort_unstable();
+    places.dedup();
+    places
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_counts_only_as_the_beginning_of_a_path() {
+        let found = |text: &str| places(text.as_bytes(), &["/env".to_owned()]);
+        assert_eq!(found("#!/env/bin/python\nA='/env':/env"), [2, 21, 27]);
+        assert_eq!([found("cc -L/env/lib"), found("file:///env/x")], [[5], [7]]);
+        for other in
+            ["#!/usr/bin/env sh", "/envs/x", "/env.txt", "$HOME/env", "${A}/env", "-I/usr/env"]
+        {
+            assert!(found(other).is_empty(), "{other}");
+        }
+    }
+}

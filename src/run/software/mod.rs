@@ -1,0 +1,214 @@
+//! [Software](essaim_jobs::software) that travels with a native job: the environments in which its commands lie, and
+//! what `--with` names.
+
+mod item;
+mod libraries;
+mod listing;
+mod names;
+mod packing;
+
+use std::path::{Path, PathBuf, absolute};
+
+use essaim_jobs::native::{ENVIRONMENT_FOLDER, Native, platform};
+use essaim_jobs::{Diagnostic, bounds, printable_line};
+use essaim_service::report::format::{count, size};
+use essaim_service::report::{Error, Reporter};
+use essaim_store::Hashes;
+use essaim_worker::native::in_path;
+use serde_json::json;
+
+use self::item::places;
+use self::listing::{Source, is_environment};
+use self::packing::Record;
+use crate::choices::More;
+use crate::options::RunOptions;
+
+pub use self::names::names;
+pub use self::packing::Layer;
+
+/// Beginnings of the names of the shell's variables that stay here, even if they lead into the software.
+const LOCAL: [&str; 9] =
+    ["CONDA", "MAMBA", "ESSAIM", "VIRTUAL_ENV", "PWD", "OLDPWD", "PS1", "HOME", "TMPDIR"];
+
+/// Software of a run, before it is packed.
+#[derive(Debug, Default)]
+pub struct Software {
+    sources: Vec<Source>,
+    /// Paths by which the folders among the sources are known.
+    prefixes: Vec<String>,
+    /// Folders of this machine that stand for those with the commands, each with its path in the tree.
+    searched: Vec<(PathBuf, String)>,
+}
+
+/// Returns the environment of whose commands `file` is one.
+fn environment_of(file: &Path) -> Option<PathBuf> {
+    let folder = file.parent().filter(|folder| folder.ends_with("bin") && file.is_file())?;
+    absolute(folder).ok()?.parent().filter(|prefix| is_environment(prefix)).map(Path::to_owned)
+}
+
+impl Software {
+    /// Takes what `--with` names. If the program is a path into an environment, takes that, and makes the program a name.
+    ///
+    /// # Errors
+    /// Returns an error if a word is neither a folder nor a command.
+    pub fn named(options: &mut RunOptions, more: &More) -> Result<Software, Error> {
+        let mut software = Software::default();
+        if let Some(prefix) =
+            environment_of(&options.program).filter(|it| more.finds_software_in(it))
+        {
+            software.add_folder(&prefix)?;
+            options.program = options.program.file_name().unwrap_or_default().into();
+        }
+        for word in &more.with {
+            let (path, is_name) = (Path::new(word), !word.contains('/'));
+            let command =
+                if is_name { in_path(word) } else { absolute(path).ok().filter(|it| it.is_file()) };
+            match command.filter(|_| !is_environment(path)) {
+                Some(file) => match environment_of(&file) {
+                    Some(prefix) => software.add_folder(&prefix)?,
+                    None => software.add(Source::Command(file)),
+                },
+                None if path.is_dir() => software.add_folder(path)?,
+                None => {
+                    let message = format!(
+                        "--with {}: there is no such folder or command here",
+                        printable_line(word)
+                    );
+                    return Err(Error::new(
+                        message,
+                        "name an environment, such as .venv, or a command of your shell",
+                    )
+                    .wrong_use());
+                }
+            }
+        }
+        Ok(software)
+    }
+
+    /// Adds the environments in which the shell finds the commands of a program. Workers need not have these commands.
+    ///
+    /// # Errors
+    /// Returns an error if an environment cannot be read.
+    pub fn complete(
+        &mut self,
+        options: &RunOptions,
+        more: &More,
+        native: &mut Native,
+    ) -> Result<(), Error> {
+        let interpreters =
+            native.requires.iter().filter(|it| it.starts_with('/')).map(PathBuf::from);
+        let commands = names(options, native)
+            .into_iter()
+            .filter(|name| !self.has(name))
+            .filter_map(|name| in_path(&name));
+        let prefixes: Vec<_> =
+            interpreters.chain(commands).filter_map(|file| environment_of(&file)).collect();
+        prefixes
+            .iter()
+            .filter(|it| more.finds_software_in(it))
+            .try_for_each(|prefix| self.add_folder(prefix))?;
+        native.requires.retain(|command| !self.has(command));
+        native.platform = native.platform.take().or((!self.sources.is_empty()).then(platform));
+        Ok(())
+    }
+
+    fn add(&mut self, source: Source) {
+        if !self.sources.contains(&source) {
+            self.searched.extend(source.searched());
+            self.sources.push(source);
+        }
+    }
+
+    fn add_folder(&mut self, typed: &Path) -> Result<(), Error> {
+        let (source, base) = Source::of_folder(typed)?;
+        for source in [source].into_iter().chain(base) {
+            self.prefixes.extend(
+                source.prefixes().filter(|it| !self.prefixes.contains(it)).collect::<Vec<_>>(),
+            );
+            self.add(source);
+        }
+        Ok(())
+    }
+
+    /// True if the software has a command with this name or path.
+    pub fn has(&self, command: &str) -> bool {
+        let is_file = |source: &Source| matches!(source, Source::Command(file) if file.file_name() == Some(command.as_ref()));
+        let is_in = |(folder, _): &(PathBuf, String)| {
+            Some(folder.join(command))
+                .is_some_and(|file| file.parent() == Some(folder) && file.is_file())
+        };
+        self.sources.iter().any(is_file) || self.searched.iter().any(is_in)
+    }
+
+    /// Returns the folders with the commands in the tree.
+    pub fn folders(&self) -> Vec<String> {
+        self.searched.iter().map(|(_, inside)| inside.clone()).collect()
+    }
+
+    /// Adds the variables that activate the environments, and those of the user's shell that lead into them.
+    pub fn add_variables(&self, variables: &mut Vec<(String, String)>) {
+        let is_local = |name: &str| {
+            ["_", "PATH"].contains(&name) || LOCAL.iter().any(|it| name.starts_with(it))
+        };
+        let of_shell = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let mut of_shell: Vec<_> = of_shell.filter(|(name, _)| !is_local(name)).collect();
+        of_shell.sort_unstable();
+        for (name, mut value) in self.sources.iter().filter_map(Source::variable).chain(of_shell) {
+            let places = places(value.as_bytes(), &self.prefixes);
+            places.iter().rev().for_each(|at| value.insert_str(*at as usize, ENVIRONMENT_FOLDER));
+            let fits = value.len() <= bounds::ARG_BYTES && variables.len() < bounds::ENV / 2;
+            if !places.is_empty() && fits && variables.iter().all(|(other, _)| *other != name) {
+                variables.push((name, value));
+            }
+        }
+    }
+
+    /// Returns the layers. Packs only the files that the layers of earlier runs lack, and says what is sent. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if a file cannot be read, or if the cache cannot be written.
+    pub fn pack(&self, hashes: &Hashes, reporter: &Reporter) -> Result<Vec<Layer>, Error> {
+        let mut layers = Vec::new();
+        for source in &self.sources {
+            let mut record = Record::of(source, &self.prefixes)?;
+            let items = source.list(&self.prefixes, &mut record.libraries)?;
+            if let Some(item) = items.iter().find(|item| {
+                item.path.contains("/__editable__") || item.path.ends_with(".egg-link")
+            }) && self.sources.len() == 1
+            {
+                let message = format!(
+                    "/{} names a package outside the environment, which is not sent",
+                    item.path
+                );
+                reporter.warn(
+                    &Diagnostic::new(message, "add --with DIR for the folder of that package"),
+                    "editable",
+                );
+            }
+            let new = record.keep_useful(&items);
+            let [bytes, new_bytes] =
+                [items.iter().map(|it| it.len).sum(), new.iter().map(|it| it.len).sum::<u64>()];
+            let (path, files) =
+                (source.path().display().to_string(), count(items.len() as u64, "file"));
+            let changed = if new.is_empty() || new.len() >= items.len() {
+                String::new()
+            } else {
+                format!(", {} of it new", size(new_bytes))
+            };
+            let message = format!(
+                "essaim: sends {path} to the machines that lack it ({} in {files}{changed})",
+                size(bytes)
+            );
+            reporter.report(message, "software", json!({ "path": path, "bytes": bytes, "files": items.len(), "new_bytes": new_bytes }));
+            layers.extend(record.add(&new, &self.prefixes, hashes)?);
+        }
+        if layers.len() > bounds::ENVIRONMENT_PARTS {
+            return Err(Error::new(
+                "the job has too much software",
+                "name less with --with, or add --no-software",
+            ));
+        }
+        Ok(layers)
+    }
+}

@@ -1,0 +1,124 @@
+//! Tests of GPUs and slots. The devices are plain files.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use essaim_test_support::{Worker, World, cannot_run, run, spawn, until};
+
+use super::machines::on_each_machine;
+use super::{author, fails, logged, open_folder, private, sh, text, with_script};
+
+/// Variable that names the folder with the mock devices.
+const MOCK: &str = "ESSAIM_MOCK_DEVICES";
+
+/// Creates the files of NVIDIA's driver for the devices `GPU-{name}0` and so on. As in some machines, the numbers
+/// of their files are in the opposite order.
+fn mock(world: &World, name: &str, gpus: usize) -> PathBuf {
+    let devices = open_folder(world, &format!("{name}/dev"));
+    let root = devices.parent().unwrap().to_owned();
+    for gpu in 0..gpus {
+        let folder = root.join(format!("proc/driver/nvidia/gpus/0000:0{gpu}:00.0"));
+        fs::create_dir_all(&folder).unwrap();
+        let about = format!(
+            "Model: \t\t Mock\nGPU UUID: \t GPU-{name}{gpu}\nDevice Minor: \t {}\n",
+            gpus - 1 - gpu
+        );
+        fs::write(folder.join("information"), about).unwrap();
+    }
+    for file in (0..gpus).map(|gpu| format!("nvidia{gpu}")).chain(["nvidiactl".into()]) {
+        fs::write(devices.join(&file), "").unwrap();
+        fs::set_permissions(devices.join(file), fs::Permissions::from_mode(0o666)).unwrap();
+    }
+    root
+}
+
+#[test]
+fn a_chunk_opens_only_its_own_gpus_and_can_start_cuda() {
+    if !Path::new("/usr/bin/python3").exists() {
+        return cannot_run("with python3");
+    }
+    // The three calls that CUDA makes at its start.
+    let probe = "import os, socket\n\
+        s = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET); s.bind(b'\\0cuda-uvmfd-1-2\\0'); s.listen()\n\
+        open(f'/proc/{os.getpid()}/task/{os.getpid()}/comm', 'w').write('cuda-EvtHandlr')\n\
+        os.memfd_create('cuda')";
+    let script = "echo $CUDA_VISIBLE_DEVICES $(for it in 0 1 2 ctl; do (: <>$1/dev/nvidia$it) 2>/dev/null && echo $it; done)
+        /usr/bin/python3 -c \"$PROBE\" 2>/dev/null; echo $?";
+    on_each_machine(|machine| {
+        let root = mock(&machine.world, "a", 3);
+        let job = |gpus: &str| {
+            let mut command =
+                machine.command("run", &["--gpus", gpus, "--env", &format!("PROBE={probe}")]);
+            command.env(MOCK, &root).env_remove("ESSAIM_SCRATCH");
+            run(with_script(&mut command, script, &[root.to_str().unwrap()]), b"")
+        };
+        assert_eq!(text(job("0.5")), "GPU-a0 2 ctl\n0\n");
+        assert_eq!(text(job("2")), "GPU-a0,GPU-a1 1 2 ctl\n0\n");
+        assert_eq!(text(job("0")), "\n1\n");
+    });
+}
+
+#[test]
+fn a_job_that_no_machine_has_the_gpus_for_is_told_so() {
+    let world = World::new("no-gpus");
+    let root = mock(&world, "a", 2);
+    let job = |gpus: &str, visible: &str| {
+        let mut command = author(&world, &[]);
+        command.env(MOCK, &root).env("CUDA_VISIBLE_DEVICES", visible);
+        run(command.args(["--gpus", gpus, "true", ":::", "a"]), b"")
+    };
+    fails(&job("2", "1"), &["the job has --gpus 2, and it offers 1"]);
+    fails(&job("1.5", "0,1"), &["a whole number"]);
+}
+
+#[test]
+fn no_gpu_is_overbooked_although_a_worker_is_killed() {
+    let world = private();
+    let folder = open_folder(&world, "shared");
+    let start = |name: &str| {
+        let mut join = world.alone("join");
+        join.args(["--native", "--gpus", "--memory", "4GiB", "--allow-write"]).arg(&folder);
+        join.env(MOCK, mock(&world, name, 2));
+        Worker::with_cores(join, 6)
+    };
+    let mut peers = ["a", "b"].map(start);
+    // The system gives up the locks of a process that is killed.
+    let script = format!(
+        "cd {}; for part in 1 2; do exec 9>$CUDA_VISIBLE_DEVICES.$part
+            if flock -n 9; then echo $CUDA_VISIBLE_DEVICES.$part >>log; sleep 0.02; echo $1; exit; fi
+        done; echo overbooked >>log",
+        folder.display()
+    );
+    let values: Vec<String> = (0..1_000).map(|value| value.to_string()).collect();
+    let mut command = author(&world, &peers.each_ref());
+    with_script(command.args(["--gpus", "0.5", "-o", "out"]), &script, &[]).args(&values);
+    let (mut job, events) = spawn(command.stdout(Stdio::null()));
+    until("all halves are in use", || {
+        let mut log = logged(&folder);
+        log.sort_unstable();
+        log.dedup();
+        log.len() >= 8
+    });
+    peers[0].kill();
+    assert!(job.wait().unwrap().success(), "{:?}", events.try_iter().collect::<Vec<_>>());
+    assert!(!logged(&folder).contains(&"overbooked".to_owned()));
+    assert_eq!(fs::read_to_string(world.dir.path().join("out")).unwrap(), values.join("\n") + "\n");
+}
+
+#[test]
+fn no_two_running_chunks_have_one_slot() {
+    let world = private();
+    let folder = open_folder(&world, "shared");
+    let mut command: Command = world.author("run");
+    command.args(["--native", "--cpus", "2", "--retries", "0", "--allow-write"]).arg(&folder);
+    let script = "[ $2 = $ESSAIM_SLOT ] && flock -n $1/$2 sleep 0.1 && echo $2 $3";
+    command.args(["sh", "--", "-c", script, "sh"]).arg(&folder).args(["{%}", "{}", ":::"]);
+    let printed = text(run(command.args(["{%}"; 12]), b""));
+    let mut lines: Vec<&str> = printed.lines().collect();
+    lines.sort_unstable();
+    lines.dedup();
+    assert_eq!(lines, ["1 {%}", "2 {%}"]);
+    assert_eq!(text(sh(&world, &[], "echo '\\{%}'", &["a"])), "{%}\n");
+}
