@@ -4,6 +4,7 @@ use essaim_base::machine::half_memory;
 use essaim_node::sandbox::Kind;
 use essaim_node::{Terms, Whose};
 use essaim_store::Home;
+use essaim_worker::native::Allowance;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -40,7 +41,8 @@ const FOR_WORKERS: [&str; 16] = [
 /// # Errors
 /// Returns an error if the node cannot start, or if Slurm refuses the workers.
 pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Result<(), Fail> {
-    crate::native::check_rights(console, &join.native, join.gpus.clone(), true);
+    let allowance = Allowance { gpus: join.gpus.clone(), ..join.native.terms().allowance };
+    crate::native::check_rights(console, &allowance, join.native.native, true);
     let options = &options.with_native(join.native());
     let (hosts, slurm) = (join.cluster.ssh().hosts()?, join.cluster.slurm);
     let (terms, until) = match slurm {

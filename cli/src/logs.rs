@@ -63,7 +63,7 @@ pub async fn logs(console: Console, options: &NodeOptions, wanted: &Logs) -> Res
     let prefix = wanted.job.as_deref().map(job_prefix).transpose()?;
     let Catalog { jobs, .. } =
         Catalog::read(&options.homes()?, &prefix.unwrap_or_default()).await?;
-    let latest = jobs.iter().min_by_key(|job| !job.summary.followed);
+    let latest = jobs.iter().max_by_key(|job| (job.summary.followed, job.summary.created_ms));
     let JobRecord { summary: job, home, .. } =
         latest.ok_or_else(|| nothing_known(wanted.job.as_deref()))?;
     check_chunk(&job.job.short(), wanted.chunk, job.first_chunk, job.chunks.into())?;

@@ -207,7 +207,7 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
         arguments,
     };
     let is_here = machine.cpus > 0 || !hosts.is_empty();
-    native::check_rights(console, &run.machine.native, None, is_here);
+    native::check_rights(console, &terms.allowance, run.machine.native.native, is_here);
     let mut run = run.choices(&options.swarm_with(&hosts))?;
     (run.more.repeated, run.more.is_live) = (repeated, is_live);
     // Whoever lets chunks read an environment has it on each machine.

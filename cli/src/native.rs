@@ -10,7 +10,6 @@ use essaim_os::private::temporary_folder;
 use essaim_worker::native::Allowance;
 use serde_json::json;
 
-use crate::args::NativeArgs;
 use crate::console::Console;
 use crate::fail::{Fail, cannot};
 use crate::format::count;
@@ -40,10 +39,10 @@ pub fn words(allowance: Option<&Allowance>) -> Vec<String> {
 }
 
 /// Warns of rights that no program gets. A machine `works` if it, or a host that it starts, offers cores.
-pub fn check_rights(console: Console, args: &NativeArgs, gpus: Option<Vec<String>>, works: bool) {
-    let given = words(Some(&Allowance { gpus, ..args.terms().allowance }));
-    let (Some(option), false) = (given.get(1), args.native && works) else { return };
-    let hint = match args.native {
+pub fn check_rights(console: Console, allowance: &Allowance, is_native: bool, works: bool) {
+    let given = words(Some(allowance));
+    let (Some(option), false) = (given.get(1), is_native && works) else { return };
+    let hint = match is_native {
         true => "each machine decides for itself: give the option to `essaim join --native` there",
         false => "add --native",
     };

@@ -174,7 +174,7 @@ pub impl Invocation {
             software: software.folders(),
             ..extras::of(&mut options, &more, &method, &files)?
         };
-        software.add_variables(&mut options.env);
+        software.add_variables(&mut options.env, &reporter);
         if method.values_for(&options.args, &options.out_files) > 0 {
             inner_names::check(&options, &files, &reporter)?;
         }

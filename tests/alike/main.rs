@@ -73,7 +73,7 @@ fn run(sandbox: Sandbox, program: &[u8], mode: Mode, chunks: u32) -> Vec<Gave> {
                 Report::Finished { ticket, output, fuel, .. } => {
                     gave[ticket as usize] = Some((output, fuel));
                 }
-                Report::Loaded { .. } | Report::Started { .. } => {}
+                Report::Loaded { .. } | Report::Started { .. } | Report::Log { .. } => {}
                 other => unreachable!("{other:?}"),
             }
         }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use essaim_jobs::Diagnostic;
+use essaim_jobs::{Diagnostic, printable_line};
 use essaim_run::{Invocation, InvocationExt};
 use essaim_service::Service;
 use essaim_worker::native::{folder_to_allow, in_path};
@@ -30,6 +30,17 @@ fn of_shell(name: &str) -> Option<PathBuf> {
 /// `is_alone` if no other machine can take part.
 pub fn report(console: Console, service: &Service, invocation: &Invocation, is_alone: bool) {
     let host = service.node().filter(|node| node.terms().cpus > 0).and_then(|node| node.native());
+    let mut required = invocation.native.iter().flat_map(|native| &native.requires);
+    if let Some(name) = required.find(|name| in_path(name).is_none()) {
+        let message = format!(
+            "your shell has no command `{}`; the job waits for a machine that has one",
+            printable_line(name)
+        );
+        console.warn(
+            &Diagnostic::new(message, "if the name is misspelt, press Ctrl-C twice"),
+            "no-command",
+        );
+    }
     for name in invocation.installed_commands() {
         let Some(file) = of_shell(&name) else { continue };
         let here = host.map(|host| host.find(&name));

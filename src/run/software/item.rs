@@ -1,11 +1,16 @@
 //! Entries of the tree of a job's software, and the places in their contents that lead into the tree.
 
+use std::collections::HashMap;
+use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use essaim_jobs::software::Kind;
-use essaim_os::file::{identify, is_executable};
+use essaim_os::file::{identify, is_executable, stamp};
+use essaim_service::report::Error;
+
+use crate::files::unreadable;
 
 /// Entry of the tree.
 #[derive(Clone, Debug)]
@@ -15,7 +20,7 @@ pub struct Item {
     pub kind: Kind,
     pub content: Content,
     pub len: u64,
-    /// Number that changes with the content.
+    /// Number that changes with the content. That of a file changes more often, until it [is settled](Item::settle).
     pub version: u64,
 }
 
@@ -54,8 +59,7 @@ impl Item {
             .and_then(|at| at.duration_since(UNIX_EPOCH).ok())
             .unwrap_or_default();
         let kind = if is_executable(&about) { Kind::Program } else { Kind::File };
-        // The time of the status would also change if conda links the file into another environment.
-        let version = hash((id.number, about.len(), modified, kind as u8));
+        let version = hash((id.number, about.len(), modified, stamp(&about).changed));
         Some(Item {
             path,
             kind,
@@ -63,6 +67,19 @@ impl Item {
             len: about.len(),
             version,
         })
+    }
+
+    /// Gives a file a version that depends on its content, and returns the two. It is read unless `known` has its version.
+    /// So it does not travel again if conda only links it into another environment.
+    pub fn settle(&mut self, known: &HashMap<u64, u64>) -> Result<Option<(u64, u64)>, Error> {
+        let Content::File(file, modified) = &self.content else { return Ok(None) };
+        let read = || {
+            let content = blake3::Hasher::new().update_reader(File::open(file)?)?.finalize();
+            Ok(hash((content.as_bytes(), modified, self.kind as u8)))
+        };
+        let settled = known.get(&self.version).copied().map_or_else(read, Ok);
+        let settled = settled.map_err(|error| unreadable(file.as_os_str(), &error))?;
+        Ok(Some((std::mem::replace(&mut self.version, settled), settled)))
     }
 }
 

@@ -113,14 +113,15 @@ impl Libraries {
         self.found.iter().find(|(name, _)| name.starts_with("ld-") || name.starts_with("ld64."))
     }
 
-    /// Returns the entry at `path` that starts the program at `real` with the libraries below `own`.
-    pub fn starter(&self, path: String, real: &str, own: &str) -> Item {
+    /// Returns the entry at `path` that starts the program at `real` with the libraries below `own`. `name` is
+    /// the word of a shell for the name that the program gets.
+    pub fn starter(&self, path: String, real: &str, own: &str, name: &str) -> Item {
         let Some((loader, _)) = self.loader() else {
             return Item::text(path, Kind::Link, format!("{ENVIRONMENT_FOLDER}/{real}"));
         };
         let [loader, folder, real] = [&format!("{own}/lib/{loader}"), &format!("{own}/lib"), real]
             .map(|path| format!("'{ENVIRONMENT_FOLDER}/{}'", path.replace('\'', r"'\''")));
-        let name = if self.can_name { format!(" {NAMING} \"$0\"") } else { String::new() };
+        let name = if self.can_name { format!(" {NAMING} \"{name}\"") } else { String::new() };
         let folders = format!("{folder}\"${{LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}}\"");
         Item::text(
             path,

@@ -76,8 +76,8 @@ impl Python {
                 .filter_map(|it| it.file_name().into_string().ok());
             let version = versions.find(|name| name.starts_with("py"))?;
             // With `--copies`, no link leads to the installation.
-            let linked =
-                venv.join("bin/python").canonicalize().ok().filter(|it| !it.starts_with(venv));
+            let linked = Some(venv.join("bin/python").canonicalize().ok()?)
+                .filter(|it| !it.starts_with(venv));
             let home = settings
                 .iter()
                 .find(|(key, _)| key == "home")
@@ -202,7 +202,7 @@ impl Source {
                 let real = Item::file(format!("{own}/real/{name}"), file).ok_or_else(missing)?;
                 let mut items = libraries.of(&[&real], &own, sent)?;
                 items.extend([
-                    libraries.starter(format!("{own}/bin/{name}"), &real.path, &own),
+                    libraries.starter(format!("{own}/bin/{name}"), &real.path, &own, "${0##*/}"),
                     real,
                 ]);
                 items
@@ -267,7 +267,7 @@ fn of_venv(
         let real = format!("{venv}/bin/.python");
         added.extend(
             ["python", "python3", &python.version]
-                .map(|name| libraries.starter(format!("{venv}/bin/{name}"), &real, own)),
+                .map(|name| libraries.starter(format!("{venv}/bin/{name}"), &real, own, "$0")),
         );
         added.push(Item::text(
             real,

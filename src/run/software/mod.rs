@@ -30,6 +30,10 @@ pub use self::packing::Layer;
 const LOCAL: [&str; 9] =
     ["CONDA", "MAMBA", "ESSAIM", "VIRTUAL_ENV", "PWD", "OLDPWD", "PS1", "HOME", "TMPDIR"];
 
+/// Variables by which interpreters find further modules.
+const MODULES: [&str; 6] =
+    ["PYTHONPATH", "R_LIBS", "R_LIBS_USER", "PERL5LIB", "NODE_PATH", "CLASSPATH"];
+
 /// Software of a run, before it is packed.
 #[derive(Debug, Default)]
 pub struct Software {
@@ -66,7 +70,12 @@ impl Software {
             match command.filter(|_| !is_environment(path)) {
                 Some(file) => match environment_of(&file) {
                     Some(prefix) => software.add_folder(&prefix)?,
-                    None => software.add(Source::Command(file)),
+                    None => {
+                        if absolute(&options.program).is_ok_and(|program| program == file) {
+                            options.program = file.file_name().unwrap_or_default().into();
+                        }
+                        software.add(Source::Command(file));
+                    }
                 },
                 None if path.is_dir() => software.add_folder(path)?,
                 None => {
@@ -146,7 +155,8 @@ impl Software {
     }
 
     /// Adds the variables that activate the environments, and those of the user's shell that lead into them.
-    pub fn add_variables(&self, variables: &mut Vec<(String, String)>) {
+    /// Warns of those that lead to other modules.
+    pub fn add_variables(&self, variables: &mut Vec<(String, String)>, reporter: &Reporter) {
         let is_local = |name: &str| {
             ["_", "PATH"].contains(&name) || LOCAL.iter().any(|it| name.starts_with(it))
         };
@@ -162,6 +172,21 @@ impl Software {
                 variables.push((name, value));
             }
         }
+        let is_lost = |name: &&str| {
+            std::env::var_os(name).is_some_and(|value| !value.is_empty())
+                && variables.iter().all(|(other, _)| other != name)
+        };
+        for name in MODULES.into_iter().filter(is_lost).filter(|_| !self.prefixes.is_empty()) {
+            let message =
+                format!("your shell has {name}, but chunks do not, and may find other modules");
+            reporter.warn(
+                &Diagnostic::new(
+                    message,
+                    "--with DIR sends a folder that it names, and the variable",
+                ),
+                "other-modules",
+            );
+        }
     }
 
     /// Returns the layers. Packs only the files that the layers of earlier runs lack, and says what is sent. Blocks.
@@ -172,7 +197,8 @@ impl Software {
         let mut layers = Vec::new();
         for source in &self.sources {
             let mut record = Record::of(source, &self.prefixes)?;
-            let items = source.list(&self.prefixes, &mut record.libraries)?;
+            let mut items = source.list(&self.prefixes, &mut record.libraries)?;
+            record.settle(&mut items)?;
             if let Some(item) = items.iter().find(|item| {
                 item.path.contains("/__editable__") || item.path.ends_with(".egg-link")
             }) && self.sources.len() == 1

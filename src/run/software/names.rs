@@ -26,8 +26,14 @@ pub fn names(options: &RunOptions, native: &Native) -> BTreeSet<String> {
     let is_starter = |path: &str| STARTERS.iter().any(|name| Path::new(path).ends_with(name));
     if native.requires.iter().any(|command| is_starter(command)) {
         text.extend(options.args.iter().flat_map(|arg| arg.bytes().chain([b'\n'])));
-        let script = File::open(&options.program).ok().filter(|_| native.origin == Origin::Job);
-        script.map(|script| script.take(SCRIPT_BYTES).read_to_end(&mut text));
+        // Behind `-c`, the script is an argument itself.
+        let words =
+            options.args.iter().take_while(|arg| !(arg.starts_with('-') && arg.ends_with('c')));
+        let own = (native.origin == Origin::Job).then_some(options.program.as_path());
+        let script = own.or_else(|| words.map(Path::new).find(|path| path.is_file()));
+        script
+            .and_then(|it| File::open(it).ok())
+            .map(|script| script.take(SCRIPT_BYTES).read_to_end(&mut text));
     }
     let text = String::from_utf8_lossy(&text);
     let code = text.lines().filter(|line| !line.trim_start().starts_with('#'));

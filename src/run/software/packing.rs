@@ -53,6 +53,8 @@ type Packed = (String, Option<u64>, u64);
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Record {
     pub libraries: Libraries,
+    /// Settled versions of the files, by those of their states on the disk.
+    versions: HashMap<u64, u64>,
     /// Layers with their entries, the latest first.
     layers: Vec<(Layer, Vec<Packed>)>,
     #[serde(skip)]
@@ -81,6 +83,23 @@ impl Record {
         let record =
             whole::read(&path, bounds::BLOB_BYTES).ok().and_then(|it| decode(&it, it.len()).ok());
         Ok(Record { path, is_padded: source.is_padded(), ..record.unwrap_or_default() })
+    }
+
+    /// [Settles](Item::settle) the versions of all entries.
+    ///
+    /// # Errors
+    /// Returns an error if a file cannot be read.
+    pub fn settle(&mut self, items: &mut [Item]) -> Result<(), Error> {
+        let is_new = |item: &Item| {
+            matches!(item.content, Content::File(..)) && !self.versions.contains_key(&item.version)
+        };
+        if items.iter().any(is_new) {
+            std::thread::sleep(TICK);
+        }
+        let settled =
+            items.par_iter_mut().filter_map(|item| item.settle(&self.versions).transpose());
+        self.versions = settled.collect::<Result<_, _>>()?;
+        Ok(())
     }
 
     /// Forgets the layers that are missing, or mostly out of date. Returns the entries that the others need to make `items`.
@@ -130,7 +149,6 @@ impl Record {
     ) -> Result<Vec<Layer>, Error> {
         let folder = self.path.parent().unwrap_or(&self.path);
         if !new.is_empty() {
-            std::thread::sleep(TICK);
             let most =
                 LAYER_BYTES.max(new.iter().map(|item| item.len).sum::<u64>() / LAYERS as u64);
             let (mut files, mut bytes) = (0, 0);

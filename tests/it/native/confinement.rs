@@ -8,10 +8,10 @@ use std::os::unix::net::{SocketAddr, UnixDatagram, UnixListener};
 use std::path::PathBuf;
 use std::process::Command;
 
-use essaim_test_support::{copy_env, process, run, spawn, until, wait_for};
+use essaim_test_support::{cannot_run, copy_env, process, run, spawn, until, wait_for};
 
 use super::machines::{USER, on_each_kernel, on_each_machine};
-use super::{fails, long_time, open_folder, sleepers, text, with_script};
+use super::{author, fails, long_time, open_folder, private, sleepers, text, with_script};
 
 #[test]
 fn a_chunk_is_never_root_and_has_namespaces_where_they_can_be_had() {
@@ -246,5 +246,62 @@ fn a_chunk_has_its_own_tmp_where_there_are_namespaces() {
         } else {
             fails(&machine.sh(&[], "touch /tmp/$1", "essaim-refused"), &["$TMPDIR"]);
         }
+    });
+}
+
+#[test]
+fn names_are_resolved_by_a_list_of_servers_that_lies_elsewhere() {
+    let world = private();
+    let link = "mount -t tmpfs none /run; mkdir /run/NetworkManager /run/etc /run/work
+        echo nameserver 192.0.2.1 >/run/NetworkManager/resolv.conf
+        mount -t overlay none -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work /etc
+        ln -sf /run/NetworkManager/resolv.conf /etc; exec \"$@\"";
+    let job = |options: &[&str]| {
+        let (inner, mut command) = (author(&world, &[]), Command::new("unshare"));
+        command
+            .args(["--mount", "sh", "-ec", link, "sh"])
+            .arg(inner.get_program())
+            .args(inner.get_args());
+        copy_env(&inner, &mut command);
+        run(command.args(options).args(["cat", "--", "{}", ":::", "/etc/resolv.conf"]), b"")
+    };
+    if !Command::new("unshare")
+        .args(["--mount", "sh", "-ec", link])
+        .status()
+        .is_ok_and(|it| it.success())
+    {
+        return cannot_run("with an overlay on /etc");
+    }
+    assert_eq!(text(job(&["--allow-network"])), "nameserver 192.0.2.1\n");
+    fails(&job(&[]), &["Permission denied"]);
+}
+
+#[test]
+fn a_machine_without_a_deputy_says_so_and_keeps_its_guards() {
+    // As in a container, `pidfd_getfd` fails.
+    let refuse = "import ctypes, os, struct, sys\n\
+        code = [(0x20, 0, 0, 0), (0x15, 0, 1, 438), (6, 0, 0, 0x50001), (6, 0, 0, 0x7fff0000)]\n\
+        code = ctypes.create_string_buffer(b''.join(struct.pack('HBBI', *it) for it in code))\n\
+        prctl, long = ctypes.CDLL(None).prctl, ctypes.c_long\n\
+        assert prctl(38, *map(long, [1, 0, 0, 0])) == 0 == prctl(22, long(2), struct.pack('HP', 4, ctypes.addressof(code)))\n\
+        os.execvp(sys.argv[1], sys.argv[1:])";
+    if !PathBuf::from("/usr/bin/python3").exists() {
+        return cannot_run("with python3");
+    }
+    on_each_machine(|machine| {
+        let file = machine.own_file("diary");
+        let start = |inner: &mut Command| {
+            let mut command = Command::new("/usr/bin/python3");
+            command.args(["-c", refuse]).arg(inner.get_program()).args(inner.get_args());
+            copy_env(inner, &mut command);
+            run(command.current_dir(machine.path("")), b"")
+        };
+        let said = start(&mut machine.command("join", &["--for", "1s"])).well();
+        assert!(said.event("narrow-sandbox")["message"].to_string().contains("no local sockets"));
+        let script = "chmod 600 $1; perl -MIO::Socket::UNIX -e 'IO::Socket::UNIX->new(Local => q(s), Listen => 1) or exit 1'";
+        let ran =
+            start(with_script(&mut machine.command("run", &["--retries", "0"]), script, &[&file]));
+        fails(&ran, &["status 1"]);
+        assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o666);
     });
 }

@@ -100,7 +100,9 @@ fn an_author_that_lacks_the_command_leaves_the_job_to_its_peers() {
     let peer = Worker::start(join);
     let mut command = author(&world, &[]);
     command.args(["--peer", &peer.address, "rare-tool", "--", "{}", ":::", "a", "b"]);
-    assert_eq!(text(run(&mut command, b"")), "a\nb\n");
+    let ran = run(&mut command, b"");
+    assert!(ran.event("no-command")["message"].to_string().contains("no command `rare-tool`"));
+    assert_eq!(text(ran), "a\nb\n");
 }
 
 #[test]

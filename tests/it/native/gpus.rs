@@ -1,9 +1,9 @@
 //! Tests of GPUs and slots. The devices are plain files.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use essaim_test_support::{Worker, World, cannot_run, run, spawn, until};
 
@@ -77,41 +77,45 @@ fn a_job_that_no_machine_has_the_gpus_for_is_told_so() {
 fn no_gpu_is_overbooked_although_a_worker_is_killed() {
     let world = private();
     let folder = open_folder(&world, "shared");
-    let start = |name: &str| {
+    let start = |(name, gpus)| {
         let mut join = world.alone("join");
         join.args(["--native", "--gpus", "--memory", "4GiB", "--allow-write"]).arg(&folder);
-        join.env(MOCK, mock(&world, name, 2));
-        Worker::with_cores(join, 6)
+        join.env(MOCK, mock(&world, name, gpus));
+        Worker::with_cores(join, 2)
     };
-    let mut peers = ["a", "b"].map(start);
-    // The system gives up the locks of a process that is killed.
-    let script = format!(
-        "cd {}; for part in 1 2; do exec 9>$CUDA_VISIBLE_DEVICES.$part
-            if flock -n 9; then echo $CUDA_VISIBLE_DEVICES.$part >>log; sleep 0.02; echo $1; exit; fi
-        done; echo overbooked >>log",
-        folder.display()
-    );
-    let values: Vec<String> = (0..1_000).map(|value| value.to_string()).collect();
-    let mut command = author(&world, &peers.each_ref());
-    with_script(command.args(["--gpus", "0.5", "-o", "out"]), &script, &[]).args(&values);
-    let (mut job, events) = spawn(command.stdout(Stdio::null()));
-    until("all halves are in use", || {
-        let mut log = logged(&folder);
-        log.sort_unstable();
-        log.dedup();
-        log.len() >= 8
-    });
+    let mut peers = [("a", 2), ("b", 1)].map(start);
+    let values: Vec<String> = (0..500).map(|value| value.to_string()).collect();
+    // Each half of a device is a lock, which the system gives up if its process is killed.
+    let job = |(gpus, locks)| {
+        let script = format!(
+            "cd {}; exec 8>$CUDA_VISIBLE_DEVICES.1 9>$CUDA_VISIBLE_DEVICES.2
+            {locks} && echo $CUDA_VISIBLE_DEVICES >>log || echo overbooked >>log; sleep 0.01; echo $1",
+            folder.display()
+        );
+        let mut command = world.alone("run");
+        command
+            .args(["--json", "--native", "--cpus", "0", "--gpus", gpus, "-o"])
+            .arg(folder.join(gpus));
+        command.args(peers.iter().flat_map(|peer| ["--peer", &peer.address]));
+        (spawn(with_script(&mut command, &script, &[]).args(&values)), folder.join(gpus))
+    };
+    let jobs =
+        [("1", "flock -n 8 && flock -n 9"), ("0.5", "{ flock -n 8 || flock -n 9; }")].map(job);
+    until("the jobs are under way", || logged(&folder).len() >= 300);
     peers[0].kill();
-    assert!(job.wait().unwrap().success(), "{:?}", events.try_iter().collect::<Vec<_>>());
-    assert!(!logged(&folder).contains(&"overbooked".to_owned()));
-    assert_eq!(fs::read_to_string(world.dir.path().join("out")).unwrap(), values.join("\n") + "\n");
+    for ((mut job, events), output) in jobs {
+        assert!(job.wait().unwrap().success(), "{:?}", events.try_iter().collect::<Vec<_>>());
+        assert_eq!(fs::read_to_string(output).unwrap(), values.join("\n") + "\n");
+    }
+    let used = BTreeSet::from_iter(logged(&folder));
+    assert_eq!(Vec::from_iter(used), ["GPU-a0", "GPU-a1", "GPU-b0"]);
 }
 
 #[test]
 fn no_two_running_chunks_have_one_slot() {
     let world = private();
     let folder = open_folder(&world, "shared");
-    let mut command: Command = world.author("run");
+    let mut command = world.author("run");
     command.args(["--native", "--cpus", "2", "--retries", "0", "--allow-write"]).arg(&folder);
     let script = "[ $2 = $ESSAIM_SLOT ] && flock -n $1/$2 sleep 0.1 && echo $2 $3";
     command.args(["sh", "--", "-c", script, "sh"]).arg(&folder).args(["{%}", "{}", ":::"]);

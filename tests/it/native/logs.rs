@@ -26,6 +26,8 @@ fn both_streams_of_a_remote_chunk_are_shown_while_it_runs_and_after_it_has_faile
         folder.display()
     );
     let mut command = author(&world, &[&peer]);
+    let mut older = author(&world, &[&peer]);
+    assert_eq!(run(older.args(["--wall", "1s", "no-such-command", ":::", "a"]), b"").status, 124);
     let (mut job, events) = spawn(with_script(command.args(["--retries", "0"]), &script, &["a"]));
     let name = submitted(&events);
     let heading = |state, stream| {

@@ -1,56 +1,56 @@
 //! Tests of memory that finds its size.
 
-use std::fs;
-
-use essaim_test_support::{World, guest, run};
+use essaim_test_support::{Worker, World, guest, run};
 
 use super::{author, fails, logged, open_folder, private, sh, text, with_script, worker};
 
-/// Script that holds as many MiB as its argument says for a moment, and prints that.
-const HOLD: &str = "perl -e 'vec($a, ($ARGV[0] << 20) - 1, 8) = 1; select(undef, undef, undef, 0.3); print qq($ARGV[0]\\n)' $1";
+/// Script that holds as many MiB as its argument says for a moment, and prints that. It holds a multiple of 7 for ever.
+const HOLD: &str = "perl -e '$n = shift; vec($a, ($n << 20) - 1, 8) = 1; sleep($n % 7 ? 1 : 9999); print qq($n\\n)' $1";
 
 #[test]
 fn a_chunk_gets_more_than_the_default_from_the_machine_that_has_it() {
     let world = private();
     let [small, large] = ["600MiB", "2GiB"].map(|memory| worker(&world, &["--memory", memory]));
     let mut command = author(&world, &[&small, &large]);
-    let ran =
-        run(with_script(command.args(["--retries", "0"]), HOLD, &["700", "10", "800", "700"]), b"");
-    assert_eq!(text(ran), "700\n10\n800\n700\n");
+    let ran = run(with_script(command.args(["--retries", "0"]), HOLD, &["701", "10", "800"]), b"");
+    assert_eq!(text(ran), "701\n10\n800\n");
 }
 
 #[test]
 fn a_given_limit_is_hard_and_can_differ_by_chunk() {
     let world = private();
-    fails(&sh(&world, &["--memory", "512MiB"], HOLD, &["600"]), &["536870912 bytes of memory"]);
-    let job = |limits: [&str; 2]| {
+    fails(&sh(&world, &["--memory", "512MiB"], HOLD, &["700"]), &["536870912 bytes of memory"]);
+    let job = |second: &str, limit: &str| {
         let mut command = author(&world, &[]);
         command.args([
-            "--memory", "{2}MiB", "sh", "--", "-c", HOLD, "sh", "{1}", ":::", "100", "101", ":::+",
+            "--memory", "{2}MiB", "sh", "--", "-c", HOLD, "sh", "{1}", ":::", "100", second,
         ]);
-        run(command.args(limits), b"")
+        run(command.args([":::+", "200", limit]), b"")
     };
-    assert_eq!(text(job(["200", "150"])), "100\n101\n");
-    fails(&job(["200", "50"]), &["chunk 1", "52428800 bytes of memory"]);
-    fails(&job(["200", "much"]), &["`muchMiB` for chunk 1", "hint"]);
+    assert_eq!(text(job("101", "150")), "100\n101\n");
+    fails(&job("70", "50"), &["chunk 1", "52428800 bytes of memory"]);
+    fails(&job("1", "much"), &["`muchMiB` for chunk 1", "hint"]);
 }
 
 #[test]
-fn chunks_that_outgrow_a_machine_take_turns_and_later_ones_know_it() {
+fn chunks_that_outgrow_a_machine_take_turns() {
     let world = private();
     let folder = open_folder(&world, "shared");
     let mut join = world.alone("join");
     join.args(["--native", "--memory", "1100MiB", "--allow-write"]).arg(&folder);
-    let peer = essaim_test_support::Worker::with_cores(join, 2);
-    let script = format!("cd {}; echo start >>log; {HOLD}; echo end >>log", folder.display());
+    let peer = Worker::with_cores(join, 2);
+    // A chunk grows when two have started, and ends when it is the only one.
+    let script = format!(
+        "cd {}; exec 9>$ESSAIM_SLOT; flock 9; echo start >>log; until [ $(wc -l <log) -gt 1 ]; do sleep 0.1; done
+        perl -e 'vec($a, 650 << 20, 8) = 1; select(undef, undef, undef, 0.1) while system(qq(flock -n $ARGV[0] true))' $((3 - ESSAIM_SLOT))
+        echo end >>log; echo $1",
+        folder.display()
+    );
     let mut command = author(&world, &[&peer]);
-    let ran = run(with_script(command.args(["--retries", "0"]), &script, &["650"; 6]), b"");
-    assert_eq!(text(ran), "650\n".repeat(6));
-    // Of the first two, one has to go. Then no two run at once.
-    let log = logged(&folder);
-    assert_eq!(log[log.len() - 10..], ["start", "end"].repeat(5), "{log:?}");
-    assert!(log.len() <= 13, "{log:?}");
-    fs::remove_dir_all(folder).unwrap();
+    let ran = run(with_script(command.args(["--retries", "0"]), &script, &["a", "b", "c"]), b"");
+    assert_eq!(text(ran), "a\nb\nc\n");
+    // One of the first two has to go, and nothing takes its place.
+    assert_eq!(logged(&folder)[..3], ["start", "start", "end"]);
 }
 
 #[test]

@@ -53,12 +53,21 @@ fn an_environment_travels_once_and_after_a_change_only_that_travels() {
     assert_eq!((new_bytes(&ran), layers()), (0, 1));
     assert_eq!(text(ran), "a hello hello\nb hello hello\n");
 
-    // The length stays, and a file goes.
-    fs::write(prefix.join("share/first"), "salut\n").unwrap();
+    // One file keeps its length and its time, one comes, and one only gets a further name.
+    let first = prefix.join("share/first");
+    let time = first.metadata().unwrap().modified().unwrap();
+    fs::write(&first, "salut\n").unwrap();
+    fs::File::open(first).unwrap().set_modified(time).unwrap();
+    fs::hard_link(prefix.join("share/ballast"), world.dir.path().join("linked")).unwrap();
     script(prefix.join("bin/old"), "#!/bin/sh\n");
     let ran = greet(&["env/bin/greet", "--"]);
     assert_eq!((new_bytes(&ran), layers()), (16, 2));
     assert_eq!(text(ran), "a salut salut\nb salut salut\n");
+    world.file("work.sh", "greet $1");
+    assert_eq!(
+        text(greet(&["--data", "work.sh", "sh", "--", "work.sh"])),
+        "a salut salut\nb salut salut\n"
+    );
     fs::remove_file(prefix.join("bin/old")).unwrap();
     assert_eq!(
         text(greet(&["--with", "env", "sh", "--", "-c", "ls $CONDA_PREFIX/bin"])),
@@ -111,6 +120,7 @@ fn nothing_is_sent_with_no_software_and_wrong_names_are_refused() {
     let ran = job(&["--no-software", "cat"]).well();
     assert!(ran.stdout == b"a" && !ran.stderr.contains("\"software\""), "{ran:?}");
     assert!(ran.event("other-command")["hint"].to_string().contains("--with cat"));
+    fails(&job(&["sh", "--", "-c", "x=greet; $x"]), &["--with COMMAND"]);
     fails(&job(&["--with", "no-such", "true"]), &["no such folder or command", "hint"]);
     fails(&job(&["--with", "/usr", "true"]), &["too much", "--with COMMAND"]);
     let ran = run(world.author("run").args(["--with", "cat", "primes", "0..9"]), b"");
@@ -125,12 +135,14 @@ fn a_command_travels_with_its_libraries() {
     let world = private();
     let (tools, peer) = (open_folder(&world, "tools"), worker(&world, &[]));
     world.file("half.c", "int half(int n) { return n / 2; }");
-    world.file("main.c", "#include <stdio.h>\nint half(int); int main(int n, char **v) { printf(\"%s %d\\n\", v[1], half(84)); }");
+    world.file("main.c", "#include <stdio.h>\nint half(int); int main(int n, char **v) { printf(\"%s %s %d\\n\", v[0], v[1], half(84)); }");
     let build = "cc -shared -fPIC -o libhalf.so half.c && cc -o tools/halve main.c -L. -lhalf -Wl,-rpath,$PWD";
     run(Command::new("sh").args(["-c", build]).current_dir(world.dir.path()), b"").well();
-    let mut command = with_path(author(&world, &[&peer]), tools);
-    command.args(["--with", "halve", "halve", "--", "{}", ":::", "it's"]);
-    assert_eq!(text(run(&mut command, b"")), "it's 42\n");
+    for name in ["halve", "tools/halve"] {
+        let mut command = with_path(author(&world, &[&peer]), tools.clone());
+        command.args(["--with", name, name, "--", "{}", ":::", "it's"]);
+        assert_eq!(text(run(&mut command, b"")), "halve it's 42\n");
+    }
 }
 
 #[test]
@@ -155,4 +167,14 @@ fn a_venv_travels_with_its_python() {
         let mut command = with_path(author(&world, &[&peer]), prefix.join("bin"));
         assert_eq!(text(run(command.args([program, ":::", "a"]), b"")), "mine mine []\n");
     }
+    let modules = open_folder(&world, "modules");
+    fs::write(modules.join("mine.py"), "WORD = 'other'").unwrap();
+    let job = |options: &[&str]| {
+        let mut command = with_path(author(&world, &[&peer]), prefix.join("bin"));
+        run(command.env("PYTHONPATH", &modules).args(options).args(["./env.py", ":::", "a"]), b"")
+    };
+    assert!(job(&[]).event("other-modules")["message"].to_string().contains("PYTHONPATH"));
+    assert_eq!(text(job(&["--with", "modules"])), "other other []\n");
+    fs::remove_file(prefix.join("bin/python3")).unwrap();
+    fails(&job(&["--with", "venv"]), &["has no Python"]);
 }

@@ -33,7 +33,9 @@ pub(super) fn of_failure(stderr: &str, allowance: &Allowance, support: Support) 
         };
         let is_forbidden =
             has("operation not permitted") || !support.has_deputy && has("cross-device link");
+        let unknown = "if its machine lacks a command, send yours with --with COMMAND";
         let hint = has("no such file").then_some(missing);
+        let hint = hint.or((has("command not found") || has(": not found")).then_some(unknown));
         let hint =
             hint.or(has("file size limit exceeded").then_some("raise --disk on its machine"));
         hint.or((is_forbidden && !allowance.is_unconfined).then_some(forbidden)).map(str::to_owned)
