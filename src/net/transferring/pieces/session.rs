@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -163,7 +164,8 @@ impl SessionContext {
     async fn read(&self, stream: impl AsyncRead + Unpin) -> io::Result<()> {
         // Parts pass the buffer by.
         let mut stream = BufReader::with_capacity(512, stream);
-        let mut arriving: Option<(u32, Vec<u8>)> = None;
+        // Number of the piece that is arriving, and its length so far. All pieces use one buffer.
+        let (mut arriving, mut bytes): (Option<(u32, usize)>, _) = (None, Vec::new());
         let mut reported = (0, Instant::now());
         // Between frames a peer may be silent for any time. The exchange closes idle sessions.
         while let Some([kind, len @ ..]) = read_head::<5>(&mut stream).await? {
@@ -177,20 +179,22 @@ impl SessionContext {
                 PART | LAST | LAST_PACKED if len > 4 => {
                     let len = len as usize - 4;
                     let number = u32::from_be_bytes(read_array(&mut stream).await?);
-                    let (piece, bytes) = arriving.get_or_insert_with(|| (number, Vec::new()));
-                    if *piece != number || len > encoded_most(&self.layout) - bytes.len() {
+                    let (piece, at) = arriving.take().unwrap_or((number, 0));
+                    if piece != number || len > encoded_most(&self.layout) - at {
                         return Err(invalid(
                             "a part of another piece, or a piece that is too long",
                         ));
                     }
-                    if bytes.is_empty() {
+                    if at == 0 {
                         reported = (0, Instant::now());
                     }
                     // The first part tells the peer's latency.
-                    let is_told = bytes.is_empty() || kind != PART;
-                    self.read_part(&mut stream, bytes, (len, is_told), &mut reported).await?;
-                    if let Some((piece, bytes)) = arriving.take_if(|_| kind != PART) {
-                        self.store(piece, bytes, kind == LAST_PACKED).await?;
+                    let (part, is_told) = (at..at + len, at == 0 || kind != PART);
+                    self.read_part(&mut stream, &mut bytes, (part, is_told), &mut reported).await?;
+                    if kind == PART {
+                        arriving = Some((piece, at + len));
+                    } else {
+                        bytes = self.store(piece, (bytes, at + len), kind == LAST_PACKED).await?;
                     }
                 }
                 _ => return Err(invalid("a frame of unknown kind or wrong length")),
@@ -207,17 +211,17 @@ impl SessionContext {
         &self,
         stream: &mut (impl AsyncRead + Unpin),
         bytes: &mut Vec<u8>,
-        (len, is_told): (usize, bool),
+        (Range { start: mut at, end }, is_told): (Range<usize>, bool),
         reported: &mut (usize, Instant),
     ) -> io::Result<()> {
-        let (mut at, end) = (bytes.len(), bytes.len() + len);
         while at < end {
             // The length is only a claim, so a piece gets its memory once its beginning has arrived.
             if at == bytes.len() {
                 bytes.reserve_exact(if at == 0 { 0 } else { encoded_most(&self.layout) - at });
                 bytes.resize(if at == 0 { end.min(FIRST_READ) } else { end }, 0);
             }
-            match with_stall_timeout(stream.read(&mut bytes[at..])).await? {
+            let most = end.min(bytes.len());
+            match with_stall_timeout(stream.read(&mut bytes[at..most])).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 n => at += n,
             }
@@ -233,29 +237,32 @@ impl SessionContext {
         Ok(())
     }
 
-    /// Verifies a received piece of a blob, and stores it.
-    async fn store(&self, piece: u32, bytes: Vec<u8>, is_packed: bool) -> io::Result<()> {
+    /// Verifies a received piece of a blob, which has the first `len` of some bytes, and stores it. Returns the bytes.
+    async fn store(
+        &self,
+        piece: u32,
+        (bytes, len): (Vec<u8>, usize),
+        is_packed: bool,
+    ) -> io::Result<Vec<u8>> {
         let (pieces, most) = (Arc::clone(&self.pieces), encoded_most(&self.layout));
-        let store = move || {
+        let store = move |bytes: &[u8]| {
             if !is_packed {
-                return pieces.write(piece, &bytes);
+                return pieces.write(piece, bytes);
             }
             let mut plain = vec![0; most];
-            let len = unpack(&bytes, &mut plain).map_err(|_| PieceError::Wrong(piece))?;
+            let len = unpack(bytes, &mut plain).map_err(|_| PieceError::Wrong(piece))?;
             pieces.write(piece, &plain[..len])
         };
-        let kept = spawn_blocking(store).await.map_err(io::Error::other)?;
-        match kept {
-            Ok(()) => self.tell(Input::PieceReceived { from: self.peer, piece, valid: true }).await,
-            Err(PieceError::Wrong(_)) => {
-                self.tell(Input::PieceReceived { from: self.peer, piece, valid: false }).await
-            }
-            Err(error @ PieceError::Disk(..)) => {
-                let told = TaskInput::Disk(self.peer, self.number, error.to_string());
-                let _ = self.inputs.send(told).await;
-                Ok(())
-            }
+        let (kept, bytes) = spawn_blocking(move || (store(&bytes[..len]), bytes))
+            .await
+            .map_err(io::Error::other)?;
+        if let Err(error @ PieceError::Disk(..)) = &kept {
+            let _ =
+                self.inputs.send(TaskInput::Disk(self.peer, self.number, error.to_string())).await;
+        } else {
+            self.tell(Input::PieceReceived { from: self.peer, piece, valid: kept.is_ok() }).await?;
         }
+        Ok(bytes)
     }
 
     /// Returns a piece as it is to be sent, and the kind of its last part. `untried` counts the next pieces
