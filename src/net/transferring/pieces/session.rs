@@ -42,6 +42,9 @@ const LAST_PACKED: u8 = 3;
 const SENT_PART: usize = limits::PART - 9;
 /// Memory for a piece of which nothing has arrived, in bytes.
 const FIRST_READ: usize = 32 << 10;
+/// Maximum number of bytes that are read at once. yamux widens a stream's window of 256 KiB only if half of it is read
+/// twice in quick succession. With that window, the sender of a piece would wait for each of its halves.
+const READ: usize = 128 << 10;
 /// Number of pieces that are sent as they are after one that could not be compressed.
 const UNTRIED: u32 = 15;
 /// Number of pieces that a fast line carries within a time. It gets each piece in one frame.
@@ -92,6 +95,14 @@ pub(super) struct SessionContext {
     pub(super) upload: UploadLimit,
     pub(super) packer: Packer,
     pub(super) inputs: mpsc::Sender<TaskInput>,
+}
+
+/// Piece that has arrived, in the first `len` bytes of a buffer.
+struct Received {
+    piece: u32,
+    bytes: Vec<u8>,
+    len: usize,
+    is_packed: bool,
 }
 
 /// Handle of a session in which this node and a peer exchange a blob. Queues messages and pieces
@@ -164,8 +175,24 @@ impl SessionContext {
     async fn read(&self, stream: impl AsyncRead + Unpin) -> io::Result<()> {
         // Parts pass the buffer by.
         let mut stream = BufReader::with_capacity(512, stream);
-        // Number of the piece that is arriving, and its length so far. All pieces use one buffer.
-        let (mut arriving, mut bytes): (Option<(u32, usize)>, _) = (None, Vec::new());
+        let (mut next, mut spare) = (self.read_piece(&mut stream, Vec::new()).await?, Vec::new());
+        // All pieces use two buffers: one is stored while the next arrives.
+        while let Some(piece) = next {
+            let (stored, read) =
+                tokio::join!(self.store(piece), self.read_piece(&mut stream, spare));
+            (spare, next) = (stored?, read?);
+        }
+        Ok(())
+    }
+
+    /// Reads the next piece into `bytes`, and passes on the messages before its end.
+    async fn read_piece(
+        &self,
+        mut stream: impl AsyncRead + Unpin,
+        mut bytes: Vec<u8>,
+    ) -> io::Result<Option<Received>> {
+        // Number of the piece, and its length so far.
+        let mut arriving: Option<(u32, usize)> = None;
         let mut reported = (0, Instant::now());
         // Between frames a peer may be silent for any time. The exchange closes idle sessions.
         while let Some([kind, len @ ..]) = read_head::<5>(&mut stream).await? {
@@ -191,16 +218,16 @@ impl SessionContext {
                     // The first part tells the peer's latency.
                     let (part, is_told) = (at..at + len, at == 0 || kind != PART);
                     self.read_part(&mut stream, &mut bytes, (part, is_told), &mut reported).await?;
-                    if kind == PART {
-                        arriving = Some((piece, at + len));
-                    } else {
-                        bytes = self.store(piece, (bytes, at + len), kind == LAST_PACKED).await?;
+                    if kind != PART {
+                        let (len, is_packed) = (at + len, kind == LAST_PACKED);
+                        return Ok(Some(Received { piece, bytes, len, is_packed }));
                     }
+                    arriving = Some((piece, at + len));
                 }
                 _ => return Err(invalid("a frame of unknown kind or wrong length")),
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Reads a part of a blob piece from the peer, and reports the progress. These reports keep a
@@ -220,7 +247,7 @@ impl SessionContext {
                 bytes.reserve_exact(if at == 0 { 0 } else { encoded_most(&self.layout) - at });
                 bytes.resize(if at == 0 { end.min(FIRST_READ) } else { end }, 0);
             }
-            let most = end.min(bytes.len());
+            let most = end.min(bytes.len()).min(at + READ);
             match with_stall_timeout(stream.read(&mut bytes[at..most])).await? {
                 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
                 n => at += n,
@@ -237,12 +264,10 @@ impl SessionContext {
         Ok(())
     }
 
-    /// Verifies a received piece of a blob, which has the first `len` of some bytes, and stores it. Returns the bytes.
+    /// Verifies a received piece of a blob, and stores it. Returns its buffer.
     async fn store(
         &self,
-        piece: u32,
-        (bytes, len): (Vec<u8>, usize),
-        is_packed: bool,
+        Received { piece, bytes, len, is_packed }: Received,
     ) -> io::Result<Vec<u8>> {
         let (pieces, most) = (Arc::clone(&self.pieces), encoded_most(&self.layout));
         let store = move |bytes: &[u8]| {
