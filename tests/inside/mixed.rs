@@ -189,3 +189,25 @@ fn the_newer_node_names_both_versions_if_two_cannot_work_together() {
         assert!(said.contains("0.1.0 (manifest 2)") && said.contains(&ours), "{said}");
     }
 }
+
+#[test]
+#[ignore = "needs the releases"]
+#[cfg(linux)]
+fn large_files_pass_between_this_version_and_a_release() {
+    let mut noise = vec![0; 20 << 20];
+    blake3::Hasher::new().finalize_xof().fill(&mut noise);
+    // Only the second half is compressed on its way.
+    let bytes = [noise, b"essaim\n".repeat(3 << 20)].concat();
+    for is_worker_old in [true, false] {
+        let world = essaim_test_support::native::private();
+        let version =
+            |is_old, command| if is_old { of_release("069a2dda", &command) } else { command };
+        let mut join = world.alone("join");
+        join.arg("--native");
+        let (worker, file) =
+            (Worker::start(version(is_worker_old, join)), world.file("large", &bytes));
+        let mut author = version(!is_worker_old, world.author("run"));
+        author.args(["--native", "--cpus", "0", "--peer", &worker.address, "--per-file", "cat"]);
+        assert!(run(author.arg(file), b"").well().stdout == bytes);
+    }
+}
