@@ -56,6 +56,7 @@ def test_a_job_from_the_form_fills_the_map_and_is_cancelled(world, screen):
     expect(screen.dialog.get_by_role("heading", name="Chunk 1")).to_be_visible()
     expect(screen.dialog.get_by_label("Error message")).to_contain_text("x marks the spot")
     expect(screen.dialog).to_contain_text("status 3")
+    expect(screen.dialog.get_by_label("Log of standard error on")).to_contain_text("x marks the spot")
     screen.audit()
     screen.button("Close").click()
 

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use essaim_base::description::Description;
 use essaim_run::stored::Attaching;
 use essaim_service::{Service, Storage};
 use essaim_store::{JobFiles, SavedJob};
@@ -46,8 +47,10 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                     let manifest = &job.row().manifest.body;
                     let options = options.of_job(&home, manifest.swarm);
                     let is_native = manifest.is_native() && options.swarm.is_private();
-                    let options =
-                        &options.with_native(is_native.then(|| attach.machine.native.terms()));
+                    let mut terms = attach.machine.native.terms();
+                    terms.allowance.gpus =
+                        (Description::of(manifest).extras.gpus > 0).then(Vec::new);
+                    let options = &options.with_native(is_native.then_some(terms));
                     if let Ok(Some(saved)) = SavedJob::find(&home, job.id())
                         && let Some(kept) = kept_results(options, &home, &saved).await
                     {

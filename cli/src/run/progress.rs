@@ -28,6 +28,8 @@ pub struct ProgressView {
     bar: ProgressBar,
     began: Instant,
     last_line: Instant,
+    /// Time at which a peer was last seen getting ready, or else the start.
+    prepared: Instant,
     reported_alone: bool,
     reported_unchecked: bool,
     /// True if a peer has worked on the job.
@@ -52,6 +54,7 @@ impl ProgressView {
             bar: console.bar(),
             began: now,
             last_line: now,
+            prepared: now,
             reported_alone: false,
             reported_unchecked: false,
             has_had_peers: false,
@@ -69,9 +72,13 @@ impl ProgressView {
         self.has_had_peers |= state.workers > 0;
         // Without browsers, the job may stand still, which is then said anew.
         self.reported_alone &= state.browser_cores == 0 || self.lends;
-        let has_help = state.workers > 0 || state.browser_cores > 0 || state.delays.preparing() > 0;
-        let is_alone = !has_help && state.sealed < state.chunks;
-        if is_alone && !self.reported_alone && self.began.elapsed() > ALONE_AFTER {
+        if state.delays.preparing() > 0 {
+            // A peer that has fetched a program tells only after a while that it unpacks or compiles it.
+            self.prepared = Instant::now();
+        }
+        let is_alone =
+            state.workers == 0 && state.browser_cores == 0 && state.sealed < state.chunks;
+        if is_alone && !self.reported_alone && self.prepared.elapsed() > ALONE_AFTER {
             self.reported_alone = true;
             self.report_alone(state);
         }

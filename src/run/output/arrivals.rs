@@ -7,9 +7,9 @@ use std::thread::{Builder, JoinHandle};
 use std::{io, iter};
 
 use essaim_base::blob::Blob;
-use essaim_jobs::Diagnostic;
 use essaim_jobs::extras::Extras;
 use essaim_jobs::logs::{FIRST_FILE, Piece};
+use essaim_jobs::{Diagnostic, printable_line};
 use essaim_node::{ChunkLabels, ChunkRun, Excerpt, LogReader, Lost, Segment};
 use essaim_service::report::format::size;
 use essaim_service::report::{Error, Reporter};
@@ -98,22 +98,31 @@ impl Arrivals {
                     continue;
                 };
                 let gap = if at > 0 { format!("[{} left out]\n", size(at)) } else { String::new() };
-                if let Err(error) = to.write(
-                    &to.base.join(&path),
-                    &Blob::Memory([gap.as_bytes(), &bytes].concat().into()),
-                ) {
-                    let hint = if let OutputError::Refused(error) = &error {
-                        error.parts().0
-                    } else {
-                        "`essaim logs` shows it"
-                    };
-                    self.reporter.warn(
-                        &Diagnostic::new(format!("the log file {path} was not saved"), hint),
-                        "no-log",
-                    );
-                }
+                let log = Blob::Memory([gap.as_bytes(), &bytes].concat().into());
+                self.report_log(labels.number(chunk), &path, to.write(&to.base.join(&path), &log));
             }
         }
+    }
+
+    /// Says where the log file of a failed chunk is, or why it was not saved.
+    fn report_log(&self, chunk: u32, path: &str, saved: Result<(), OutputError>) {
+        let hint = match &saved {
+            Ok(()) => {
+                let message = format!(
+                    "essaim: the log of the failed chunk {chunk} is in {}",
+                    printable_line(path)
+                );
+                return self.reporter.report(
+                    message,
+                    "log",
+                    json!({ "chunk": chunk, "path": path }),
+                );
+            }
+            Err(OutputError::Refused(error)) => error.parts().0,
+            Err(_) => "`essaim logs` shows it",
+        };
+        self.reporter
+            .warn(&Diagnostic::new(format!("the log file {path} was not saved"), hint), "no-log");
     }
 
     /// Writes all lines of the log to its file.

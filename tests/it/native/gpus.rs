@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use essaim_test_support::{Worker, World, cannot_run, run, spawn, until};
+use essaim_test_support::{Worker, World, cannot_run, run, spawn, submitted, until};
 
 use super::machines::on_each_machine;
 use super::{author, fails, logged, open_folder, private, sh, text, with_script};
@@ -28,10 +28,14 @@ fn mock(world: &World, name: &str, gpus: usize) -> PathBuf {
         fs::write(folder.join("information"), about).unwrap();
     }
     for file in (0..gpus).map(|gpu| format!("nvidia{gpu}")).chain(["nvidiactl".into()]) {
-        fs::write(devices.join(&file), "").unwrap();
-        fs::set_permissions(devices.join(file), fs::Permissions::from_mode(0o666)).unwrap();
+        add_device(&devices.join(file));
     }
     root
+}
+
+fn add_device(path: &Path) {
+    fs::write(path, "").unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o666)).unwrap();
 }
 
 #[test]
@@ -58,6 +62,44 @@ fn a_chunk_opens_only_its_own_gpus_and_can_start_cuda() {
         assert_eq!(text(job("2")), "GPU-a0,GPU-a1 1 2 ctl\n0\n");
         assert_eq!(text(job("0")), "\n1\n");
     });
+}
+
+#[test]
+fn a_chunk_opens_only_its_own_gpu_of_amd() {
+    let world = private();
+    let (devices, root) = (open_folder(&world, "amd/dev/dri"), world.dir.path().join("amd"));
+    // The first card is one of Intel.
+    for (number, vendor) in [(128, "0x8086"), (129, "0x1002"), (130, "0x1002")] {
+        let folder = root.join(format!("sys/class/drm/renderD{number}/device"));
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join("vendor"), format!("{vendor}\n")).unwrap();
+        fs::write(folder.join("unique_id"), format!("c{number}\n")).unwrap();
+        add_device(&devices.join(format!("renderD{number}")));
+    }
+    add_device(&root.join("dev/kfd"));
+    let script = "cd $1/dev; echo $ROCR_VISIBLE_DEVICES $(for it in dri/renderD128 dri/renderD129 dri/renderD130 kfd; do
+        (: <>$it) 2>/dev/null && echo $it; done)";
+    let mut command = author(&world, &[]);
+    command.env(MOCK, &root).args(["--gpus", "1"]);
+    let printed = text(run(with_script(&mut command, script, &[root.to_str().unwrap()]), b""));
+    assert_eq!(printed, "GPU-c129 dri/renderD129 kfd\n");
+}
+
+#[test]
+fn a_job_that_is_attached_gets_the_gpus_of_this_machine_again() {
+    let world = private();
+    let (root, folder) = (mock(&world, "a", 1), open_folder(&world, "shared"));
+    let script = "cd $1; echo >>log; [ -e go ] || sleep 900; echo $CUDA_VISIBLE_DEVICES";
+    let mut command = author(&world, &[]);
+    command.env(MOCK, &root).args(["--gpus", "1", "--allow-write"]).arg(&folder);
+    let (mut job, events) = spawn(with_script(&mut command, script, &[folder.to_str().unwrap()]));
+    let name = submitted(&events);
+    until("the chunk runs", || !logged(&folder).is_empty());
+    job.kill().and_then(|()| job.wait()).unwrap();
+    fs::write(folder.join("go"), "").unwrap();
+    let mut attach = world.author("attach");
+    attach.env(MOCK, &root).args([&name, "--allow-write"]).arg(&folder);
+    assert_eq!(text(run(&mut attach, b"")), "GPU-a0\n");
 }
 
 #[test]

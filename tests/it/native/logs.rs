@@ -130,6 +130,7 @@ fn the_log_file_of_a_failed_chunk_comes_home_and_explain_repeats_that_chunk() {
     let script = "echo $1 is chunk $ESSAIM_CHUNK | tee $1.log; : >$1.out; [ $1 != b ]";
     let ran = run(with_script(&mut command, script, &["a", "b", "c"]), b"");
     fails(&ran, &["chunk 1"]);
+    assert_eq!(ran.event("log")["path"], "b.log");
     let read = |name: &str| fs::read_to_string(world.dir.path().join(name)).ok();
     let expected = ["a is chunk 0\n", "b is chunk 1\n"].map(|it| Some(it.to_owned()));
     assert_eq!(([read("a.log"), read("b.log")], read("b.out")), (expected, None));
