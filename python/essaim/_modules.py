@@ -162,7 +162,8 @@ def own_versions(packages: Iterable[str]) -> dict[str, object]:
     files = list(_files(place for package in packages for place in _places(package) if not _is_installed(place)))
     imported = _imported.sources() if files else {}
     code = {str(file): imported.get(str(file.absolute())) or file.read_bytes() for file in files if file.suffix == ".py"}
-    return {str(file): (file.stat().st_mtime_ns, file.stat().st_size) for file in files} | code
+    states = {str(file): file.stat() for file in files}
+    return {path: (about.st_mtime_ns, about.st_ctime_ns, about.st_size) for path, about in states.items()} | code
 
 
 def _entry(name: str) -> zipfile.ZipInfo:

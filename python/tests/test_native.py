@@ -17,6 +17,7 @@ import sys
 import sysconfig
 import tempfile
 import textwrap
+import time
 import warnings
 from pathlib import Path
 
@@ -495,6 +496,23 @@ def test_a_second_run_packs_nothing_and_a_new_package_little(run, tmp_path):
     install(tmp_path, "small", f"NAME = '{small}'")
     new = packed("import large, small")
     assert small.encode() in new and large.encode() not in new and os.__file__[1:].encode() not in new
+
+
+def test_a_file_that_is_overwritten_with_its_old_size_and_time_counts_as_changed(tmp_path, monkeypatch):
+    def after_writing(content):
+        (tmp_path / "weighed/data").write_bytes(content)
+        os.utime(tmp_path / "weighed/data", (1e9, 1e9))
+        ((part,),) = layers.pack(list(layers.listed(str(tmp_path / "weighed"))), essaim._files.Store(), int)
+        return content in Path(part).read_bytes(), essaim._modules.own_versions(["weighed"])
+
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.syspath_prepend(tmp_path)
+    write(tmp_path, {"weighed/__init__.py": ""})
+    _, before = after_writing(b"old weights")
+    # The clock of a disk ticks only some hundred times per second.
+    time.sleep(0.02)
+    is_packed, after = after_writing(b"new weights")
+    assert is_packed and after != before
 
 
 def test_layers_are_reproducible_cut_into_parts_and_deleted_when_old(tmp_path, monkeypatch):

@@ -50,7 +50,7 @@ def _version(path: str) -> tuple[int, ...]:
         about = os.stat(path)
     except OSError:
         return ()
-    return about.st_ino, about.st_mtime_ns, about.st_size
+    return about.st_ino, about.st_mtime_ns, about.st_ctime_ns, about.st_size
 
 
 def _grouped(units: dict[str, list[File]]) -> list[list[File]]:

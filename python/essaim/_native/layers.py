@@ -57,7 +57,7 @@ def listed(source: str, is_wanted: Callable[[str], bool] = bool, path: str = "",
         # Python cannot import it here either.
         return
     if stat.S_ISREG(about.st_mode) and source.isprintable():
-        yield File(path or source, source, about.st_size, (about.st_ino, about.st_mtime_ns))
+        yield File(path or source, source, about.st_size, (about.st_ino, about.st_mtime_ns, about.st_ctime_ns))
     for name in names:
         if name != "__pycache__" and is_wanted(inner := f"{source}/{name}"):
             yield from listed(inner, is_wanted, above=(*above, about.st_ino))
