@@ -59,7 +59,8 @@ def _folders():
     shutil.rmtree(CACHE / "essaim" / "python" / "maps", ignore_errors=True)
     # Nodes share compiled programs only with homes on the same disk. The path of a socket must be short.
     with (
-        tempfile.TemporaryDirectory(dir=CACHE, ignore_cleanup_errors=IS_WINDOWS) as data,
+        # The node of another process may still write to its home.
+        tempfile.TemporaryDirectory(dir=CACHE, ignore_cleanup_errors=True) as data,
         tempfile.TemporaryDirectory(ignore_cleanup_errors=IS_WINDOWS) as runtime,
     ):
         settings = Path(data, "config", "essaim", "essaim.toml")
