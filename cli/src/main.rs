@@ -198,7 +198,7 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
     let (machine, has_page) = (run.machine.resolved(console), listener.is_some());
     let invite = run.invite.terms();
     let hosts = run.machine.ssh.hosts()?;
-    let mut terms = run.machine.native.terms();
+    let rights = run.machine.native.clone();
     let arguments =
         Some(run.args.iter().map(Into::into).collect()).filter(|_| !run.args.is_empty());
     let typed = args::correction::Words {
@@ -207,12 +207,12 @@ async fn run_job(console: Console, options: &NodeOptions, mut run: args::Run) ->
         arguments,
     };
     let is_here = machine.cpus > 0 || !hosts.is_empty();
-    native::check_rights(console, &terms.allowance, run.machine.native.native, is_here);
+    native::check_rights(console, &rights.terms().allowance, rights.native, is_here);
     let mut run = run.choices(&options.swarm_with(&hosts))?;
     (run.more.repeated, run.more.is_live) = (repeated, is_live);
+    let mut terms = rights.terms_for(run.more.gpus > 0);
     // Whoever lets chunks read an environment has it on each machine.
     run.more.installed.extend(terms.allowance.read.iter().cloned());
-    terms.allowance.gpus = (run.more.gpus > 0).then(Vec::new);
     let kept = repeated
         .filter(|_| run.is_native)
         .map(|chunk| native::kept_folder(console, terms.scratch.as_deref(), chunk));

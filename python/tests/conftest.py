@@ -1,5 +1,6 @@
 """Swarms and workers for the tests. They use loopback, and folders of their own."""
 
+import contextlib
 import importlib.util
 import json
 import os
@@ -59,8 +60,7 @@ def _folders():
     shutil.rmtree(CACHE / "essaim" / "python" / "maps", ignore_errors=True)
     # Nodes share compiled programs only with homes on the same disk. The path of a socket must be short.
     with (
-        # The node of another process may still write to its home.
-        tempfile.TemporaryDirectory(dir=CACHE, ignore_cleanup_errors=True) as data,
+        tempfile.TemporaryDirectory(dir=CACHE, ignore_cleanup_errors=IS_WINDOWS) as data,
         tempfile.TemporaryDirectory(ignore_cleanup_errors=IS_WINDOWS) as runtime,
     ):
         settings = Path(data, "config", "essaim", "essaim.toml")
@@ -73,6 +73,18 @@ def _folders():
         yield
         # A node that a test has left running would write to its home while that is removed.
         _session._end_all()
+        until(lambda: not _kill_users_of(data))
+
+
+def _kill_users_of(data):
+    """Kills the processes with homes in `data`, and returns them. The node of a killed script stays to hand its jobs over."""
+    killed = []
+    for variables in Path("/proc").glob("[0-9]*/environ"):
+        with contextlib.suppress(OSError):
+            if f"XDG_DATA_HOME={data}\0".encode() in variables.read_bytes():
+                killed.append((variables.parent / "cmdline").read_bytes())
+                os.kill(int(variables.parent.name), signal.SIGKILL)
+    return killed
 
 
 @pytest.fixture(autouse=True)

@@ -162,9 +162,9 @@ def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
 
     def change_copy():
         large = [file for file in Path(liar.home).rglob("*") if file.is_file() and file.stat().st_size >= 500_000]
-        (copy,) = [file for file in large if file.read_bytes().startswith(b"right")]
-        with copy.open("r+b") as file:
-            file.write(b"wrong")
+        for copy in [file for file in large if file.read_bytes().startswith(b"right")]:
+            with copy.open("r+b") as file:
+                file.write(b"wrong")
 
     liar, *honest = (worker(stranger=True) for _ in range(3))
     data = {"truth": b"right" * 100_000}
@@ -182,9 +182,9 @@ def test_a_worker_that_lies_is_outvoted(worker, tmp_path, capsys):
     with Swarm(cpus=1, home=tmp_path / "other", data=data, peers=[liar.address]) as swarm:
         while not swarm.bound():
             assert set(swarm.map(spin, [50_000] * 40, chunksize=1)) == {25_000}
-        # A worker fetches the file anew for each author.
-        change_copy()
         while "earlier results may be wrong" not in capsys.readouterr().err:
+            # A worker fetches the file anew for each author, and whenever it has noticed the change.
+            change_copy()
             assert set(swarm.map(read, range(40), chunksize=1)) == {"right"}
 
 

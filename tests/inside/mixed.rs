@@ -155,12 +155,7 @@ fn a_worker_of_a_release_takes_no_part_in_a_native_job() {
 fn jobs_that_need_abilities_pass_between_this_version_and_a_release_that_has_them() {
     let long = "v".repeat(300);
     for is_worker_old in [true, false] {
-        let world = essaim_test_support::native::private();
-        let version =
-            |is_old, command| if is_old { of_release("069a2dda", &command) } else { command };
-        let mut join = world.alone("join");
-        join.arg("--native");
-        let worker = Worker::start(version(is_worker_old, join));
+        let (world, worker) = native_worker(is_worker_old);
         for (program, words, output) in [
             ("echo".into(), &["--native", "--", "{}", ":::", "a"][..], "a\n".to_owned()),
             (guest("linker"), &[":::", "a"], String::new()),
@@ -194,20 +189,29 @@ fn the_newer_node_names_both_versions_if_two_cannot_work_together() {
 #[ignore = "needs the releases"]
 #[cfg(linux)]
 fn large_files_pass_between_this_version_and_a_release() {
-    let mut noise = vec![0; 20 << 20];
-    blake3::Hasher::new().finalize_xof().fill(&mut noise);
     // Only the second half is compressed on its way.
-    let bytes = [noise, b"essaim\n".repeat(3 << 20)].concat();
+    let bytes = [essaim_test_support::noise(20 << 20), b"essaim\n".repeat(3 << 20)].concat();
     for is_worker_old in [true, false] {
-        let world = essaim_test_support::native::private();
-        let version =
-            |is_old, command| if is_old { of_release("069a2dda", &command) } else { command };
-        let mut join = world.alone("join");
-        join.arg("--native");
-        let (worker, file) =
-            (Worker::start(version(is_worker_old, join)), world.file("large", &bytes));
+        let (world, worker) = native_worker(is_worker_old);
+        let file = world.file("large", &bytes);
         let mut author = version(!is_worker_old, world.author("run"));
         author.args(["--native", "--cpus", "0", "--peer", &worker.address, "--per-file", "cat"]);
         assert!(run(author.arg(file), b"").well().stdout == bytes);
     }
+}
+
+/// Returns a command of the release 069a2dda if it `is_old`.
+#[cfg(linux)]
+fn version(is_old: bool, command: std::process::Command) -> std::process::Command {
+    if is_old { of_release("069a2dda", &command) } else { command }
+}
+
+/// Starts a worker for native programs in a private swarm.
+#[cfg(linux)]
+fn native_worker(is_old: bool) -> (World, Worker) {
+    let world = essaim_test_support::native::private();
+    let mut join = world.alone("join");
+    join.arg("--native");
+    let worker = Worker::start(version(is_old, join));
+    (world, worker)
 }

@@ -138,7 +138,7 @@ def test_floods_end_their_connections_and_take_bounded_memory(world, pool):
     assert all(sent.acquire(timeout=PATIENCE) for _ in range(24))
     assert output(run) == right
     # The results of one address may take 64 MiB.
-    assert memory("VmHWM") - before < 160
+    assert memory("VmHWM") - before < 110
 
 
 def test_an_address_has_a_limited_number_of_tabs_and_only_a_proxy_can_name_another(world):

@@ -66,6 +66,13 @@ impl NativeArgs {
         Terms { allowance, scratch: self.scratch.clone(), ..Terms::default() }
     }
 
+    /// Returns the same conditions, with all GPUs if the user's jobs `may_need_gpus`.
+    pub fn terms_for(&self, may_need_gpus: bool) -> Terms {
+        let mut terms = self.terms();
+        terms.allowance.gpus = may_need_gpus.then(Vec::new);
+        terms
+    }
+
     /// Checks that this machine has the allowed paths.
     ///
     /// # Errors

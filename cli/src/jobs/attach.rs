@@ -26,7 +26,7 @@ use crate::run::watch;
 /// fails.
 pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) -> Result<(), Fail> {
     let (began, machine) = (Instant::now(), attach.machine.resolved(console));
-    let hosts = attach.machine.ssh.hosts()?;
+    let (hosts, native) = (attach.machine.ssh.hosts()?, &attach.machine.native);
     let (given, key) = (attach.out.options(), attach.key.as_deref());
     let to = |job: Option<&JobFiles>| Attaching::new(job, given.clone(), key, console.reporter());
     let mut at_peers = 0;
@@ -47,9 +47,7 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
                     let manifest = &job.row().manifest.body;
                     let options = options.of_job(&home, manifest.swarm);
                     let is_native = manifest.is_native() && options.swarm.is_private();
-                    let mut terms = attach.machine.native.terms();
-                    terms.allowance.gpus =
-                        (Description::of(manifest).extras.gpus > 0).then(Vec::new);
+                    let terms = native.terms_for(Description::of(manifest).extras.gpus > 0);
                     let options = &options.with_native(is_native.then_some(terms));
                     if let Ok(Some(saved)) = SavedJob::find(&home, job.id())
                         && let Some(kept) = kept_results(options, &home, &saved).await
@@ -65,7 +63,8 @@ pub async fn attach(console: Console, options: &NodeOptions, attach: &Attach) ->
         Err(Unavailable::HomeInUse(fail)) if key.is_none() => return Err(fail),
         Err(Unavailable::Unknown(_) | Unavailable::HomeInUse(_)) => {
             let (to, key) = (to(None)?, key.map(author_key).transpose()?);
-            let options = options.with_native(attach.machine.native.given());
+            // The manifest is not known yet.
+            let options = options.with_native(native.native.then(|| native.terms_for(true)));
             let service = options.embed(console, options.open_home()?, machine).await?;
             let job = adopt(console, &service, &attach.job, key).await?;
             (service, job, to)

@@ -153,6 +153,12 @@ impl Tab {
     }
 }
 
+/// Length above which an output gets the capacity [`MAPPED`], in bytes.
+const LONG: usize = 1 << 20;
+/// Size of a block that glibc always maps, and returns to the system afterwards. Its unused pages cost no memory.
+/// Outputs that grow in the heap would leave as much again behind.
+const MAPPED: usize = 32 << 20;
+
 /// Output of a chunk from a tab, or its beginning. It counts for the tab until it is dropped.
 #[derive(Debug)]
 pub struct Answer {
@@ -265,7 +271,10 @@ impl Roster {
         }
         answer.account.fetch_add(more, Ordering::Relaxed);
         answer.counted += more;
-        answer.output.reserve_exact(capacity - answer.output.len());
+        let had = answer.output.len();
+        if len <= LONG || answer.output.try_reserve_exact(MAPPED - had).is_err() {
+            answer.output.reserve_exact(capacity - had);
+        }
         answer.output.extend_from_slice(part);
         Some(answer)
     }

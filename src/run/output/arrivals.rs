@@ -106,23 +106,19 @@ impl Arrivals {
 
     /// Says where the log file of a failed chunk is, or why it was not saved.
     fn report_log(&self, chunk: u32, path: &str, saved: Result<(), OutputError>) {
-        let hint = match &saved {
-            Ok(()) => {
-                let message = format!(
-                    "essaim: the log of the failed chunk {chunk} is in {}",
-                    printable_line(path)
-                );
-                return self.reporter.report(
-                    message,
-                    "log",
-                    json!({ "chunk": chunk, "path": path }),
-                );
-            }
-            Err(OutputError::Refused(error)) => error.parts().0,
-            Err(_) => "`essaim logs` shows it",
+        let path = printable_line(path);
+        let warn = |hint: &str| {
+            let message = format!("the log file {path} was not saved");
+            self.reporter.warn(&Diagnostic::new(message, hint), "no-log");
         };
-        self.reporter
-            .warn(&Diagnostic::new(format!("the log file {path} was not saved"), hint), "no-log");
+        match saved {
+            Ok(()) => {
+                let message = format!("essaim: the log of the failed chunk {chunk} is in {path}");
+                self.reporter.report(message, "log", json!({ "chunk": chunk, "path": path }));
+            }
+            Err(OutputError::Refused(error)) => warn(error.parts().0),
+            Err(_) => warn("`essaim logs` shows it"),
+        }
     }
 
     /// Writes all lines of the log to its file.

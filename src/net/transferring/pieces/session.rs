@@ -42,8 +42,8 @@ const LAST_PACKED: u8 = 3;
 const SENT_PART: usize = limits::PART - 9;
 /// Memory for a piece of which nothing has arrived, in bytes.
 const FIRST_READ: usize = 32 << 10;
-/// Maximum number of bytes that are read at once. yamux widens a stream's window of 256 KiB only if half of it is read
-/// twice in quick succession. With that window, the sender of a piece would wait for each of its halves.
+/// Maximum number of bytes that are read at once: half of a stream's first window in yamux, which decides at each such
+/// half whether to widen it. With longer reads, both sides were often idle.
 const READ: usize = 128 << 10;
 /// Number of pieces that are sent as they are after one that could not be compressed.
 const UNTRIED: u32 = 15;
