@@ -11,6 +11,7 @@ mod config;
 mod console;
 mod doctor;
 mod examples;
+mod exec;
 mod explain;
 mod fail;
 mod homes;
@@ -99,6 +100,11 @@ fn command() -> ExitCode {
     if global.unconfined {
         essaim_node::sandbox::allow_unconfined();
     }
+    if let Command::Exec(step) = &command
+        && step.node.is_none()
+    {
+        return exec::step(console, &options, step, command.check_paths());
+    }
     // The runtime panics if it cannot start its threads.
     let started = check_threads(usize::from(all_cpus()) + 2)
         .and_then(|()| tokio::runtime::Builder::new_multi_thread().enable_all().build());
@@ -157,6 +163,7 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Join(join) => join::join(console, options, &join).await,
         Command::Service(args) => service::manage(console, options, &args).await,
         Command::Run(run) => run_job(console, options, *run).await,
+        Command::Exec(step) => exec::serve(console, options, &step).await,
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
         Command::Serve(serve) => serve::serve(console, options, &serve).await,
         Command::Open(open) => http::open(console, options, &open).await,

@@ -25,6 +25,8 @@ use crate::{homes, invite, native, node_failure, peer_label, ulimits};
 
 /// Name of a private swarm that is made for one occasion.
 const OCCASION: &str = "occasion";
+/// Beginning of each [label](NodeOptions::label).
+pub const LABEL: &str = "steps-";
 
 /// Options for the node started by a command.
 #[derive(Clone, Debug)]
@@ -55,6 +57,8 @@ pub struct NodeOptions {
     pub swarm_file: Option<PathBuf>,
     /// Conditions for native programs; `None` allows none.
     pub native: Option<NativeTerms>,
+    /// Word by which steps recognize the node that one of them has started.
+    pub label: Option<String>,
 }
 
 /// Part of this machine that works on the jobs of a command.
@@ -172,6 +176,7 @@ impl NodeOptions {
         let real =
             |it: &NativeTerms| it.allowance.resolved().unwrap_or_else(|_| it.allowance.clone());
         words.extend(native::words(self.native.as_ref().map(real).as_ref()));
+        words.extend(self.label.clone());
         words
     }
 
@@ -207,27 +212,30 @@ impl NodeOptions {
         if let Some(home) = &self.home {
             homes::settle(home).await;
         }
-        let (wanted, mut unfit) = (self.network(), Vec::new());
+        let mut unfit = Vec::new();
         let homes = self.homes().ok().filter(|_| machine.sandbox == sandbox::Kind::Process);
         for home in homes.into_iter().flatten() {
             let Some(service) = Service::connect(&home).await else { continue };
-            let about = service.about();
-            let has = |word| about.network.iter().flatten().any(|other| other == word);
-            let fits = about.memory_bytes >= memory_bytes || about.memory_bytes >= half_memory();
-            let has_room = about.cpus > 0 && fits;
-            // Cores that a node lends would work on the job in any case, as those of a peer.
-            let is_modest = about.cpus <= machine.cpus || (about.lends && machine.cpus > 0);
-            if about.swarm == self.swarm.id()
-                && wanted.iter().all(has)
-                && (about.lends || !machine.lends)
-                && is_modest
-                && (has_room || machine.cpus == 0)
-            {
+            if self.fits(service.about(), machine, memory_bytes) {
                 return Ok(service.with_cores(machine.cpus));
             }
-            unfit.push(about.clone());
+            unfit.push(service.about().clone());
         }
         Err(unfit)
+    }
+
+    /// True if a running node can do all that a new one with these options could, for chunks of `memory_bytes`.
+    pub fn fits(&self, about: &About, machine: Machine, memory_bytes: u64) -> bool {
+        let has = |word| about.network.iter().flatten().any(|other| other == word);
+        let fits = about.memory_bytes >= memory_bytes || about.memory_bytes >= half_memory();
+        let has_room = about.cpus > 0 && fits;
+        // Cores that a node lends would work on the job in any case, as those of a peer.
+        let is_modest = about.cpus <= machine.cpus || (about.lends && machine.cpus > 0);
+        about.swarm == self.swarm.id()
+            && self.network().iter().all(has)
+            && (about.lends || !machine.lends)
+            && is_modest
+            && (has_room || machine.cpus == 0)
     }
 
     /// Starts a node for the jobs of this command alone.
@@ -360,6 +368,11 @@ pub async fn add_hosts(
     };
     (ssh.logins, ssh.options, ssh.command) = (logins, options, this_executable().ok());
     service.add_hosts(ssh, console.reporter()).await
+}
+
+/// True if a step has started the node.
+pub fn has_label(about: &About) -> bool {
+    about.network.iter().flatten().any(|word| word.starts_with(LABEL))
 }
 
 /// Returns the error for a file or folder in the home that cannot be written.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use essaim_base::machine::all_cpus;
 use essaim_net::{self as net, SwarmName};
 use essaim_node::sandbox::{self, Kind};
-use essaim_node::{JobStatus, LendingLimit, Node, Status, Terms, Whose};
+use essaim_node::{JobStatus, LendingLimit, Node, NodeExt, Status, Terms, Whose};
 use essaim_service::Service;
 use essaim_service::control::Lending;
 use essaim_store::Home;
@@ -70,7 +70,9 @@ async fn idle_for(node: &Node, time: Option<Duration>) -> Duration {
         let busy = async { status.wait_for(is_busy).await.map(|now| now.chunks_run) };
         match tokio::time::timeout(time, busy).await {
             Ok(Ok(now)) => chunks_run = now,
-            _ if node.open_jobs(1).await.is_empty() => return time,
+            _ if node.open_jobs(1).await.is_empty() && !node.timeline().await.is_open => {
+                return time;
+            }
             _ => {}
         }
         tokio::time::sleep(time / 20).await;

@@ -173,6 +173,9 @@ pub struct Tuning {
     /// True if a chunk's result is the same on every machine. Otherwise a failure at the author's
     /// node is retried like any other.
     pub is_reproducible: bool,
+    /// True if a member runs only the chunks that its node gives it ([`Input::Step`](crate::Input::Step)). The author's
+    /// member passes each result on, and leaves all else to a [`Placer`](crate::placement::Placer).
+    pub is_open: bool,
 }
 
 impl Config {
@@ -219,6 +222,7 @@ impl Default for Tuning {
             tell_gap: ms(5_000),
             duplicators: 2,
             is_reproducible: true,
+            is_open: false,
         }
     }
 }

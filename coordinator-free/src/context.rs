@@ -111,7 +111,8 @@ impl Context {
     /// True if only the author assigns chunks to members. That is so while results are checked and
     /// the author is present.
     pub(crate) fn is_supervised(&self) -> bool {
-        self.config.are_results_checked() && (self.is_author() || !self.is_author_away())
+        self.config.tuning.is_open
+            || self.config.are_results_checked() && (self.is_author() || !self.is_author_away())
     }
 
     /// Stores facts about a peer learned from its connection, such as the subnet.

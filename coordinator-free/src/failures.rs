@@ -56,7 +56,7 @@ pub(crate) enum Blame {
 }
 
 impl Blame {
-    fn of(note: &FailureNote, is_native: bool) -> Blame {
+    pub(crate) fn of(note: &FailureNote, is_native: bool) -> Blame {
         let is_by_system = note.exit_status().is_some_and(|it| BY_THE_SYSTEM.contains(&it));
         match note.kind {
             FailureKind::DiskFull | FailureKind::PeerMemory => Blame::Machine,

@@ -107,6 +107,17 @@ pub enum Input {
     /// The job's author has moved to the given node. The caller has checked the author's signature
     /// on that.
     Author(NodeId),
+    /// The author has placed a run of a step at this member of an open job.
+    Step(ChunkIndex),
+    /// The author needs no more of the run of a step. Only the author's member receives this.
+    Settled {
+        /// Number of the run.
+        chunk: ChunkIndex,
+        /// Node at which it was placed.
+        worker: NodeId,
+        /// True if its result has not arrived. The worker is then told at once.
+        is_running: bool,
+    },
     /// The author cancels the job. Only the author's member receives this.
     Cancel,
     /// No member can get the input of a chunk any more, so the author ends the job with this failure.

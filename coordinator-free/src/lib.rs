@@ -47,6 +47,7 @@ mod member;
 pub mod message;
 mod outbox;
 mod peer;
+pub mod placement;
 mod replication;
 mod run_reports;
 mod seals;

@@ -13,6 +13,8 @@ pub const LONG_VALUES: &str = "rows";
 pub const MANIFEST_2: &str = "manifest-2";
 /// Ability to understand jobs with a native program ([`crate::native`]).
 pub const NATIVE: &str = "exe";
+/// Ability to work on an open job, whose chunks are [steps](crate::step).
+pub const STEPS: &str = "steps";
 /// Ability to give chunks trees of files, and to return such trees.
 pub const TREES: &str = "trees";
 /// Ability to read pieces of blobs that are compressed with Zstandard. No job needs it.
@@ -22,4 +24,5 @@ pub const ZSTD: &str = "zstd";
 pub const ALL: [&str; 5] = [NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD];
 /// Abilities of this version of essaim. A new one comes last: nodes of 069a2dda read only the first
 /// 96 characters of the version text.
-pub const KNOWN: &[&str] = &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS];
+pub const KNOWN: &[&str] =
+    &[NATIVE, LINKS, MANIFEST_2, LONG_VALUES, ZSTD, LARGE, TREES, EXTRAS, STEPS];

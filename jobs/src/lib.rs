@@ -34,6 +34,8 @@ pub mod role;
 pub mod sign;
 pub mod software;
 pub mod split;
+#[doc(hidden)]
+pub mod step;
 pub mod terminal;
 #[doc(hidden)]
 pub mod tree;

@@ -161,6 +161,7 @@ impl Manifest {
     #[must_use]
     pub fn is_auxiliary(&self) -> bool {
         self.role == Role::Combine
+            || self.needs().contains(&ability::STEPS)
             || (self.first_chunk >= FIRST_PART && self.options.keep_seconds == 0)
     }
 

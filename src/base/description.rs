@@ -26,6 +26,8 @@ pub enum Purpose {
     Part,
     /// The job combines the outputs of another job.
     Combine,
+    /// The job is open, and runs [steps](essaim_jobs::step).
+    Steps,
 }
 
 /// Description of a job: its program, and all that the program gets beside the input of a chunk.
@@ -74,6 +76,7 @@ impl Description {
             name: manifest.program_name().to_owned(),
             purpose: match manifest.role {
                 Role::Combine => Purpose::Combine,
+                _ if manifest.needs().contains(&ability::STEPS) => Purpose::Steps,
                 _ if manifest.is_auxiliary() => Purpose::Part,
                 _ => Purpose::User,
             },
@@ -99,8 +102,11 @@ impl Description {
     pub fn manifest(self, program: BlobRef, needs: &[&str]) -> Result<Manifest, TooLong> {
         let variable = |(name, value)| Ok((Text::try_from(name)?, Text::try_from(value)?));
         let extras = self.extras.variable();
-        let optional =
-            [self.has_trees.then_some(ability::TREES), extras.as_ref().map(|_| ability::EXTRAS)];
+        let optional = [
+            self.has_trees.then_some(ability::TREES),
+            extras.as_ref().map(|_| ability::EXTRAS),
+            (self.purpose == Purpose::Steps).then_some(ability::STEPS),
+        ];
         let env =
             self.env.into_iter().chain(self.native.as_ref().map(Native::variable)).chain(extras);
         let keep_seconds =
@@ -182,6 +188,7 @@ mod tests {
             Description { native: Some(Native::new(Origin::Worker, "xz".into())), ..plain() },
             Description { purpose: Purpose::Part, first_chunk: first_part(7), options, ..plain() },
             Description { purpose: Purpose::Combine, options, ..plain() },
+            Description { purpose: Purpose::Steps, options, ..plain() },
         ] {
             for needs in [&[][..], &[ability::LONG_VALUES]] {
                 assert_eq!(Description::of(&encoded(&description, needs)), description);

@@ -109,6 +109,11 @@ impl JobState {
             && self.author.as_ref().is_none_or(|author| author.serves.is_none())
     }
 
+    /// True if the job is open, and runs steps.
+    pub fn is_open(&self) -> bool {
+        self.description.purpose == Purpose::Steps
+    }
+
     /// Returns the author whose share of this node's disk and memory the job uses. Returns `None`
     /// for a job of this node's user, which has no such limit.
     pub fn payer(&self) -> Option<AuthorId> {

@@ -63,6 +63,7 @@ pub use authoring::handover::Handed;
 pub use authoring::job_handle::{End, Job, JobExt, OpenJob, Progress, ProgressExt};
 pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
+pub use authoring::step::{NewStep, StepEnd, StepNews, save_output};
 pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
 pub use config::{Config, StartError};
 pub use coordinator_free::message::Reason;
@@ -84,6 +85,7 @@ pub use observing::outcome::{JobOutcome, outcomes, record_fold, record_parts};
 pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
 pub use observing::status::{JobStatus, LendingLimit, Status, outdated_key};
 pub use observing::text_position::TextPosition;
+pub use observing::timeline::{StepRun, Timeline};
 pub use observing::work_report::{WorkReport, WorkShare, WorkerUse};
 pub use released::Submission;
 pub use running::assets::spec;
@@ -411,6 +413,17 @@ pub impl Node {
     async fn expect_loss(&self, peers: Vec<NodeId>) {
         // A node that has ended hands nothing over.
         let _ = self.commands.send(Command::Ending(peers)).await;
+    }
+
+    /// Pushes a step into an open job. Its channels tell what becomes of it.
+    async fn push_step(&self, step: NewStep) {
+        // A node that has ended closes the channels.
+        let _ = self.commands.send(Command::Step(Box::new(step))).await;
+    }
+
+    /// Returns the latest steps of this node's user.
+    async fn timeline(&self) -> Timeline {
+        self.ask(Command::Timeline).await.unwrap_or_default()
     }
 
     fn shared_home(&self) -> Arc<Home> {

@@ -7,10 +7,12 @@ use bytes::Bytes;
 use coordinator_free::Invitation;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
 use essaim_jobs::bounds::{self, Text};
+use essaim_jobs::logs::Pieces;
 use essaim_jobs::manifest::VERSION;
+use essaim_jobs::step::Entry;
 use essaim_jobs::{
-    AuthorId, BlobRef, JobId, JobOptions, Manifest, ManifestError, NodeId, Signable, Signed,
-    Verified, WireError, decode, encode,
+    AuthorId, BlobRef, ChunkIndex, JobId, JobOptions, Manifest, ManifestError, NodeId, Signable,
+    Signed, Verified, WireError, decode, encode,
 };
 use serde::{Deserialize, Serialize};
 
@@ -307,6 +309,26 @@ pub enum Added {
         /// Parts of the logs.
         #[serde(deserialize_with = "bounds::seq::<_, _, RUNS>")]
         excerpts: Vec<Excerpt>,
+    },
+    /// Order to run a step, from the author's node of an open job. It is repeated until the result arrives.
+    #[doc(hidden)]
+    Step {
+        /// Identifier of the job.
+        job: JobId,
+        /// Number of the run.
+        chunk: ChunkIndex,
+        /// Command line and files of the step.
+        entry: Box<Entry>,
+    },
+    /// News that a step is running at the sender, for the author's node.
+    #[doc(hidden)]
+    Stepping {
+        /// Identifier of the job.
+        job: JobId,
+        /// Number of the run.
+        chunk: ChunkIndex,
+        /// Bytes that the step has printed, if there are any.
+        pieces: Pieces,
     },
 }
 

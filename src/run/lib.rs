@@ -16,6 +16,7 @@ mod cutting;
 mod data;
 mod delays;
 mod divide;
+mod exec;
 mod extras;
 mod failures;
 mod files;
@@ -54,6 +55,7 @@ pub use essaim_service::report::{Error, ErrorKind, Event};
 
 pub use self::choices::{Change, Choices, Given, OptionKind, Row};
 pub use self::delays::{Delays, preparation, summary};
+pub use self::exec::{Exec, ExecFiles, StepOutput};
 pub use self::finished::Finished;
 pub use self::follow::{Ended, Orders, Reader};
 pub use self::handle::{News, Run};

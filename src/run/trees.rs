@@ -63,15 +63,20 @@ impl Listing {
     pub fn of(paths: &[String], is_native: bool) -> Result<Listing, Error> {
         let mut listing = Listing::default();
         for typed in paths {
-            let inside = name_for_program(format!("{typed}/").as_ref());
-            let inner = archive_path(&inside);
+            let inner = listing.place(typed, is_native);
             listing.add(Path::new(typed), &inner)?;
-            let typed = with_slashes(typed);
-            if inside.len() <= typed.len() || is_native && typed.starts_with('/') {
-                listing.moved.insert(moved(typed.trim_end_matches('/'), &inner));
-            }
         }
         Ok(listing)
+    }
+
+    /// Returns the path by which a program knows a typed one, and lets its arguments lead there.
+    pub fn place(&mut self, typed: &str, is_native: bool) -> String {
+        let inside = name_for_program(format!("{typed}/").as_ref());
+        let (inner, typed) = (archive_path(&inside), with_slashes(typed));
+        if inside.len() <= typed.len() || is_native && typed.starts_with('/') {
+            self.moved.insert(moved(typed.trim_end_matches('/'), &inner));
+        }
+        inner
     }
 
     /// Adds a file, or all in a folder, which the program knows as `inner`.

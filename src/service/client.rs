@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use coordinator_free::io::Notice;
 use essaim_jobs::{decode, encode};
-use essaim_node::{End, Job, JobExt, NOTICES, Progress, Segment, Traffic, mounted};
-use essaim_store::{JobFilesExt, Outputs, OutputsExt};
+use essaim_node::{End, Job, JobExt, NOTICES, NewJob, Progress, Segment, Traffic, mounted};
+use essaim_store::{Draft, JobFilesExt, Outputs, OutputsExt};
 use futures::{Stream, StreamExt};
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -18,7 +18,8 @@ use tokio::time::{sleep, timeout};
 
 use super::blocking;
 use super::messages::{
-    About, Call, GREETING, OpenedJob, Opening, PROTOCOL, Update, receive, reply_of, send,
+    About, Call, GREETING, OpenedJob, Opening, PROTOCOL, StepOrder, StepUpdate, Update, pack,
+    receive, reply_of, send,
 };
 use super::opened::Opened;
 use crate::control::{self, Connection};
@@ -78,6 +79,37 @@ pub async fn open(home: &Path, opening: Opening, cores: u16) -> Result<Opened, E
     );
     (job.distrusted, job.again, job.reused) = (distrusted, again, reused);
     Ok(Opened { job, cancelled, release: Some(release), is_released: false, _cores: None })
+}
+
+/// Connection of a client that waits for a step. Closing it cancels the step, or deletes its output.
+#[derive(Debug)]
+pub struct RunningStep {
+    node: Connection,
+    /// Draft whose lock keeps the node's copy from being swept.
+    _draft: Draft,
+}
+
+impl RunningStep {
+    /// Gives a step to the node in a home. Returns `None` if that takes no steps any more.
+    pub(super) async fn start(
+        home: &Path,
+        work: NewJob,
+        order: StepOrder,
+        cores: u16,
+    ) -> Result<Option<RunningStep>, Error> {
+        let (parcel, _draft) = blocking(|| pack(work))?;
+        let Ok((reply, node)) = exchange(home, &Call::Step(Box::new(parcel), order, cores)).await
+        else {
+            return Ok(None);
+        };
+        Ok(reply_of::<bool>(&reply)?.then_some(RunningStep { node, _draft }))
+    }
+
+    /// Waits for the next message about the step. Returns `None` if the node has ended.
+    pub async fn next(&mut self) -> Option<StepUpdate> {
+        let message = receive(&mut self.node).await.ok()?;
+        decode(&message, message.len()).ok()
+    }
 }
 
 /// Sending ends of the channels of a job that runs in another process.

@@ -6,16 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use coordinator_free::message::Reason;
-use essaim_jobs::JobId;
+use essaim_jobs::{BlobId, JobId};
 use essaim_net::{Found, SwarmName};
 use essaim_node::{
-    CoreClaim, Job, NewJob, Node, NodeExt, NodeLogsExt, NodeSubmitExt, ProgressExt, SubmitError,
-    Whose, runs_here,
+    CoreClaim, JOBS_PER_AUTHOR, Job, NewJob, Node, NodeExt, NodeLogsExt, NodeSubmitExt,
+    ProgressExt, SubmitError, Whose, runs_here,
 };
 use essaim_store::{DraftExt, HomeExt, SavedJob, SavedJobExt};
 use futures::future::{BoxFuture, Either};
 use serde_json::{Value, json};
-use tokio::sync::{RwLock, mpsc, oneshot, watch};
+use tokio::sync::{RwLock, Semaphore, mpsc, oneshot, watch};
 
 use super::messages::{About, Call, Continuing, Lender, reply};
 use super::opened::Opened;
@@ -71,6 +71,10 @@ pub struct Host {
     socket: Mutex<Option<Server>>,
     /// Workers that this node has started by ssh.
     hosts: Mutex<Vec<Hosts>>,
+    /// Open job for each kind of step, by the hash of all that such steps share.
+    pub open_jobs: tokio::sync::Mutex<HashMap<BlobId, JobId>>,
+    /// Places for the steps that are jobs of their own.
+    pub single_steps: Semaphore,
 }
 
 impl Host {
@@ -105,6 +109,8 @@ impl Host {
             inviter: OnceLock::new(),
             socket: Mutex::default(),
             hosts: Mutex::default(),
+            open_jobs: Default::default(),
+            single_steps: Semaphore::new(JOBS_PER_AUTHOR.into()),
         });
         let weak = Arc::downgrade(&host);
         let answer = move |line, client| match weak.upgrade() {
@@ -118,11 +124,11 @@ impl Host {
         Ok(host)
     }
 
-    /// Returns the encoded reply to any call but [`Call::Open`].
+    /// Returns the encoded reply to any call but [`Call::Open`] and [`Call::Step`].
     pub async fn answer(&self, call: Call) -> Vec<u8> {
         let (node, net) = (&self.node, self.node.net());
         match call {
-            Call::About | Call::Open(..) => {
+            Call::About | Call::Open(..) | Call::Step(..) => {
                 reply(Ok(About { invites: node.tabs().status().is_invited, ..self.about.clone() }))
             }
             Call::Control(request) => reply(Ok(json!(self.respond(request).await).to_string())),
@@ -144,6 +150,7 @@ impl Host {
                 reply(Ok(net.peers().await.iter().any(|peer| !runs_here(&peer.node))))
             }
             Call::Logs(reader) => reply(Ok(node.logs(reader).await)),
+            Call::Timeline => reply(Ok(node.timeline().await)),
             Call::Work => reply(Ok(node.work().await)),
             Call::Lenders => {
                 let lender = |Found { node, advert, rtt, is_relayed, .. }| Lender {
@@ -367,6 +374,11 @@ impl Host {
 
     pub fn add_hosts(&self, hosts: Hosts) {
         lock(&self.hosts).push(hosts);
+    }
+
+    /// True if a worker that this node starts may still join.
+    pub fn expects_hosts(&self) -> bool {
+        lock(&self.hosts).iter().any(Hosts::is_starting)
     }
 
     /// Ends the workers that this node has started. Returns true if there were any.

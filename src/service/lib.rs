@@ -14,6 +14,7 @@ mod opened;
 pub mod remote;
 pub mod report;
 mod session;
+mod steps;
 mod storage;
 
 use std::path::Path;
@@ -24,7 +25,7 @@ use easy_ext::ext;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
 use essaim_node::{
-    Bottleneck, Excerpt, Finding, Job, LogReader, NewJob, Node, Submission, WorkReport,
+    Bottleneck, Excerpt, Finding, Job, LogReader, NewJob, Node, Submission, Timeline, WorkReport,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -36,8 +37,9 @@ use self::messages::{Call, Opening, reply_of};
 use crate::remote::{Hosts, Ssh};
 use crate::report::{Error, Reporter, labels};
 
+pub use self::client::RunningStep;
 pub use self::host::{Guest, check_cores};
-pub use self::messages::{About, Continuing, Lender};
+pub use self::messages::{About, Continuing, Lender, StepOrder, StepUpdate};
 pub use self::opened::{Opened, OpenedExt};
 pub use self::storage::{Storage, StorageExt};
 
@@ -293,6 +295,11 @@ pub impl Service {
         }
     }
 
+    /// Gives a step to the node of another process. Returns `None` if that takes no steps any more.
+    async fn step(&self, work: NewJob, order: StepOrder) -> Result<Option<RunningStep>, Error> {
+        RunningStep::start(self.about.home.as_ref(), work, order, self.cores).await
+    }
+
     /// Returns the reasons why a job that the node works on makes no progress.
     async fn explain(&self, job: JobId) -> Vec<Finding> {
         let response =
@@ -330,6 +337,11 @@ pub async fn logs(home: &Path, reader: &mut LogReader) -> Vec<Excerpt> {
         }
         _ => blocking(|| reader.read_stored(home)),
     }
+}
+
+/// Returns the latest steps of the node in a home folder, if it runs any for other processes.
+pub async fn timeline(home: &Path) -> Option<Timeline> {
+    tokio::time::timeout(messages::GREETING, client::ask(home, &Call::Timeline)).await.ok()?.ok()
 }
 
 /// Calls a function that blocks. Other tasks go on meanwhile, if the runtime has other threads.

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use coordinator_free::io::Notice;
 use essaim_base::description::Description;
+use essaim_jobs::step::Step;
 use essaim_jobs::{BlobRef, FailureNote, JobId, NodeId, decode, encode};
-use essaim_node::{End, LogReader, NewJob, Progress, SubmitError};
+use essaim_node::{End, LogReader, NewJob, Progress, StepEnd, StepNews, SubmitError};
 use essaim_store::{
     ChunkSizeKey, Code, Draft, DraftParcel, DraftParcelExt, Home, IndexPart, JobFiles, StoreError,
     StoredChunkSize,
@@ -21,7 +22,7 @@ use crate::control::Request;
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/6");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/7");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -96,6 +97,25 @@ pub enum Call {
     Lenders,
     Work,
     Logs(LogReader),
+    /// Runs a step with the given number of cores. [`StepUpdate`]s follow the reply, unless that is false: the node is leaving.
+    Step(Box<Parcel>, StepOrder, u16),
+    Timeline,
+}
+
+/// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct StepOrder {
+    /// Name of the step for people.
+    pub name: String,
+    pub step: Step,
+}
+
+/// Message to a client that waits for a step.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum StepUpdate {
+    News(StepNews),
+    /// The step has ended. The file with its output stays until the client closes the connection.
+    Ended(Result<StepEnd, Error>),
 }
 
 /// Request that needs only a home. The method of [`Storage`](super::Storage) describes it.

@@ -45,6 +45,9 @@ async fn answer(host: Arc<Host>, mut client: Connection, is_embedded: bool) -> i
     let (opening, cores) = match decode(&call, call.len()).map_err(io::Error::other)? {
         call if is_embedded && !matches!(call, Call::Home(_) | Call::Logs(_)) => return Ok(()),
         Call::Open(opening, cores) => (opening, cores),
+        Call::Step(parcel, order, cores) => {
+            return super::steps::answer(&host, client, *parcel, order, cores).await;
+        }
         call => return send(&mut client, &host.answer(call).await).await,
     };
     let is_transient = matches!(opening, Opening::Submit(_, Continuing::Transient));

@@ -18,7 +18,7 @@ use essaim_os::file::{AtOffset, rename, sync, try_lock};
 use tempfile::TempDir;
 
 use super::http_files::HttpFiles;
-use super::inputs::{BlobLocation, FileNumber, Files};
+use super::inputs::{BlobLocation, FileNumber, Files, Inputs};
 use super::layout::{AUTHOR_KEY, JOBS};
 use super::rows::JobRow;
 use super::saved_job::{self, SavedJob};
@@ -477,6 +477,24 @@ pub impl Draft {
         (*page_refs, *chunks, *bytes) = (Vec::new(), 0, 0);
         self.page.trees.extend(trees.into_iter().nth(at));
         self.add(inputs[at].clone())
+    }
+
+    /// Makes the inputs of a complete draft readable without saving it, for as long as it lives. Also returns its first page.
+    fn inputs(&mut self) -> io::Result<(Inputs, TablePage)> {
+        let (pages, dir) = (self.pages()?, self.dir.path());
+        self.pages.flush()?;
+        self.contents.locations.sort_unstable_by_key(|location| location.blob.id);
+        inputs::write_locations(&dir.join(inputs::LOCATIONS), &self.contents.locations)?;
+        let table = inputs::Table { file: Arc::new(File::open(dir.join(inputs::PAGES))?), pages };
+        let page =
+            table.pages.first().map_or_else(|| Ok(TablePage::default()), |_| table.page(0))?;
+        let nothing = (BlobRef::of(&[]).id, Blob::Memory(Bytes::new()));
+        Ok((Inputs::of(dir, nothing, table, Files::of(dir.to_owned(), self.files.paths()))?, page))
+    }
+
+    /// Returns the folder of the draft. All in it is deleted with the draft.
+    fn folder(&self) -> &Path {
+        self.dir.path()
     }
 
     /// True if a blob of the job is too long for the releases.

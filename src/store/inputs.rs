@@ -162,7 +162,7 @@ impl Files {
 /// A job's list of chunks (chunk table), read page by page.
 #[derive(Debug)]
 pub(super) struct Table {
-    file: Arc<File>,
+    pub file: Arc<File>,
     /// Names of the pages, which follow each other in the file.
     pub pages: Vec<BlobRef>,
 }
@@ -207,15 +207,24 @@ pub struct Inputs {
 
 impl Inputs {
     pub(super) fn open(dir: &Path, manifest: &Manifest, files: Files) -> io::Result<Inputs> {
-        let locations = File::open(dir.join(LOCATIONS))?;
         let mut table = Table::open(dir, manifest)?;
         // The file is empty if the job was submitted from another home: its peers have the pages.
         if table.file.metadata()?.len() == 0 {
             table.pages.clear();
         }
         let (file, BlobRef { id, len }) = (File::open(dir.join(PROGRAM))?, manifest.program);
+        Inputs::of(dir, (id, Blob::File { file: Arc::new(file), offset: 0, len }), table, files)
+    }
+
+    pub(super) fn of(
+        dir: &Path,
+        program: (BlobId, Blob),
+        table: Table,
+        files: Files,
+    ) -> io::Result<Inputs> {
+        let locations = File::open(dir.join(LOCATIONS))?;
         Ok(Inputs {
-            program: (id, Blob::File { file: Arc::new(file), offset: 0, len }),
+            program,
             table,
             positions: File::open(dir.join(POSITIONS)).ok(),
             count: locations.metadata()?.len() / LOCATION_BYTES as u64,

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use essaim_base::blob::{Blob, HEAVY_BYTES};
+use essaim_base::blob::Blob;
 use essaim_jobs::{AuthorId, BlobRef};
 
 use super::Blobs;
@@ -17,16 +17,19 @@ use super::blobs::Content;
 pub struct NewOutput {
     blobs: Arc<Blobs>,
     payer: Option<AuthorId>,
+    /// Length from which the cache keeps the output, and knows a file in it, in bytes.
+    least: u64,
     /// Bytes that are not in the file.
     waiting: Vec<u8>,
     file: Option<NewBlob>,
 }
 
 impl NewOutput {
-    /// Begins an output whose disk space counts against the share of the author `payer`.
+    /// Begins an output whose disk space counts against the share of the author `payer`, and that is heavy
+    /// from `least` bytes on.
     #[must_use]
-    pub fn new(blobs: Arc<Blobs>, payer: Option<AuthorId>) -> NewOutput {
-        NewOutput { blobs, payer, waiting: Vec::new(), file: None }
+    pub fn new(blobs: Arc<Blobs>, payer: Option<AuthorId>, least: u64) -> NewOutput {
+        NewOutput { blobs, payer, least, waiting: Vec::new(), file: None }
     }
 
     /// Appends a part. After an error, the same part may be appended again.
@@ -36,7 +39,7 @@ impl NewOutput {
     pub fn add(&mut self, part: &Blob) -> io::Result<()> {
         let file = match &mut self.file {
             Some(file) => file,
-            None if self.waiting.len() as u64 + part.len() < HEAVY_BYTES => {
+            None if self.waiting.len() as u64 + part.len() < self.least => {
                 self.waiting.extend_from_slice(&part.read(0, usize::MAX)?);
                 return Ok(());
             }
@@ -65,7 +68,7 @@ impl NewOutput {
                 (blob.name()?, Content::Open(blob), Vec::new())
             }
             (Some(file), Some(_)) => {
-                let (cached, inner) = file.adopt_output()?;
+                let (cached, inner) = file.adopt_output(self.least)?;
                 let name = cached.pieces().name();
                 (name, Content::Cached(cached), [inner, vec![name]].concat())
             }

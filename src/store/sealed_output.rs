@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use easy_ext::ext;
 use essaim_base::blob::Blob;
-use essaim_jobs::archive::{Entry, Index, malformed};
+use essaim_jobs::archive::{ArchivePath, Entry, Index, malformed};
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::output::{STDERR, STDERR_BYTES, archive_range};
+use essaim_jobs::step::ENDING;
 use essaim_jobs::tree::{ATTRIBUTES, Kind, Tree};
 use essaim_jobs::{FailureKind, FailureNote, NodeId, bounds, decode, legacy};
 
@@ -95,23 +96,26 @@ pub impl SealedOutput {
     fn written_tree(&self) -> io::Result<(Written, Tree)> {
         if self.failed { Ok(Default::default()) } else { parts(&self.bytes) }
     }
+
+    /// Returns the [ending](ENDING) in the output of a native step.
+    fn ending(&self) -> io::Result<Option<Blob>> {
+        Ok(entries(&self.bytes)?
+            .into_iter()
+            .find(|(path, _)| path.as_str() == ENDING)
+            .map(|(_, content)| content))
+    }
 }
 
 /// Reads the parts of an output that the program has not printed, and the tree of its files.
 fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
-    let Some(Range { start, end }) = archive(output)? else { return Ok(Default::default()) };
-    let archive = output.part(start, end - start);
-    let Index(entries) = Index::read(archive.len(), |at, len| archive.read(at, len as usize))?;
-    let (mut written, mut tree, mut at) = (Written::default(), None, 0);
-    for Entry { path, len } in entries {
-        let content = archive.part(at, len);
-        at += len;
+    let (mut written, mut tree) = (Written::default(), None);
+    for (path, content) in entries(output)? {
         if path.as_str() == STDERR {
             let bytes = content.read(0, STDERR_BYTES)?;
             written.stderr = String::from_utf8_lossy(&bytes).into_owned();
         } else if path.as_str() == ATTRIBUTES && tree.is_none() {
-            tree = Some(Tree::read(len, |at, len| content.read(at, len as usize))?);
-        } else {
+            tree = Some(Tree::read(content.len(), |at, len| content.read(at, len as usize))?);
+        } else if path.as_str() != ENDING {
             written.files.push((path.as_str().to_owned(), content));
         }
     }
@@ -120,6 +124,18 @@ fn parts(output: &Blob) -> io::Result<(Written, Tree)> {
     let files = written.files.iter().map(|(path, _)| path.as_str());
     check_names(files.chain(others.map(|entry| entry.path.as_str()))).map_err(|_| malformed())?;
     Ok((written, tree))
+}
+
+/// Returns the entries of the archive in an output.
+fn entries(output: &Blob) -> io::Result<Vec<(ArchivePath, Blob)>> {
+    let Some(Range { start, end }) = archive(output)? else { return Ok(Vec::new()) };
+    let (archive, mut at) = (output.part(start, end - start), 0);
+    let Index(entries) = Index::read(archive.len(), |at, len| archive.read(at, len as usize))?;
+    let content = |Entry { path, len }| {
+        at += len;
+        (path, archive.part(at - len, len))
+    };
+    Ok(entries.into_iter().map(content).collect())
 }
 
 /// Returns the part of an output that the program has printed.

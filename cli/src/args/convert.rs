@@ -47,6 +47,7 @@ impl Global {
             disk_bytes: self.is_disk_chosen.then_some(self.disk),
             swarm_file: self.swarm_file.clone(),
             native: None,
+            label: None,
         }
     }
 }

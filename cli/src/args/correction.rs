@@ -33,8 +33,13 @@ impl Words {
         let behind_dashes = |words: &mut Vec<OsString>| {
             words.iter().position(|word| word == "--").map(|at| words.split_off(at).split_off(1))
         };
+        // The command of a step is only text.
+        let is_step = options
+            .iter()
+            .find(|word| ["exec", "run", "submit", "--"].iter().any(|it| word == it))
+            .is_some_and(|it| it == "exec");
         let first_list =
-            options.iter().position(|word| split::begins_list(word.as_encoded_bytes()));
+            options.iter().position(|word| !is_step && split::begins_list(word.as_encoded_bytes()));
         let mut lists = first_list.map(|at| options.split_off(at));
         let arguments = behind_dashes(&mut options).or_else(|| behind_dashes(lists.as_mut()?));
         Words { options, lists, arguments }

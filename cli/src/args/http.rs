@@ -28,7 +28,8 @@ pub struct HttpArgs {
 
 /// Open the web page of a running node in your browser.
 ///
-/// `essaim serve`, `essaim join --http` and `essaim run --http` have such a page. The command also
+/// `essaim serve`, `essaim join --http` and `essaim run --http` have such a page, and the node of
+/// `essaim exec` has one while this command runs. The command also
 /// prints its address, which contains a secret token.
 #[derive(Debug, Args)]
 pub struct Open {

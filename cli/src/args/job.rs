@@ -37,6 +37,17 @@ impl Args for JobOptions {
 
 impl FromArgMatches for JobOptions {
     fn from_arg_matches(matches: &ArgMatches) -> Result<JobOptions, clap::Error> {
+        Ok(JobOptions::of(matches, TABLE.iter().filter(|row| !row.help.is_empty())))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        JobOptions::from_arg_matches(matches).map(|typed| self.0.0.extend(typed.0.0))
+    }
+}
+
+impl JobOptions {
+    /// Returns those of the `rows` that were typed.
+    pub(super) fn of(matches: &ArgMatches, rows: impl Iterator<Item = &'static Row>) -> JobOptions {
         let typed = |row: &Row| {
             let id = id(row.name);
             matches.value_source(&id).filter(|it| *it == ValueSource::CommandLine)?;
@@ -46,21 +57,16 @@ impl FromArgMatches for JobOptions {
             };
             Some((row.name, changes))
         };
-        let rows = TABLE.iter().filter(|row| !row.help.is_empty());
-        Ok(JobOptions(Given(rows.filter_map(typed).collect())))
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        JobOptions::from_arg_matches(matches).map(|typed| self.0.0.extend(typed.0.0))
+        JobOptions(Given(rows.filter_map(typed).collect()))
     }
 }
 
 /// Returns clap's identifier of an option.
-fn id(name: &str) -> String {
+pub(super) fn id(name: &str) -> String {
     name.replace('-', "_")
 }
 
-fn argument(row: &'static Row) -> Arg {
+pub(super) fn argument(row: &'static Row) -> Arg {
     let paragraphs =
         row.help.split(|line| line.is_empty()).map(|lines| lines.concat()[1..].to_owned());
     let (paragraphs, mut letters) = (paragraphs.collect::<Vec<_>>(), row.short.chars());

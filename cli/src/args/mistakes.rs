@@ -186,6 +186,12 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
             return Some(Diagnostic::new(message, "give only one of them, or add --native"));
         }
         Command::Run(run) => &run.machine,
+        Command::Exec(exec) if exec.machine.lend || exec.machine.sandbox == SandboxArg::None => {
+            return Some(Diagnostic::new(
+                "a step has neither --lend nor --sandbox",
+                "`essaim join` lends this machine's cores",
+            ));
+        }
         Command::Attach(attach) => &attach.machine,
         Command::Serve(serve) => &serve.machine,
         Command::Service(ServiceArgs { action: ServiceAction::Install { join, .. }, .. })

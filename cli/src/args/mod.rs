@@ -3,6 +3,7 @@
 pub mod bench;
 mod convert;
 pub mod correction;
+mod exec;
 mod global;
 mod help;
 mod hosts;
@@ -39,6 +40,7 @@ use self::values::{author, chunk_time, keep, memory, parsed, search_time, tags};
 use crate::shell;
 
 pub use self::convert::{Typed, job_options};
+pub use self::exec::Exec;
 pub use self::global::Global;
 pub use self::hosts::{ClusterArgs, SshArgs};
 pub use self::parsing::parse;
@@ -92,6 +94,7 @@ pub enum Command {
     Service(ServiceArgs),
     #[command(alias = "submit")]
     Run(Box<Run>),
+    Exec(Box<Exec>),
     /// Create a folder with a small Rust program to run and extend
     New {
         /// Name of the new program, and of the folder to create for it

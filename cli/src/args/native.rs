@@ -97,6 +97,7 @@ impl Command {
     pub fn check_paths(&self) -> Result<(), Fail> {
         let machine = match self {
             Command::Run(run) => &run.machine,
+            Command::Exec(exec) => &exec.machine,
             Command::Attach(attach) => &attach.machine,
             Command::Serve(serve) => &serve.machine,
             Command::Join(join)

@@ -37,6 +37,18 @@ fn leaves_swarm(command: &clap::Command, words: &[OsString]) -> bool {
     swarm.and_then(|swarm| swarm.subcommand_name()) == Some("leave")
 }
 
+/// Returns the words behind `--` as texts.
+fn texts(
+    words: Option<Vec<OsString>>,
+    command: &mut clap::Command,
+) -> Result<Vec<String>, clap::Error> {
+    let texts: Result<_, _> =
+        words.unwrap_or_default().into_iter().map(OsString::into_string).collect();
+    texts.map_err(|word| {
+        command.error(ErrorKind::InvalidUtf8, format!("the argument {word:?} is not UTF-8"))
+    })
+}
+
 /// Parses the command line.
 ///
 /// # Errors
@@ -101,6 +113,10 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
                 arguments.take_if(|_| join.cluster.slurm.is_some()).unwrap_or_default();
             None
         }
+        Command::Exec(exec) => {
+            (exec.command, exec.typed) = (texts(arguments.take(), &mut command)?, words.clone());
+            None
+        }
         Command::Config { text } => {
             *text = configured;
             None
@@ -109,10 +125,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
     };
     match run {
         Some(run) => {
-            let arguments = arguments.unwrap_or_default().into_iter().map(OsString::into_string);
-            run.args = arguments.collect::<Result<_, _>>().map_err(|word| {
-                command.error(ErrorKind::InvalidUtf8, format!("the argument {word:?} is not UTF-8"))
-            })?;
+            run.args = texts(arguments, &mut command)?;
             run.parameters = parameters;
             run.typed = words.clone();
             run.prefer_typed(&of_run);
@@ -120,7 +133,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Err
         None if parameters.is_some() || arguments.is_some() => {
             return Err(command.error(
                 ErrorKind::UnknownArgument,
-                "only `essaim run` accepts `:::`, `::::` and `--`, and `essaim join --slurm` the last",
+                "only `essaim run` accepts `:::`, `::::` and `--`, and `essaim exec` and `essaim join --slurm` the last",
             ));
         }
         None => {}

@@ -1,13 +1,14 @@
 //! `essaim open`: opens the page of a running node in the user's browser.
 
-use essaim_service::control;
+use essaim_service::{Service, control};
 use essaim_store::HttpFiles;
 use serde_json::json;
+use tokio::io::AsyncReadExt;
 
-use crate::args::http::Open;
+use crate::args::http::{HttpArgs, Open};
 use crate::console::Console;
 use crate::fail::Fail;
-use crate::node::NodeOptions;
+use crate::node::{NodeOptions, has_label};
 
 /// Returns the address of the page of the server at `url`. Browsers do not send the part behind
 /// `#`.
@@ -41,7 +42,26 @@ pub async fn open(console: Console, options: &NodeOptions, open: &Open) -> Resul
             found.push(files.redirect_file());
         }
     }
-    if found.is_empty() {
+    // The node of `essaim exec` serves a page while somebody wants it.
+    let mut visit = None;
+    for home in options.homes()?.into_iter().filter(|_| found.is_empty()) {
+        if let Some(service) = Service::connect(&home).await.filter(|it| has_label(it.about())) {
+            visit = Some((super::visit(&service, &HttpArgs::default()).await?.1, home));
+            break;
+        }
+    }
+    if let Some((mut visit, home)) = visit {
+        let options = NodeOptions { home: Some(home), ..options.clone() };
+        Box::pin(self::open(console, &options, open)).await?;
+        console.report(
+            "essaim: the page of your steps stays until you press Ctrl-C, or their node ends",
+            "visiting",
+            json!({}),
+        );
+        // The connection ends with the node.
+        let _ = visit.read_u8().await;
+        return Ok(());
+    } else if found.is_empty() {
         let hint = "start `essaim serve`, or add --http to `essaim join` or `essaim run`; if that \
                     command has --home DIR, give the same option here";
         return Err(Fail::new("none of your nodes serves a page", hint));

@@ -30,6 +30,7 @@ const FILES: &[(&str, &[u8])] = files![
     "parts.js",
     "peers.js",
     "route.js",
+    "steps.js",
     "store.js",
     "style.css",
     "submit.js",

@@ -8,10 +8,10 @@ use ratatui::style::{Color, Modifier, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Borders, Cell, Clear, Paragraph, Row, Sparkline, Table, TableState};
 
-use super::chunk_map;
 use super::model::{Job, Model};
 use super::text::{eta, known_rate, state};
 use super::view::View;
+use super::{chunk_map, timeline};
 use crate::format::{count, rate, short, size};
 use crate::peer_label::label_of;
 
@@ -51,8 +51,19 @@ pub fn draw(frame: &mut Frame<'_>, view: &View) {
         Layout::horizontal([Constraint::Fill(1), Constraint::Length(7)]).areas(title);
     frame.render_widget(title_line(&view.model), nodes);
     frame.render_widget(Line::from("? help").style(QUIET), help);
-    match view.job() {
-        Some(job) => {
+    let has_own_job = view.model.jobs.iter().any(|job| job.snapshot.own);
+    let steps =
+        view.model.nodes.iter().filter_map(|node| node.steps.as_ref()).max_by_key(|it| it.is_open);
+    match (steps.filter(|it| !has_own_job && (it.is_open || view.job().is_none())), view.job()) {
+        (Some(steps), _) => {
+            let area = list.union(lower);
+            let lines = timeline::lines(steps, area.width.into()).into_iter().map(Line::from);
+            frame.render_widget(
+                Paragraph::new(lines.collect::<Vec<_>>()).block(part(" steps ")),
+                area,
+            );
+        }
+        (None, Some(job)) => {
             draw_jobs(frame, list, view);
             draw_map(frame, middle, job);
             let [mut peers, mut rates] =
@@ -65,7 +76,7 @@ pub fn draw(frame: &mut Frame<'_>, view: &View) {
             draw_peers(frame, peers, &view.model, job);
             draw_rates(frame, rates, job);
         }
-        None => draw_nothing(frame, frame.area(), &view.model),
+        (None, None) => draw_nothing(frame, frame.area(), &view.model),
     }
     if view.help {
         draw_help(frame);
@@ -311,7 +322,7 @@ mod tests {
             ..Snapshot::default()
         };
         Model {
-            nodes: vec![Node { home: "h".into(), snapshot: node }],
+            nodes: vec![Node { home: "h".into(), snapshot: node, steps: None }],
             jobs: vec![job, other],
             no_answer: Vec::new(),
         }

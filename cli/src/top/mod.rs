@@ -5,6 +5,7 @@ mod chunk_map;
 mod draw;
 mod model;
 mod text;
+mod timeline;
 mod view;
 
 use std::io::{self, IsTerminal};
@@ -133,7 +134,12 @@ async fn observe(options: &NodeOptions) -> Vec<Observation> {
 async fn ask(home: PathBuf) -> Option<Observation> {
     match timeout(ANSWER_TIMEOUT, control::snapshot(&home)).await {
         Ok(Ok(None)) => None,
-        Ok(Ok(Some(snapshot))) => Some(Observation::Node(Box::new(Node { home, snapshot }))),
+        Ok(Ok(Some(snapshot))) => {
+            let steps = essaim_service::timeline(&home)
+                .await
+                .filter(|it| it.waiting > 0 || !it.runs.is_empty());
+            Some(Observation::Node(Box::new(Node { home, snapshot, steps })))
+        }
         Ok(Err(_)) | Err(_) => Some(Observation::NoAnswer(home)),
     }
 }

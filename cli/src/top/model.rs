@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use essaim_node::{JobSnapshot, Snapshot};
+use essaim_node::{JobSnapshot, Snapshot, Timeline};
 use serde::{Serialize, Serializer};
 
 use crate::rate::Rate;
@@ -31,6 +31,9 @@ pub struct Node {
     /// State of the node, without its jobs.
     #[serde(flatten)]
     pub snapshot: Snapshot,
+    /// Latest steps of `essaim exec`, if there were any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub steps: Option<Timeline>,
 }
 
 /// Job, as described by the node with the most information about it.
@@ -173,7 +176,7 @@ mod tests {
         let job =
             JobSnapshot { job: "j".into(), own, sealed, chunks: 100, ..JobSnapshot::default() };
         let snapshot = Snapshot { peer: node.into(), jobs: vec![job], ..Snapshot::default() };
-        Observation::Node(Box::new(Node { home: node.into(), snapshot }))
+        Observation::Node(Box::new(Node { home: node.into(), snapshot, steps: None }))
     }
 
     #[test]

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use essaim_node::MemberSnapshot;
 
-use super::chunk_map;
 use super::model::{Job, Model, Node};
+use super::{chunk_map, timeline};
 use crate::format::{count, duration, rate, short};
 use crate::peer_label::label_of;
 
+/// Width of a timeline, in characters.
+const WIDTH: usize = 100;
 /// Width and height of a chunk map, in characters.
 const MAP: (usize, usize) = (64, 4);
 
@@ -17,7 +19,9 @@ const MAP: (usize, usize) = (64, 4);
 pub fn of(model: &Model) -> String {
     let silent = |home: &PathBuf| format!("the node in {} does not answer", home.display());
     let nodes = model.nodes.iter().map(of_node).chain(model.no_answer.iter().map(silent));
-    let lines = nodes.chain(model.jobs.iter().flat_map(of_job));
+    let steps =
+        model.nodes.iter().flat_map(|node| &node.steps).flat_map(|it| timeline::lines(it, WIDTH));
+    let lines = nodes.chain(steps).chain(model.jobs.iter().flat_map(of_job));
     lines.map(|line| line.trim_end().to_owned() + "\n").collect()
 }
 

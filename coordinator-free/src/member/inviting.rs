@@ -67,7 +67,10 @@ impl Member {
             let longest = living().map(|peer| peer.load.chunk_micros).max();
             longest.filter(|known| *known > 0).map(|known| micros(known).min(open))
         };
-        let needed = if !runs_chunks && (config.trust == Trust::Quorum || config.copies > 1) {
+        let needed = if config.tuning.is_open {
+            // Nobody knows how many steps will come.
+            u16::MAX.into()
+        } else if !runs_chunks && (config.trust == Trust::Quorum || config.copies > 1) {
             WITNESSES
         } else if !runs_chunks || config.copies > 1 || mine.blocked > 0 || is_leaving {
             HANDFUL

@@ -14,6 +14,7 @@ mod pulse;
 mod results;
 mod sampling;
 mod stealing;
+mod steps;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -145,7 +146,7 @@ impl Member {
                 // Members send their results first, and give back what they have not started.
                 self.chunks.adopt(&open, again);
                 self.takeover.wait_until(self.ctx.now + RETURN);
-            } else if !again {
+            } else if !again && !self.ctx.config.tuning.is_open {
                 self.chunks.adopt(&open, false);
             }
             self.ctx.ledger.seal(&sealed);
@@ -212,6 +213,10 @@ impl Member {
             Input::Compared { chunk, is_equal } => self.on_compared(chunk, is_equal),
             Input::Kept { chunk, leaf } => self.on_kept(chunk, leaf),
             Input::Author(node) => self.author_moves(node),
+            Input::Step(chunk) => self.on_step(chunk),
+            Input::Settled { chunk, worker, is_running } => {
+                self.on_settled(chunk, worker, is_running);
+            }
             Input::Cancel => self.close(Reason::Cancelled),
             Input::Unobtainable(chunk, note) => self.fail_job(chunk, self.ctx.config.me, note),
             Input::Leave => self.leave(),
@@ -321,7 +326,7 @@ impl Member {
             return;
         }
         self.follow_author();
-        if self.ctx.is_author() && self.ctx.is_supervised() {
+        if self.ctx.is_author() && self.ctx.config.are_results_checked() {
             self.help_others();
         }
         self.run_sample();

@@ -70,7 +70,7 @@ impl Member {
         self.ctx.directory.expire(self.ctx.now);
         self.ctx.exclusions.expire(self.ctx.now);
         self.replication.replicate(&mut self.ctx, &self.chunks, &self.outbox);
-        if self.ctx.is_author() && self.ctx.is_supervised() {
+        if self.ctx.is_author() && self.ctx.config.are_results_checked() {
             self.look_after_leases();
         }
         self.look_after_failures();

@@ -112,7 +112,10 @@ impl Member {
             return;
         }
         let Some(author) = &mut self.author else { return };
-        if let Leaf::Failed(note) = leaf {
+        if self.ctx.config.tuning.is_open {
+            let (leaf, run) = (leaf.clone(), self.ctx.run_reports.of(chunk, worker));
+            return self.ctx.emit(Output::Collect { chunk, worker, leaf, run });
+        } else if let Leaf::Failed(note) = leaf {
             return self.on_failure(worker, chunk, note);
         }
         if self.ctx.exclusions.contains(&worker, chunk) {

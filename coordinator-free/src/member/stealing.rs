@@ -43,7 +43,8 @@ impl Member {
             return Ok(());
         }
         peer.set_load(now, load);
-        let welcome = peer.holds() && load.threads > 0 && !self.chunks.is_leaving();
+        let gives = !self.ctx.config.tuning.is_open && !self.chunks.is_leaving();
+        let welcome = peer.holds() && load.threads > 0 && gives;
         let has_room = self.upload_room() > 0;
         if let Some(author) = self.author.as_mut().filter(|_| welcome && !has_room) {
             author.upload.probe(&mut self.ctx, from);

@@ -51,7 +51,8 @@ impl WorkStealing {
     fn hungry_at(&self, ctx: &Context, chunks: &Chunks) -> Option<Duration> {
         // The first input must arrive, too. On a slow line, more inputs would only wait longer.
         let ahead = self.round_trip.mul_f64(1.5) + chunks.fetch_time().min(3 * self.round_trip);
-        if chunks.is_leaving() || chunks.threads() == 0 || chunks.own_time() >= ahead {
+        let may_ask = !ctx.config.tuning.is_open && !chunks.is_leaving() && chunks.threads() > 0;
+        if !may_ask || chunks.own_time() >= ahead {
             return None;
         }
         let free_at = chunks.free_at(ctx.now).unwrap_or(ctx.now);

@@ -10,4 +10,5 @@ pub mod job_handle;
 pub mod own_nodes;
 pub mod owners;
 pub mod reputation;
+pub mod step;
 pub mod survey;

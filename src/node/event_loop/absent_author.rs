@@ -128,7 +128,7 @@ pub(super) fn on_custody_request(
     let files = state.safekeeping.as_ref().map(|keeping| Arc::clone(&keeping.files));
     let (holders, payer) = (state.holders.subscribe(), state.payer());
     let (store, net) = (Arc::clone(&ctx.node.blobs), ctx.node.net.clone());
-    let source = Source { blobs: store, net, holders, shared: true, payer };
+    let source = Source::shared(&store, &net, holders, payer);
     ctx.tasks.spawn_event(async move {
         let (kept, without) = handover::keep(source, blobs, files).await;
         Some(TaskEvent::InCustody { job, kept, promise: Promise { without, ..promise } })

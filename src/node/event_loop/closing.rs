@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, info};
 
 use super::context::TaskEvent;
-use super::{EventLoop, fellows, saving, spans};
+use super::{EventLoop, fellows, saving, spans, stepping};
 use crate::authoring::handover::{Answer, Handed, Handover};
 use crate::authoring::job_handle::End;
 use crate::job::JobState;
@@ -55,7 +55,12 @@ impl EventLoop {
         // Nobody takes the outputs of chunks that still run, or pays for their disk space.
         let tickets = state.member.at_worker().map(|chunk| ticket(state.number, chunk)).collect();
         self.ctx.node.pool.submit(Request::Stop { tickets });
-        self.payers.set(state.number, None);
+        self.payers.remove(state.number);
+        self.steps.on_close(
+            &mut self.ctx,
+            job,
+            state.author.as_ref().and_then(|it| it.trouble.as_deref()),
+        );
         self.ctx.node.witnesses.end_job(state.number);
         self.programs.release(&self.ctx, &state);
         self.tabs.on_close(&mut self.ctx, state.number);
@@ -142,7 +147,7 @@ impl EventLoop {
         let is_overdue =
             |state: &&JobState| state.is_restored() && state.author_heard.elapsed() >= state.keep;
         let overdue = self.ctx.jobs.states().filter(is_overdue).map(|state| state.location.job);
-        for job in overdue.collect::<Vec<_>>() {
+        for job in overdue.chain(stepping::forgotten(&self.ctx)).collect::<Vec<_>>() {
             self.end(job, Some(Reason::Cancelled), None).await;
         }
     }

@@ -12,11 +12,13 @@ use tracing::Instrument;
 
 use super::{EventLoop, spans};
 use crate::authoring::job_handle::OpenJob;
+use crate::authoring::step::NewStep;
 use crate::job::AuthorSide;
 use crate::log_book::{Excerpt, LogReader};
 use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::Finding;
 use crate::observing::snapshot::Snapshot;
+use crate::observing::timeline::Timeline;
 use crate::running::assets::Assets;
 use crate::segment::Segment;
 use crate::wire::VerifiedAnnouncement;
@@ -44,6 +46,10 @@ pub enum Command {
     Bottleneck(JobId, oneshot::Sender<Option<Bottleneck>>),
     /// Reads the logs of a job. The answer is none if the node has nothing of the job.
     Logs(LogReader, oneshot::Sender<Option<(Vec<Excerpt>, LogReader)>>),
+    /// Pushes a step into an open job of this node's user.
+    Step(Box<NewStep>),
+    /// Asks for the latest steps of this node's user.
+    Timeline(oneshot::Sender<Timeline>),
     /// Offers later jobs to the given peers alone.
     OnlyWith(HashSet<NodeId>),
     /// Ends a job on all its members, using a statement signed by the author. Reports the number of
@@ -87,6 +93,8 @@ impl EventLoop {
             Command::Logs(mut reader, reply) => {
                 answer(reply, self.logs.read(&self.ctx, &mut reader).map(|read| (read, reader)));
             }
+            Command::Step(step) => self.steps.push(&self.ctx, *step),
+            Command::Timeline(reply) => answer(reply, self.steps.timeline(&self.ctx)),
             Command::OnlyWith(peers) => self.announcer.only = Some(peers),
             Command::Revoke(statement, told) => {
                 let span = spans::job(statement.body.job);

@@ -1,7 +1,7 @@
 //! Distribution of the lent cores among this node's jobs. The jobs of this node's user come first,
 //! and may have claimed more cores. Other authors share the lent cores that are left by their weights.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use coordinator_free::io::Input;
 use essaim_base::description::Description;
@@ -28,6 +28,8 @@ struct Need {
     fitting: u16,
     /// True if the members have all results, and wait for the author to collect them.
     is_over: bool,
+    /// True if the job is open. Its author shares a machine among all such jobs.
+    is_open: bool,
 }
 
 /// Cores that this node lends, and their distribution.
@@ -125,6 +127,7 @@ fn need(ctx: &Context, state: &JobState, lent: u16, claimed: u16) -> Need {
         chunks: load.running + load.queued.saturating_sub(load.blocked),
         fitting: fitting_chunks(ctx.node.memory_bytes, limit).min(at_once),
         is_over: state.is_author_absent() && state.member.has_all_results(),
+        is_open: state.is_open(),
     }
 }
 
@@ -137,8 +140,12 @@ fn shares(lent: u16, claimed: u16, needs: &[Need], weights: &BTreeMap<AuthorId, 
     let cores = lent.max(claimed);
     let mut jobs_of: BTreeMap<Option<AuthorId>, u16> = BTreeMap::new();
     // Other people's jobs request chunks only after they have got cores.
-    let counts = |need: &&Need| !need.is_over && (need.author.is_some() || need.chunks > 0);
-    for need in needs.iter().filter(counts) {
+    let counts =
+        |need: &&Need| !need.is_over && (need.author.is_some() && !need.is_open || need.chunks > 0);
+    let mut with_steps = BTreeSet::new();
+    for need in
+        needs.iter().filter(counts).filter(|need| !need.is_open || with_steps.insert(need.author))
+    {
         *jobs_of.entry(need.author).or_default() += 1;
     }
     let part = |cores: u16, need: &Need| {
@@ -179,7 +186,7 @@ mod tests {
     /// Returns the need of a job. The author 0 is this node's user.
     fn need(author: u8, chunks: u32, fitting: u16) -> Need {
         let author = (author > 0).then_some(AuthorId([author; 32]));
-        Need { author, chunks, fitting, is_over: false }
+        Need { author, chunks, fitting, is_over: false, is_open: false }
     }
 
     #[test]

@@ -12,11 +12,12 @@ use essaim_jobs::{BlobRef, ChunkIndex, FailureKind, FailureNote, JobId, NodeId, 
 use essaim_net::HandleExt;
 use essaim_store::{BlobsExt, InputsExt};
 use essaim_worker::{ProgramSpec, Request, Workers};
+use futures::{StreamExt, stream};
 use tokio::time::Instant;
 
 use super::context::Context;
 use crate::job::JobState;
-use crate::running::source::Source;
+use crate::running::table::FETCHES;
 use crate::running::witnesses::HINT;
 use crate::tuning::TUNING;
 use crate::wire::Added;
@@ -94,11 +95,10 @@ pub(super) fn on_facts(
 /// Tells the author of the job with the number `number` that this node's cache has gained blobs.
 pub(super) fn on_gained(ctx: &mut Context, number: u32, blobs: Vec<BlobRef>) {
     let Some(author) = ctx.jobs.numbered_mut(number).and_then(|it| it.author_node) else { return };
-    let source = Source::only(&ctx.node.blobs, &ctx.node.net, author, None);
+    let net = ctx.node.net.clone();
     ctx.tasks.spawn(async move {
-        for name in blobs {
-            source.clone().announce(name).await;
-        }
+        let announce = async |name: BlobRef| drop(net.holders(author, name.id, true).await);
+        stream::iter(blobs).for_each_concurrent(FETCHES, announce).await;
     });
 }
 

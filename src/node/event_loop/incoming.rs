@@ -1,7 +1,11 @@
 //! Handles events from the network, the worker pool, and background tasks.
 
+use std::io;
+
 use coordinator_free::io::Input;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
+use essaim_jobs::logs::Pieces;
+use essaim_jobs::step::ENTRY_BYTES;
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, decode};
 use essaim_net::{Event, Topic};
 use essaim_store::{BlobCacheExt, NoRoom, WriteResult as Stored};
@@ -12,7 +16,7 @@ use tracing::{Instrument, Span, debug, info, warn};
 use super::context::TaskEvent;
 use super::{
     EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, restoring,
-    saving, spans,
+    saving, spans, stepping,
 };
 use crate::authoring::handover::{Answer, CustodyReply};
 use crate::observing::diagnosis::Cause;
@@ -86,7 +90,13 @@ impl EventLoop {
             Some(Added::Logs { job, excerpts }) => {
                 return self.logs.on_excerpts(&self.ctx, from, job, &excerpts);
             }
-            None => {}
+            Some(Added::Step { job, chunk, entry }) if message.len() <= ENTRY_BYTES => {
+                return stepping::on_order(&mut self.ctx, from, (job, chunk), *entry);
+            }
+            Some(Added::Stepping { job, chunk, pieces }) => {
+                return self.steps.on_running(&self.ctx, from, (job, chunk), pieces);
+            }
+            Some(Added::Step { .. }) | None => {}
         }
         match Direct::read(message) {
             Ok(direct) => {
@@ -163,6 +173,7 @@ impl EventLoop {
             PoolEvent::Started { number, chunk } => {
                 if let Some(job) = self.ctx.jobs.by_number(number) {
                     self.ctx.input(job, Input::Started { chunk });
+                    self.tell_of_step((job, chunk), Pieces::default());
                 }
             }
             PoolEvent::Finished { number, finished } => {
@@ -179,8 +190,17 @@ impl EventLoop {
                 outputs::on_finished(&mut self.ctx, number, finished);
             }
             PoolEvent::Logged { number, chunk, pieces, is_first } => {
-                if let Some(job) = self.ctx.jobs.by_number(number) {
-                    self.logs.on_pieces(&self.ctx, job, chunk, pieces, is_first);
+                match self
+                    .ctx
+                    .jobs
+                    .numbered(number)
+                    .map(|state| (state.location.job, state.is_open()))
+                {
+                    Some((job, true)) => self.tell_of_step((job, chunk), pieces),
+                    Some((job, false)) => {
+                        self.logs.on_pieces(&self.ctx, job, chunk, pieces, is_first);
+                    }
+                    None => {}
                 }
             }
             PoolEvent::LostFiles { number } => {
@@ -204,9 +224,23 @@ impl EventLoop {
                 {
                     let input = state.prefetch.input_bytes(chunk);
                     let shortage = NoRoom { bytes: error.bytes + input, left: error.left + input };
+                    if state.is_open() {
+                        return self.on_input_lost(LostInput {
+                            number,
+                            chunk,
+                            lack: Lack::Disk(io::Error::other(shortage)),
+                        });
+                    }
                     state.postponed.add(chunk, shortage, Instant::now());
                 }
             }
+        }
+    }
+
+    /// Tells the author of an open job that a step is running here, and what it has printed.
+    fn tell_of_step(&mut self, run: (JobId, ChunkIndex), pieces: Pieces) {
+        if let Some(own) = stepping::tell(&self.ctx, run, pieces) {
+            self.steps.on_running(&self.ctx, self.ctx.node.me, run, own);
         }
     }
 
@@ -282,6 +316,9 @@ impl EventLoop {
             TaskEvent::HandedOver { job, outcome } => self.on_handed_over(job, outcome).await,
             TaskEvent::Parted { job } => self.end(job, None, None).await,
             TaskEvent::Stored { job, stored } => self.on_stored(job, stored).await,
+            TaskEvent::StepOutput { job, chunk, saved } => {
+                self.steps.on_output(&mut self.ctx, (job, chunk), saved);
+            }
             TaskEvent::InputLost(lost) => self.on_input_lost(lost),
         }
     }
@@ -309,7 +346,8 @@ impl EventLoop {
         let Some(job) = self.ctx.jobs.by_number(number) else { return };
         if let Lack::Disk(error) = &lack
             && let Some(error) = NoRoom::of(error)
-            && let Some(state) = self.ctx.jobs.get_mut(&job)
+            // A step does not wait for room: its author knows if another machine is free.
+            && let Some(state) = self.ctx.jobs.get_mut(&job).filter(|state| !state.is_open())
         {
             let bytes = error.bytes.max(state.prefetch.input_bytes(chunk));
             return state.postponed.add(chunk, NoRoom { bytes, ..error }, Instant::now());

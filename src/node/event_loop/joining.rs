@@ -1,9 +1,7 @@
 //! Joins the jobs that peers announce: decides if this node takes part, and fetches the files.
 
-use std::sync::Arc;
-
 use coordinator_free::invitation::{Candidate, joining_time, lot};
-use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, ManifestError, NodeId};
+use essaim_jobs::{AuthorId, BlobRef, Diagnostic, JobId, ManifestError, NodeId, ability};
 use essaim_store::{BlobCacheExt, NoRoom};
 use libp2p::Multiaddr;
 use tracing::{debug, info, warn};
@@ -43,8 +41,13 @@ impl EventLoop {
             }
             Err(error) => return debug!(%error, "announcement refused"),
         };
-        if announcement.manifest().is_native() && !self.ctx.node.net.swarm().is_private() {
-            return debug!("announcement refused: a public swarm has no native jobs");
+        let is_open = announcement.manifest().needs().contains(&ability::STEPS);
+        if (announcement.manifest().is_native() || is_open)
+            && !self.ctx.node.net.swarm().is_private()
+        {
+            return debug!(
+                "announcement refused: a public swarm has no native jobs, and no open ones"
+            );
         } else if self.search.answer(&announcement) {
             return;
         }
@@ -244,9 +247,8 @@ fn join(
     if let Some(author) = author {
         report_fetching(ctx, &announcement, author);
     }
-    let (blobs, net) = (Arc::clone(&ctx.node.blobs), ctx.node.net.clone());
     let payer = Some(announcement.manifest().author);
-    let source = Source { blobs, net, holders, shared: true, payer };
+    let source = Source::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
     let (program, host) =
         (programs.recent(announcement.manifest().program), ctx.node.native.clone());
     ctx.tasks.spawn_event(async move {

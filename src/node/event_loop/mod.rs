@@ -19,6 +19,7 @@
 //! | [`Cores`] | the lent and the claimed cores, and the authors' weights |
 //! | [`Standby`] | the reasons that keep this node from working, and who knows them |
 //! | [`Logs`] | the logs of chunks, and who reads them |
+//! | [`Steps`] | the user's steps, their runs, and their timeline |
 //! | [`Tabs`] | the browsers that work for this node, and their chunks |
 //! | [`StatusBoard`], [`Diagnoses`] | counters, problems and bottlenecks |
 
@@ -48,6 +49,8 @@ mod snapshots;
 mod spans;
 mod standby;
 mod status;
+mod stepping;
+mod steps;
 mod tabs;
 
 use std::sync::Arc;
@@ -73,6 +76,7 @@ use restoring::DormantJobs;
 use search::Search;
 use standby::Standby;
 use status::StatusBoard;
+use steps::Steps;
 use tabs::Tabs;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
@@ -81,6 +85,7 @@ use tracing::Instrument;
 use crate::authoring::own_nodes::OwnNodes;
 use crate::config::{Config, StartError};
 use crate::failure::{Alarm, NodeFailure};
+use crate::job::JobState;
 use crate::lending::claims::Claims;
 use crate::lending::governor::{Governor, Lent, OwnerRequest, watch_machine};
 use crate::lending::power::Power;
@@ -132,6 +137,7 @@ pub struct EventLoop {
     status: StatusBoard,
     diagnoses: Diagnoses,
     logs: Logs,
+    steps: Steps,
     tabs: Tabs,
     /// Queue of events that concern tabs.
     tab_events: mpsc::Receiver<TabEvent>,
@@ -226,6 +232,7 @@ impl EventLoop {
             status: StatusBoard::new(parts.status, disk, gauges),
             diagnoses: Diagnoses::default(),
             logs: Logs::default(),
+            steps: Steps::default(),
             tabs,
             tab_events,
             payers,
@@ -310,6 +317,9 @@ impl EventLoop {
             }
             self.ctx.jobs.tick(self.ctx.node.now());
             self.carry_out_all().await;
+            while self.steps.advance(&mut self.ctx) {
+                self.carry_out_all().await;
+            }
             if self.tabs.advance(&mut self.ctx, &mut self.programs, self.tab_events.is_empty()) {
                 self.carry_out_all().await;
             }
@@ -342,6 +352,7 @@ impl EventLoop {
             self.announcer.repeat_unheard(&self.ctx).await;
         }
         files::fail_changed(&mut self.ctx);
+        self.steps.tend(&mut self.ctx);
         kept::limit(&mut self.ctx);
         self.logs.send_watched(&self.ctx);
         self.cores.share_threads(&mut self.ctx, &self.accounts);
@@ -418,6 +429,11 @@ impl EventLoop {
                     self.announcer.greet(&self.ctx).await;
                 }
                 Output::Ended { reason, word } => return Some((reason, word)),
+                Output::Collect { chunk, worker, leaf, .. }
+                    if self.ctx.jobs.get(&job).is_some_and(JobState::is_open) =>
+                {
+                    self.steps.on_result(&mut self.ctx, (job, chunk), worker, leaf);
+                }
                 other => {
                     if let (Output::Stop(chunks), Some(state)) = (&other, self.ctx.jobs.get(&job)) {
                         self.tabs.on_stopped(state.number, chunks);

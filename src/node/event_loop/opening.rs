@@ -9,7 +9,7 @@ use coordinator_free::io::Input;
 use coordinator_free::{Config as MemberConfig, Invitation, Member, Resume, Tuning};
 use essaim_base::description::Description;
 use essaim_jobs::native::{Native, layer_of};
-use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed};
+use essaim_jobs::{AuthorId, ChunkIndex, Leaf, Manifest, Mount, NodeId, Signed, ability};
 use essaim_store::{BlobsExt, InputsExt, KeptJob, RunsExt};
 use essaim_worker::Author;
 use tokio::sync::watch;
@@ -29,7 +29,7 @@ use crate::observing::snapshot::Traffic;
 use crate::running::assets::{Assets, program_of, spec_of};
 use crate::running::postponed::Postponed;
 use crate::running::prefetch::{Prefetch, PrefetchConfig};
-use crate::running::source::{Holders, Source};
+use crate::running::source::{Holders, Source, near_bytes};
 use crate::running::witnesses::Witness;
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
@@ -181,7 +181,7 @@ impl EventLoop {
             is_patient: author_node.is_none(),
         });
         let payer = author.is_none().then_some(manifest.author);
-        self.payers.set(number, payer);
+        self.payers.add(number, payer, near_bytes(&manifest));
         let prefetch = start_prefetch(&self.ctx, number, &manifest, watching, payer);
         let mut state = JobState {
             number,
@@ -272,6 +272,10 @@ fn new_member(
         tuning.is_reproducible = false;
         tuning.duplicators *= u8::from(native.speculates);
     }
+    if manifest.needs().contains(&ability::STEPS) {
+        // Whoever has started a step waits for it.
+        (tuning.is_open, tuning.duplicators, tuning.flush) = (true, 0, Duration::ZERO);
+    }
     let own_copies = Resume { results: copies, ..Resume::default() };
     let config = MemberConfig {
         job: manifest.id(),
@@ -315,11 +319,11 @@ fn start_prefetch(
     holders: watch::Receiver<Holders>,
     payer: Option<AuthorId>,
 ) -> Prefetch {
-    let (blobs, net) = (Arc::clone(&ctx.node.blobs), ctx.node.net.clone());
+    let source = Source::shared(&ctx.node.blobs, &ctx.node.net, holders, payer);
     let config = PrefetchConfig {
         number,
         manifest: Arc::clone(manifest),
-        source: Source { blobs, net, holders, shared: true, payer },
+        source: Source { near_bytes: near_bytes(manifest), ..source },
         budgets: ctx.tasks.input_budgets.clone(),
         pool: Arc::clone(&ctx.node.pool),
         witnesses: ctx.node.witnesses.clone(),

@@ -219,7 +219,7 @@ async fn read_files(ctx: &Context, dormant: &mut Dormant) -> io::Result<Option<A
         return Ok(None);
     };
     let (net, holders) = (ctx.node.net.clone(), watch::channel(Holders::default()).1);
-    let source = Source { blobs, net, holders, shared: true, payer: Some(manifest.author) };
+    let source = Source::shared(&blobs, &net, holders, Some(manifest.author));
     Ok(Assets::fetch(&source, &manifest, None, None).await.ok())
 }
 

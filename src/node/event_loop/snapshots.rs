@@ -35,6 +35,8 @@ impl EventLoop {
             jobs: ctx
                 .jobs
                 .states()
+                // The timeline shows the user's own steps.
+                .filter(|state| !state.is_open() || state.author.is_none())
                 .map(|state| self.of_job(state, members, cells as u32))
                 .collect(),
         }
@@ -62,14 +64,21 @@ impl EventLoop {
         tabs.iter().for_each(|tab| without(&mut members[0], tab));
         tabs.sort_by_key(|tab| !tab.alive);
         members.extend(tabs.into_iter().take(max_members - members.len()));
-        let cells = state.member.map(max_cells);
+        let mut cells = state.member.map(max_cells);
+        let (mut chunks, sealed) =
+            (state.manifest.chunks, cells.iter().map(|cell| cell.sealed).sum());
+        if state.is_open() {
+            // Nobody knows how many steps will come.
+            (chunks, cells) =
+                (sealed + members.iter().map(|member| member.held as u32).sum::<u32>(), Vec::new());
+        }
         JobSnapshot {
             job: state.manifest.id().to_string(),
             name: printable(&state.manifest.name),
             own: state.author.is_some(),
             away: state.is_author_absent(),
-            chunks: state.manifest.chunks,
-            sealed: cells.iter().map(|cell| cell.sealed).sum(),
+            chunks,
+            sealed,
             seconds: state.opened.elapsed().as_secs(),
             traffic: state.traffic,
             members,

@@ -8,5 +8,6 @@ pub mod outcome;
 pub mod snapshot;
 pub mod status;
 pub mod text_position;
+pub mod timeline;
 pub mod work_done;
 pub mod work_report;

@@ -11,7 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use essaim_base::locking::Locking;
 use essaim_jobs::extras::Extras;
 use essaim_jobs::placeholder::replace_in_path;
-use essaim_jobs::{ChunkIndex, Manifest};
+use essaim_jobs::step::Entry;
+use essaim_jobs::{ChunkIndex, Manifest, ability};
 use essaim_worker::{Chunk, Input, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
@@ -40,6 +41,9 @@ impl Wanted {
 /// Disk space of the inputs of each chunk that has any there, in bytes, until the chunk is dropped.
 type Sizes = Arc<Mutex<HashMap<ChunkIndex, u64>>>;
 
+/// Steps of an open job whose inputs are still to be fetched.
+type Entries = Arc<Mutex<HashMap<ChunkIndex, Entry>>>;
+
 /// Channel that receives the chunks of a job instead of the worker pool, once tabs work on the job.
 type Detour = Arc<OnceLock<mpsc::Sender<TabEvent>>>;
 
@@ -50,6 +54,7 @@ pub struct Prefetch {
     batches: mpsc::Sender<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
     sizes: Sizes,
+    entries: Entries,
     detour: Detour,
     task: tokio::task::JoinHandle<()>,
 }
@@ -104,13 +109,20 @@ impl Prefetch {
     pub fn start(config: PrefetchConfig, guard: Watch) -> Prefetch {
         let (batches, incoming) = mpsc::channel(config.window);
         let (wanted, sizes, detour) = (Wanted::default(), Sizes::default(), Detour::default());
+        let entries = Entries::default();
         let prefetching =
-            run(config, incoming, wanted.clone(), sizes.clone(), detour.clone()).in_current_span();
+            run(config, incoming, wanted.clone(), (sizes.clone(), entries.clone()), detour.clone())
+                .in_current_span();
         let task = tokio::spawn(async move {
             let _guard = guard;
             prefetching.await;
         });
-        Prefetch { batches, wanted, sizes, detour, task }
+        Prefetch { batches, wanted, sizes, entries, detour, task }
+    }
+
+    /// Remembers the step that a chunk of an open job stands for.
+    pub fn add_step(&self, chunk: ChunkIndex, entry: Entry) {
+        self.entries.locked().insert(chunk, entry);
     }
 
     /// Sends all further chunks to the node's tabs, which pass some on to the worker pool.
@@ -149,6 +161,7 @@ impl Prefetch {
         chunks.iter().filter_map(|chunk| wanted.remove(chunk)).for_each(|fetch| fetch.abort());
         let mut sizes = self.sizes.locked();
         chunks.iter().for_each(|chunk| _ = sizes.remove(chunk));
+        self.entries.locked().retain(|chunk, _| !chunks.contains(chunk));
     }
 }
 
@@ -162,12 +175,13 @@ async fn run(
     config: PrefetchConfig,
     incoming: mpsc::Receiver<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
-    sizes: Sizes,
+    (sizes, entries): (Sizes, Entries),
     detour: Detour,
 ) {
     let (manifest, source) = (Arc::clone(&config.manifest), config.source.clone());
     let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
-    if config.manifest.pages.len() == 1 {
+    let is_open = config.manifest.needs().contains(&ability::STEPS);
+    if config.manifest.pages.len() == 1 && !is_open {
         // The page travels while the member asks for chunks. After a failure, it is asked for again.
         let _ = table.page(0).await;
     }
@@ -179,8 +193,14 @@ async fn run(
         // Budgets are taken one chunk after the other, in the order in which the pool gives them
         // back.
         .then(|(chunk, stopped)| {
-            let table = Arc::clone(&table);
-            async move { (chunk, stopped, table.reserve(chunk).await) }
+            let (table, step) = (Arc::clone(&table), entries.locked().remove(&chunk));
+            async move {
+                let reserved = match is_open && step.is_none() {
+                    true => Err(Lack::Missing("its step is not known".to_owned())),
+                    false => table.reserve(chunk, step).await,
+                };
+                (chunk, stopped, reserved)
+            }
         })
         .map(|(chunk, stopped, reserved)| {
             let table = Arc::clone(&table);
@@ -190,9 +210,14 @@ async fn run(
                 .extend(disk.filter(|_| !stopped.handle().is_aborted()).map(|it| (chunk, it)));
             let fetch = async move { table.fetch(reserved?).await };
             Abortable::new(async move { (chunk, fetch.await) }, stopped)
-        })
-        .buffered(FETCHES)
-        .ready_chunks(BATCH);
+        });
+    // Steps have no order, and each has a thread that waits for it.
+    let inputs = if is_open {
+        inputs.buffer_unordered(BATCH).left_stream()
+    } else {
+        inputs.buffered(FETCHES).right_stream()
+    };
+    let inputs = inputs.ready_chunks(BATCH);
     let (mut inputs, memory) =
         (std::pin::pin!(inputs), Extras::of(&config.manifest).and_then(|it| it.memory));
     while let Some(batch) = inputs.next().await {
@@ -204,11 +229,12 @@ async fn run(
             let is_wanted = wanted.lock().remove(&chunk).is_some();
             match input {
                 _ if !is_wanted => {}
-                Ok(Fetched { file, input, tree, witnesses }) => {
+                Ok(Fetched { file, input, tree, step, witnesses }) => {
                     config.witnesses.watch((config.number, Some(chunk)), witnesses);
                     let ticket = ticket(config.number, chunk);
-                    let chunk = config.manifest.first_chunk + chunk.0;
-                    let mut chunk = Chunk { file, tree, ..Chunk::new(ticket, chunk, input) };
+                    // The random numbers of a step must not depend on its place in the job.
+                    let chunk = if is_open { 0 } else { config.manifest.first_chunk + chunk.0 };
+                    let mut chunk = Chunk { file, tree, step, ..Chunk::new(ticket, chunk, input) };
                     chunk.share.memory_bytes = memory
                         .as_ref()
                         .and_then(|it| own_limit(it, config.manifest.values, &chunk));

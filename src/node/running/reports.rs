@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use essaim_base::blob::Blob;
+use essaim_base::locking::Locking;
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, Diagnostic, FailureKind, FailureNote, Leaf, bounds,
@@ -87,23 +88,24 @@ impl ProgressGauges {
 }
 
 /// Authors of the jobs in the worker pool, indexed by the job's number there. The outputs of a job
-/// use its author's share of the disk. The jobs of this node's user have no entry.
+/// use its author's share of the disk. The jobs of this node's user have no such author.
 #[derive(Clone, Default)]
-pub struct Payers(Arc<Mutex<BTreeMap<u32, AuthorId>>>);
+pub struct Payers(Arc<Mutex<BTreeMap<u32, Payer>>>);
+
+/// Author of a job, and the length from which the cache keeps an output of it, in bytes.
+type Payer = (Option<AuthorId>, u64);
 
 impl Payers {
-    /// Adds a job, or removes it if `payer` is `None`.
-    pub fn set(&self, number: u32, payer: Option<AuthorId>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match payer {
-            Some(payer) => all.insert(number, payer),
-            None => all.remove(&number),
-        };
+    pub fn add(&self, number: u32, payer: Option<AuthorId>, near_bytes: u64) {
+        self.0.locked().insert(number, (payer, near_bytes));
     }
 
-    fn of(&self, ticket: u64) -> Option<AuthorId> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.get(&of_ticket(ticket).0).copied()
+    pub fn remove(&self, number: u32) {
+        self.0.locked().remove(&number);
+    }
+
+    fn of(&self, ticket: u64) -> Payer {
+        self.0.locked().get(&of_ticket(ticket).0).copied().unwrap_or((None, bounds::HEAVY_BYTES))
     }
 }
 
@@ -276,7 +278,8 @@ impl Reporter {
     /// from offset `at` on. A large output is stored, and the result only names the blob. Also returns
     /// the blobs that the cache has gained.
     fn keep(&self, ticket: u64, at: u64, last: &Bytes) -> Result<(Leaf, Vec<BlobRef>), Unstored> {
-        if at > 0 {
+        let (payer, near_bytes) = self.payers.of(ticket);
+        if at > 0 || last.len() as u64 >= near_bytes {
             let stored = self.add(ticket, at, &Blob::Memory(last.clone()))?.finish();
             return stored
                 .map(|(name, gained)| (Leaf::Blob(name), gained))
@@ -286,7 +289,6 @@ impl Reporter {
         if last.len() <= bounds::INLINE_OUTPUT {
             return Ok((Leaf::Inline(last.clone()), Vec::new()));
         }
-        let payer = self.payers.of(ticket);
         let name = self.write_with_retries(|| self.blobs.put_for(payer, last))?;
         Ok((Leaf::Blob(name), Vec::new()))
     }
@@ -295,7 +297,10 @@ impl Reporter {
     fn add(&self, ticket: u64, at: u64, part: &Blob) -> Result<NewOutput, Unstored> {
         let before = self.coming().remove(&ticket);
         let mut output = match before {
-            _ if at == 0 => NewOutput::new(Arc::clone(&self.blobs), self.payers.of(ticket)),
+            _ if at == 0 => {
+                let (payer, near_bytes) = self.payers.of(ticket);
+                NewOutput::new(Arc::clone(&self.blobs), payer, near_bytes)
+            }
             Some(before) => before?,
             None => return Err(unstored(&io::Error::other("its beginning is missing"))),
         };
@@ -361,8 +366,8 @@ mod tests {
         let cache = BlobCache::new(&dir.path().join("blobs"), 1 << 20).unwrap();
         let blobs = Arc::new(Blobs::new(dir.path().to_owned(), cache));
         let payers = Payers::default();
-        payers.set(1, Some(AuthorId([1; 32])));
-        payers.set(2, Some(AuthorId([2; 32])));
+        payers.add(1, Some(AuthorId([1; 32])), bounds::HEAVY_BYTES);
+        payers.add(2, Some(AuthorId([2; 32])), bounds::HEAVY_BYTES);
         let (reporter, mut events, trouble) =
             Reporter::new(blobs, payers, ProgressGauges::default());
         let finished = |number, chunk, at, bytes| Report::Finished {

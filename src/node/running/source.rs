@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_base::blob::{Blob, HEAVY_BYTES, Pieces};
-use essaim_jobs::{AuthorId, BlobId, BlobRef, NodeId};
+use essaim_jobs::step::NEAR_BYTES;
+use essaim_jobs::{AuthorId, BlobId, BlobRef, Manifest, NodeId, ability};
 use essaim_net::{self as net, FetchError, HandleExt};
 use essaim_store::{
     BlobCacheExt, Blobs, BlobsExt, CachedBlob, CachedBlobExt, Outputs, OutputsExt, PartialBlob,
@@ -88,6 +89,11 @@ pub fn rank(id: &BlobId, node: &NodeId) -> [u8; 32] {
     *hasher.finalize().as_bytes()
 }
 
+/// Returns the length from which the members of a job keep a file of an output, and fetch it from one another, in bytes.
+pub fn near_bytes(manifest: &Manifest) -> u64 {
+    if manifest.needs().contains(&ability::STEPS) { NEAR_BYTES } else { HEAVY_BYTES }
+}
+
 /// Source of the blobs of one job.
 #[derive(Clone, Debug)]
 pub struct Source {
@@ -101,9 +107,28 @@ pub struct Source {
     pub shared: bool,
     /// Author whose share of this node's disk the blobs use. `None` for a job of this node's user.
     pub payer: Option<AuthorId>,
+    /// Length from which the author knows the holders of a blob, in bytes.
+    pub near_bytes: u64,
 }
 
 impl Source {
+    /// Creates a source for blobs that other nodes need, too.
+    pub fn shared(
+        blobs: &Arc<Blobs>,
+        net: &net::Handle,
+        holders: watch::Receiver<Holders>,
+        payer: Option<AuthorId>,
+    ) -> Source {
+        Source {
+            blobs: Arc::clone(blobs),
+            net: net.clone(),
+            holders,
+            shared: true,
+            payer,
+            near_bytes: HEAVY_BYTES,
+        }
+    }
+
     /// Creates a source that fetches blobs from a single node. No other node needs these blobs.
     /// They use the share of the author `payer`.
     pub fn only(
@@ -113,7 +138,7 @@ impl Source {
         payer: Option<AuthorId>,
     ) -> Source {
         let holders = watch::channel(Holders { author: Some(from), ..Holders::default() }).1;
-        Source { blobs: Arc::clone(blobs), net: net.clone(), holders, shared: false, payer }
+        Source { shared: false, ..Source::shared(blobs, net, holders, payer) }
     }
 
     /// Waits until this node no longer works on the job that needs the blobs, or no longer joins
@@ -268,7 +293,7 @@ impl Source {
     pub async fn download(&self, name: BlobRef) -> Result<(Arc<CachedBlob>, Blob), Lack> {
         let (cache, payer) = (Arc::clone(self.blobs.cache()), self.payer);
         let partial = opened(move || cache.open(payer, name)).await?;
-        if self.shared && name.len >= HEAVY_BYTES && !partial.is_complete() {
+        if self.shared && name.len >= self.near_bytes && !partial.is_complete() {
             self.spare_author(&partial).await;
         }
         self.complete(&partial.partial()).await?;
@@ -297,9 +322,9 @@ impl Source {
     }
 
     /// Tells the job's author that this node holds a blob, if that is worth remembering.
-    pub async fn announce(self, name: BlobRef) {
+    async fn announce(self, name: BlobRef) {
         let author = self.holders.borrow().author;
-        if let Some(author) = author.filter(|_| name.len >= HEAVY_BYTES) {
+        if let Some(author) = author.filter(|_| name.len >= self.near_bytes) {
             self.net.holders(author, name.id, true).await;
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use essaim_base::blob::{Blob, HEAVY_BYTES};
+use essaim_jobs::step::{Entry, Step};
 use essaim_jobs::tree::{TablePage, Tree, TreeRef};
 use essaim_jobs::{BlobRef, ChunkIndex, ChunkInput, Manifest, bounds};
 use essaim_worker::{Input, Stretch};
@@ -76,6 +77,7 @@ pub struct Table {
 pub struct Reserved {
     input: ChunkInput,
     tree: Option<TreeRef>,
+    step: Option<Box<Step>>,
     /// Length of the inputs that become files, in bytes.
     pub disk: u64,
     permits: Permits,
@@ -86,6 +88,7 @@ pub struct Fetched {
     pub file: Option<String>,
     pub input: Input,
     pub tree: Vec<Input>,
+    pub step: Option<Box<Step>>,
     /// Files of this node's user among them.
     pub witnesses: Vec<Witness>,
 }
@@ -96,10 +99,17 @@ impl Table {
         Table { manifest, source, budgets, page: Mutex::default(), heavy }
     }
 
-    /// Looks up the inputs of a chunk, and waits until there is enough memory and disk space for them.
-    pub async fn reserve(&self, chunk: ChunkIndex) -> Result<Reserved, Lack> {
+    /// Looks up the inputs of a chunk, unless it is a `step`, and waits until there is enough memory and disk space for them.
+    pub async fn reserve(&self, chunk: ChunkIndex, step: Option<Entry>) -> Result<Reserved, Lack> {
         let (chunk, at) = (chunk.index(), chunk.index() % bounds::PAGE_CHUNKS);
-        let page = self.page(chunk / bounds::PAGE_CHUNKS).await?;
+        let (page, at, step) = match step {
+            Some(Entry { step, input, tree }) => (
+                Arc::new(TablePage { inputs: vec![input], trees: vec![tree] }),
+                0,
+                Some(Box::new(step)),
+            ),
+            None => (self.page(chunk / bounds::PAGE_CHUNKS).await?, at, None),
+        };
         let missing = || Lack::Missing(format!("the job's table has no input for chunk {chunk}"));
         let (input, tree) = (page.inputs.get(at).ok_or_else(missing)?, page.trees.get(at));
         let (mut memory, (mut files, mut disk)) =
@@ -127,12 +137,18 @@ impl Table {
                 permits.push(budget.take(self.source.payer, amount).await);
             }
         }
-        Ok(Reserved { input: input.clone(), tree: tree.cloned(), disk, permits: Arc::new(permits) })
+        Ok(Reserved {
+            input: input.clone(),
+            tree: tree.cloned(),
+            step,
+            disk,
+            permits: Arc::new(permits),
+        })
     }
 
     pub async fn fetch(
         &self,
-        Reserved { input, tree, permits, .. }: Reserved,
+        Reserved { input, tree, step, permits, .. }: Reserved,
     ) -> Result<Fetched, Lack> {
         let file = if let ChunkInput::File { name, .. } = &input {
             Some(name.as_str().to_owned())
@@ -140,8 +156,13 @@ impl Table {
             None
         };
         let (input, witness) = self.input(input, &permits).await?;
-        let mut fetched =
-            Fetched { file, input, tree: Vec::new(), witnesses: witness.into_iter().collect() };
+        let mut fetched = Fetched {
+            file,
+            input,
+            tree: Vec::new(),
+            step,
+            witnesses: witness.into_iter().collect(),
+        };
         let Some(TreeRef { tree, blobs, bytes }) = tree else { return Ok(fetched) };
         fetched.tree.push(self.input(tree, &permits).await?.0);
         if blobs == 0 {

@@ -199,8 +199,7 @@ impl Node {
                 known.send_replace(all_peers(&net).await);
             }
         });
-        let (blobs, net) = (Arc::clone(&self.blobs), self.net.clone());
-        Source { blobs, net, holders, shared: true, payer: None }
+        Source::shared(&self.blobs, &self.net, holders, None)
     }
 }
 

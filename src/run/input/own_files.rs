@@ -100,6 +100,7 @@ impl InPaths {
 }
 
 /// Writer of the trees of a job's chunks.
+#[derive(Default)]
 pub struct OwnFiles<'a> {
     pub paths: &'a [Vec<String>],
     pub is_native: bool,
@@ -123,9 +124,22 @@ impl OwnFiles<'_> {
         reporter: &Reporter,
     ) -> Result<(), Error> {
         let Some(paths) = self.paths.get(draft.chunks() as usize) else { return Ok(()) };
-        let (listing, not_stored) =
-            (Listing::of(paths, self.is_native)?, |error| not_stored(home, &error));
+        let listing = Listing::of(paths, self.is_native)?;
         self.has_warned = self.has_warned || warn_of_moved(&listing, reporter);
+        self.add_listed(&listing, draft, home)
+    }
+
+    /// Gives the next chunk of a draft the tree of a listing.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Listing::pack`].
+    pub fn add_listed(
+        &mut self,
+        listing: &Listing,
+        draft: &mut Draft,
+        home: &Path,
+    ) -> Result<(), Error> {
+        let not_stored = |error| not_stored(home, &error);
         let file = draft.begin_tree().map_err(not_stored)?;
         let (tree, large) =
             listing.pack((&file, home), (self.common, tree::BLOBS), &mut self.known, draft)?;

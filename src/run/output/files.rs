@@ -162,7 +162,7 @@ impl ChunkFiles {
 
     /// Gives a written file its attributes, or creates an empty folder or a link. The latest file of its
     /// output gets the time `now`.
-    fn restore(&self, path: &Path, entry: &Entry, now: SystemTime) -> Result<(), OutputError> {
+    pub fn restore(&self, path: &Path, entry: &Entry, now: SystemTime) -> Result<(), OutputError> {
         let restored = match &entry.kind {
             Kind::File(_, is_executable) => {
                 File::options().append(true).open(path).or_else(|_| File::open(path)).and_then(

@@ -34,7 +34,6 @@ use essaim_worker::{Program, ProgramSpec, StopFlag};
 
 use self::arrivals::{Arrivals, in_step, no_thread};
 use self::copier::Copier;
-use self::files::ChunkFiles;
 use self::folder::Folder;
 use self::job_log::JobLog;
 use self::live::Live;
@@ -46,7 +45,7 @@ use super::queue::SegmentQueue;
 use crate::options::{OutputOptions, is_dash};
 use crate::used_files::{UsedFiles, full_path};
 
-pub use self::files::{check_folder, check_place, is_common};
+pub use self::files::{ChunkFiles, check_folder, check_place, is_common};
 pub use self::fold::{fold_failure, not_folded, note_of};
 pub use self::folder::result_names;
 pub use self::live::Logs;
@@ -376,7 +375,7 @@ fn each_output(
 }
 
 /// Copies an output to a writer, piece by piece.
-fn copy(output: &Blob, to: &mut impl Write) -> Result<(), OutputError> {
+pub fn copy(output: &Blob, to: &mut impl Write) -> Result<(), OutputError> {
     let mut at = 0;
     while at < output.len() {
         let piece = output.read(at, PIECE).map_err(|e| unreadable(&e))?;
@@ -386,7 +385,7 @@ fn copy(output: &Blob, to: &mut impl Write) -> Result<(), OutputError> {
     Ok(())
 }
 
-fn unreadable(error: &io::Error) -> OutputError {
+pub fn unreadable(error: &io::Error) -> OutputError {
     let hint = match error.kind() {
         ErrorKind::InvalidData => {
             "another machine has sent it: run the command again with --no-cache --trust quorum"
@@ -396,7 +395,7 @@ fn unreadable(error: &io::Error) -> OutputError {
     OutputError::Failed(Error::new(format!("cannot read an output back: {error}"), hint))
 }
 
-fn not_written(error: io::Error) -> OutputError {
+pub fn not_written(error: io::Error) -> OutputError {
     match error.kind() {
         ErrorKind::BrokenPipe => {
             OutputError::Failed(Error::new("", "").of_kind(report::ErrorKind::OutputClosed))

@@ -85,6 +85,11 @@ impl Hosts {
         hosts.map(|(login, _)| u32::from(login.cores.map_or_else(all_cpus, u16::from))).sum()
     }
 
+    /// True if a host has no worker, and may get one.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.states.borrow().iter().any(|it| matches!(it, State::Starting(_) | State::Lost))
+    }
+
     /// Waits until a worker has joined, and returns true, or until none can.
     pub fn first(&self) -> impl Future<Output = bool> + use<> {
         let mut states = self.states.subscribe();

@@ -75,14 +75,14 @@ impl NewBlob {
         Ok(Blob::File { file: Arc::new(self.file.reopen()?), offset: 0, len: self.len })
     }
 
-    /// Puts an output into the cache. Also returns the names of the heavy files in it.
-    pub fn adopt_output(self) -> io::Result<(Arc<CachedBlob>, Vec<BlobRef>)> {
+    /// Puts an output into the cache. Also returns the names of the files in it that have at least `least` bytes.
+    pub fn adopt_output(self, least: u64) -> io::Result<(Arc<CachedBlob>, Vec<BlobRef>)> {
         let (blob, cache) = (self.blob()?, Arc::clone(&self.space.cache));
         let files = Written::of(&blob).unwrap_or_default().files.into_iter().map(|(_, file)| file);
         let printed = sealed_output::printed(&blob).ok().filter(|it| it.len() < blob.len());
         let cached = self.adopt()?;
         let named = |part: Blob| match part {
-            Blob::File { offset, len: len @ HEAVY_BYTES.., .. } => {
+            Blob::File { offset, len, .. } if len >= least => {
                 Some((cached.name_of(offset, len).ok()?, offset))
             }
             _ => None,

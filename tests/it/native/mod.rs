@@ -15,6 +15,7 @@ mod machines;
 mod memory;
 mod shells;
 mod software;
+mod steps;
 
 use std::fs;
 use std::path::Path;

@@ -24,7 +24,10 @@ pub fn with_values<'a>(
     role: Role,
     chunk: &Chunk,
 ) -> Result<Cow<'a, ProgramSpec>, ChunkError> {
-    if role != Role::Map || job.values == 0 && job.out_files.is_empty() {
+    if let Some(step) = &chunk.step {
+        let (argv, out_files) = (step.argv.clone(), [&step.outputs[..], &step.logs].concat());
+        return Ok(Cow::Owned(ProgramSpec { argv, out_files, ..job.clone() }));
+    } else if role != Role::Map || job.values == 0 && job.out_files.is_empty() {
         return Ok(Cow::Borrowed(job));
     }
     let number = chunk.chunk;

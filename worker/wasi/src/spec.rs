@@ -126,6 +126,8 @@ pub struct Chunk {
     pub tree: Vec<Input>,
     /// What the chunk has for itself.
     pub share: Share,
+    /// Arguments and output files that take the place of the job's, if the job is open.
+    pub step: Option<Box<essaim_jobs::step::Step>>,
 }
 
 /// Resources of one chunk that differ from those of others in its job.
@@ -150,6 +152,7 @@ impl Chunk {
             input: input.into(),
             tree: Vec::new(),
             share: Share::default(),
+            step: None,
         }
     }
 

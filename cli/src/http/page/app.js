@@ -10,10 +10,11 @@ import { MachineView } from "./machine.js";
 import { Badge, Empty, Logo, Title } from "./parts.js";
 import { PeersView } from "./peers.js";
 import { route, start } from "./route.js";
+import { StepsView } from "./steps.js";
 import { SubmitView } from "./submit.js";
 import { html, render } from "./vendor/htm-preact.js";
 
-const TABS = [["jobs", "Jobs"], ["new", "New job"], ["peers", "Peers"], ["machine", "This machine"]];
+const TABS = [["jobs", "Jobs"], ["new", "New job"], ["steps", "Steps"], ["peers", "Peers"], ["machine", "This machine"]];
 
 function App() {
   const { connection, node, jobs } = live.use();
@@ -36,6 +37,7 @@ function App() {
 
 function view([section = "jobs", id, ...rest], query, node, jobs) {
   if (section === "peers") return html`<${PeersView} node=${node} />`;
+  if (section === "steps") return html`<${StepsView} />`;
   if (section === "machine") return html`<${MachineView} node=${node} />`;
   if (section === "new") return html`<${SubmitView} node=${node} />`;
   if (section === "jobs" && !id) return html`<${JobsView} node=${node} jobs=${jobs} />`;

@@ -93,6 +93,7 @@ pub fn router() -> Router<Arc<Api>> {
         .routes(routes!(node::open_session))
         .routes(routes!(node::show_node))
         .routes(routes!(node::show_work))
+        .routes(routes!(node::show_steps))
         .routes(routes!(node::pause_node))
         .routes(routes!(node::resume_node))
         .routes(routes!(node::finish_node))

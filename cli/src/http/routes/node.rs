@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
-use essaim_node::{WorkReport, own_peers, reputations, runs_here};
+use essaim_node::{NodeExt, Timeline, WorkReport, own_peers, reputations, runs_here};
 use essaim_service::control::{self, LendingRequest};
 
 use super::{Reply, Shared};
@@ -43,6 +43,15 @@ pub async fn show_node(State(api): Shared) -> Json<NodeInfo> {
 )]
 pub async fn show_work(State(api): Shared) -> Json<WorkReport> {
     Json(api.monitor.node.work().await)
+}
+
+/// Returns the latest steps of `essaim exec` that have used this node.
+#[utoipa::path(
+    get, path = "/steps", tag = "node",
+    responses((status = 200, description = "Runs of the steps, and what limits them.", body = Timeline))
+)]
+pub async fn show_steps(State(api): Shared) -> Json<Timeline> {
+    Json(api.monitor.node.timeline().await)
 }
 
 /// Suspends all chunks that run on this machine, except those of the user's other commands.

@@ -1,6 +1,7 @@
 //! Background tasks for work that would block the event loop. The result of a task comes back as a
 //! [`TaskEvent`].
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use essaim_jobs::{AuthorId, BlobRef, ChunkIndex, JobId, Leaf, NodeId};
@@ -49,6 +50,8 @@ pub enum TaskEvent {
     HandedOver { job: JobId, outcome: Result<Handed, String> },
     /// All peers have acknowledged the author's departure, or the time limit has passed.
     Parted { job: JobId },
+    /// The output of the run of a step is in a file with this path, or could not be fetched.
+    StepOutput { job: JobId, chunk: ChunkIndex, saved: Result<PathBuf, Lack> },
     /// The input of a chunk could not be fetched.
     InputLost(LostInput),
 }
@@ -64,6 +67,7 @@ impl TaskEvent {
             | TaskEvent::Compared { job, .. }
             | TaskEvent::Copied { job, .. }
             | TaskEvent::InCustody { job, .. }
+            | TaskEvent::StepOutput { job, .. }
             | TaskEvent::Saved { job, .. }
             | TaskEvent::HandedOver { job, .. }
             | TaskEvent::Parted { job } => Some(*job),

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use essaim_jobs::logs::{FIRST_FILE, Unsent};
 use essaim_jobs::native::Origin;
 use essaim_jobs::output::archive_path;
+use essaim_jobs::step::ENDING;
 use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
 use essaim_os::file::{AtOffset, try_lock};
@@ -45,6 +46,8 @@ const BEFORE_REPEAT: Duration = Duration::from_secs(2);
 /// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
 const NOT_STARTED: i32 = 126;
 const TERMINATED: i32 = 143;
+/// Exit statuses for SIGKILL, SIGTERM and SIGXFSZ. With these, a step counts as failed, and may run elsewhere.
+const BY_THE_SYSTEM: [i32; 3] = [137, TERMINATED, 153];
 
 /// State of a sandbox process.
 struct Runner {
@@ -279,7 +282,11 @@ impl Runner {
         let (limits, memory_bytes, disk) =
             (job.limits, self.memory_bytes, (own, self.commands.host.disk_bytes));
         let stdout = Collector::new(limits.output_bytes, Some(drain));
-        let mut streams = Streams { stdout, stderr: Tail::default() };
+        let mut streams = Streams {
+            stdout,
+            stderr: Tail::default(),
+            errors: chunk.step.as_ref().map(|_| Vec::new()),
+        };
         let (asked, logs) = (job.first_memory, &mut self.logs.0);
         let mut watch =
             Watch { limits, memory_bytes, disk, serves, asked, ticket, say: &say, logs };
@@ -290,14 +297,30 @@ impl Runner {
         };
         let unfinished = system::files_being_written();
         system::end_descendants();
-        if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
+        let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code));
+        if let Some((step, code)) = chunk.step.as_ref().zip(code).filter(|_| !serves) {
+            let (errors, host) = (streams.stderr.text(), &self.commands.host);
+            let hint = match code {
+                0 => advice::of_refusal(&errors, &host.allowance),
+                _ => advice::of_failure(&errors, &host.allowance, host.support),
+            };
+            let death =
+                status.code().is_none().then(|| format!("the program {}", describe_end(status)));
+            death.iter().chain(&hint).for_each(|remark| streams.remark(remark));
+            // The author's side reports a missing output, after all that the step has printed.
+            let is_wanted = |path: &String| code == 0 || step.logs.contains(path);
+            job.to_mut()
+                .out_files
+                .retain(|path| is_wanted(path) && self.scratch.folder.join(path).exists());
+            return self.output(&job, ticket, (streams, Some(code as u8)), &unfinished);
+        } else if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
             return Err(self.failure(status, streams.stderr.text()));
         } else if let Some(hint) =
             advice::of_refusal(&streams.stderr.text(), &self.commands.host.allowance)
         {
             streams.remark(&hint);
         }
-        self.output(&job, ticket, streams, &unfinished)
+        self.output(&job, ticket, (streams, None), &unfinished)
     }
 
     /// Prepares the working folder for a chunk.
@@ -352,12 +375,13 @@ impl Runner {
     }
 
     /// Joins what a program has printed, its output files, and the end of its standard error.
-    /// `unfinished` are the files that were open for writing when its last processes were killed.
+    /// `unfinished` are the files that were open for writing when its last processes were killed. A
+    /// step has an exit `status`.
     fn output(
         &self,
         job: &ProgramSpec,
         ticket: u64,
-        mut streams: Streams,
+        (mut streams, status): (Streams, Option<u8>),
         unfinished: &[PathBuf],
     ) -> Result<Output, Failure> {
         let (files, attributes) = outputs::find(&self.scratch, job).map_err(|message| {
@@ -378,7 +402,14 @@ impl Runner {
             outputs::unsaved(&self.scratch, &files),
             streams.stdout.is_empty() && files.is_empty(),
         );
-        if let Some(lost) = &lost {
+        if let Some(status) = status {
+            let remark = |lost| {
+                format!(
+                    "the step has written files that are lost: {lost}; they are not among its outputs"
+                )
+            };
+            lost.iter().filter(|_| status == 0).for_each(|lost| streams.remark(&remark(lost)));
+        } else if let Some(lost) = &lost {
             streams.remark(&format!(
                 "the program has written files that are lost: {lost}; `--return .` saves them all here, \
                  --out-file 'PLACE=FILE' one, and --collect 'FOLDER/{{#}}=.' those of each chunk"
@@ -397,9 +428,16 @@ impl Runner {
                 "only its owner could read `{path}`, but it is saved as any new file is; to keep it private, begin with `umask 077`"
             ));
         }
-        let Streams { stdout, stderr } = streams;
+        let ending = status.map(|status| streams.ending(status));
+        let Streams { stdout, stderr, .. } = streams;
         let lost_files = is_empty && lost.is_some();
         let add = |output: &mut Collector, path: &str, len| {
+            if let Some(ending) = ending.as_ref().filter(|_| path == ENDING) {
+                return output.copy(len, |into, at| {
+                    into.copy_from_slice(&ending[at as usize..][..into.len()]);
+                    Ok(())
+                });
+            }
             let add = |file: File| {
                 // The node copies a heavy file itself. Some disks then share its bytes.
                 if len < bounds::HEAVY_BYTES {
@@ -414,8 +452,9 @@ impl Runner {
                 ChunkError::OutFile { message, stderr: stderr.text() }
             })
         };
-        let output =
-            with_archive(stdout, (files.into_iter().collect(), attributes), add, stderr.bytes())?;
+        let files =
+            files.into_iter().chain(ending.as_ref().map(|it| (ENDING.to_owned(), it.len() as u64)));
+        let output = with_archive(stdout, (files.collect(), attributes), add, stderr.bytes())?;
         Ok(Output { lost_files, ..output })
     }
 }

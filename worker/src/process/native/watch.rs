@@ -8,6 +8,7 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::logs::{STDERR, STDOUT, Unsent};
+use essaim_jobs::step::ERRORS_BYTES;
 use essaim_jobs::{Limits, printable_line};
 use essaim_os::native::{Running, reaped_cpu, usage};
 use essaim_wasi::{Collector, Input, Tail};
@@ -56,15 +57,38 @@ pub(super) struct Watch<'a> {
 pub(super) struct Streams {
     pub(super) stdout: Collector,
     pub(super) stderr: Tail,
+    /// Beginning of standard error, if the chunk is a step.
+    pub(super) errors: Option<Vec<u8>>,
 }
 
 impl Streams {
+    fn complain(&mut self, bytes: &[u8]) {
+        self.stderr.write(bytes);
+        self.errors
+            .iter_mut()
+            .filter(|all| all.len() <= ERRORS_BYTES)
+            .for_each(|all| all.extend(bytes));
+    }
+
+    /// Returns the [ending](essaim_jobs::step::ENDING) of a step, and leaves standard error empty.
+    pub(super) fn ending(&mut self, status: u8) -> Vec<u8> {
+        let (errors, tail) =
+            (self.errors.take().unwrap_or_default(), std::mem::take(&mut self.stderr));
+        let rest = match errors.len() > ERRORS_BYTES {
+            true => {
+                &[b"\nessaim: standard error is too long, and only its end follows\n", tail.bytes()]
+                    [..]
+            }
+            false => &[],
+        };
+        [&[status][..], &errors, &rest.concat()].concat()
+    }
+
     /// Adds a line of essaim's own to standard error. The author shows such lines in any case.
     pub(super) fn remark(&mut self, text: &str) {
         let is_in_line = self.stderr.bytes().last().is_some_and(|byte| *byte != b'\n');
         let text = printable_line(text);
-        self.stderr
-            .write(format!("{}essaim: {text}\n", if is_in_line { "\n" } else { "" }).as_bytes());
+        self.complain(format!("{}essaim: {text}\n", if is_in_line { "\n" } else { "" }).as_bytes());
     }
 }
 
@@ -110,7 +134,7 @@ impl Watch<'_> {
             let fits = streams.stdout.add(output);
             self.logs.write(STDOUT, if self.serves { &[] } else { output });
             let complained = pass(&mut program.stderr, |pipe| pipe.read(&mut piece), false);
-            streams.stderr.write(&piece[..complained]);
+            streams.complain(&piece[..complained]);
             self.logs.write(STDERR, &piece[..complained]);
             let announced = head.first_chunk().copied().map(u64::from_le_bytes);
             if !fits || announced > Some(self.limits.output_bytes) {

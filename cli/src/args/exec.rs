@@ -1,0 +1,199 @@
+//! Arguments of the command `essaim exec`.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use essaim_net::SwarmName;
+use essaim_run::{Choices, ExecFiles, InputOptions, JobSpec, Row, Settings, SettingsExt, TABLE};
+use essaim_worker::native::in_path;
+
+use super::ThisMachine;
+use super::job::{JobOptions, argument};
+use crate::fail::Fail;
+
+/// Options of `essaim run` that a step has, too, each with its help here.
+const ROWS: [(&str, &str); 11] = [
+    ("gpus", "Give the step N GPUs, or a part of one, such as 0.5"),
+    ("memory", "Limit the step to SIZE of memory [default: as much as it needs]"),
+    ("timeout", "Limit the step to TIME of CPU time [default: 7d; WebAssembly: 60s]"),
+    (
+        "max-output",
+        "Limit what the step prints and returns to SIZE [default: none; checked results: 64MiB]",
+    ),
+    ("env", "Set an environment variable for the command (can be repeated)"),
+    ("with", "Send a folder with software, or a command with its libraries (can be repeated)"),
+    ("no-software", "Send no venv or conda environment unless --with names it"),
+    ("needs", "Use only machines that have joined with `--tag TAG` (can be repeated)"),
+    ("strict", "Make the floating-point results of WebAssembly identical on all processors"),
+    ("trust", "Check the result of WebAssembly as `essaim run` does"),
+    ("copies", "Run WebAssembly on N machines, and accept the output only if all agree"),
+];
+/// Settings of `essaim run` that hold for steps, too.
+const CHECKS: [&str; 3] = ["trust", "copies", "wrong-below"];
+/// Folders whose commands each machine has itself.
+const SYSTEM: [&str; 4] = ["/bin", "/usr/bin", "/sbin", "/usr/sbin"];
+
+const EXAMPLES: &str = "\
+Examples:
+  essaim exec -S n1,n2 --in a.c --out a.o -- cc -c a.c
+  essaim exec --in big.log --out big.xz -- sh -c 'xz <big.log >big.xz'
+
+In a Makefile, for `make -j 500`:
+  %.o: %.c
+          essaim exec -n -S n1,n2 --in $^ --out $@ -- cc -c $<";
+
+const TOPICS: &str = "\
+The node: Steps use your running node if it fits. Otherwise the first step starts
+one, which logs in to the hosts once, and ends within a minute of the last step.
+A pipeline pauses while this machine is off. `essaim top` shows its steps.
+
+Exit status: That of the command; 125 if essaim cannot run it or save its outputs,
+and 2 if the command line is wrong.";
+
+/// Run one command on the best machine, as a step of make or of a script.
+///
+/// The command finds only the files of --in, in a folder of its own. It prints and ends as it would
+/// here, and Ctrl-C ends it. Its outputs appear whole or not at all, and are newer than its inputs.
+/// Later steps run where their inputs were made, or fetch them from there.
+///
+/// COMMAND is a command of the system, a path to an executable or a script, or a WebAssembly file
+/// (.wasm or .wat). No shell reads its arguments. All but WebAssembly run only on this machine, on
+/// the hosts of -S, and on those machines of a private swarm that run `essaim join --native`.
+#[derive(Debug, Clone, Args)]
+#[command(
+    override_usage = "essaim exec [OPTIONS] [--in PATH...] [--out PATH...] -- COMMAND...",
+    after_help = EXAMPLES,
+    after_long_help = format!("{EXAMPLES}\n\n{TOPICS}"),
+    mut_arg("cpus", |cpus| cpus.alias(None)),
+    mut_arg("native", |native| native.hide(true)),
+    mut_arg("lend", |lend| lend.hide(true)),
+    mut_arg("sandbox", |sandbox| sandbox.hide(true))
+)]
+pub struct Exec {
+    /// Give the command these files and folders, under the same paths
+    #[arg(long = "in", value_name = "PATH", num_args = 0..)]
+    pub inputs: Vec<String>,
+    /// Save these files and folders if the command succeeds; a missing one is an error
+    ///
+    /// A folder that exists here keeps the files that the command has not written.
+    #[arg(long = "out", value_name = "PATH", num_args = 0..)]
+    pub outputs: Vec<String>,
+    /// Save these files with any exit status, if the command has written them
+    #[arg(long = "log", value_name = "PATH", num_args = 0..)]
+    pub logs: Vec<String>,
+    /// Leave standard input unread, as `ssh -n` does
+    ///
+    /// Otherwise a file or a pipe is read to its end before the command starts.
+    #[arg(long, short = 'n')]
+    pub no_stdin: bool,
+    /// Call the step NAME in messages and in `essaim top` [default: its first output]
+    #[arg(long, value_name = "NAME")]
+    pub step: Option<String>,
+    /// Give the step N cores, for a program with threads [default: 1]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
+    pub cores: Option<u8>,
+    #[command(flatten)]
+    pub given: StepOptions,
+    #[command(flatten)]
+    pub machine: ThisMachine,
+    /// Be the node for steps with these options, which may be native ones
+    #[arg(long, value_name = "NATIVE", hide = true)]
+    pub node: Option<bool>,
+    /// Command and its arguments, given after `--` on the command line.
+    #[arg(skip)]
+    pub command: Vec<String>,
+    /// Words of the command line before the command.
+    #[arg(skip)]
+    pub typed: Vec<OsString>,
+}
+
+/// Options of a step that are rows of the library's table.
+#[derive(Clone, Debug)]
+pub struct StepOptions(JobOptions);
+
+fn rows() -> impl Iterator<Item = (&'static Row, &'static str)> {
+    ROWS.into_iter()
+        .filter_map(|(name, help)| Some((TABLE.iter().find(|row| row.name == name)?, help)))
+}
+
+impl Args for StepOptions {
+    fn augment_args(verb: Command) -> Command {
+        verb.args(
+            rows().map(|(row, help)| {
+                argument(row).help(help).long_help(None).hide_default_value(true)
+            }),
+        )
+    }
+
+    fn augment_args_for_update(verb: Command) -> Command {
+        StepOptions::augment_args(verb)
+    }
+}
+
+impl FromArgMatches for StepOptions {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<StepOptions, clap::Error> {
+        Ok(StepOptions(JobOptions::of(matches, rows().map(|(row, _)| row))))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        StepOptions::from_arg_matches(matches).map(|typed| *self = typed)
+    }
+}
+
+impl Exec {
+    /// True unless the command is WebAssembly.
+    pub fn is_native(&self) -> bool {
+        let extension = self.command.first().and_then(|program| Path::new(program).extension());
+        self.node.unwrap_or(extension.is_none_or(|it| it != "wasm" && it != "wat"))
+    }
+
+    /// Returns the options of the step in a swarm.
+    ///
+    /// # Errors
+    /// Returns an error if there is no command, or if the options do not fit it.
+    pub fn choices(&self, swarm: &SwarmName) -> Result<Choices, Fail> {
+        let Some((program, args)) = self.command.split_first() else {
+            return Err(Fail::new(
+                "there is no command",
+                "write it after `--`, as in `essaim exec -- ls -l`",
+            )
+            .wrong_use());
+        };
+        let (mut given, mut program) = (self.given.0.0.clone(), PathBuf::from(program));
+        if self.is_native() {
+            given.parse("native", &"true".into())?;
+            if !given.0.contains_key("timeout") {
+                given.parse("timeout", &"7d".into())?;
+            }
+        }
+        self.cores.iter().try_for_each(|cores| given.parse("cores", &cores.to_string().into()))?;
+        // A compiler that is sent alone would miss its parts.
+        if let Some(name) = program.file_name().and_then(|name| name.to_str())
+            && program
+                .parent()
+                .is_some_and(|folder| SYSTEM.iter().any(|it| folder == Path::new(it)))
+            && in_path(name)
+                .is_some_and(|found| found.canonicalize().ok() == program.canonicalize().ok())
+        {
+            program = name.into();
+        }
+        let mut settings = Settings::read()?;
+        let of_run = settings.table.get_mut("run").and_then(|run| run.as_table_mut());
+        of_run.into_iter().for_each(|run| run.retain(|name, _| CHECKS.contains(&name)));
+        let spec = JobSpec::new(program).args(args.to_vec());
+        let mut choices = settings.choose_for(InputOptions::default(), spec, given, swarm)?;
+        choices.more.is_of_command = true;
+        choices.more.installed.extend(self.machine.native.allow_read.iter().cloned());
+        Ok(choices)
+    }
+
+    /// Returns the files of the step.
+    pub fn files(&self) -> ExecFiles {
+        ExecFiles {
+            inputs: self.inputs.clone(),
+            outputs: self.outputs.clone(),
+            logs: self.logs.clone(),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! `essaim exec`: runs one step through the user's node, and ends as its command has.
+
+mod node;
+
+use std::io::{self, IsTerminal, Read};
+use std::process::ExitCode;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use essaim_jobs::Diagnostic;
+use essaim_os::signal::survive_long_files;
+use essaim_run::{ErrorKind, Exec};
+
+use self::node::StepNode;
+use crate::args;
+use crate::console::Console;
+use crate::fail::Fail;
+use crate::interrupts::Interrupts;
+use crate::node::NodeOptions;
+
+pub use self::node::serve;
+
+/// Exit status if essaim has failed, and not the command. `env` and `timeout` have the same.
+const OWN_FAILURE: u8 = 125;
+/// Time after which the user is told that a step waits for its standard input.
+const SILENCE: Duration = Duration::from_secs(5);
+
+/// Runs a step, unless its paths were `checked` in vain, and returns its exit status. Until its outputs are saved, a
+/// signal ends this process, and the node then ends the step.
+pub fn step(
+    console: Console,
+    options: &NodeOptions,
+    args: &args::Exec,
+    checked: Result<(), Fail>,
+) -> ExitCode {
+    // Hundreds of these processes run at once, so they start no threads.
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Fail::no_thread);
+    match checked.and(runtime).and_then(|runtime| runtime.block_on(run(console, options, args))) {
+        Ok(status) => status.into(),
+        Err(fail) if matches!(fail.kind(), ErrorKind::WrongUse | ErrorKind::OutputClosed) => {
+            console.report_error(&fail)
+        }
+        Err(fail) => {
+            console.report_error(&fail);
+            OWN_FAILURE.into()
+        }
+    }
+}
+
+async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Result<u8, Fail> {
+    survive_long_files();
+    let mut node = StepNode::of(console, options, args)?;
+    let choices = args.choices(&node.swarm())?;
+    let needs = (choices.limits.memory_bytes, choices.more.gpus > 0);
+    let step = Exec::new(choices, &args.files(), args.step.clone(), console.reporter())?;
+    let mut stdin: Box<dyn Read> = match args.no_stdin || io::stdin().is_terminal() {
+        true => Box::new(io::empty()),
+        false => Box::new(Watched(Some(console))),
+    };
+    loop {
+        let service = node.connect(needs).await?;
+        let ended = tokio::select! {
+            ended = step.run(&service, &mut stdin) => ended,
+            never = node.relay() => match never {},
+        };
+        node.finish(ended.is_err());
+        if let Some(output) = ended? {
+            // A signal would leave unfinished files beside the outputs.
+            let _deferred = Interrupts::listen();
+            return output.save();
+        }
+    }
+}
+
+/// Standard input. Until its first read has returned, it has the console on which it says that it is waiting.
+struct Watched(Option<Console>);
+
+impl Read for Watched {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let (_reading, read) = mpsc::sync_channel::<()>(0);
+        if let Some(console) = self.0.take() {
+            let warn = move || {
+                if read.recv_timeout(SILENCE) == Err(RecvTimeoutError::Timeout) {
+                    let hint = "if the command needs none, add -n";
+                    console.warn(
+                        &Diagnostic::new("a step waits for the end of its standard input", hint),
+                        "waits-for-input",
+                    );
+                }
+            };
+            std::thread::Builder::new().spawn(warn)?;
+        }
+        io::stdin().read(into)
+    }
+}

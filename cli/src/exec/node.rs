@@ -1,0 +1,210 @@
+//! Node for steps: a running one that fits, or else one that the first step starts, and that ends by itself.
+//!
+//! Such a node has a label, which is a hash of its options. It holds the lock of a file with that name, and writes its
+//! messages to a second one. The step that has started it passes them on.
+
+use std::convert::Infallible;
+use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use essaim_base::private_files;
+use essaim_jobs::{BlobId, encode};
+use essaim_net::SwarmName;
+use essaim_os::file::try_lock;
+use essaim_os::process::{apart_from_terminal, this_executable};
+use essaim_service::Service;
+use essaim_service::remote::Login;
+use essaim_store::Home;
+use tokio::time::sleep;
+
+use crate::args::Exec;
+use crate::console::Console;
+use crate::fail::{Fail, with_hint};
+use crate::node::{self, LABEL, Machine, NodeOptions, unwritable};
+use crate::resident::{Resident, Until};
+use crate::terminal::print_message;
+
+/// Time for which the node stays after its open jobs have closed.
+const IDLE: Duration = Duration::from_secs(10);
+/// Time in which a node must start, or end to make room for the next.
+const START: Duration = Duration::from_secs(120);
+/// Shortest and longest interval between two looks for the node, or for its messages.
+const POLL: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
+/// Maximum length of the node's messages that are passed on at once, in bytes.
+const MESSAGES: u64 = 8 << 10;
+
+/// Node that a step needs.
+pub struct StepNode<'a> {
+    args: &'a Exec,
+    options: NodeOptions,
+    machine: Machine,
+    hosts: Vec<Login>,
+    label: String,
+    /// File with the messages of the node, from the first on that this process has not passed on.
+    messages: Option<File>,
+    /// The node's process and its lock, if this process has started it.
+    started: Option<(Child, File)>,
+}
+
+impl<'a> StepNode<'a> {
+    /// Describes the node for a step.
+    pub fn of(
+        console: Console,
+        options: &NodeOptions,
+        args: &'a Exec,
+    ) -> Result<StepNode<'a>, Fail> {
+        let (machine, hosts) = (args.machine.resolved(console), args.machine.ssh.hosts()?);
+        // One node serves all steps of a pipeline, whatever their programs.
+        let is_native = args.is_native() || !hosts.is_empty() || options.swarm.is_private();
+        let options = options.with_native(is_native.then(|| args.machine.native.terms_for(true)));
+        let logins: Vec<_> = hosts.iter().map(|host| format!("{host:?}")).collect();
+        let scratch = args.machine.native.scratch.as_ref().map(|it| it.as_os_str());
+        let all = (
+            env!("CARGO_PKG_VERSION"),
+            options.swarm.id(),
+            options.network(),
+            machine.cpus,
+            logins,
+            scratch,
+        );
+        let label = format!("{LABEL}{}", BlobId::of(&encode(&all)).short());
+        Ok(StepNode { args, options, machine, hosts, label, messages: None, started: None })
+    }
+
+    /// Returns a swarm of the kind that the node is in.
+    pub fn swarm(&self) -> SwarmName {
+        self.options.swarm_with(&self.hosts)
+    }
+
+    fn path(&self, extension: &str) -> Result<PathBuf, Fail> {
+        let folder = self.options.home.clone().map_or_else(Home::root, Ok).map_err(with_hint)?;
+        private_files::folder(&folder).map_err(|error| unwritable(&folder, &error))?;
+        Ok(folder.join(&self.label).with_extension(extension))
+    }
+
+    /// Connects to the node for a step with this much memory, and perhaps with GPUs. Starts one if none runs.
+    pub async fn connect(
+        &mut self,
+        (memory_bytes, has_gpus): (u64, bool),
+    ) -> Result<Service, Fail> {
+        let wanted = self.options.with_native(
+            self.args.is_native().then(|| self.args.machine.native.terms_for(has_gpus)),
+        );
+        let (began, mut pause) = (Instant::now(), POLL.0);
+        loop {
+            for home in self.options.homes()? {
+                let Some(service) = Service::connect(&home).await else { continue };
+                let is_for_steps =
+                    service.about().network.iter().flatten().any(|word| *word == self.label);
+                if is_for_steps
+                    || self.hosts.is_empty()
+                        && wanted.fits(service.about(), self.machine, memory_bytes)
+                {
+                    if is_for_steps && self.messages.is_none() {
+                        self.messages = File::open(self.path("log")?)
+                            .ok()
+                            .filter(|mut it| it.seek(SeekFrom::End(0)).is_ok());
+                    }
+                    return Ok(service.with_cores(self.machine.cpus));
+                }
+            }
+            if self.started.as_mut().is_some_and(|(node, _)| !matches!(node.try_wait(), Ok(None)))
+                || began.elapsed() > START
+            {
+                self.pass_on();
+                return Err(Fail::new(
+                    "no node for the step has started",
+                    format!("its messages are in {}", self.path("log")?.display()),
+                ));
+            } else if self.started.is_none() {
+                self.start()?;
+            }
+            sleep(pause).await;
+            pause = (pause + pause / 4).min(POLL.1);
+        }
+    }
+
+    /// Starts the node, unless another process has its lock.
+    fn start(&mut self) -> Result<(), Fail> {
+        let (lock, log) = (self.path("lock")?, self.path("log")?);
+        let open = |path: &PathBuf| {
+            private_files::options()
+                .create(true)
+                .truncate(false)
+                .open(path)
+                .map_err(|it| unwritable(path, &it))
+        };
+        let lock = open(&lock)?;
+        if try_lock(&lock).is_err() {
+            return Ok(());
+        }
+        let (messages, is_native) = (open(&log)?, self.options.native.is_some());
+        let spawn = || {
+            messages.set_len(0)?;
+            let mut node = Command::new(this_executable()?);
+            node.args(&self.args.typed[1..]).arg(format!("--node={is_native}"));
+            // The lock lasts while either process has the file.
+            node.stdin(lock.try_clone()?).stdout(Stdio::null()).stderr(messages);
+            apart_from_terminal(&mut node);
+            node.spawn()
+        };
+        let node = spawn().map_err(|error| {
+            Fail::new(format!("cannot start a node: {error}"), "check `ulimit -u`")
+        })?;
+        (self.started, self.messages) = (Some((node, lock)), File::open(log).ok());
+        Ok(())
+    }
+
+    /// Passes the messages of the node on for as long as the step runs, if this process has started it.
+    pub async fn relay(&mut self) -> Infallible {
+        while self.started.is_some() {
+            sleep(POLL.1).await;
+            self.pass_on();
+        }
+        std::future::pending().await
+    }
+
+    /// Passes the last messages on if this process has started the node, or if the step `has_failed` without its command.
+    pub fn finish(&mut self, has_failed: bool) {
+        if self.started.take().is_some() || has_failed {
+            self.pass_on();
+        }
+    }
+
+    fn pass_on(&mut self) {
+        let mut new = Vec::new();
+        if self
+            .messages
+            .as_mut()
+            .is_some_and(|it| it.take(MESSAGES).read_to_end(&mut new).is_ok_and(|len| len > 0))
+        {
+            print_message(String::from_utf8_lossy(&new).trim_end());
+        }
+    }
+}
+
+/// Runs the node for steps with the options `args`, until it has been idle for a while.
+///
+/// # Errors
+/// Returns an error if the node cannot start, or if it has neither cores nor hosts that work.
+pub async fn serve(console: Console, options: &NodeOptions, args: &Exec) -> Result<(), Fail> {
+    let StepNode { options, machine, hosts, label, .. } = StepNode::of(console, options, args)?;
+    let home = options.open_home()?;
+    let is_alone = hosts.is_empty() && !options.swarm.is_private() && options.native.is_some();
+    let options = &NodeOptions { label: Some(label), ..options.for_jobs(&home, &hosts)? };
+    if is_alone && machine.cpus == 0 {
+        return Err(Fail::new(
+            "no machine could run a command of the system",
+            "leave out --cpus 0, or add hosts with -S",
+        ));
+    } else if is_alone {
+        crate::native::report_alone(console);
+    }
+    let resident =
+        Resident::start(console, options, home, machine.sandbox, machine.terms()).await?;
+    node::add_hosts(console, &resident.service, hosts, Vec::new()).await?;
+    resident.stay(None, Until { end: None, idle: Some(IDLE) }).await
+}

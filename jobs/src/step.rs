@@ -1,0 +1,61 @@
+//! Steps: chunks with a command line and files of their own, which an author pushes into an open job.
+//!
+//! An open job needs the ability [`crate::ability::STEPS`], and only private swarms have one. Its manifest has all that its steps share:
+//! the program, its software and its resources. Its chunks are numbers for runs of steps, and its table means nothing.
+
+use serde::{Deserialize, Serialize};
+
+use crate::bounds::{self, TooLong};
+use crate::placeholder::escape;
+use crate::tree::TreeRef;
+use crate::{ChunkInput, OutFile};
+
+/// Number of the chunks of an open job.
+pub const RUNS: u32 = bounds::PAGE_CHUNKS as u32;
+/// Maximum length of an encoded [`Entry`], in bytes.
+pub const ENTRY_BYTES: usize = 1 << 20;
+/// Maximum number of a step's arguments, of its outputs, and of its logs.
+pub const WORDS: usize = 16_384;
+/// Minimum length of a step's file that workers keep, and fetch from one another, in bytes.
+pub const NEAR_BYTES: u64 = 256 << 10;
+/// Path of an entry in the output of a native step: its exit status in one byte, and then its standard error.
+pub const ENDING: &str = "/dev/ending";
+/// Number of the first bytes of standard error that this entry has. Of the rest, it has only the end.
+pub const ERRORS_BYTES: usize = 16 << 20;
+
+/// Command line of a step, and the files that it returns. Nothing in it is a placeholder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Step {
+    /// Arguments of the program.
+    #[serde(deserialize_with = "bounds::seq::<_, _, WORDS>")]
+    pub argv: Vec<String>,
+    /// Paths of the files and folders that are returned after a success.
+    #[serde(deserialize_with = "bounds::seq::<_, _, WORDS>")]
+    pub outputs: Vec<String>,
+    /// Paths of those that a native program returns with any exit status.
+    #[serde(deserialize_with = "bounds::seq::<_, _, WORDS>")]
+    pub logs: Vec<String>,
+}
+
+impl Step {
+    /// Returns the outputs as those of a job that consists of this step alone.
+    ///
+    /// # Errors
+    /// Returns an error if a path is too long.
+    pub fn out_files(&self) -> Result<Vec<OutFile>, TooLong> {
+        let file =
+            |path: &String| Ok(OutFile { path: escape(path).try_into()?, destination: None });
+        self.outputs.iter().map(file).collect()
+    }
+}
+
+/// All that a member gets to run a step. It takes the place of a row in the chunk table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// Command line and outputs.
+    pub step: Step,
+    /// Standard input.
+    pub input: ChunkInput,
+    /// Files that the step finds.
+    pub tree: TreeRef,
+}

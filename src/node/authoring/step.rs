@@ -1,0 +1,104 @@
+//! Step of this node's user: its handle, and the way of its output to a file.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use essaim_base::blob::{Blob, PIECE};
+use essaim_jobs::logs::Pieces;
+use essaim_jobs::step::Entry;
+use essaim_jobs::{BlobRef, Diagnostic, FailureNote, JobId, Leaf, NodeId};
+use essaim_os::file::copy_range;
+use essaim_store::Inputs;
+use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::spawn_blocking;
+
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::running::source::{Lack, Source};
+
+/// Step for an open job.
+#[derive(Debug)]
+pub struct NewStep {
+    pub job: JobId,
+    /// Name of the step for people.
+    pub name: String,
+    pub entry: Entry,
+    /// Files of the step, and the blobs in them that a member fetches.
+    pub inputs: (Arc<Inputs>, Vec<BlobRef>),
+    /// Folder for the output.
+    pub folder: PathBuf,
+    /// Channel for news. They are dropped while it is full.
+    pub news: mpsc::Sender<StepNews>,
+    /// Channel for the end. The step is cancelled if it closes, and it is closed if the job takes no more steps.
+    pub end: oneshot::Sender<StepEnd>,
+}
+
+/// News about an unfinished step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum StepNews {
+    /// The run with this number has printed some bytes. Others may be missing before them.
+    Printed(u32, Pieces),
+    /// The step runs again, for this reason.
+    Again(Diagnostic),
+    /// No machine takes the steps of the job.
+    Waiting {
+        /// Label of each machine that has told its reason, with that.
+        reasons: Vec<(String, StandbyNotice)>,
+        /// True for the step of the job that has waited longest.
+        is_first: bool,
+        /// True if all machines refuse the job, except those that the node has not met.
+        is_refused: bool,
+    },
+}
+
+/// End of a step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum StepEnd {
+    /// The step has an output, in the file with this path.
+    Output(std::ffi::OsString),
+    /// The step has failed, on the machine with this label if that matters.
+    Failed(Option<String>, FailureNote),
+}
+
+/// Copies an output to a new file in `folder`, and returns its path. Blocks.
+///
+/// # Errors
+/// Returns the system's error.
+pub fn save_output(output: &Blob, folder: &Path) -> io::Result<PathBuf> {
+    let mut file = NamedTempFile::new_in(folder)?;
+    let copied = match output {
+        Blob::File { file: from, offset, len } => copy_range(from, *offset, file.as_file(), *len),
+        Blob::Memory(_) => 0,
+    };
+    (copied..output.len())
+        .step_by(PIECE)
+        .try_for_each(|at| file.write_all(&output.read(at, PIECE)?))?;
+    Ok(file.keep()?.1)
+}
+
+/// Fetches an output from the node of `source`, which is `worker`, to a new file in `folder`. Returns its path.
+pub async fn fetch_output(
+    source: Source,
+    worker: NodeId,
+    leaf: Leaf,
+    folder: PathBuf,
+) -> Result<PathBuf, Lack> {
+    let output = match leaf {
+        Leaf::Inline(bytes) => Blob::Memory(bytes),
+        Leaf::Blob(name) if worker == source.net.node() => source.find(name).await?.0,
+        Leaf::Blob(name) => {
+            let (file, path): (File, _) =
+                NamedTempFile::new_in(folder).map_err(Lack::Disk)?.into_parts();
+            let fetched =
+                source.net.fetch_to(worker, name, Arc::new(file)).await.map_err(Lack::Disk)?;
+            fetched.map_err(|error| Lack::Missing(error.to_string()))?;
+            return path.keep().map_err(|error| Lack::Disk(error.error));
+        }
+        Leaf::Failed(note) => return Err(Lack::Missing(note.message)),
+    };
+    let saved = spawn_blocking(move || save_output(&output, &folder)).await;
+    saved.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(Lack::Disk)
+}

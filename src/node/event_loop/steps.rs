@@ -1,0 +1,425 @@
+//! Author's side of the open jobs: sends each step to the member that the [`Placer`] has chosen, and fetches its output.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_free::io::Input;
+use coordinator_free::placement::{Placer, Seats};
+use essaim_jobs::logs::Pieces;
+use essaim_jobs::step::{NEAR_BYTES, RUNS};
+use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, encode};
+use essaim_net::HandleExt;
+use essaim_store::{InputsExt, SealedOutput, SealedOutputExt};
+use futures::future::{AbortHandle, abortable};
+
+use super::context::{Context, TaskEvent};
+use super::stepping;
+use crate::authoring::step::{NewStep, StepEnd, StepNews, fetch_output};
+use crate::job::JobState;
+use crate::observing::diagnosis::Cause;
+use crate::observing::diagnosis::standby::StandbyNotice;
+use crate::observing::timeline::{Chronicle, StepRun, Timeline};
+use crate::running::source::{Lack, Source};
+use crate::running::witnesses;
+use crate::wire::Added;
+
+/// Time for which a job stays open without steps.
+const IDLE: Duration = Duration::from_secs(30);
+/// Number of open jobs above which an idle one closes at once. A peer takes 16 jobs of an author.
+const OPEN_JOBS: usize = 10;
+/// Interval between two orders for a run without a result, and between two messages to a step that no machine takes.
+const REPEAT: Duration = Duration::from_secs(2);
+/// Time in which a peer joins a job, or says why it does not.
+const ANSWERED: Duration = Duration::from_secs(15);
+
+/// Job and chunk of a run.
+type RunId = (JobId, ChunkIndex);
+
+/// Unfinished steps of this node's user.
+#[derive(Default)]
+pub(super) struct Steps {
+    placer: Placer,
+    steps: BTreeMap<u64, NewStep>,
+    runs: HashMap<RunId, Run>,
+    jobs: BTreeMap<JobId, OpenJob>,
+    /// Number of all steps so far.
+    pushed: u64,
+    /// True if a step may have become ready to be placed.
+    is_changed: bool,
+    /// Time of the latest call of [`Steps::tend`].
+    tended: Duration,
+    chronicle: Chronicle,
+}
+
+#[derive(Default)]
+struct OpenJob {
+    /// Number of the chunks that runs have taken, and of the unfinished steps.
+    runs: u32,
+    steps: u32,
+    /// Time at which the job last had a step, and at which it last had a member that takes steps.
+    used: Duration,
+    seated: Duration,
+    /// Time at which its steps were last told that there is no such member.
+    told: Duration,
+}
+
+struct Run {
+    step: u64,
+    worker: NodeId,
+    /// Time of the latest order.
+    ordered: Duration,
+    /// Handle that stops the transfer of the output, once the result has arrived.
+    fetch: Option<AbortHandle>,
+    shown: StepRun,
+}
+
+impl Steps {
+    /// Takes a step, unless its job has closed, or must keep its chunks for further runs of earlier steps.
+    pub(super) fn push(&mut self, ctx: &Context, step: NewStep) {
+        let (Some(_), now) = (ctx.jobs.author(&step.job), ctx.node.now()) else { return };
+        let job = self
+            .jobs
+            .entry(step.job)
+            .or_insert_with(|| OpenJob { seated: now, ..OpenJob::default() });
+        if job.runs + job.steps >= RUNS / 2 {
+            return;
+        }
+        (job.steps, job.used, self.is_changed) = (job.steps + 1, now, true);
+        let mut held = BTreeMap::new();
+        for blob in step.inputs.1.iter().filter(|blob| blob.len >= NEAR_BYTES) {
+            for node in ctx.node.net.holdings().of(&blob.id).into_iter().chain([ctx.node.me]) {
+                *held.entry(node).or_default() += blob.len;
+            }
+        }
+        self.placer.add(self.pushed, step.job, held, now);
+        self.steps.insert(self.pushed, step);
+        self.pushed += 1;
+    }
+
+    fn seats(&self, ctx: &Context) -> Seats {
+        self.jobs.keys().filter_map(|job| Some((*job, ctx.jobs.get(job)?.member.seats()))).collect()
+    }
+
+    /// Starts the steps for which members have room. Returns true if the jobs may have new actions.
+    pub(super) fn advance(&mut self, ctx: &mut Context) -> bool {
+        let is_changed = std::mem::take(&mut self.is_changed);
+        if is_changed && !self.steps.is_empty() {
+            for (step, worker, held) in self.placer.place(&self.seats(ctx), ctx.node.now()) {
+                self.begin(ctx, step, worker, held);
+            }
+        }
+        is_changed
+    }
+
+    /// Begins a run of a step at a node that holds `held` bytes of its inputs.
+    fn begin(&mut self, ctx: &mut Context, number: u64, worker: NodeId, held: u64) {
+        let (Some(step), now) = (self.steps.get(&number), ctx.node.now()) else { return };
+        let job = self.jobs.entry(step.job).or_default();
+        // The job would end with its last chunk.
+        if job.runs + 1 == RUNS {
+            let note = FailureNote::new(
+                FailureKind::Worker,
+                "too many runs of steps were lost",
+                "check the network",
+            );
+            return self.end(ctx, number, Some(StepEnd::Failed(None, note)));
+        }
+        let id = (step.job, ChunkIndex(job.runs));
+        job.runs += 1;
+        if let Some(silent) = self.runs.values().find(|run| run.step == number) {
+            let reason = Diagnostic::new(format!("{} does not go on", silent.shown.machine), "");
+            let _ = step.news.try_send(StepNews::Again(reason));
+        }
+        ctx.node.blobs.serve(served_as(number), Arc::clone(&step.inputs.0));
+        let bytes: u64 =
+            step.inputs.1.iter().filter(|_| worker != ctx.node.me).map(|blob| blob.len).sum();
+        let shown = StepRun {
+            name: step.name.clone(),
+            machine: ctx.node.net.names().label(&worker),
+            placed: now.as_secs_f64(),
+            bytes_in: bytes.saturating_sub(held),
+            ..StepRun::default()
+        };
+        self.runs.insert(id, Run { step: number, worker, ordered: now, fetch: None, shown });
+        order(ctx, id, worker, step);
+    }
+
+    /// Takes the news that a run goes on at the node `from`.
+    pub(super) fn on_running(&mut self, ctx: &Context, from: NodeId, id: RunId, pieces: Pieces) {
+        let Some(run) = self.runs.get_mut(&id).filter(|run| run.worker == from) else { return };
+        run.shown.started.get_or_insert(ctx.node.now().as_secs_f64());
+        if let Some(step) = self.steps.get(&run.step).filter(|_| !pieces.0.is_empty()) {
+            let _ = step.news.try_send(StepNews::Printed(id.1.0, pieces));
+        }
+    }
+
+    /// Takes the result of a run. A worker repeats it until the run is settled.
+    pub(super) fn on_result(&mut self, ctx: &mut Context, id: RunId, worker: NodeId, leaf: Leaf) {
+        let Some(run) =
+            self.runs.get_mut(&id).filter(|run| run.worker == worker && run.shown.ran.is_none())
+        else {
+            return;
+        };
+        let Some(step) = self.steps.get(&run.step) else { return };
+        (run.shown.ran, self.is_changed) = (Some(ctx.node.now().as_secs_f64()), true);
+        let most = ctx.jobs.get(&id.0).map_or(0, |state| state.spec.limits.output_bytes);
+        match leaf {
+            Leaf::Failed(note) => {
+                let number = run.step;
+                let goes_on = self.placer.on_failure(number, worker, &note, &self.seats(ctx));
+                return self.fail(ctx, id, note, goes_on);
+            }
+            Leaf::Blob(name) if name.len > most => {
+                return self.on_output(
+                    ctx,
+                    id,
+                    Err(Lack::Missing("it is longer than the job allows".to_owned())),
+                );
+            }
+            Leaf::Blob(name) if worker != ctx.node.me => run.shown.bytes_out = name.len,
+            Leaf::Blob(_) | Leaf::Inline(_) => {}
+        }
+        self.placer.on_result(run.step, worker);
+        let source = Source::only(&ctx.node.blobs, &ctx.node.net, worker, None);
+        let (fetch, stop) = abortable(fetch_output(source, worker, leaf, step.folder.clone()));
+        run.fetch = Some(stop);
+        ctx.tasks.spawn_event(async move {
+            Some(TaskEvent::StepOutput { job: id.0, chunk: id.1, saved: fetch.await.ok()? })
+        });
+    }
+
+    /// Takes the output of a run, or the reason why it has not arrived.
+    pub(super) fn on_output(&mut self, ctx: &mut Context, id: RunId, saved: Result<PathBuf, Lack>) {
+        let Some(Run { step, worker, shown, .. }) = self.runs.get(&id) else { return };
+        let (number, worker) = (*step, *worker);
+        match saved {
+            Ok(path) => {
+                if shown.bytes_out >= NEAR_BYTES {
+                    let seconds = ctx.node.now().as_secs_f64() - shown.ran.unwrap_or_default();
+                    self.placer.measure(shown.bytes_out, Duration::from_secs_f64(seconds.max(0.0)));
+                }
+                self.settle(ctx, id, status(&path, worker) != Some(0));
+                self.end(ctx, number, Some(StepEnd::Output(path.into())));
+            }
+            Err(Lack::Disk(error)) => {
+                let hint = "make room on the disk of essaim's home, or name another folder with --home DIR";
+                let note = FailureNote::new(
+                    FailureKind::DiskFull,
+                    format!("cannot keep its output: {error}"),
+                    hint,
+                );
+                self.end(ctx, number, Some(StepEnd::Failed(None, note)));
+            }
+            Err(lack) => {
+                let note = FailureNote::new(
+                    FailureKind::Worker,
+                    format!("its output has not arrived: {lack}"),
+                    "",
+                );
+                let goes_on = self.placer.on_loss(number, worker);
+                self.fail(ctx, id, note, goes_on);
+            }
+        }
+    }
+
+    /// Ends a run that has failed, and its step unless that `goes_on`.
+    fn fail(&mut self, ctx: &mut Context, id: RunId, note: FailureNote, goes_on: bool) {
+        let Some((number, machine)) =
+            self.runs.get(&id).map(|run| (run.step, run.shown.machine.clone()))
+        else {
+            return;
+        };
+        self.settle(ctx, id, true);
+        if let Some(step) = self.steps.get(&number).filter(|_| goes_on) {
+            let _ = step.news.try_send(StepNews::Again(note.diagnostic()));
+        } else {
+            self.end(ctx, number, Some(StepEnd::Failed(Some(machine), note)));
+        }
+    }
+
+    /// Ends a run, here and at its worker.
+    fn settle(&mut self, ctx: &mut Context, id: RunId, has_failed: bool) {
+        let Some(Run { worker, fetch, shown, .. }) = self.runs.remove(&id) else { return };
+        fetch.inspect(AbortHandle::abort);
+        ctx.input(id.0, Input::Settled { chunk: id.1, worker, is_running: shown.ran.is_none() });
+        self.chronicle.add(StepRun {
+            ended: Some(ctx.node.now().as_secs_f64()),
+            has_failed,
+            ..shown
+        });
+        self.is_changed = true;
+    }
+
+    /// Ends a step, and all its runs.
+    fn end(&mut self, ctx: &mut Context, number: u64, end: Option<StepEnd>) {
+        let Some(step) = self.steps.remove(&number) else { return };
+        let runs: Vec<RunId> =
+            self.runs.iter().filter(|(_, run)| run.step == number).map(|(id, _)| *id).collect();
+        runs.into_iter().for_each(|id| self.settle(ctx, id, true));
+        self.placer.remove(number);
+        ctx.node.blobs.stop_serving(&served_as(number));
+        self.jobs
+            .entry(step.job)
+            .and_modify(|job| (job.steps, job.used) = (job.steps - 1, ctx.node.now()));
+        // The receiver may be gone.
+        let _ = end.map(|end| step.end.send(end));
+    }
+
+    /// Ends the steps of a job that has closed, perhaps because of `trouble`.
+    pub(super) fn on_close(&mut self, ctx: &mut Context, job: JobId, trouble: Option<&str>) {
+        let message = trouble.unwrap_or("its job was cancelled, or your node has ended");
+        let note = FailureNote::new(FailureKind::Worker, message, "run the command again");
+        let steps: Vec<u64> = self
+            .steps
+            .iter()
+            .filter(|(_, step)| step.job == job)
+            .map(|(number, _)| *number)
+            .collect();
+        steps
+            .into_iter()
+            .for_each(|number| self.end(ctx, number, Some(StepEnd::Failed(None, note.clone()))));
+        self.jobs.remove(&job);
+    }
+
+    /// Ends the steps that nobody waits for or whose inputs have changed, repeats orders, and closes idle jobs.
+    pub(super) fn tend(&mut self, ctx: &mut Context) {
+        let (now, seats) = (ctx.node.now(), self.seats(ctx));
+        let passed = now - std::mem::replace(&mut self.tended, now);
+        let is_over = |(number, step): (&u64, &NewStep)| {
+            let changed =
+                step.inputs.0.changed_file().map(|(_, it)| {
+                    FailureNote::new(FailureKind::InputMissing, it, witnesses::HINT)
+                });
+            (step.end.is_closed() || changed.is_some())
+                .then(|| (*number, changed.map(|it| StepEnd::Failed(None, it))))
+        };
+        let over: Vec<_> = self.steps.iter().filter_map(is_over).collect();
+        over.into_iter().for_each(|(number, end)| self.end(ctx, number, end));
+        let is_due =
+            |(_, run): &(_, &mut Run)| run.shown.ran.is_none() && now >= run.ordered + REPEAT;
+        for (id, run) in self.runs.iter_mut().filter(is_due) {
+            run.ordered = now;
+            self.steps.get(&run.step).inspect(|step| order(ctx, *id, run.worker, step));
+        }
+        // The first step of a job may have been cancelled before it was pushed.
+        for state in ctx.jobs.states().filter(|state| state.is_open() && state.author.is_some()) {
+            self.jobs.entry(state.location.job).or_insert_with(|| OpenJob {
+                used: now,
+                seated: now,
+                ..OpenJob::default()
+            });
+        }
+        let idle = if self.jobs.len() > OPEN_JOBS { REPEAT / 10 } else { IDLE };
+        for (id, job) in &mut self.jobs {
+            if job.steps == 0 && now >= job.used + idle {
+                ctx.input(*id, Input::Cancel);
+            } else if seats.get(id).is_some_and(|members| !members.is_empty()) {
+                job.seated = now;
+            } else if let Some(state) =
+                ctx.jobs.get(id).filter(|_| now >= job.told.max(job.seated) + REPEAT)
+            {
+                job.told = now;
+                let notices =
+                    state.author.iter().flat_map(|author| author.evidence.notices()).collect();
+                let is_refused = is_refused(ctx, state, &notices, now - job.seated);
+                let reasons: Vec<_> = notices
+                    .into_iter()
+                    .map(|(node, it)| (ctx.node.net.names().label(&node), it))
+                    .collect();
+                for (at, step) in self.steps.values().filter(|step| step.job == *id).enumerate() {
+                    let _ = step.news.try_send(StepNews::Waiting {
+                        reasons: reasons.clone(),
+                        is_first: at == 0,
+                        is_refused,
+                    });
+                }
+            }
+        }
+        if !self.steps.is_empty() {
+            self.sample(ctx, &seats, passed.min(REPEAT));
+            self.is_changed = true;
+        }
+    }
+
+    /// Notes how the cores were used for a time.
+    fn sample(&mut self, ctx: &Context, seats: &Seats, time: Duration) {
+        let cores = |job| {
+            ctx.jobs.get(job).and_then(|it| it.description.native.as_ref()).map_or(1, |it| it.cores)
+        };
+        let mut machines = BTreeMap::<NodeId, u32>::new();
+        for (job, (node, threads)) in
+            seats.iter().flat_map(|(job, all)| all.iter().map(move |seat| (job, seat)))
+        {
+            let most = machines.entry(*node).or_default();
+            *most = (*most).max(u32::from(*threads) * u32::from(cores(job)));
+        }
+        let runs = self.runs.iter().map(|((job, _), run)| (&run.shown, cores(job)));
+        self.chronicle.sample(time, machines.values().sum(), runs);
+    }
+
+    pub(super) fn timeline(&self, ctx: &Context) -> Timeline {
+        let mut going: Vec<_> = self.runs.values().map(|run| run.shown.clone()).collect();
+        going.sort_by(|one, other| one.placed.total_cmp(&other.placed));
+        Timeline {
+            now: ctx.node.now().as_secs_f64(),
+            is_open: !self.jobs.is_empty(),
+            waiting: self.placer.waiting(&self.seats(ctx)) as u64,
+            ended: self.pushed - self.steps.len() as u64,
+            ..self.chronicle.timeline(going.into_iter())
+        }
+    }
+}
+
+/// True if no machine will take the steps of a job, which have waited for a time. A peer that lends nothing says nothing.
+fn is_refused(
+    ctx: &Context,
+    state: &JobState,
+    notices: &BTreeMap<NodeId, StandbyNotice>,
+    waited: Duration,
+) -> bool {
+    let refuses = |it: &StandbyNotice| {
+        matches!(it.cause, Cause::Refuses | Cause::ProgramRefused | Cause::OtherVersion)
+    };
+    let members = state
+        .member
+        .view()
+        .members
+        .into_iter()
+        .filter(|it| it.alive && (it.node != ctx.node.me || ctx.node.cpus > 0));
+    let peers = ctx.peers.connected().iter().copied().filter(|_| waited < ANSWERED);
+    let mut expected = members.map(|member| member.node).chain(peers);
+    !notices.is_empty()
+        && notices.values().all(refuses)
+        && expected.all(|node| notices.contains_key(&node))
+}
+
+/// Orders a node to run a step.
+fn order(ctx: &mut Context, (job, chunk): RunId, worker: NodeId, step: &NewStep) {
+    if worker == ctx.node.me {
+        stepping::on_order(ctx, worker, (job, chunk), step.entry.clone());
+    } else {
+        ctx.node.post_bytes(
+            worker,
+            Added::Step { job, chunk, entry: Box::new(step.entry.clone()) }.encode(),
+        );
+    }
+}
+
+/// Returns the name under which the store serves the inputs of a step.
+fn served_as(step: u64) -> JobId {
+    JobId(blake3::derive_key("essaim 2026 step v1", &encode(&step)))
+}
+
+/// Returns the exit status in the output of a step. It has just been written, so the disk is not read.
+fn status(output: &std::path::Path, worker: NodeId) -> Option<u8> {
+    let file = std::fs::File::open(output).ok()?;
+    let bytes = essaim_base::blob::Blob::File {
+        len: file.metadata().ok()?.len(),
+        file: Arc::new(file),
+        offset: 0,
+    };
+    let ending = SealedOutput { bytes, worker, failed: false, cpu: None }.ending().ok()?;
+    ending.map_or(Some(0), |ending| ending.read(0, 1).ok()?.first().copied())
+}

@@ -1,0 +1,320 @@
+//! One step, as `essaim exec` runs it: a command with its input files, its output files and its streams.
+
+mod outputs;
+mod streams;
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use essaim_base::blob::Blob;
+use essaim_base::description::Description;
+use essaim_jobs::extras::Extras;
+use essaim_jobs::manifest::check_names;
+use essaim_jobs::step::{Step, WORDS};
+use essaim_jobs::{Diagnostic, FailureKind, FailureNote, NodeId, printable_line};
+use essaim_node::{NewJob, StepEnd, StepNews};
+use essaim_service::report::{Error, Event, Observer, Reporter};
+use essaim_service::{RunningStep, Service, ServiceExt, StepOrder, StepUpdate, Storage};
+use essaim_store::{Demands, Draft, DraftExt, Hashes, SealedOutput, SealedOutputExt};
+
+use self::outputs::Target;
+use self::streams::Streams;
+use crate::choices::Choices;
+use crate::data::Data;
+use crate::files::not_stored;
+use crate::input::OwnFiles;
+use crate::native;
+use crate::output::{OutputError, unreadable};
+use crate::program::CheckedProgram;
+use crate::software::Software;
+use crate::trees::Listing;
+
+/// Number of the reports that no machine takes a step after which its user is told. They are two seconds apart.
+const PATIENCE: u32 = 3;
+
+/// Files of a step, with their paths as they were typed.
+#[derive(Clone, Debug, Default)]
+pub struct ExecFiles {
+    pub inputs: Vec<String>,
+    pub outputs: Vec<String>,
+    /// Files that are saved with any exit status.
+    pub logs: Vec<String>,
+}
+
+/// Step that has been checked.
+#[derive(Debug)]
+pub struct Exec {
+    name: String,
+    choices: Choices,
+    description: Description,
+    program: CheckedProgram,
+    software: Software,
+    listing: Listing,
+    /// Outputs, and then logs.
+    targets: Vec<Target>,
+    reporter: Reporter,
+}
+
+/// Output of a step that has ended, whose files are not saved yet.
+#[derive(Debug)]
+pub struct StepOutput<'a> {
+    exec: &'a Exec,
+    status: u8,
+    /// Output, and the connection that keeps its file.
+    output: Option<(SealedOutput, RunningStep)>,
+}
+
+impl Exec {
+    /// Checks a step. Its `name` is for people.
+    ///
+    /// # Errors
+    /// Returns an error if the program or an input cannot be used, or if an output has no place.
+    pub fn new(
+        mut choices: Choices,
+        files: &ExecFiles,
+        name: Option<String>,
+        reporter: Reporter,
+    ) -> Result<Exec, Error> {
+        let Choices { released: options, more } = &mut choices;
+        let wrong = |message: &str, hint: &str| Err(Error::new(message, hint).wrong_use());
+        let (mut software, mut native) = (Software::default(), None);
+        if options.is_native {
+            software = Software::named(options, more)?;
+            software.complete(options, more, native.insert(native::describe(options)?))?;
+        } else if more.gpus > 0 || !more.with.is_empty() || !files.logs.is_empty() {
+            return wrong("WebAssembly has no --gpus, --with and --log", "leave them out");
+        }
+        if more.memory.is_some() {
+            return wrong(
+                "--memory is no size",
+                "a step has no placeholders: write a size, such as 2GiB",
+            );
+        } else if [options.args.len(), files.outputs.len(), files.logs.len()]
+            .iter()
+            .any(|count| *count > WORDS)
+        {
+            return wrong(
+                &format!("a step can have at most {WORDS} arguments, and as many outputs"),
+                "name a folder instead",
+            );
+        }
+        software.add_variables(&mut options.env, &reporter);
+        let program = match &native {
+            Some(native) => CheckedProgram::native(&reporter, options.program.clone(), native)?,
+            None => CheckedProgram::read(&reporter, options.program.clone(), options)?,
+        };
+        let mut listing = Listing::of(&files.inputs, options.is_native)?;
+        let all = files
+            .outputs
+            .iter()
+            .map(|it| (it, false))
+            .chain(files.logs.iter().map(|it| (it, true)));
+        let mut targets = Vec::new();
+        for (typed, is_log) in all {
+            let inner = listing.place(typed, options.is_native);
+            if check_names([inner.as_str()].into_iter()).is_err() {
+                return wrong(
+                    &format!("`{}` cannot be an output", printable_line(typed)),
+                    "name a file, or a folder below this one",
+                );
+            }
+            targets.push(Target::new(typed, inner, is_log)?);
+        }
+        outputs::check_distinct(&mut targets)?;
+        let description = Description {
+            name: program.name.clone(),
+            native,
+            env: options.env.clone(),
+            has_trees: true,
+            extras: Extras { gpus: more.gpus, software: software.folders(), ..Extras::default() },
+            options: options.of_job(),
+            ..Description::default()
+        };
+        let name =
+            name.or_else(|| files.outputs.first().cloned()).unwrap_or_else(|| program.name.clone());
+        let name = printable_line(&essaim_jobs::bounds::cut(name, essaim_jobs::bounds::NAME_BYTES));
+        Ok(Exec { name, choices, description, program, software, listing, targets, reporter })
+    }
+
+    /// Writes the files of the step to a draft in a home.
+    fn job(&self, home: &Storage, stdin: &mut dyn Read) -> Result<(NewJob, bool), Error> {
+        let not_stored = |error| not_stored(home.dir(), &error);
+        let (mut draft, mut data) = (home.draft().map_err(not_stored)?, Data::default());
+        let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
+        data.add_layers(self.software.pack(&Hashes::of(home.dir()), &reporter)?, &mut draft)?;
+        OwnFiles::default().add_listed(&self.listing, &mut draft, home.dir())?;
+        let has_read = push(stdin, &mut draft).map_err(|error| {
+            Error::new(format!("cannot copy standard input: {error}"), "-n leaves it unread")
+        })?;
+        let (more, is_checked) =
+            (&self.choices.more, self.description.options.are_results_checked());
+        let (is_unbounded, grows) =
+            (!more.limits_output && !is_checked, !more.limits_memory && !is_checked);
+        draft.set_demands(Demands {
+            wrong_below: more.wrong_below,
+            is_unbounded,
+            grows,
+            ..Demands::default()
+        });
+        let description = Description { data: data.mounts, ..self.description.clone() };
+        Ok((
+            NewJob { description, program: self.program.bytes.clone().into(), draft, reuse: false },
+            has_read,
+        ))
+    }
+
+    /// Runs the step through the node of another process, and prints its streams. Returns `None` if that node takes no
+    /// steps any more, and another one may.
+    ///
+    /// # Errors
+    /// Returns an error if the step has not ended with an exit status, or if a stream cannot be written.
+    pub async fn run(
+        &self,
+        service: &Service,
+        stdin: &mut dyn Read,
+    ) -> Result<Option<StepOutput<'_>>, Error> {
+        let (work, has_read) = self.job(&service.home(), stdin)?;
+        let paths = |is_log| {
+            self.targets
+                .iter()
+                .filter(|it| it.is_log == is_log)
+                .map(|it| it.inner.clone())
+                .collect()
+        };
+        let step =
+            Step { argv: self.choices.args.clone(), outputs: paths(false), logs: paths(true) };
+        let gone = || self.error(Error::new("your node has ended", "run the command again"));
+        let Some(mut running) =
+            service.step(work, StepOrder { name: self.name.clone(), step }).await?
+        else {
+            return if has_read { Err(gone()) } else { Ok(None) };
+        };
+        let (mut streams, mut waited) = (Streams::new(&self.reporter)?, 0);
+        let end = loop {
+            match running.next().await.ok_or_else(gone)? {
+                StepUpdate::News(StepNews::Printed(run, pieces)) => {
+                    streams.add(run, &pieces).map_err(plain)?;
+                }
+                StepUpdate::News(StepNews::Again(Diagnostic { message, .. })) => {
+                    let message = format!("step {} runs again: {message}", self.name);
+                    self.reporter.warn(&Diagnostic::new(message, ""), "retry");
+                }
+                StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
+                    waited += 1;
+                    if is_first && waited == PATIENCE {
+                        let lines = reasons
+                            .iter()
+                            .map(|(machine, it)| format!("\n  {machine}: {}", it.text.message));
+                        let message = format!(
+                            "step {} waits for a machine{}",
+                            self.name,
+                            lines.collect::<String>()
+                        );
+                        let hint = reasons
+                            .first()
+                            .map_or("`essaim peers` lists who is there", |(_, it)| &it.text.hint);
+                        self.reporter.warn(&Diagnostic::new(message, hint), "waiting");
+                    }
+                }
+                StepUpdate::Ended(end) => break end.map_err(|error| self.error(error))?,
+            }
+        };
+        match end {
+            StepEnd::Output(path) => {
+                let output = open(path.as_ref()).map_err(|error| plain(unreadable(&error)))?;
+                let status = streams.finish(&output).map_err(|error| self.error(plain(error)))?;
+                Ok(Some(StepOutput { exec: self, status, output: Some((output, running)) }))
+            }
+            StepEnd::Failed(machine, note) => {
+                let (is_shown, error) =
+                    (streams.fail().map_err(plain)?, self.failure(machine, &note));
+                let status = note
+                    .exit_status()
+                    .filter(|_| note.kind == FailureKind::Exit)
+                    .ok_or_else(|| error.clone())?;
+                if !is_shown {
+                    self.reporter
+                        .warn(&Diagnostic::new(error.parts().0, error.parts().1), "failed");
+                }
+                Ok(Some(StepOutput { exec: self, status: (status as u8).max(1), output: None }))
+            }
+        }
+    }
+
+    fn failure(&self, machine: Option<String>, note: &FailureNote) -> Error {
+        let Diagnostic { message, hint } = note.diagnostic();
+        let place = machine.map(|machine| format!("on {machine}, ")).unwrap_or_default();
+        self.error(Error::new(format!("{place}{message}"), hint))
+    }
+
+    fn error(&self, error: Error) -> Error {
+        if error.parts().0.is_empty() {
+            error
+        } else {
+            error.in_context(format!("step {}", self.name))
+        }
+    }
+}
+
+impl StepOutput<'_> {
+    /// Saves the logs, and after a success the outputs. Returns the exit status of the step. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if an output is missing or cannot be written.
+    pub fn save(self) -> Result<u8, Error> {
+        let StepOutput { exec, status, output: Some((output, _file)) } = self else {
+            return Ok(self.status);
+        };
+        let (written, tree) = output.written_tree().map_err(|error| plain(unreadable(&error)))?;
+        let newest = exec.listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH);
+        let saved = outputs::save(&exec.targets, (&written.files, &tree), status == 0, newest);
+        saved.map(|()| status).map_err(|error| exec.error(plain(error)))
+    }
+}
+
+/// Makes a stream the input of a draft's chunk. Returns true unless it is empty.
+fn push(stream: &mut dyn Read, draft: &mut Draft) -> io::Result<bool> {
+    let mut start = Vec::new();
+    if stream.take(essaim_jobs::bounds::INLINE_INPUT as u64 + 1).read_to_end(&mut start)?
+        <= essaim_jobs::bounds::INLINE_INPUT
+    {
+        return draft.push_inline(&start).map(|()| !start.is_empty());
+    }
+    let (number, file) = draft.scratch()?;
+    let len = io::copy(&mut start.chain(stream), &mut &*file)?;
+    draft.push_blob(Blob::File { file, offset: 0, len }.name()?, number, 0).map(|()| true)
+}
+
+fn open(path: &Path) -> io::Result<SealedOutput> {
+    let file = Arc::new(File::open(path)?);
+    let bytes = Blob::File { len: file.metadata()?.len(), file, offset: 0 };
+    Ok(SealedOutput { bytes, worker: NodeId([0; 32]), failed: false, cpu: None })
+}
+
+fn plain(error: OutputError) -> Error {
+    match error {
+        OutputError::Full(message) => {
+            Error::new(message, "make room there, and run the command again")
+        }
+        OutputError::Lost(error) | OutputError::Refused(error) | OutputError::Failed(error) => {
+            error
+        }
+        OutputError::JobEnded | OutputError::AllFailed | OutputError::NotFolded(_) => {
+            Error::new("it has no output", "report it")
+        }
+    }
+}
+
+/// Observer that drops the messages about software that has not changed. Each step of a pipeline would repeat them.
+struct OnlyNews(Reporter);
+
+impl Observer for OnlyNews {
+    fn event(&self, event: Event) {
+        if event.fields["new_bytes"] != 0 {
+            self.0.0.event(event);
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Node's side of a step. Steps that differ only in their arguments and files share an open job. A step whose results
+//! strangers may return is a job of its own, because only such a job checks them.
+
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+
+use essaim_base::description::{Description, Purpose};
+use essaim_jobs::step::{ENTRY_BYTES, Entry, RUNS};
+use essaim_jobs::{BlobId, JobId, encode};
+use essaim_node::{NewJob, NewStep, NodeExt, StepEnd, StepNews, SubmitError, save_output};
+use essaim_store::{Draft, DraftExt, DraftParcelExt, Inputs, InputsExt, StoreError};
+use tokio::io::AsyncReadExt;
+use tokio::sync::{mpsc, oneshot};
+
+use super::blocking;
+use super::host::Host;
+use super::messages::{Continuing, Parcel, StepOrder, StepUpdate, reply, send, unpack};
+use crate::control::Connection;
+use crate::report::Error;
+
+/// Maximum number of the news of a step that wait for its client.
+const NEWS: usize = 16;
+/// Number of bytes by which the order for a step is longer than its entry, at most.
+const ORDER_BYTES: usize = 64;
+
+/// Runs a step until it ends, or its client closes the connection.
+pub async fn answer(
+    host: &Arc<Host>,
+    mut client: Connection,
+    parcel: Parcel,
+    order: StepOrder,
+    cores: u16,
+) -> io::Result<()> {
+    if host.is_leaving() {
+        return send(&mut client, &reply(Ok(false))).await;
+    }
+    let work = blocking(|| unpack(parcel, host.node.home()));
+    send(&mut client, &reply(work.as_ref().map(|_| true).map_err(Clone::clone))).await?;
+    let Ok(work) = work else { return Ok(()) };
+    let (to, mut news) = mpsc::channel(NEWS);
+    let mut running = std::pin::pin!(async {
+        match host.node.net().swarm().is_private()
+            && !work.description.options.are_results_checked()
+        {
+            true => push(host, work, order, cores, to).await,
+            false => run_alone(host, work, order, cores).await,
+        }
+    });
+    let (end, _draft) = loop {
+        tokio::select! {
+            biased;
+            Some(next) = news.recv() => match refusal(&next).filter(|_| !host.expects_hosts()) {
+                Some(refusal) => break (Err(refusal), None),
+                None => send(&mut client, &encode(&StepUpdate::News(next))).await?,
+            },
+            end = &mut running => break end.map_or_else(|error| (Err(error), None), |(end, draft)| (Ok(end), Some(draft))),
+            _ = client.read_u8() => return Ok(()),
+        }
+    };
+    while let Ok(next) = news.try_recv() {
+        send(&mut client, &encode(&StepUpdate::News(next))).await?;
+    }
+    send(&mut client, &encode(&StepUpdate::Ended(end))).await?;
+    client.read_u8().await.map(drop)
+}
+
+/// Returns the error for a step that all machines refuse.
+fn refusal(news: &StepNews) -> Option<Error> {
+    let StepNews::Waiting { reasons, is_refused: true, .. } = news else { return None };
+    let (_, first) = reasons.first()?;
+    let lines: String = reasons
+        .iter()
+        .map(|(machine, notice)| format!("\n  {machine}: {}", notice.text.message))
+        .collect();
+    Some(Error::new(format!("no machine runs the step{lines}"), &first.text.hint))
+}
+
+/// Runs a step in the open job of its kind. The returned draft has its output.
+async fn push(
+    host: &Arc<Host>,
+    mut work: NewJob,
+    StepOrder { name, step }: StepOrder,
+    cores: u16,
+    news: mpsc::Sender<StepNews>,
+) -> Result<(StepEnd, Draft), Error> {
+    let (inputs, mut page) = blocking(|| work.draft.inputs()).map_err(StoreError::from)?;
+    let (inputs, mut blobs) = (Arc::new(inputs), Vec::new());
+    blocking(|| inputs.for_each_chunk(|_| true, |_, own| blobs = own)).map_err(StoreError::from)?;
+    let (input, tree) = page
+        .inputs
+        .pop()
+        .zip(page.trees.pop())
+        .ok_or_else(|| Error::new("the step has no chunk", "report it"))?;
+    let entry = Entry { step, input, tree };
+    if encode(&entry).len() + ORDER_BYTES > ENTRY_BYTES {
+        return Err(Error::new(
+            "the command line of the step is longer than 1 MiB",
+            "put it into a script",
+        )
+        .wrong_use());
+    }
+    let kind =
+        BlobId::of(&encode(&(&work.description, work.program.blob(), work.draft.demands(), cores)));
+    let mut closed = None;
+    loop {
+        let job = {
+            let mut jobs = host.open_jobs.lock().await;
+            match jobs.get(&kind).filter(|job| closed != Some(**job)) {
+                Some(job) => *job,
+                None => {
+                    *jobs.entry(kind).insert_entry(open(host, &work, &inputs, cores).await?).get()
+                }
+            }
+        };
+        let ((end, ended), folder) = (oneshot::channel(), work.draft.folder().to_owned());
+        let inputs = (Arc::clone(&inputs), blobs.clone());
+        host.node
+            .push_step(NewStep {
+                job,
+                name: name.clone(),
+                entry: entry.clone(),
+                inputs,
+                folder,
+                news: news.clone(),
+                end,
+            })
+            .await;
+        match ended.await {
+            Ok(end) => return Ok((end, work.draft)),
+            Err(_) => closed = Some(job),
+        }
+    }
+}
+
+/// Opens a job for steps like `work`, whose inputs are `inputs`. It is deleted when the node has closed it.
+async fn open(
+    host: &Arc<Host>,
+    work: &NewJob,
+    inputs: &Inputs,
+    cores: u16,
+) -> Result<JobId, Error> {
+    let fill = || {
+        let mut draft = host.node.draft()?;
+        draft.set_demands(work.draft.demands());
+        for mount in &work.description.data {
+            let (path, _) = inputs.place(&mount.blob.id).ok_or(io::ErrorKind::NotFound)?;
+            let number = draft.file(&path, Arc::new(File::open(&path)?))?;
+            draft.data(mount.blob, number);
+        }
+        (0..RUNS).try_for_each(|_| draft.push_inline(&[])).map(|()| draft)
+    };
+    let draft = blocking(fill).map_err(StoreError::from)?;
+    let description = Description { purpose: Purpose::Steps, ..work.description.clone() };
+    let work = NewJob { description, program: work.program.clone(), draft, reuse: false };
+    let host = Arc::clone(host);
+    // The job must not be left half open if the client leaves.
+    let opening = tokio::spawn(async move {
+        let mut opened = host.submit(work, Continuing::Transient, cores).await?;
+        let job = opened.id;
+        tokio::spawn(async move {
+            let _ = (&mut opened.job.ended).await;
+            host.open_jobs.lock().await.retain(|_, other| *other != job);
+            host.forget(job);
+            blocking(|| Draft::sweep(host.node.home()));
+        });
+        Ok(job)
+    });
+    opening.await.map_err(|_| Error::from(SubmitError::Gone))?
+}
+
+/// Runs a step as a job of its own. The returned draft has its output.
+async fn run_alone(
+    host: &Arc<Host>,
+    mut work: NewJob,
+    order: StepOrder,
+    cores: u16,
+) -> Result<(StepEnd, Draft), Error> {
+    work.description.out_files = order.step.out_files().map_err(SubmitError::from)?;
+    work.description.argv = order.step.argv;
+    let (host, (mut end, ended)) = (Arc::clone(host), oneshot::channel());
+    tokio::spawn(async move {
+        let _place = host.single_steps.acquire().await;
+        if end.is_closed() {
+            return;
+        }
+        let mut opened = match host.submit(work, Continuing::Transient, cores).await {
+            Ok(opened) => opened,
+            Err(error) => return drop(end.send(Err(error))),
+        };
+        tokio::select! {
+            _ = &mut opened.job.ended => {}
+            () = end.closed() => return host.park(opened, true).await,
+        }
+        let saved = blocking(|| {
+            let draft = host.node.draft().map_err(StoreError::from)?;
+            let end = match (opened.outputs.get(0), opened.outputs.runs().fatal()) {
+                (Some(output), _) if !output.failed => StepEnd::Output(
+                    save_output(&output.bytes, draft.folder()).map_err(StoreError::from)?.into(),
+                ),
+                (_, Some(fatal)) => {
+                    StepEnd::Failed(Some(host.node.net().names().label(&fatal.worker)), fatal.note)
+                }
+                _ => {
+                    return Err(Error::new(
+                        "the job of the step has ended without an output",
+                        "run the command again",
+                    ));
+                }
+            };
+            Ok((end, draft))
+        });
+        host.forget(opened.id);
+        // The client may be gone.
+        let _ = end.send(saved);
+    });
+    ended.await.map_err(|_| Error::from(SubmitError::Gone))?
+}

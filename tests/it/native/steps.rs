@@ -1,0 +1,414 @@
+//! Tests of `essaim exec`.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, SystemTime};
+
+use essaim_test_support::native::{fails, open_folder, private, worker};
+use essaim_test_support::{Process, Ran, Worker, World, guest, noise, process, run, until};
+use serde_json::Value;
+
+/// Author whose steps run in a folder of their own. The node that they start is killed with it.
+struct Pipeline {
+    world: World,
+    workers: Vec<Worker>,
+    /// Folder that steps on all machines can change.
+    signs: PathBuf,
+}
+
+impl Pipeline {
+    fn new(workers: usize) -> Pipeline {
+        Pipeline::in_world(private(), workers, &[])
+    }
+
+    fn in_world(world: World, workers: usize, options: &[&str]) -> Pipeline {
+        let signs = open_folder(&world, "signs");
+        fs::create_dir(world.dir.path().join("work")).unwrap();
+        let options = [options, &["--allow-write", signs.to_str().unwrap()]].concat();
+        Pipeline { workers: (0..workers).map(|_| worker(&world, &options)).collect(), world, signs }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.world.dir.path().join("work").join(name)
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap()
+    }
+
+    fn names(&self) -> Vec<String> {
+        let names = fs::read_dir(self.path(""))
+            .unwrap()
+            .map(|it| it.unwrap().file_name().into_string().unwrap());
+        let mut names: Vec<_> = names.collect();
+        names.sort();
+        names
+    }
+
+    fn home(&self) -> PathBuf {
+        self.world.dir.path().join("author")
+    }
+
+    fn exec(&self, words: &[&str]) -> Command {
+        let mut command = self.world.at(&self.home(), "exec");
+        command
+            .current_dir(self.path(""))
+            .args(["--cpus", if self.workers.is_empty() { "1" } else { "0" }]);
+        command.args(self.workers.iter().flat_map(|worker| ["--peer", &worker.address]));
+        command.args(["--env", &format!("SIGNS={}", self.signs.display())]).args(words);
+        command
+    }
+
+    fn shell(&self, words: &[&str], script: &str) -> Command {
+        self.exec(&[words, &["--", "sh", "-c", script]].concat())
+    }
+
+    fn run(&self, words: &[&str], script: &str) -> Ran {
+        run(&mut self.shell(words, script), b"")
+    }
+
+    /// Starts a step, and returns it with its first line.
+    fn start(&self, words: &[&str], script: &str) -> (Process, String) {
+        let mut step = Process(self.shell(words, script).stdout(Stdio::piped()).spawn().unwrap());
+        let mut line = String::new();
+        BufReader::new(step.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        (step, line)
+    }
+
+    fn timeline(&self) -> Value {
+        let top = run(self.world.at(&self.home(), "top").arg("--json"), b"").well();
+        serde_json::from_slice::<Value>(&top.stdout).unwrap()["nodes"][0]["steps"].take()
+    }
+
+    /// Returns the processes that are nodes for these steps.
+    fn nodes(&self) -> Vec<u32> {
+        let is_node = |id: &u32| {
+            let words = fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
+            words.contains("--node=") && words.contains(self.home().to_str().unwrap())
+        };
+        let ids = fs::read_dir("/proc")
+            .unwrap()
+            .filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+        ids.filter(is_node).collect()
+    }
+}
+
+impl Drop for Pipeline {
+    fn drop(&mut self) {
+        self.nodes().into_iter().for_each(|node| _ = process::signal(node, "KILL"));
+    }
+}
+
+/// Script that prints a line, and then waits until the test has made the file `go`.
+const WAIT: &str = r#"echo began; until [ -e "$SIGNS/go" ]; do sleep 0.05; done"#;
+
+fn modified(path: &Path) -> SystemTime {
+    fs::metadata(path).unwrap().modified().unwrap()
+}
+
+#[test]
+fn a_step_prints_and_ends_as_its_command_does() {
+    for workers in [0, 1] {
+        let pipeline = Pipeline::new(workers);
+        pipeline.run(&[], "true").well();
+        let ran = pipeline.run(&[], "seq 300000; seq 200000 >&2; exit 3");
+        let lines = |count| (1..=count).map(|it| format!("{it}\n")).collect::<String>();
+        assert!(
+            ran.status == 3
+                && ran.stdout == lines(300_000).as_bytes()
+                && ran.stderr == lines(200_000),
+            "{}",
+            ran.status
+        );
+        let words = ["{}", "{#} \\{}", ":::", "a'b\"c", "", "--", "-n", "$HOME"];
+        let ran = run(pipeline.exec(&["--", "printf", "%s|"]).args(words), b"").well();
+        assert_eq!(
+            (String::from_utf8(ran.stdout).unwrap(), ran.stderr),
+            (words.join("|") + "|", String::new())
+        );
+        for input in [b"short".to_vec(), noise(3 << 20)] {
+            assert!(run(&mut pipeline.exec(&["--", "cat"]), &input).well().stdout == input);
+        }
+        assert_eq!(run(&mut pipeline.exec(&["-n", "--", "cat"]), b"unread").well().stdout, b"");
+        assert_eq!(pipeline.run(&[], "kill -SEGV $$").status, 139);
+        assert_eq!(pipeline.nodes().len(), 1);
+    }
+}
+
+#[test]
+fn outputs_appear_together_after_a_success_and_are_newer_than_the_inputs() {
+    let pipeline = Pipeline::new(1);
+    let names = ["a b", "it's \"x\"", "-rf", "{}"];
+    names.iter().for_each(|name| fs::write(pipeline.path(name), name).unwrap());
+    let future = SystemTime::now() + Duration::from_secs(3_600);
+    fs::File::open(pipeline.path("a b")).unwrap().set_modified(future).unwrap();
+    let words =
+        ["--in", "a b", names[1], "{}", "--in=-rf", "--out", "new/{#} all", "tree", "--log", "log"];
+    let script = "cat ./-rf a* it* {} >'new/{#} all'; mkdir -p tree/empty; echo 1 >tree/x; chmod +x tree/x; echo noted >log";
+
+    assert_eq!(pipeline.run(&words, &format!("{script}; exit 7")).status, 7);
+    let missing = pipeline.run(&words, &format!("{script}; rm -r tree; echo printed"));
+    fails(&missing, &["has not written `tree`", "hint:"]);
+    assert_eq!((missing.status, &missing.stdout[..]), (125, &b"printed\n"[..]));
+    assert_eq!(pipeline.read("log"), "noted\n");
+    assert!(!pipeline.path("new/{#} all").exists() && !pipeline.path("tree").exists());
+
+    pipeline.run(&words, script).well();
+    assert_eq!(pipeline.read("new/{#} all"), "-rfa bit's \"x\"{}");
+    assert!(pipeline.path("tree/empty").is_dir());
+    assert!(
+        ["new/{#} all", "tree", "tree/x"]
+            .iter()
+            .all(|name| modified(&pipeline.path(name)) > future)
+    );
+    fs::write(pipeline.path("tree/mine"), "stays").unwrap();
+    pipeline.run(&["--in", "tree/x", "--out", "tree"], "test -x tree/x && echo 2 >>tree/x").well();
+    assert_eq!([pipeline.read("tree/x"), pipeline.read("tree/mine")], ["1\n2\n", "stays"]);
+    assert_eq!(pipeline.names(), ["-rf", "a b", "it's \"x\"", "log", "new", "tree", "{}"]);
+
+    let far = pipeline.world.dir.path().join("far/copy");
+    let far = far.to_str().unwrap();
+    run(
+        &mut pipeline.exec(&["--in", "../work/log", "--out", far, "--", "cp", "../work/log", far]),
+        b"",
+    )
+    .well();
+    assert_eq!(fs::read(far).unwrap(), b"noted\n");
+    assert!(
+        pipeline
+            .run(&["--out", "kept"], "touch kept stray")
+            .well()
+            .stderr
+            .contains("lost: `stray`")
+    );
+}
+
+#[test]
+fn a_wrong_step_is_refused_with_a_hint() {
+    let pipeline = Pipeline::new(1);
+    for (words, status, said) in [
+        (&["--in", "x"][..], 2, "no command"),
+        (&["--in", "x", "--", "true"], 125, "x"),
+        (&["--out", ".", "--", "true"], 2, "cannot be an output"),
+        (&["--out", "/dev/null", "--", "true"], 2, "cannot be an output"),
+        (&["--out", "../x", "x", "--", "true"], 2, "both"),
+        (&["--", "no-such-command"], 125, "no machine runs the step"),
+        (&["--cores", "2", "--", "true"], 125, "no machine runs the step"),
+        (&["--timeout", "1s", "--", "sleep", "600"], 125, "1 s"),
+    ] {
+        let ran = run(&mut pipeline.exec(words), b"");
+        fails(&ran, &[said, "hint:"]);
+        assert_eq!(ran.status, status, "{words:?}");
+    }
+}
+
+#[test]
+fn both_streams_are_live_and_a_signal_ends_the_command() {
+    let pipeline = Pipeline::new(1);
+    for signal in ["TERM", "KILL"] {
+        let script = "touch out; echo began; sleep 600";
+        let (mut step, line) = pipeline.start(&["--out", "out"], script);
+        assert_eq!(line, "began\n");
+        process::signal(step.0.id(), signal);
+        assert!(step.0.wait().unwrap().signal().is_some());
+        // The only core is free again.
+        assert_eq!(pipeline.run(&[], "echo next").well().stdout, b"next\n");
+    }
+    let mut step = Process(
+        pipeline.shell(&[], &format!("exec >&2; {WAIT}")).stderr(Stdio::piped()).spawn().unwrap(),
+    );
+    assert_eq!(
+        BufReader::new(step.0.stderr.take().unwrap()).lines().next().unwrap().unwrap(),
+        "began"
+    );
+    assert_eq!(pipeline.names(), [""; 0]);
+}
+
+#[test]
+fn many_steps_share_one_node_and_fill_each_core_once() {
+    let pipeline = Pipeline::new(2);
+    // Two steps must run at once before any ends. Different commands have different open jobs.
+    let script = r#"mkdir "$SIGNS/$1"; until [ $(ls "$SIGNS" | wc -l) -ge 2 ]; do sleep 0.05; done; echo $1 >$1"#;
+    let start = |number: usize| {
+        let name = format!("out{number}");
+        Process(
+            pipeline
+                .exec(&[
+                    "--out",
+                    &name,
+                    "--",
+                    ["sh", "bash"][number % 2],
+                    "-c",
+                    script,
+                    "sh",
+                    &name,
+                ])
+                .spawn()
+                .unwrap(),
+        )
+    };
+    let steps: Vec<_> = (0..40).map(start).collect();
+    for (number, mut step) in steps.into_iter().enumerate() {
+        assert!(step.0.wait().unwrap().success());
+        assert_eq!(pipeline.read(&format!("out{number}")), format!("out{number}\n"));
+    }
+    assert_eq!(pipeline.nodes().len(), 1);
+    let timeline = pipeline.timeline();
+    let runs = timeline["runs"].as_array().unwrap();
+    assert_eq!(timeline["ended"], 40);
+    let time = |run: &Value, name| run[name].as_f64().unwrap();
+    for run in runs.iter().filter(|run| run["has_failed"] == false) {
+        let is_beside = |it: &&Value| {
+            it["machine"] == run["machine"]
+                && it["has_failed"] == false
+                && (time(it, "placed")..time(it, "ran")).contains(&time(run, "placed"))
+        };
+        assert_eq!(runs.iter().filter(is_beside).count(), 1, "{run}");
+    }
+    assert_eq!(pipeline.world.jobs(&pipeline.home()), [Value::Null; 0]);
+}
+
+#[test]
+fn a_step_runs_where_its_input_was_made_or_fetches_it_from_there() {
+    let mut pipeline = Pipeline::new(0);
+    pipeline.workers = ["left", "right"].map(|tag| worker(&pipeline.world, &["--tag", tag])).into();
+    for side in ["left", "right"] {
+        let script = format!("head -c 600000 /dev/urandom >{side}");
+        pipeline.run(&["--needs", side, "--out", side], &script).well();
+    }
+    // Both machines join the open job of the steps without a tag.
+    until("both machines take such steps", || {
+        let steps = [0, 1]
+            .map(|_| Process(pipeline.shell(&["--step", "any"], "sleep 0.3").spawn().unwrap()));
+        steps.into_iter().for_each(|mut step| assert!(step.0.wait().unwrap().success()));
+        let timeline = pipeline.timeline();
+        let runs = timeline["runs"].as_array().unwrap();
+        runs[runs.len() - 1]["machine"] != runs[runs.len() - 2]["machine"]
+    });
+    for side in ["left", "right"] {
+        let ran = pipeline.run(&["--step", "near", "--in", side], &format!("cat {side}")).well();
+        assert!(ran.stdout == fs::read(pipeline.path(side)).unwrap());
+        let timeline = pipeline.timeline();
+        let runs = timeline["runs"].as_array().unwrap();
+        let (made, near) =
+            (runs.iter().find(|run| run["name"] == side).unwrap(), runs.last().unwrap());
+        assert_eq!((&near["machine"], &near["bytes_in"]), (&made["machine"], &0.into()));
+    }
+    // To send a file, the author's node would read it.
+    let read = || {
+        let counts = fs::read_to_string(format!("/proc/{}/io", pipeline.nodes()[0])).unwrap();
+        counts.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap()
+    };
+    let (before, left) = (read(), fs::read(pipeline.path("left")).unwrap());
+    let ran = pipeline.run(&["--needs", "right", "--in", "left"], "cksum <left").well();
+    assert!(read() - before < 600_000, "{}", read() - before);
+    assert_eq!(ran.stdout, run(&mut Command::new("cksum"), &left).stdout);
+}
+
+#[test]
+fn a_step_of_a_killed_worker_runs_again_and_what_it_has_printed_is_not_mixed() {
+    for status in [0, 125] {
+        let mut pipeline = Pipeline::new(2);
+        let first = if status == 0 { "" } else { "od -N 16 -x /dev/urandom; " };
+        let (mut step, _) = pipeline.start(
+            &["--out", "out"],
+            &format!("{first}printf half >out; {WAIT}; echo done; echo ' whole' >>out"),
+        );
+        let machine = pipeline.timeline()["runs"][0]["machine"].as_str().unwrap().to_owned();
+        pipeline
+            .workers
+            .iter_mut()
+            .find(|worker| machine.contains(&worker.peer[..8]))
+            .unwrap()
+            .kill();
+        until("the step runs again", || pipeline.timeline()["runs"][1].is_object());
+        fs::write(pipeline.signs.join("go"), "").unwrap();
+        let rest = std::io::read_to_string(step.0.stdout.take().unwrap()).unwrap();
+        assert_eq!(step.0.wait().unwrap().code(), Some(status));
+        if status == 0 {
+            assert_eq!([rest, pipeline.read("out")], ["done\n", "half whole\n"]);
+        } else {
+            assert_eq!(pipeline.names(), [""; 0]);
+        }
+    }
+}
+
+#[test]
+fn after_the_node_was_killed_the_same_step_succeeds() {
+    let pipeline = Pipeline::new(1);
+    let script = format!("printf half >out; {WAIT}; echo ' whole' >>out");
+    let (mut step, _) = pipeline.start(&["--out", "out"], &script);
+    process::signal(pipeline.nodes()[0], "KILL");
+    assert_eq!((step.0.wait().unwrap().code(), pipeline.names()), (Some(125), Vec::new()));
+    // The worker ends the orphan, which has its only core.
+    pipeline.run(&[], "true").well();
+    fs::write(pipeline.signs.join("go"), "").unwrap();
+    pipeline.run(&["--out", "out"], &script).well();
+    assert_eq!(pipeline.read("out"), "half whole\n");
+}
+
+#[test]
+fn a_full_disk_leaves_no_part_of_an_output() {
+    let pipeline = Pipeline::in_world(private(), 1, &["--disk", "64MiB"]);
+    let Some(disk) = essaim_test_support::full::Disk::new(&pipeline.world) else { return };
+    let out = disk.path("out");
+    let step = || {
+        run(
+            &mut pipeline.exec(&[
+                "--out",
+                out.to_str().unwrap(),
+                "--",
+                "dd",
+                "if=/dev/zero",
+                "bs=1K",
+                "count=200",
+                &format!("of={}", out.display()),
+            ]),
+            b"",
+        )
+    };
+    disk.fill(100);
+    let before = fs::read_dir(disk.path("")).unwrap().count();
+    fails(&step(), &["disk is full", "hint:"]);
+    assert_eq!(fs::read_dir(disk.path("")).unwrap().count(), before);
+    disk.make_room();
+    step().well();
+    assert_eq!(fs::read(&out).unwrap(), vec![0; 200 << 10]);
+    fails(&pipeline.run(&["--out", "large"], "head -c 100M /dev/zero >large"), &["--disk"]);
+    assert_eq!(pipeline.names(), [""; 0]);
+}
+
+#[test]
+fn the_node_of_the_steps_ends_by_itself() {
+    let pipeline = Pipeline::in_world(private().in_swarm("public"), 0, &[]);
+    assert!(pipeline.run(&[], "true").well().stderr.contains("runs only here"));
+    assert_eq!(pipeline.nodes().len(), 1);
+    until("the node has ended", || pipeline.nodes().is_empty());
+    assert_eq!(fs::read_dir(pipeline.home().join("jobs")).unwrap().count(), 0);
+}
+
+#[test]
+fn steps_use_a_running_node() {
+    let pipeline = Pipeline::new(0);
+    let mut join = pipeline.world.at(&pipeline.home(), "join");
+    join.arg("--native");
+    let _node = Worker::start(join);
+    assert_eq!(pipeline.run(&[], "echo here").well().stdout, b"here\n");
+    assert_eq!((pipeline.nodes(), &pipeline.timeline()["ended"]), (Vec::new(), &1.into()));
+}
+
+#[test]
+fn webassembly_is_a_step_in_a_private_swarm_and_in_a_public_one() {
+    for world in [private(), World::new("steps")] {
+        let mut pipeline = Pipeline::in_world(world, 0, &[]);
+        pipeline.workers = [0, 1].map(|_| Worker::start(pipeline.world.alone("join"))).into();
+        let step = |name, input: &[u8]| {
+            run(&mut pipeline.exec(&["--", guest(name).to_str().unwrap(), "{}"]), input)
+        };
+        assert_eq!(step("args", b"in").well().stdout, b"args\n{}\nin");
+        assert_eq!(step("exit3", b"").status, 3);
+    }
+}
