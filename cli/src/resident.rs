@@ -128,7 +128,7 @@ impl Resident<'_> {
             tokio::select! {
                 _ = report.tick() => {
                     let now = status.borrow().clone();
-                    if differs(&now, &reported) {
+                    if differs(&now, &reported) && options.label.is_none() {
                         console.report(status_line(&now), "status", json!(Lending::from(&now)));
                     }
                     reported = now;

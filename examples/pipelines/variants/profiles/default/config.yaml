@@ -1,0 +1,1 @@
+essaim-options: "--with bwa --with samtools --with bcftools"

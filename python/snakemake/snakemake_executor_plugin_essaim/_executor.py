@@ -1,0 +1,114 @@
+"""Executor: starts one `essaim exec` per job, and reports its end."""
+
+import asyncio
+import shlex
+import shutil
+import subprocess
+import sysconfig
+import tempfile
+import threading
+from collections.abc import AsyncIterator
+from dataclasses import dataclass, field
+from typing import Any, Optional
+
+from snakemake_interface_common.exceptions import WorkflowError
+from snakemake_interface_executor_plugins.executors.base import SubmittedJobInfo
+from snakemake_interface_executor_plugins.executors.real import RealExecutor
+from snakemake_interface_executor_plugins.executors.remote import RemoteExecutor
+from snakemake_interface_executor_plugins.settings import CommonSettings, ExecutorSettingsBase
+
+
+# Snakemake reads these annotations, and knows only `Optional`.
+@dataclass
+class ExecutorSettings(ExecutorSettingsBase):
+    """Settings of the executor, each an option `--essaim-NAME`."""
+
+    ssh: Optional[str] = field(  # noqa: UP045
+        default=None, metadata={"help": "Also use these hosts, such as n1,ada@n2, through ssh."}
+    )
+    options: Optional[str] = field(  # noqa: UP045
+        default=None, metadata={"help": "Further options for `essaim exec`, such as '--cpus 0 --allow-network'."}
+    )
+
+
+# All files come home after each job. So Snakemake checks, protects and deletes them here, as with a shared disk.
+common_settings = CommonSettings(
+    non_local_exec=True,
+    implies_no_shared_fs=False,
+    job_deploy_sources=False,
+    auto_deploy_default_storage_provider=False,
+    can_transfer_local_files=True,
+)
+
+
+class Executor(RemoteExecutor):
+    """Runs the jobs of a workflow through essaim."""
+
+    def __post_init__(self) -> None:
+        # Snakemake imports its plugins while it is being imported.
+        from ._steps import Steps
+
+        settings = self.executor_settings or ExecutorSettings()
+        command = shutil.which("essaim", path=sysconfig.get_path("scripts")) or shutil.which("essaim")
+        if not command:
+            raise WorkflowError("essaim: the command `essaim` is not in your PATH\n  hint: install it with `pip install essaim`")
+        hosts = [f"--sshlogin={settings.ssh}"] if settings.ssh else []
+        self._command = [command, "exec", *hosts, *shlex.split(settings.options or "")]
+        self._steps = Steps(self.workflow, self.envvars())
+        self._running: set[subprocess.Popen[bytes]] = set()
+        self._is_cancelled = False
+        self._steps.refuse(self.workflow.dag.needrun_jobs())
+
+    def run_job(self, job: Any) -> None:
+        info = SubmittedJobInfo(job)
+        self.report_job_submission(info)
+        try:
+            # A checkpoint can add jobs.
+            self._steps.refuse([job])
+            self.workflow.async_run(_prepare(job))
+            step = self._steps.of(job, lambda: self._arguments(job))
+            with tempfile.TemporaryFile() as stdin:
+                stdin.write(step.stdin)
+                stdin.seek(0)
+                process = subprocess.Popen([*self._command, *step.words], cwd=step.folder, stdin=stdin)
+        except (OSError, WorkflowError) as error:
+            self.report_job_error(info, msg=f"{error}\n")
+            return
+        self._running.add(process)
+        threading.Thread(target=self._report, args=(info, process), daemon=True).start()
+
+    def _arguments(self, job: Any) -> list[str]:
+        """Returns the arguments with which Snakemake would run a job on a cluster."""
+        general = self.workflow.spawned_job_args_factory.general_args(executor_common_settings=common_settings)
+        return [*shlex.split(f"{RealExecutor.get_job_args(self, job)} {general}"), "--mode", "remote"]
+
+    def _report(self, info: SubmittedJobInfo, process: subprocess.Popen[bytes]) -> None:
+        status = process.wait()
+        self._running.discard(process)
+        if status == 0:
+            self.report_job_success(info)
+        elif not self._is_cancelled:
+            self.report_job_error(info, msg=f"The step has ended with the exit status {status}. ")
+
+    async def check_active_jobs(self, active_jobs: list[SubmittedJobInfo]) -> AsyncIterator[SubmittedJobInfo]:
+        # Each job has a thread that reports its end at once.
+        for job in active_jobs[:0]:
+            yield job
+
+    async def sleep(self) -> None:
+        await asyncio.sleep(0.05)
+
+    def cancel_jobs(self, active_jobs: list[SubmittedJobInfo]) -> None:
+        self._is_cancelled = True
+        running = list(self._running)
+        for process in running:
+            process.terminate()
+        for process in running:
+            process.wait()
+
+
+async def _prepare(job: Any) -> None:
+    """Removes the earlier outputs of a job, so that none of their files remains in a folder."""
+    for one in job.jobs if job.is_group() else [job]:
+        await one.check_protected_output()
+        await one.remove_existing_output()
