@@ -40,6 +40,13 @@ impl Holdings {
         *is_changed = true;
     }
 
+    /// Forgets all that a node holds. Others would wait for one that has gone.
+    pub fn forget(&self, node: NodeId) {
+        let mut table = self.0.locked();
+        let all = table.generations.iter_mut().flat_map(HashMap::values_mut);
+        all.for_each(|nodes| nodes.retain(|other| *other != node));
+    }
+
     /// Returns the nodes that hold a blob.
     #[must_use]
     pub fn of(&self, blob: &BlobId) -> Vec<NodeId> {
@@ -86,5 +93,10 @@ mod tests {
         assert_eq!(restored.of(&blob(BLOBS)), [2, 3, 5, 6, 7, 8, 9, 4].map(|n| NodeId([n; 32])));
         assert_eq!(restored.of(&blob(BLOBS + 1)), [NodeId([0; 32])]);
         assert_eq!(restored.of(&blob(BLOBS - 1)), []);
+        restored.forget(NodeId([0; 32]));
+        assert_eq!(
+            (restored.of(&blob(BLOBS + 1)).len(), restored.of(&blob(BLOBS)).len()),
+            (0, HOLDERS)
+        );
     }
 }

@@ -435,7 +435,11 @@ impl BlobCache {
             if in_use.contains(&stem) || stem.starts_with(own::UNFINISHED) {
                 continue;
             }
-            let about = entry.metadata()?;
+            // The note about a file in an output is removed without the lock.
+            let about = match entry.metadata() {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                about => about?,
+            };
             let idle = found.entry(stem.clone()).or_insert_with(|| Idle {
                 payer: payers.get(&stem).copied(),
                 stem,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::Input;
-use coordinator_free::placement::{Placer, Seats};
+use coordinator_free::placement::{Inputs, Placer, Seats};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::{NEAR_BYTES, RUNS};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, encode};
@@ -46,6 +46,8 @@ pub(super) struct Steps {
     jobs: BTreeMap<JobId, OpenJob>,
     /// Number of all steps so far.
     pushed: u64,
+    /// Seats at the latest placement.
+    seats: Seats,
     /// True if a step may have become ready to be placed.
     is_changed: bool,
     /// Time of the latest call of [`Steps::tend`].
@@ -89,11 +91,13 @@ impl Steps {
         (job.steps, job.used, self.is_changed) = (job.steps + 1, now, true);
         let mut held = BTreeMap::new();
         for blob in step.inputs.1.iter().filter(|blob| blob.len >= NEAR_BYTES) {
-            for node in ctx.node.net.holdings().of(&blob.id).into_iter().chain([ctx.node.me]) {
+            for node in ctx.node.net.holdings().of(&blob.id) {
                 *held.entry(node).or_default() += blob.len;
             }
         }
-        self.placer.add(self.pushed, step.job, held, now);
+        let bytes = step.inputs.1.iter().map(|blob| blob.len).sum();
+        held.insert(ctx.node.me, bytes);
+        self.placer.add(self.pushed, step.job, Inputs { bytes, held }, now);
         self.steps.insert(self.pushed, step);
         self.pushed += 1;
     }
@@ -104,13 +108,25 @@ impl Steps {
 
     /// Starts the steps for which members have room. Returns true if the jobs may have new actions.
     pub(super) fn advance(&mut self, ctx: &mut Context) -> bool {
-        let is_changed = std::mem::take(&mut self.is_changed);
-        if is_changed && !self.steps.is_empty() {
-            for (step, worker, held) in self.placer.place(&self.seats(ctx), ctx.node.now()) {
-                self.begin(ctx, step, worker, held);
-            }
+        let seats = if self.steps.is_empty() { Seats::new() } else { self.seats(ctx) };
+        if !std::mem::take(&mut self.is_changed) && seats == self.seats {
+            return false;
         }
-        is_changed
+        for (step, worker, held) in self.placer.place(&seats, ctx.node.now()) {
+            self.begin(ctx, step, worker, held);
+        }
+        for (number, worker) in self.placer.foresee(&seats, ctx.node.now()) {
+            // A worker that can read the files here copies them when it needs them.
+            let Some(step) = self.steps.get(&number).filter(|_| !ctx.node.net.is_local(&worker))
+            else {
+                continue;
+            };
+            ctx.node.blobs.serve(served_as(number), Arc::clone(&step.inputs.0));
+            let next = Added::NextStep { job: step.job, tree: step.entry.tree.clone() };
+            ctx.node.post_bytes(worker, next.encode());
+        }
+        self.seats = seats;
+        true
     }
 
     /// Begins a run of a step at a node that holds `held` bytes of its inputs.
@@ -131,6 +147,7 @@ impl Steps {
         if let Some(silent) = self.runs.values().find(|run| run.step == number) {
             let reason = Diagnostic::new(format!("{} does not go on", silent.shown.machine), "");
             let _ = step.news.try_send(StepNews::Again(reason));
+            ctx.node.net.holdings().forget(silent.worker);
         }
         ctx.node.blobs.serve(served_as(number), Arc::clone(&step.inputs.0));
         let bytes: u64 =
@@ -149,7 +166,10 @@ impl Steps {
     /// Takes the news that a run goes on at the node `from`.
     pub(super) fn on_running(&mut self, ctx: &Context, from: NodeId, id: RunId, pieces: Pieces) {
         let Some(run) = self.runs.get_mut(&id).filter(|run| run.worker == from) else { return };
-        run.shown.started.get_or_insert(ctx.node.now().as_secs_f64());
+        if run.shown.started.is_none() {
+            (run.shown.started, self.is_changed) = (Some(ctx.node.now().as_secs_f64()), true);
+            self.placer.on_start(run.step, from);
+        }
         if let Some(step) = self.steps.get(&run.step).filter(|_| !pieces.0.is_empty()) {
             let _ = step.news.try_send(StepNews::Printed(id.1.0, pieces));
         }

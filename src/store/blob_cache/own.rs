@@ -144,9 +144,10 @@ impl BlobCache {
         let file = Arc::new(File::open(self.path(output, "part")).ok()?);
         let mut new = NewBlob::new(self, payer).ok()?;
         new.add(&Blob::File { file, offset, len: name.len }).ok()?;
-        // If the output is damaged, the copy has another name.
+        // If the output is damaged, the copy has another name. Until it is there, others must find the note.
+        let copy = new.adopt().ok();
         let _ = fs::remove_file(path);
-        new.adopt().ok()
+        copy
     }
 }
 
