@@ -158,6 +158,22 @@ fn the_new_program_runs_and_is_the_one_shown() {
 
 #[test]
 #[cfg(linux)]
+fn the_makefile_sorts() {
+    let (machine, makefile) = (Machine::new(), code("Work of several steps", "make").join("\n"));
+    essaim_test_support::native::open_folder(&machine.world, "");
+    for (name, text) in [("Makefile", &*makefile), ("a.tsv", "3\n1\n"), ("b.tsv", "2\n4\n")] {
+        fs::write(machine.clone.join(name), text).unwrap();
+    }
+    let mut make = Command::new("make");
+    copy_env(&machine.shell("essaim "), &mut make);
+    let made = run(make.current_dir(&machine.clone).args(["-j", "100"]), b"");
+    machine.runs("essaim stop");
+    made.well();
+    assert_eq!(fs::read_to_string(machine.clone.join("all.sorted")).unwrap(), "1\n2\n3\n4\n");
+}
+
+#[test]
+#[cfg(linux)]
 fn the_native_commands_run() {
     let machine = Machine::new();
     essaim_test_support::native::open_folder(&machine.world, "");

@@ -1,0 +1,149 @@
+"""Workflows with each kind of rule, and with faults."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+
+def run(command, status=0):
+    ran = subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    assert ran.returncode == status, ran.stdout
+    return ran.stdout
+
+
+def read(path):
+    return Path(path).read_text()
+
+
+def test_shell_rules_get_their_files_and_resources_and_no_snakemake(workflow):
+    Path("-it's a.txt").write_text("pear\nfig\n")
+    Path("secret").touch()
+    text = """
+        rule count:
+            input: "sorted"
+            output: "counts/all"
+            shell: "cat {input}/* | wc -l >{output}"
+        rule sort:
+            input: "-it's a.txt"
+            output: temp(directory("sorted"))
+            log: "logs/sort"
+            threads: 2
+            resources: mem_mb=100
+            shell: "mkdir {output}; sort -- {input:q} >{output}/1; echo $OMP_NUM_THREADS ${{ESSAIM_SNAKEMAKE-plain}} s* >{log}"
+    """
+    command = workflow(text)
+    run(command)
+    assert (read("counts/all"), read("logs/sort")) == ("2\n", "2 plain sorted\n")
+    assert not os.path.exists("sorted")
+    assert "Nothing to be done" in run(command)
+
+
+def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_travels(workflow):
+    Path("double.py").write_text("open(snakemake.output[0], 'w').write(2 * open(snakemake.input[0]).read())")
+    text = """
+        import os, sys
+        rule join:
+            input: lambda _: sorted(expand("double/{n}", n=os.listdir(checkpoints.split.get().output[0])))
+            output: "all"
+            benchmark: "times"
+            shell: "cat {input} >{output}"
+        checkpoint split:
+            output: directory("parts"), "prefix"
+            run:
+                os.mkdir(output[0])
+                for name in config["names"]:
+                    open(f"parts/{name}", "w").write(name)
+                open(output[1], "w").write(sys.prefix)
+        rule double:
+            input: "parts/{n}"
+            output: "double/{n}"
+            script: "double.py"
+    """
+    run(workflow(text, "--config", "names=ab"))
+    assert read("all") == "aabb"
+    assert read("times").startswith("s\th:m:s\t")
+    assert read("prefix") not in ["", sys.prefix]
+
+
+def test_a_failed_job_leaves_its_log_and_no_output_and_is_tried_again(workflow):
+    text = """
+        rule:
+            output: "out"
+            log: "log"
+            resources: attempt=lambda wildcards, attempt: attempt
+            shell: "echo {resources.attempt} | tee {output} >{log}; test {resources.attempt} = 2"
+    """
+    assert "exit status 1" in run(workflow(text), status=1)
+    assert (read("log"), os.path.exists("out")) == ("1\n", False)
+    run(workflow(text, "--retries=1"))
+    assert read("out") == "2\n"
+
+
+def test_the_memory_that_a_rule_demands_is_its_limit(workflow):
+    text = """
+        rule:
+            output: "out"
+            resources: mem_mb=config["mb"]
+            shell: "head -c 150M /dev/zero | (tail && sleep 1) | (sleep 1; wc -c) >{output}"
+    """
+    assert "memory" in run(workflow(text, "--config", "mb=64"), status=1)
+    run(workflow(text, "--config", "mb=500"))
+    assert read("out") == f"{150 << 20}\n"
+
+
+def test_what_cannot_run_is_refused_by_name_before_the_first_job(workflow):
+    text = """
+        rule last:
+            input: "first"
+            output: "last"
+            envmodules: "samtools"
+            shell: "touch {output}"
+        rule first:
+            output: "first"
+            shell: "touch {output}"
+    """
+    said = run(workflow(text, "--sdm=env-modules"), status=1)
+    assert "rule last loads environment modules" in said and "hint:" in said
+    assert not os.path.exists("first")
+
+
+@pytest.mark.parametrize("sent", [signal.SIGINT, signal.SIGKILL])
+def test_an_interrupted_workflow_repeats_no_finished_step(workflow, sent):
+    text = """
+        rule last:
+            input: "first"
+            output: "last"
+            shell: "cp {input} {output}; echo waits $((6 * 7)); sleep {config[seconds]}"
+        rule first:
+            output: "first"
+            shell: "date +%N >{output}"
+    """
+    command = workflow(text, "--nolock", "--rerun-incomplete", "--config")
+    with subprocess.Popen([*command, "seconds=600"], stdout=subprocess.PIPE, text=True, start_new_session=True) as first:
+        assert first.stdout.readline() == "waits 42\n"
+        while len(os.listdir(".snakemake/incomplete")) > 1:
+            time.sleep(0.05)
+        os.killpg(first.pid, sent)
+    before = read("first")
+    assert not os.path.exists("last")
+    run([*command, "seconds=0"])
+    assert read("first") == read("last") == before
+
+
+@pytest.mark.skipif(not shutil.which("conda"), reason="optional: needs conda, and conda-forge")
+def test_a_conda_environment_is_built_here_and_used_there(workflow):
+    Path("jq.yaml").write_text("channels: [conda-forge, nodefaults]\ndependencies: [jq=1.7.1]\n")
+    text = """
+        rule:
+            output: "out"
+            conda: "jq.yaml"
+            shell: "test -x $CONDA_PREFIX/bin/jq; jq --version >{output}"
+    """
+    run(workflow(text, "--sdm=conda"))
+    assert read("out") == "jq-1.7.1\n"
