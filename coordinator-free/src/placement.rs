@@ -23,8 +23,8 @@ const LOOKAHEAD: usize = 128;
 const LINE: f64 = 100e6;
 /// Time by which a step counts as younger at a member, per time that its inputs would take there from their best holder.
 const DETOUR: f64 = 16.0;
-/// Longest time between two calls of [`Placer::place`].
-const LOOK: Duration = Duration::from_secs(1);
+/// Usual time between two calls of [`Placer::place`]. No step is kept for less.
+const LOOK: Duration = Duration::from_millis(100);
 /// Maximum number of the runs of a step that may fail or be lost.
 const TRIES: usize = 5;
 /// Load of a machine that is full, with room for errors of rounding.
@@ -312,8 +312,8 @@ mod tests {
         assert_eq!(nodes(with(&[&[(B, 5)], &[(A, 9)]]).place(&seats, NOW)), [(0, B), (1, A)]);
         let mut placer = with(&[heavy, heavy]);
         assert_eq!(nodes(placer.place(&seats, NOW)), [(0, A)]);
-        assert_eq!(nodes(placer.place(&seats, Duration::from_millis(999))), []);
-        assert_eq!(nodes(placer.place(&seats, LOOK)), [(1, B)]);
+        assert_eq!(nodes(placer.place(&seats, Duration::from_millis(1_899))), []);
+        assert_eq!(nodes(placer.place(&seats, Duration::from_secs(2))), [(1, B)]);
         assert_eq!(
             nodes(with(&[heavy; 3]).place(&seats, NOW)),
             [(0, A), (2, B)],

@@ -50,10 +50,7 @@ pub async fn answer(
     let (end, _draft) = loop {
         tokio::select! {
             biased;
-            Some(next) = news.recv() => match refusal(&next).filter(|_| !host.expects_hosts()) {
-                Some(refusal) => break (Err(refusal), None),
-                None => send(&mut client, &encode(&StepUpdate::News(next))).await?,
-            },
+            Some(next) = news.recv() => send(&mut client, &encode(&StepUpdate::News(next))).await?,
             end = &mut running => break end.map_or_else(|error| (Err(error), None), |(end, draft)| (Ok(end), Some(draft))),
             _ = client.read_u8() => return Ok(()),
         }
@@ -100,10 +97,14 @@ async fn push(
         )
         .wrong_use());
     }
-    let kind =
-        BlobId::of(&encode(&(&work.description, work.program.blob(), work.draft.demands(), cores)));
     let mut closed = None;
     loop {
+        let kind = BlobId::of(&encode(&(
+            &work.description,
+            work.program.blob(),
+            work.draft.demands(),
+            cores,
+        )));
         let job = {
             let mut jobs = host.open_jobs.lock().await;
             match jobs.get(&kind).filter(|job| closed != Some(**job)) {
@@ -113,22 +114,42 @@ async fn push(
                 }
             }
         };
-        let ((end, ended), folder) = (oneshot::channel(), work.draft.folder().to_owned());
-        let inputs = (Arc::clone(&inputs), blobs.clone());
-        host.node
-            .push_step(NewStep {
-                job,
-                name: name.clone(),
-                entry: entry.clone(),
-                inputs,
-                folder,
-                news: news.clone(),
-                end,
-            })
-            .await;
-        match ended.await {
-            Ok(end) => return Ok((end, work.draft)),
-            Err(_) => closed = Some(job),
+        let ((end, ended), (to, heard)) = (oneshot::channel(), mpsc::channel(NEWS));
+        let (inputs, folder) =
+            ((Arc::clone(&inputs), blobs.clone()), work.draft.folder().to_owned());
+        let (name, entry) = (name.clone(), entry.clone());
+        host.node.push_step(NewStep { job, name, entry, inputs, folder, news: to, end }).await;
+        match follow(host, (heard, &news), ended).await {
+            Ok(Some(end)) => return Ok((end, work.draft)),
+            Ok(None) => closed = Some(job),
+            // Workflows name the most threads that a program can use.
+            Err(refusal) => {
+                let peers = host.node.net().find_spare().await;
+                let most = peers.iter().map(|peer| peer.advert.cores).fold(cores, u16::max);
+                let native =
+                    work.description.native.as_mut().filter(|it| (1..it.cores).contains(&most));
+                native.ok_or(refusal)?.cores = most;
+                let _ = news.send(StepNews::Shrunk(most)).await;
+            }
+        }
+    }
+}
+
+/// Passes on the news of a step, and returns its end, or `None` if its job takes no more steps. Fails if all machines refuse it.
+async fn follow(
+    host: &Host,
+    (mut heard, news): (mpsc::Receiver<StepNews>, &mpsc::Sender<StepNews>),
+    mut ended: oneshot::Receiver<StepEnd>,
+) -> Result<Option<StepEnd>, Error> {
+    loop {
+        tokio::select! {
+            biased;
+            Some(next) = heard.recv() => {
+                refusal(&next).filter(|_| !host.expects_hosts()).map_or(Ok(()), Err)?;
+                // The client may be gone.
+                let _ = news.send(next).await;
+            }
+            end = &mut ended => return Ok(end.ok()),
         }
     }
 }

@@ -492,6 +492,11 @@ pub impl Draft {
         Ok((Inputs::of(dir, nothing, table, Files::of(dir.to_owned(), self.files.paths()))?, page))
     }
 
+    /// Declares that the files are those of a step, which an earlier one may just have written.
+    fn hurry(&mut self) {
+        self.hashes.is_hasty = true;
+    }
+
     /// Returns the folder of the draft. All in it is deleted with the draft.
     fn folder(&self) -> &Path {
         self.dir.path()

@@ -26,6 +26,8 @@ use super::{PartialBlob, hash_tree};
 /// Time in which a disk may give two changes of a file the same time: a tick of the system, or two
 /// seconds if its times have no fractions.
 const TICK: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
+/// Length and age below which reading a file again is cheaper than the sync that its record needs.
+const PASSING: (u64, Duration) = (64 << 20, Duration::from_secs(60));
 /// Time after which a record or a tree is deleted if nothing has used it.
 const UNUSED: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Maximum number of files that are read at a time. More would only let a disk seek.
@@ -37,13 +39,15 @@ const HOLDERS: &str = "holders";
 #[derive(Clone, Debug)]
 pub struct Hashes {
     dir: PathBuf,
+    /// True if a new file of moderate size gets no record, which would mean writing the file to the disk first.
+    pub(super) is_hasty: bool,
 }
 
 impl Hashes {
     /// Returns the hashes in the home folder `home`, which another process may be using.
     #[must_use]
     pub fn of(home: &Path) -> Hashes {
-        Hashes { dir: home.join(HASHES) }
+        Hashes { dir: home.join(HASHES), is_hasty: false }
     }
 
     /// Returns the hash and the length of a blob. Reads it, unless it is a whole file that has not
@@ -64,6 +68,9 @@ impl Hashes {
             [record, self.tree_path(name)].iter().for_each(|path| touch(path));
             return Ok(name);
         }
+        if self.is_passing(&about) {
+            return blob.name();
+        }
         let before = settled(file);
         // A full home still lets a job begin.
         let Ok(name) = self.save_tree(blob) else { return blob.name() };
@@ -74,6 +81,11 @@ impl Hashes {
             let _ = private_files::write(&record, &encode(&(before, name)));
         }
         Ok(name)
+    }
+
+    fn is_passing(&self, about: &fs::Metadata) -> bool {
+        let age = || (UNIX_EPOCH + stamp(about).changed?).elapsed().ok();
+        self.is_hasty && about.len() < PASSING.0 && age().is_none_or(|age| age < PASSING.1)
     }
 
     /// Returns the state in which a whole file had the name `name`, and the time at which this was found.
@@ -87,7 +99,10 @@ impl Hashes {
     /// Hashes the heavy ones among some files on several cores, so that [`Hashes::name`] finds their records.
     pub(super) fn prepare<'a>(&self, paths: impl Iterator<Item = &'a Path>) {
         let can_be_recorded = |about: fs::Metadata| {
-            about.is_file() && about.len() >= HEAVY_BYTES && stamp(&about).changed.is_some()
+            about.is_file()
+                && about.len() >= HEAVY_BYTES
+                && stamp(&about).changed.is_some()
+                && !self.is_passing(&about)
         };
         let hash = |path: &&Path| {
             let file = Arc::new(File::open(path)?);
@@ -115,7 +130,7 @@ impl Hashes {
         let name = hash_tree::in_post_order(blob, &mut tree)?;
         tree.flush()?;
         drop(tree);
-        file.as_file().sync_data()?;
+        // A tree that a crash has damaged is computed again.
         persist(file, &self.tree_path(name))?;
         // One in sixteen blobs pays for a look at the whole folder.
         if name.id.0[0] < 16 {

@@ -193,6 +193,7 @@ impl Member {
             Input::Threads(threads) => {
                 self.set_threads(threads, self.helpers);
                 self.gossip.lease_moved();
+                self.offer_seats();
             }
             Input::Helpers(cores) => {
                 self.set_threads(self.own_threads(), cores);

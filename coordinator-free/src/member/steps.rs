@@ -36,6 +36,14 @@ impl Member {
             && !chunks.is_leaving()
     }
 
+    /// Tells the author of an open job at once how many threads this member has. It asks for no chunks, which would say so.
+    pub(super) fn offer_seats(&mut self) {
+        if self.ctx.config.tuning.is_open && !self.ctx.is_author() {
+            let author = self.ctx.config.author_node;
+            self.gossip.introduce(&mut self.ctx, &self.chunks, author);
+        }
+    }
+
     pub(super) fn on_step(&mut self, chunk: ChunkIndex) {
         if self.takes_step(chunk) {
             self.chunks.run_first(chunk);

@@ -1,6 +1,7 @@
 """Executor: starts one `essaim exec` per job, and reports its end."""
 
 import asyncio
+import os
 import shlex
 import shutil
 import subprocess
@@ -41,6 +42,10 @@ common_settings = CommonSettings(
 )
 
 
+# Snakemake imports its plugins before it reads a Snakefile.
+_FIRST_VARIABLES = dict(os.environ)
+
+
 class Executor(RemoteExecutor):
     """Runs the jobs of a workflow through essaim."""
 
@@ -54,7 +59,10 @@ class Executor(RemoteExecutor):
             raise WorkflowError("essaim: the command `essaim` is not in your PATH\n  hint: install it with `pip install essaim`")
         hosts = [f"--sshlogin={settings.ssh}"] if settings.ssh else []
         self._command = [command, "exec", *hosts, *shlex.split(settings.options or "")]
-        self._steps = Steps(self.workflow, self.envvars())
+        # A Snakefile can set variables for its commands. Lists of this machine's folders would be wrong elsewhere.
+        changed = dict(os.environ.items() - _FIRST_VARIABLES.items())
+        variables = {name: value for name, value in changed.items() if not name.endswith(("PATH", "TMPDIR", "_HOME"))}
+        self._steps = Steps(self.workflow, variables | self.envvars())
         self._running: set[subprocess.Popen[bytes]] = set()
         self._is_cancelled = False
         self._steps.refuse(self.workflow.dag.needrun_jobs())
@@ -66,6 +74,10 @@ class Executor(RemoteExecutor):
             # A checkpoint can add jobs.
             self._steps.refuse([job])
             self.workflow.async_run(_prepare(job))
+            if self._is_cached(job) and self.workflow.async_run(job.rule.cache.exists(job)):
+                self.workflow.async_run(job.rule.cache.fetch(job))
+                self.report_job_success(info)
+                return
             step = self._steps.of(job, lambda: self._arguments(job))
             with tempfile.TemporaryFile() as stdin:
                 stdin.write(step.stdin)
@@ -77,16 +89,29 @@ class Executor(RemoteExecutor):
         self._running.add(process)
         threading.Thread(target=self._report, args=(info, process), daemon=True).start()
 
+    def _is_cached(self, job: Any) -> bool:
+        """True if the outputs of a job are shared with other workflows, as `--cache` asks."""
+        is_wanted = self.workflow.workflow_settings.cache is not None and not job.is_group()
+        return bool(is_wanted and job.rule.cache and job.rule.cache.output)
+
     def _arguments(self, job: Any) -> list[str]:
         """Returns the arguments with which Snakemake would run a job on a cluster."""
         general = self.workflow.spawned_job_args_factory.general_args(executor_common_settings=common_settings)
+        if self.workflow.config_settings.replace_workflow_config:
+            general += " --replace-workflow-config"
         return [*shlex.split(f"{RealExecutor.get_job_args(self, job)} {general}"), "--mode", "remote"]
 
     def _report(self, info: SubmittedJobInfo, process: subprocess.Popen[bytes]) -> None:
         status = process.wait()
         self._running.discard(process)
         if status == 0:
-            self.report_job_success(info)
+            try:
+                if self._is_cached(info.job):
+                    self.workflow.async_run(info.job.rule.cache.store(info.job))
+            except (OSError, WorkflowError) as error:
+                self.report_job_error(info, msg=f"{error}\n")
+            else:
+                self.report_job_success(info)
         elif not self._is_cancelled:
             self.report_job_error(info, msg=f"The step has ended with the exit status {status}. ")
 

@@ -16,19 +16,23 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from snakemake.exceptions import RuleException
 from snakemake.io import is_flagged
 from snakemake.shell import shell
 from snakemake_interface_common.exceptions import WorkflowError
 from snakemake_interface_executor_plugins.settings import DeploymentMethod
 
+from ._shell import command_of, is_plain
+
 # Size in bytes up to which a file travels with each job that starts Snakemake, and the maximum number of such files.
 _SMALL, _SMALL_FILES = 1 << 20, 1_000
 # Maximum number of the other files whose names such a job gets.
 _NAMES = 100_000
+# Length of a command, in characters, above which Linux may refuse it as an argument.
+_ARGUMENT = 30_000
 # Options of Snakemake that name a place on this machine, or software that essaim provides.
 _DROPPED = {
     "--apptainer-prefix",
+    "--cache",
     "--conda-base-path",
     "--conda-prefix",
     "--configfiles",
@@ -81,7 +85,7 @@ class Steps:
             return "runs CWL"
         if environment and environment.name:
             return "names its conda environment, instead of giving its file or folder"
-        if _is_plain(job):
+        if is_plain(job):
             return None
         if sys.prefix == sys.base_prefix and not os.path.isdir(os.path.join(sys.prefix, "conda-meta")):
             return "needs Snakemake on the workers, which is in no venv and no conda environment here"
@@ -108,17 +112,19 @@ class Steps:
         inputs += [file for file in made if is_flagged(file, "update") and os.path.exists(file)]
         words = [f"--step={_name(job)}", *_resources(job), *(f"--with={it}" for it in environments)]
         words += [f"--env={name}={value}" for name, value in self._variables.items()]
-        if command := _command(job):
+        if command := command_of(job):
             program = os.path.basename(job.resources.get("shell_exec") or shell.get_executable() or "sh")
             script = " ".join([shell._get_process_prefix(program), command, shell._process_suffix]).strip()
-            inputs += self._mentioned(command, {os.path.abspath(file) for file in [*made, *logs]})
+            inputs += self._mentioned(command, [*inputs, *made, *logs])
             root = _root(file for file in [*inputs, *outputs, *logs] if not os.path.isabs(file))
             place = lambda file: file if os.path.isabs(file) else os.path.relpath(file, root)  # noqa: E731
             start = f"export {' '.join(f'{name}={job.threads}' for name in _THREADS)}; {_ACTIVATE if environments else ''}"
             if root != os.getcwd():
                 words.append(f"--env=ESSAIM_WORKDIR={place('.')}")
                 start += 'mkdir -p "$ESSAIM_WORKDIR" && cd "$ESSAIM_WORKDIR" || exit; '
-            command_words, stdin = [program, "-c", start + script], b""
+            is_long = len(script) > _ARGUMENT
+            command_words = [program, "-c", start + ('eval "$(cat)"' if is_long else script)]
+            stdin = os.fsencode(script) if is_long else b""
         else:
             sources, names = self._sources
             inputs = [file for file in inputs if not is_flagged(file, "sourcecache_entry")]
@@ -154,13 +160,20 @@ class Steps:
             ],
         }
 
-    def _mentioned(self, command: str, made: set[str]) -> Iterator[str]:
-        """Returns the files of the workflow that a command names without declaring them, such as its scripts."""
-        folders = tuple(os.path.join(folder, "") for folder in [os.getcwd(), self._workflow.basedir])
-        for word in set(re.split(r"""[\s'"=<>|;&(),`]+""", command)):
-            path = os.path.abspath(word)
-            if path.startswith(folders) and path not in made and os.path.isfile(word):
-                yield word
+    def _mentioned(self, command: str, declared: list[str]) -> list[str]:
+        """Returns the files of the workflow that a command names without declaring them, such as its scripts.
+
+        A script may need others. So a command that names such a file, or a folder with some, gets all small ones.
+        """
+        folders = [os.getcwd(), self._workflow.basedir, self._workflow.sourcecache.runtime_cache_path]
+        paths = {word: os.path.abspath(word) for word in re.split(r"""[\s'"=<>|;&(),`]+""", command) if word}
+        known, starts = set(map(os.path.abspath, declared)), tuple(os.path.join(folder, "") for folder in folders)
+        words = [word for word, path in paths.items() if (path + os.sep).startswith(starts) and path not in known]
+        files, small = list(filter(os.path.isfile, words)), self._sources[0]
+        named = tuple(paths[word] + os.sep for word in words if os.path.isdir(word))
+        if not files and not any(file.startswith(named) for file in small):
+            return []
+        return [*files, *(os.path.relpath(file) for file in small if file not in known and os.path.exists(file))]
 
     def _checkpoints(self, members: list[Any]) -> Iterator[str]:
         """Returns the outputs of the checkpoints that the input functions of jobs may look at."""
@@ -193,20 +206,6 @@ def _members(job: Any) -> list[Any]:
 
 def _name(job: Any) -> str:
     return " ".join([job.name, *([] if job.is_group() else map(str, job.wildcards_dict.values()))])
-
-
-def _is_plain(job: Any) -> bool:
-    """True if nothing but a shell is needed for a job."""
-    return not job.is_group() and job.is_shell and not job.benchmark
-
-
-def _command(job: Any) -> str | None:
-    """Returns the command of a job for which nothing but a shell is needed."""
-    try:
-        return (job.shellcmd or ":") if _is_plain(job) else None
-    except RuleException:
-        # Only the rule's own code knows all variables of a module.
-        return None
 
 
 def _root(files: Iterable[str]) -> str:

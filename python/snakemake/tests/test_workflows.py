@@ -71,6 +71,23 @@ def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_tra
     assert read("prefix") not in ["", sys.prefix]
 
 
+def test_a_command_is_the_one_that_snakemake_would_run(workflow):
+    Path("module.smk").write_text('name = "inner"\nrule one:\n    output: "out"\n    shell: "sh tools/say {name} {config} >{output}"')
+    os.mkdir("tools")
+    Path("tools/say").write_text('. tools/words; echo "$@" $WORD $SET')
+    Path("tools/words").write_text("WORD=sourced")
+    text = """
+        import os
+        os.environ["SET"] = "set"
+        module inner:
+            snakefile: "module.smk"
+            config: ["its-own"]
+        use rule * from inner
+    """
+    run(workflow(text, "--", "out"))
+    assert read("out") == "inner its-own sourced set\n"
+
+
 def test_a_failed_job_leaves_its_log_and_no_output_and_is_tried_again(workflow):
     text = """
         rule:

@@ -243,6 +243,17 @@ pub fn worth_passing_on(claimed: &[Multiaddr], seen: &Multiaddr) -> Vec<Multiadd
     addresses
 }
 
+/// Selects the private addresses among `claimed` that are in a subnet of this node's `own` addresses.
+pub fn in_subnets(claimed: &[Multiaddr], own: &[Multiaddr]) -> Vec<Multiaddr> {
+    let private = |addr: &Multiaddr| {
+        subnet(addr).filter(|_| Reach::of(addr) == Reach::Network && !is_relayed(addr))
+    };
+    let is_near = |addr: &&Multiaddr| {
+        private(addr).is_some_and(|it| own.iter().any(|own| private(own) == Some(it)))
+    };
+    claimed.iter().filter(is_near).cloned().collect()
+}
+
 /// Returns the largest usual subnet of a private address: its first 16 bits, or 48 bits in IPv6.
 fn subnet(addr: &Multiaddr) -> Option<IpAddr> {
     ip(addr).map(|ip| prefix(ip, 16, 48))
@@ -359,6 +370,18 @@ mod tests {
         assert_eq!(worth_dialling(&claimed, &from_afar[0]), addrs(&[far, wide].concat()));
         let here = [&["/ip4/127.0.0.1/tcp/1"][..], &far, &wide].concat();
         assert_eq!(worth_dialling(&claimed, &claimed[0]), addrs(&here));
+    }
+
+    #[test]
+    fn a_tunnel_is_bypassed_only_within_a_private_subnet() {
+        let claimed = addrs(&[
+            "/ip4/10.1.2.3/tcp/1",
+            "/ip4/10.2.2.3/tcp/1",
+            "/ip4/127.0.0.1/tcp/1",
+            "/ip4/203.0.113.9/tcp/1",
+        ]);
+        let own = addrs(&["/ip4/10.1.0.9/tcp/2", "/ip4/127.0.0.1/tcp/2", "/ip4/203.0.113.8/tcp/2"]);
+        assert_eq!(in_subnets(&claimed, &own), claimed[..1]);
     }
 
     /// Addresses, each with the furthest place from which a peer may name it. `None` means that

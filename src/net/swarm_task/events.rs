@@ -266,6 +266,7 @@ impl SwarmTask {
         if peer.member {
             self.add_addresses(id, worth);
         }
+        self.bypass_tunnel(id);
     }
 
     /// Adds a peer's addresses to the DHT's routing table, and remembers them for later dials.

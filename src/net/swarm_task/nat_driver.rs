@@ -84,7 +84,7 @@ impl SwarmTask {
     }
 
     /// Dials a connected peer once more.
-    fn dial_again(&mut self, peer: PeerId, addresses: Vec<Multiaddr>, port: PortUse) {
+    pub fn dial_again(&mut self, peer: PeerId, addresses: Vec<Multiaddr>, port: PortUse) {
         let opts = DialOpts::peer_id(peer).condition(PeerCondition::Always).addresses(addresses);
         let opts = if port == PortUse::New { opts.allocate_new_port() } else { opts };
         if let Err(error) = self.parts.swarm.dial(opts.build()) {

@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::channel::oneshot;
+use libp2p::core::transport::PortUse;
 use libp2p::{Multiaddr, PeerId, Stream};
 use tokio::time::Instant;
 
@@ -199,6 +200,21 @@ impl SwarmTask {
         if let Some((peer, tunnel)) = found {
             let opening = Opening { kind: Kind::Tether, reply };
             self.parts.swarm.behaviour_mut().streams.open_on(peer, tunnel, opening);
+            self.bypass_tunnel(peer);
+        }
+    }
+
+    /// Dials the peer behind a tunnel of this node once, if it has addresses in this node's subnets. Files then travel
+    /// without the tunnel, which encrypts and copies them once more.
+    pub fn bypass_tunnel(&mut self, id: PeerId) {
+        let Some(peer) = self.peers.get_mut(&id).filter(|peer| !peer.upgrade.is_near_tried) else {
+            return;
+        };
+        let tunnel = peer.tunnel.and_then(|tunnel| peer.connections.get(&tunnel));
+        if tunnel.is_some_and(|tunnel| tunnel.dialled) && !peer.claimed.is_empty() {
+            peer.upgrade.is_near_tried = true;
+            let near = reach::in_subnets(&peer.claimed, &self.parts.addresses.borrow());
+            self.dial_again(id, near, PortUse::New);
         }
     }
 

@@ -43,6 +43,8 @@ pub enum StepNews {
     Printed(u32, Pieces),
     /// The step runs again, for this reason.
     Again(Diagnostic),
+    /// The step gets only this many cores, because no machine has more.
+    Shrunk(u16),
     /// No machine takes the steps of the job.
     Waiting {
         /// Label of each machine that has told its reason, with that.

@@ -143,6 +143,7 @@ impl Exec {
     fn job(&self, home: &Storage, stdin: &mut dyn Read) -> Result<(NewJob, bool), Error> {
         let not_stored = |error| not_stored(home.dir(), &error);
         let (mut draft, mut data) = (home.draft().map_err(not_stored)?, Data::default());
+        draft.hurry();
         let reporter = Reporter(Arc::new(OnlyNews(self.reporter.clone())));
         data.add_layers(self.software.pack(&Hashes::of(home.dir()), &reporter)?, &mut draft)?;
         OwnFiles::default().add_listed(&self.listing, &mut draft, home.dir())?;
@@ -201,6 +202,13 @@ impl Exec {
                 StepUpdate::News(StepNews::Again(Diagnostic { message, .. })) => {
                     let message = format!("step {} runs again: {message}", self.name);
                     self.reporter.warn(&Diagnostic::new(message, ""), "retry");
+                }
+                StepUpdate::News(StepNews::Shrunk(cores)) => {
+                    let message = format!(
+                        "step {} gets only {cores} of its cores: no machine has more",
+                        self.name
+                    );
+                    self.reporter.warn(&Diagnostic::new(message, ""), "fewer-cores");
                 }
                 StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
                     waited += 1;

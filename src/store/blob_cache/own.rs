@@ -63,7 +63,7 @@ impl NewBlob {
         };
         let mut rest = (copied..bytes.len()).step_by(COPIED);
         rest.try_for_each(|at| file.write_all(&bytes.read(at, COPIED)?))?;
-        if payer.is_some() && len / HEAVY_BYTES > self.len / HEAVY_BYTES {
+        if payer.is_some() && len / (2 * HEAVY_BYTES) > self.len / (2 * HEAVY_BYTES) {
             write_behind(file.try_clone()?, 0, len);
         }
         self.len = len;

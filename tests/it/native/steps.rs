@@ -196,7 +196,7 @@ fn a_wrong_step_is_refused_with_a_hint() {
         (&["--out", "/dev/null", "--", "true"], 2, "cannot be an output"),
         (&["--out", "../x", "x", "--", "true"], 2, "both"),
         (&["--", "no-such-command"], 125, "no machine runs the step"),
-        (&["--cores", "2", "--", "true"], 125, "no machine runs the step"),
+        (&["--needs", "moon", "--", "true"], 125, "no machine runs the step"),
         (&["--timeout", "1s", "--", "sleep", "600"], 125, "1 s"),
     ] {
         let ran = run(&mut pipeline.exec(words), b"");
@@ -379,6 +379,14 @@ fn a_full_disk_leaves_no_part_of_an_output() {
     assert_eq!(fs::read(&out).unwrap(), vec![0; 200 << 10]);
     fails(&pipeline.run(&["--out", "large"], "head -c 100M /dev/zero >large"), &["--disk"]);
     assert_eq!(pipeline.names(), [""; 0]);
+}
+
+#[test]
+fn a_step_that_wants_more_cores_than_any_machine_has_gets_the_largest() {
+    let ran = Pipeline::new(1).run(&["--cores", "99"], "echo $OMP_NUM_THREADS").well();
+    let cores =
+        ran.event("fewer-cores")["message"].as_str().unwrap().split(' ').nth(4).unwrap().to_owned();
+    assert_eq!(String::from_utf8_lossy(&ran.stdout).trim(), cores);
 }
 
 #[test]

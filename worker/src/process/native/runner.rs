@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use essaim_jobs::logs::{FIRST_FILE, Unsent};
 use essaim_jobs::native::Origin;
 use essaim_jobs::output::archive_path;
-use essaim_jobs::step::ENDING;
+use essaim_jobs::step::{ENDING, NEAR_BYTES};
 use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
 use essaim_os::file::{AtOffset, try_lock};
@@ -440,7 +440,7 @@ impl Runner {
             }
             let add = |file: File| {
                 // The node copies a heavy file itself. Some disks then share its bytes.
-                if len < bounds::HEAVY_BYTES {
+                if len < if status.is_some() { NEAR_BYTES } else { bounds::HEAVY_BYTES } {
                     return output.copy(len, |into, at| file.read_exact_at(into, at));
                 }
                 let report =
