@@ -1,16 +1,16 @@
 //! Placement of an author's steps on the members of its open jobs.
 //!
-//! A step goes to a member only when a thread is free there, so no step waits behind a long one. All open jobs count
-//! together: a step takes the part of a machine that one thread of its job stands for. Steps go in the order of their
-//! arrival, but one whose inputs are elsewhere counts as younger. A step also waits for a busy holder, for as long as
-//! sending the inputs would take (the rule of ski rental: Karlin, Manasse, Rudolph and Sleator, 1988).
+//! All open jobs count together: a step takes the part of a machine that one thread of its job stands for. Steps go in the
+//! order of their arrival, but one whose inputs are elsewhere counts as younger. A step also waits for a busy holder, for
+//! as long as sending the inputs would take (the rule of ski rental: Karlin, Manasse, Rudolph and Sleator, 1988).
 //!
-//! While a step runs, its member fetches the inputs of the one that is likely to follow. Any other may still get that.
+//! Behind each running step, one more is queued, whose inputs travel meanwhile. A member with a free thread takes it
+//! over if no other step waits, so no step stays behind a long one.
 //!
 //! A step whose member has gone is placed again. Its first run stays valid, because the member may only have been silent.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use essaim_jobs::{FailureKind, FailureNote, JobId, NodeId};
@@ -52,9 +52,28 @@ pub struct Inputs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
+    Queued,
     Fetching,
     Running,
     Over,
+}
+
+/// Change that the placer has decided. It ends any other queued run of its step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Move {
+    /// A step goes to a node, which lacks some bytes of its inputs. If it `is_queued`, it waits there for a thread.
+    Send {
+        /// Number of the step.
+        step: u64,
+        /// Node that gets it.
+        node: NodeId,
+        /// Bytes that the node must fetch.
+        lacking: u64,
+        /// True if the threads of the node are taken.
+        is_queued: bool,
+    },
+    /// A thread has become free for the queued step with this number.
+    Turn(u64),
 }
 
 /// Part of each machine that is taken.
@@ -67,8 +86,6 @@ struct Step {
     inputs: Inputs,
     /// Nodes that have the step.
     runs: BTreeMap<NodeId, Stage>,
-    /// Node that was told to fetch the inputs ahead.
-    next_at: Option<NodeId>,
     /// Nodes at which the step has failed.
     barred: Vec<NodeId>,
     tries: usize,
@@ -79,7 +96,7 @@ struct Step {
 impl Step {
     fn held(&self, node: &NodeId) -> u64 {
         let held = self.inputs.held.get(node).copied().unwrap_or(0);
-        if self.next_at == Some(*node) { self.inputs.bytes } else { held }
+        if self.runs.contains_key(node) { self.inputs.bytes } else { held }
     }
 
     /// Returns the part of a machine that the step takes.
@@ -94,17 +111,39 @@ impl Step {
         all.filter(|(node, _)| !self.barred.contains(node))
     }
 
+    /// Returns the stages of the runs at members that are still there.
+    fn stages<'a>(&'a self, seats: &'a Seats) -> impl Iterator<Item = (NodeId, u16, Stage)> + 'a {
+        let threads = |node| seats.get(&self.job)?.get(node).copied();
+        self.runs.iter().filter_map(move |(node, stage)| Some((*node, threads(node)?, *stage)))
+    }
+
+    fn has_seat(&self, seats: &Seats) -> bool {
+        self.stages(seats).next().is_some()
+    }
+
     fn waits(&self, seats: &Seats) -> bool {
-        self.runs.is_empty() || self.seats(seats).all(|(node, _)| !self.runs.contains_key(&node))
+        self.stages(seats).all(|(.., stage)| stage == Stage::Queued)
+    }
+
+    /// True if all inputs must come from the author.
+    fn is_new(&self) -> bool {
+        self.inputs.bytes > 0 && self.inputs.held.len() <= 1
+    }
+
+    fn send(&mut self, step: u64, node: NodeId, is_queued: bool) -> Move {
+        self.runs.retain(|_, stage| *stage != Stage::Queued);
+        let lacking = self.inputs.bytes.saturating_sub(self.held(&node));
+        let stage = if lacking > 0 { Stage::Fetching } else { Stage::Running };
+        self.runs.insert(node, if is_queued { Stage::Queued } else { stage });
+        Move::Send { step, node, lacking, is_queued }
     }
 }
 
 impl Placer {
     /// Adds a step of a job.
     pub fn add(&mut self, number: u64, job: JobId, inputs: Inputs, since: Duration) {
-        let (runs, next_at, barred, tries, is_alone) = Default::default();
-        self.steps
-            .insert(number, Step { job, since, inputs, runs, next_at, barred, tries, is_alone });
+        let (runs, barred, tries, is_alone) = Default::default();
+        self.steps.insert(number, Step { job, since, inputs, runs, barred, tries, is_alone });
     }
 
     /// Forgets a step that has ended.
@@ -123,58 +162,69 @@ impl Placer {
         self.steps.values().filter(|step| step.waits(seats)).count()
     }
 
-    /// Returns the steps that begin now, each with its node and the bytes of its inputs that were there from the start.
-    pub fn place(&mut self, seats: &Seats, now: Duration) -> Vec<(u64, NodeId, u64)> {
-        let (mut loads, mut placed) = (self.loads(seats, |stage| stage != Stage::Over), Vec::new());
-        while let Some((number, node, share)) = self.choose(seats, &loads, now, |_| true)
-            && let Some(step) = self.steps.get_mut(&number)
-        {
-            step.runs.insert(node, Stage::Fetching);
-            step.next_at = None;
-            *loads.entry(node).or_default() += share;
-            placed.push((number, node, step.held(&node)));
-        }
-        placed
-    }
-
-    /// Returns the steps whose inputs a node is to fetch ahead, each with that. They get the threads of running steps.
-    pub fn foresee(&mut self, seats: &Seats, now: Duration) -> Vec<(u64, NodeId)> {
-        let running = self.loads(seats, |stage| stage == Stage::Running);
-        let taken = |node: &NodeId| (*node, 1.0 - running.get(node).copied().unwrap_or(0.0));
-        let mut loads: Loads = seats.values().flat_map(BTreeMap::keys).map(taken).collect();
-        for step in self.steps.values_mut().filter(|step| step.next_at.is_some()) {
-            let seat = step.seats(seats).find(|(node, _)| step.next_at == Some(*node));
-            step.next_at = seat.map(|(node, _)| node);
-            if let Some((node, threads)) = seat {
-                *loads.entry(node).or_default() += step.share(threads);
+    /// Gives steps to the free threads, and queues others behind those that run.
+    pub fn place(&mut self, seats: &Seats, now: Duration) -> Vec<Move> {
+        let mut loads =
+            self.loads(seats, |_, stage| matches!(stage, Stage::Fetching | Stage::Running));
+        let mut moves = Vec::new();
+        for (number, step) in &mut self.steps {
+            let queued = step.stages(seats).find(|(.., stage)| *stage == Stage::Queued);
+            let Some((node, threads, _)) = queued else { continue };
+            let load = loads.entry(node).or_default();
+            if *load + step.share(threads) <= FULL {
+                *load += step.share(threads);
+                step.runs.insert(
+                    node,
+                    if step.inputs.bytes > 0 { Stage::Fetching } else { Stage::Running },
+                );
+                moves.push(Move::Turn(*number));
             }
         }
-        let (mut foreseen, is_open) =
-            (Vec::new(), |step: &Step| step.next_at.is_none() && step.inputs.bytes > 0);
-        while let Some((number, node, share)) = self.choose(seats, &loads, now, is_open)
-            && let Some(step) = self.steps.get_mut(&number)
-        {
-            foreseen.extend((step.held(&node) < step.inputs.bytes).then_some((number, node)));
-            step.next_at = Some(node);
-            *loads.entry(node).or_default() += share;
+        self.fill(seats, (loads, false), now, |step| step.waits(seats), &mut moves);
+
+        let running = self.loads(seats, |step, stage| stage == Stage::Running && !step.is_alone);
+        let mut loads = self.loads(seats, |_, stage| stage == Stage::Queued);
+        for node in seats.values().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>() {
+            *loads.entry(*node).or_default() += 1.0 - running.get(node).copied().unwrap_or(0.0);
         }
-        foreseen
+        // The author's line first serves the threads that are idle.
+        let is_busy =
+            !self.loads(seats, |step, stage| stage == Stage::Fetching && step.is_new()).is_empty();
+        let may_queue =
+            |step: &Step| !step.has_seat(seats) && !(step.is_alone || is_busy && step.is_new());
+        self.fill(seats, (loads, true), now, may_queue, &mut moves);
+        moves
     }
 
-    /// Returns the loads from the runs whose stage `counts`.
-    fn loads(&self, seats: &Seats, counts: impl Fn(Stage) -> bool) -> Loads {
+    /// Sends steps that are `wanted` to the members, until their `loads` are full.
+    fn fill(
+        &mut self,
+        seats: &Seats,
+        (mut loads, is_queued): (Loads, bool),
+        now: Duration,
+        wanted: impl Fn(&Step) -> bool,
+        moves: &mut Vec<Move>,
+    ) {
+        while let Some((number, node, share)) = self.choose(seats, &loads, now, &wanted)
+            && let Some(step) = self.steps.get_mut(&number)
+        {
+            *loads.entry(node).or_default() += share;
+            moves.push(step.send(number, node, is_queued));
+        }
+    }
+
+    /// Returns the loads from the runs that `count`.
+    fn loads(&self, seats: &Seats, count: impl Fn(&Step, Stage) -> bool) -> Loads {
         let mut loads = Loads::new();
-        for step in self.steps.values().filter(|step| !step.runs.is_empty()) {
-            let has_run =
-                |(node, _): &(NodeId, u16)| step.runs.get(node).is_some_and(|it| counts(*it));
-            for (node, threads) in step.seats(seats).filter(has_run) {
+        for step in self.steps.values() {
+            for (node, threads, _) in step.stages(seats).filter(|(.., stage)| count(step, *stage)) {
                 *loads.entry(node).or_default() += step.share(threads);
             }
         }
         loads
     }
 
-    /// Returns the best pair of a waiting step that `is_wanted` and a member with room for it, and the step's share of that.
+    /// Returns the best pair of a step that `is_wanted` and a member with room for it, and the step's share of that.
     fn choose(
         &self,
         seats: &Seats,
@@ -205,11 +255,10 @@ impl Placer {
                 *queue < most && (now + LOOK).saturating_sub(step.since).as_secs_f64() < sending;
             *queue += u16::from(is_kept);
             let arrival = step.since.as_secs_f64() + DETOUR * sending;
-            (!is_kept).then(|| {
-                (step.next_at != Some(node), arrival, (*number, node, step.share(threads)))
-            })
+            (!is_kept)
+                .then(|| (step.has_seat(seats), arrival, (*number, node, step.share(threads))))
         };
-        let waiting = self.steps.iter().filter(|(_, step)| is_wanted(step) && step.waits(seats));
+        let waiting = self.steps.iter().filter(|(_, step)| is_wanted(step));
         let pairs = waiting.filter_map(best).take(LOOKAHEAD);
         pairs
             .min_by(|one, other| one.0.cmp(&other.0).then(one.1.total_cmp(&other.1)))
@@ -218,11 +267,7 @@ impl Placer {
 
     /// Notes that a step has all its inputs at a node, and runs there.
     pub fn on_start(&mut self, number: u64, node: NodeId) {
-        let stage = self.steps.get_mut(&number).and_then(|step| step.runs.get_mut(&node));
-        stage
-            .filter(|stage| **stage == Stage::Fetching)
-            .into_iter()
-            .for_each(|it| *it = Stage::Running);
+        self.steps.entry(number).and_modify(|step| _ = step.runs.insert(node, Stage::Running));
     }
 
     /// Notes that the result of a step has arrived from a node, whose thread is free now.
@@ -286,8 +331,13 @@ mod tests {
         placer
     }
 
-    fn nodes(placed: Vec<(u64, NodeId, u64)>) -> Vec<(u64, NodeId)> {
-        placed.into_iter().map(|(step, node, _)| (step, node)).collect()
+    /// Returns the steps that go to free threads.
+    fn nodes(moves: Vec<Move>) -> Vec<(u64, NodeId)> {
+        let begun = |it| match it {
+            Move::Send { step, node, is_queued: false, .. } => Some((step, node)),
+            _ => None,
+        };
+        moves.into_iter().filter_map(begun).collect()
     }
 
     #[test]
@@ -295,8 +345,8 @@ mod tests {
         let (mut placer, seats) = (with(&[&[][..]; 5]), seats(&[(A, 1), (B, 2)]));
         assert_eq!(nodes(placer.place(&seats, NOW)), [(0, B), (1, A), (2, B)]);
         assert_eq!((placer.place(&seats, NOW).len(), placer.waiting(&seats)), (0, 2));
-        placer.on_result(1, A);
-        assert_eq!(nodes(placer.place(&seats, NOW)), [(3, A)]);
+        placer.on_result(0, B);
+        assert_eq!(placer.place(&seats, NOW), [Move::Turn(3)]);
     }
 
     #[test]
@@ -335,15 +385,19 @@ mod tests {
     }
 
     #[test]
-    fn the_inputs_of_one_more_step_travel_while_a_step_runs_and_a_free_member_may_still_take_it() {
+    fn one_step_is_queued_behind_a_running_one_and_a_free_member_takes_it_over_last() {
         let far = &[(NodeId([9; 32]), 1_000)][..];
         let (mut placer, seats) = (with(&[far; 4]), seats(&[(A, 1), (B, 1)]));
-        assert_eq!(nodes(placer.place(&seats, NOW)), [(0, B), (1, A)]);
-        assert_eq!(placer.foresee(&seats, NOW), [], "the first inputs have the line");
+        let send = |step, node, is_queued| Move::Send { step, node, lacking: 1_000, is_queued };
+        assert_eq!(placer.place(&seats, NOW), [send(0, B, false), send(1, A, false)]);
         placer.on_start(0, B);
-        assert_eq!(placer.foresee(&seats, NOW), [(2, B)]);
-        assert_eq!(placer.foresee(&seats, NOW), []);
-        for (ended, next) in [(1, 3), (3, 2)] {
+        assert_eq!(placer.place(&seats, NOW), [], "the inputs for A have the line");
+        placer.on_result(1, A);
+        assert_eq!(placer.place(&seats, NOW), [send(2, A, false)]);
+        placer.on_start(2, A);
+        assert_eq!(placer.place(&seats, NOW), [send(3, B, true)]);
+        placer.add(4, JOBS[0], Inputs::default(), Duration::from_secs(1));
+        for (ended, next) in [(2, 4), (4, 3)] {
             placer.on_result(ended, A);
             assert_eq!(nodes(placer.place(&seats, NOW)), [(next, A)]);
         }
@@ -358,6 +412,14 @@ mod tests {
         placer.remove(1);
         assert_eq!(nodes(placer.place(&both, NOW)), []);
         assert_eq!(nodes(placer.place(&one, NOW)), [(0, A)]);
+    }
+
+    #[test]
+    fn the_step_of_a_lost_member_is_queued_before_younger_ones() {
+        let (mut placer, one) = (with(&[&[][..]; 2]), seats(&[(A, 1)]));
+        placer.place(&seats(&[(A, 1), (B, 1)]), NOW);
+        placer.add(2, JOBS[0], Inputs::default(), NOW);
+        assert_eq!(placer.place(&one, NOW), [Move::Send { step: 0, node: A, lacking: 0, is_queued: true }]);
     }
 
     #[test]

@@ -10,7 +10,6 @@ use essaim_jobs::bounds::{self, Text};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::step::Entry;
-use essaim_jobs::tree::TreeRef;
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, JobId, JobOptions, Manifest, ManifestError, NodeId, Signable,
     Signed, Verified, WireError, decode, encode,
@@ -330,14 +329,6 @@ pub enum Added {
         chunk: ChunkIndex,
         /// Bytes that the step has printed, if there are any.
         pieces: Pieces,
-    },
-    /// Advice to fetch the files of a step that is likely to come next, from the author's node of an open job.
-    #[doc(hidden)]
-    NextStep {
-        /// Identifier of the job.
-        job: JobId,
-        /// Files of the step.
-        tree: TreeRef,
     },
 }
 

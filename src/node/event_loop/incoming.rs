@@ -96,9 +96,6 @@ impl EventLoop {
             Some(Added::Stepping { job, chunk, pieces }) => {
                 return self.steps.on_running(&self.ctx, from, (job, chunk), pieces);
             }
-            Some(Added::NextStep { job, tree }) => {
-                return stepping::on_advice(&self.ctx, from, job, tree);
-            }
             Some(Added::Step { .. }) | None => {}
         }
         match Direct::read(message) {

@@ -5,9 +5,7 @@ use std::time::Duration;
 use coordinator_free::io::Input;
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::Entry;
-use essaim_jobs::tree::TreeRef;
 use essaim_jobs::{ChunkIndex, JobId, NodeId};
-use essaim_store::BlobCacheExt;
 
 use super::context::Context;
 use crate::job::JobState;
@@ -15,8 +13,6 @@ use crate::wire::Added;
 
 /// Length of the beginning of each stream that is passed on while a step runs, in bytes. It travels again with the output.
 const LIVE_BYTES: u64 = 4 << 20;
-/// Factor by which the free space must exceed the files that are fetched ahead. Running steps need room, too.
-const ROOM_AHEAD: u64 = 4;
 /// Time of three heartbeats. Those of all jobs between two nodes share one stream.
 const FORGOTTEN: Duration = Duration::from_secs(6);
 
@@ -52,17 +48,6 @@ pub(super) fn on_order(
     {
         state.prefetch.add_step(chunk, entry);
         ctx.input(job, Input::Step(chunk));
-    }
-}
-
-/// Fetches the files of a step that may come next, if the author's node advises that, and they are in nobody's way.
-pub(super) fn on_advice(ctx: &Context, from: NodeId, job: JobId, tree: TreeRef) {
-    let Some(state) = ctx.jobs.get(&job).filter(|it| it.is_open() && it.author_node == Some(from))
-    else {
-        return;
-    };
-    if tree.bytes <= ctx.node.blobs.cache().room_for(Some(state.manifest.author)) / ROOM_AHEAD {
-        state.prefetch.fetch_ahead(tree, 2 * usize::from(ctx.node.cpus));
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator_free::io::Input;
-use coordinator_free::placement::{Inputs, Placer, Seats};
+use coordinator_free::placement::{Inputs, Move, Placer, Seats};
 use essaim_jobs::logs::Pieces;
 use essaim_jobs::step::{NEAR_BYTES, RUNS};
 use essaim_jobs::{ChunkIndex, Diagnostic, FailureKind, FailureNote, JobId, Leaf, NodeId, encode};
@@ -72,9 +72,19 @@ struct Run {
     worker: NodeId,
     /// Time of the latest order.
     ordered: Duration,
+    /// True while the run waits at its worker for a thread. No timeline has it then.
+    is_queued: bool,
     /// Handle that stops the transfer of the output, once the result has arrived.
     fetch: Option<AbortHandle>,
     shown: StepRun,
+}
+
+impl Run {
+    fn take_turn(&mut self, ctx: &Context) {
+        if std::mem::take(&mut self.is_queued) {
+            self.shown.placed = ctx.node.now().as_secs_f64();
+        }
+    }
 }
 
 impl Steps {
@@ -112,25 +122,34 @@ impl Steps {
         if !std::mem::take(&mut self.is_changed) && seats == self.seats {
             return false;
         }
-        for (step, worker, held) in self.placer.place(&seats, ctx.node.now()) {
-            self.begin(ctx, step, worker, held);
-        }
-        for (number, worker) in self.placer.foresee(&seats, ctx.node.now()) {
-            // A worker that can read the files here copies them when it needs them.
-            let Some(step) = self.steps.get(&number).filter(|_| !ctx.node.net.is_local(&worker))
-            else {
-                continue;
-            };
-            ctx.node.blobs.serve(served_as(number), Arc::clone(&step.inputs.0));
-            let next = Added::NextStep { job: step.job, tree: step.entry.tree.clone() };
-            ctx.node.post_bytes(worker, next.encode());
+        for next in self.placer.place(&seats, ctx.node.now()) {
+            match next {
+                Move::Send { step, node, lacking, is_queued } => {
+                    self.begin(ctx, step, (node, is_queued), lacking)
+                }
+                Move::Turn(step) => self
+                    .runs
+                    .values_mut()
+                    .filter(|run| run.step == step)
+                    .for_each(|run| run.take_turn(ctx)),
+            }
         }
         self.seats = seats;
         true
     }
 
-    /// Begins a run of a step at a node that holds `held` bytes of its inputs.
-    fn begin(&mut self, ctx: &mut Context, number: u64, worker: NodeId, held: u64) {
+    /// Begins a run of a step at a node that must fetch `bytes_in` bytes of its inputs.
+    fn begin(
+        &mut self,
+        ctx: &mut Context,
+        number: u64,
+        (worker, is_queued): (NodeId, bool),
+        bytes_in: u64,
+    ) {
+        if let Some((id, _)) = self.runs.iter().find(|(_, run)| run.step == number && run.is_queued)
+        {
+            self.settle(ctx, *id, false);
+        }
         let (Some(step), now) = (self.steps.get(&number), ctx.node.now()) else { return };
         let job = self.jobs.entry(step.job).or_default();
         // The job would end with its last chunk.
@@ -150,23 +169,23 @@ impl Steps {
             ctx.node.net.holdings().forget(silent.worker);
         }
         ctx.node.blobs.serve(served_as(number), Arc::clone(&step.inputs.0));
-        let bytes: u64 =
-            step.inputs.1.iter().filter(|_| worker != ctx.node.me).map(|blob| blob.len).sum();
         let shown = StepRun {
             name: step.name.clone(),
             machine: ctx.node.net.names().label(&worker),
             placed: now.as_secs_f64(),
-            bytes_in: bytes.saturating_sub(held),
+            bytes_in,
             ..StepRun::default()
         };
-        self.runs.insert(id, Run { step: number, worker, ordered: now, fetch: None, shown });
+        self.runs
+            .insert(id, Run { step: number, worker, ordered: now, is_queued, fetch: None, shown });
         order(ctx, id, worker, step);
     }
 
     /// Takes the news that a run goes on at the node `from`.
     pub(super) fn on_running(&mut self, ctx: &Context, from: NodeId, id: RunId, pieces: Pieces) {
         let Some(run) = self.runs.get_mut(&id).filter(|run| run.worker == from) else { return };
-        if run.shown.started.is_none() {
+        if run.shown.started.is_none() && run.shown.ran.is_none() {
+            run.take_turn(ctx);
             (run.shown.started, self.is_changed) = (Some(ctx.node.now().as_secs_f64()), true);
             self.placer.on_start(run.step, from);
         }
@@ -183,6 +202,7 @@ impl Steps {
             return;
         };
         let Some(step) = self.steps.get(&run.step) else { return };
+        run.take_turn(ctx);
         (run.shown.ran, self.is_changed) = (Some(ctx.node.now().as_secs_f64()), true);
         let most = ctx.jobs.get(&id.0).map_or(0, |state| state.spec.limits.output_bytes);
         match leaf {
@@ -261,14 +281,18 @@ impl Steps {
 
     /// Ends a run, here and at its worker.
     fn settle(&mut self, ctx: &mut Context, id: RunId, has_failed: bool) {
-        let Some(Run { worker, fetch, shown, .. }) = self.runs.remove(&id) else { return };
+        let Some(Run { worker, fetch, shown, is_queued, .. }) = self.runs.remove(&id) else {
+            return;
+        };
         fetch.inspect(AbortHandle::abort);
         ctx.input(id.0, Input::Settled { chunk: id.1, worker, is_running: shown.ran.is_none() });
-        self.chronicle.add(StepRun {
-            ended: Some(ctx.node.now().as_secs_f64()),
-            has_failed,
-            ..shown
-        });
+        if !is_queued {
+            self.chronicle.add(StepRun {
+                ended: Some(ctx.node.now().as_secs_f64()),
+                has_failed,
+                ..shown
+            });
+        }
         self.is_changed = true;
     }
 
@@ -375,12 +399,14 @@ impl Steps {
             let most = machines.entry(*node).or_default();
             *most = (*most).max(u32::from(*threads) * u32::from(cores(job)));
         }
-        let runs = self.runs.iter().map(|((job, _), run)| (&run.shown, cores(job)));
+        let runs = self.runs.iter().filter(|(_, run)| !run.is_queued);
+        let runs = runs.map(|((job, _), run)| (&run.shown, cores(job)));
         self.chronicle.sample(time, machines.values().sum(), runs);
     }
 
     pub(super) fn timeline(&self, ctx: &Context) -> Timeline {
-        let mut going: Vec<_> = self.runs.values().map(|run| run.shown.clone()).collect();
+        let going = self.runs.values().filter(|run| !run.is_queued);
+        let mut going: Vec<_> = going.map(|run| run.shown.clone()).collect();
         going.sort_by(|one, other| one.placed.total_cmp(&other.placed));
         Timeline {
             now: ctx.node.now().as_secs_f64(),

@@ -11,14 +11,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use essaim_base::locking::Locking;
 use essaim_jobs::extras::Extras;
 use essaim_jobs::placeholder::replace_in_path;
-use essaim_jobs::step::{Entry, Step};
-use essaim_jobs::tree::TreeRef;
-use essaim_jobs::{ChunkIndex, ChunkInput, Manifest, ability};
+use essaim_jobs::step::Entry;
+use essaim_jobs::{ChunkIndex, Manifest, ability};
 use essaim_worker::{Chunk, Input, Request, Workers};
 use futures::future::{AbortHandle, AbortRegistration, Abortable, OptionFuture};
 use futures::{StreamExt, stream};
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tracing::Instrument;
 
 use super::source::{Lack, Source};
@@ -58,9 +56,6 @@ pub struct Prefetch {
     sizes: Sizes,
     entries: Entries,
     detour: Detour,
-    table: Arc<Table>,
-    /// Tasks that fetch the files of steps that may come.
-    ahead: Mutex<JoinSet<()>>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -115,42 +110,19 @@ impl Prefetch {
         let (batches, incoming) = mpsc::channel(config.window);
         let (wanted, sizes, detour) = (Wanted::default(), Sizes::default(), Detour::default());
         let entries = Entries::default();
-        let (manifest, source) = (Arc::clone(&config.manifest), config.source.clone());
-        let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
-        let prefetching = run(
-            (config, Arc::clone(&table)),
-            incoming,
-            wanted.clone(),
-            (sizes.clone(), entries.clone()),
-            detour.clone(),
-        )
-        .in_current_span();
+        let prefetching =
+            run(config, incoming, wanted.clone(), (sizes.clone(), entries.clone()), detour.clone())
+                .in_current_span();
         let task = tokio::spawn(async move {
             let _guard = guard;
             prefetching.await;
         });
-        Prefetch { batches, wanted, sizes, entries, detour, table, ahead: Mutex::default(), task }
+        Prefetch { batches, wanted, sizes, entries, detour, task }
     }
 
     /// Remembers the step that a chunk of an open job stands for.
     pub fn add_step(&self, chunk: ChunkIndex, entry: Entry) {
         self.entries.locked().insert(chunk, entry);
-    }
-
-    /// Fetches the files of a step into the cache, unless `most` such transfers go on.
-    pub fn fetch_ahead(&self, tree: TreeRef, most: usize) {
-        let (mut ahead, table) = (self.ahead.locked(), Arc::clone(&self.table));
-        while ahead.try_join_next().is_some() {}
-        let entry =
-            Entry { step: Step::default(), input: ChunkInput::Inline(Default::default()), tree };
-        if ahead.len() < most {
-            ahead.spawn(async move {
-                if let Ok(reserved) = table.reserve(ChunkIndex(0), Some(entry)).await {
-                    // The step itself meets the same error.
-                    let _ = table.fetch(reserved).await;
-                }
-            });
-        }
     }
 
     /// Sends all further chunks to the node's tabs, which pass some on to the worker pool.
@@ -200,12 +172,14 @@ impl Drop for Prefetch {
 }
 
 async fn run(
-    (config, table): (PrefetchConfig, Arc<Table>),
+    config: PrefetchConfig,
     incoming: mpsc::Receiver<Vec<(ChunkIndex, AbortRegistration)>>,
     wanted: Wanted,
     (sizes, entries): (Sizes, Entries),
     detour: Detour,
 ) {
+    let (manifest, source) = (Arc::clone(&config.manifest), config.source.clone());
+    let table = Arc::new(Table::new(manifest, source, config.budgets.clone()));
     let is_open = config.manifest.needs().contains(&ability::STEPS);
     if config.manifest.pages.len() == 1 && !is_open {
         // The page travels while the member asks for chunks. After a failure, it is asked for again.

@@ -65,7 +65,6 @@ impl AsRef<[u8]> for Guarded {
 
 /// Table that lists the inputs of a job's chunks. One page is kept in memory, because chunks mostly
 /// come in rising order.
-#[derive(Debug)]
 pub struct Table {
     manifest: Arc<Manifest>,
     source: Source,
