@@ -25,6 +25,8 @@ const LINE: f64 = 100e6;
 const DETOUR: f64 = 16.0;
 /// Usual time between two calls of [`Placer::place`]. No step is kept for less.
 const LOOK: Duration = Duration::from_millis(100);
+/// Time for which a step stays where it was queued. Behind a short one, it may have begun without the author knowing.
+const QUEUED: Duration = Duration::from_millis(200);
 /// Maximum number of the runs of a step that may fail or be lost.
 const TRIES: usize = 5;
 /// Load of a machine that is full, with room for errors of rounding.
@@ -83,6 +85,8 @@ type Loads = BTreeMap<NodeId, f64>;
 struct Step {
     job: JobId,
     since: Duration,
+    /// Time at which the step was last sent to a node.
+    sent: Duration,
     inputs: Inputs,
     /// Nodes that have the step.
     runs: BTreeMap<NodeId, Stage>,
@@ -143,7 +147,7 @@ impl Placer {
     /// Adds a step of a job.
     pub fn add(&mut self, number: u64, job: JobId, inputs: Inputs, since: Duration) {
         let (runs, barred, tries, is_alone) = Default::default();
-        self.steps.insert(number, Step { job, since, inputs, runs, barred, tries, is_alone });
+        self.steps.insert(number, Step { job, since, sent: since, inputs, runs, barred, tries, is_alone });
     }
 
     /// Forgets a step that has ended.
@@ -180,7 +184,8 @@ impl Placer {
                 moves.push(Move::Turn(*number));
             }
         }
-        self.fill(seats, (loads, false), now, |step| step.waits(seats), &mut moves);
+        let may_move = |step: &Step| !step.has_seat(seats) || step.waits(seats) && now >= step.sent + QUEUED;
+        self.fill(seats, (loads, false), now, may_move, &mut moves);
 
         let running = self.loads(seats, |step, stage| stage == Stage::Running && !step.is_alone);
         let mut loads = self.loads(seats, |_, stage| stage == Stage::Queued);
@@ -209,6 +214,7 @@ impl Placer {
             && let Some(step) = self.steps.get_mut(&number)
         {
             *loads.entry(node).or_default() += share;
+            step.sent = now;
             moves.push(step.send(number, node, is_queued));
         }
     }
@@ -397,10 +403,11 @@ mod tests {
         placer.on_start(2, A);
         assert_eq!(placer.place(&seats, NOW), [send(3, B, true)]);
         placer.add(4, JOBS[0], Inputs::default(), Duration::from_secs(1));
-        for (ended, next) in [(2, 4), (4, 3)] {
-            placer.on_result(ended, A);
-            assert_eq!(nodes(placer.place(&seats, NOW)), [(next, A)]);
-        }
+        placer.on_result(2, A);
+        assert_eq!(nodes(placer.place(&seats, QUEUED)), [(4, A)]);
+        placer.on_result(4, A);
+        assert_eq!(nodes(placer.place(&seats, NOW)), [], "it may just have begun");
+        assert_eq!(nodes(placer.place(&seats, QUEUED)), [(3, A)]);
     }
 
     #[test]

@@ -17,7 +17,7 @@ use essaim_jobs::{Role, bounds, manifest};
 use essaim_os::channel::{FromParent, ToParent, to_parent};
 use essaim_os::file::{AtOffset, try_lock};
 use essaim_os::native::{self as system, Confined, Rules, Running, send_file};
-use essaim_os::process::{Death, death, describe_end, shell_status};
+use essaim_os::process::{describe_end, shell_status};
 use essaim_os::{confine, private, stdio};
 use essaim_wasi::{
     Chunk, ChunkError, Collector, Given, Input, Output, ProgramSpec, Tail, with_archive,
@@ -46,8 +46,9 @@ const BEFORE_REPEAT: Duration = Duration::from_secs(2);
 /// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
 const NOT_STARTED: i32 = 126;
 const TERMINATED: i32 = 143;
+const FILE_TOO_LONG: i32 = 153;
 /// Exit statuses for SIGKILL, SIGTERM and SIGXFSZ. With these, a step counts as failed, and may run elsewhere.
-const BY_THE_SYSTEM: [i32; 3] = [137, TERMINATED, 153];
+const BY_THE_SYSTEM: [i32; 3] = [137, TERMINATED, FILE_TOO_LONG];
 
 /// State of a sandbox process.
 struct Runner {
@@ -363,7 +364,7 @@ impl Runner {
             advice::of_failure(&stderr, &self.commands.host.allowance, self.commands.host.support),
         );
         let message = match (code, &hint) {
-            _ if death(status) == Some(Death::FileTooLong) => {
+            _ if shell_status(status) == Some(FILE_TOO_LONG) => {
                 return watch::no_room(self.commands.host.disk_bytes, stderr);
             }
             (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
