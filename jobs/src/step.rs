@@ -35,6 +35,8 @@ pub struct Step {
     /// Paths of those that a native program returns with any exit status.
     #[serde(deserialize_with = "bounds::seq::<_, _, WORDS>")]
     pub logs: Vec<String>,
+    /// Path of the folder in which a native program starts. Like the others, it begins at the root of the step's tree.
+    pub folder: String,
 }
 
 impl Step {

@@ -137,16 +137,29 @@ impl Tree {
     pub fn relocate(&self, argument: &str) -> Option<String> {
         let (mut result, mut rest, mut is_in_path) = (String::new(), argument, false);
         while let Some(next) = rest.chars().next() {
-            let fitting = self.moved.iter().filter(|(typed, _)| {
-                !is_in_path && !typed.as_str().is_empty() && rest.starts_with(typed.as_str())
+            // A folder that has another name in the tree is not the beginning of a longer name.
+            let ends = |typed: &str, inner: &str| {
+                !inner.ends_with('.')
+                    || !rest[typed.len()..]
+                        .starts_with(|it: char| it.is_alphanumeric() || "._-".contains(it))
+            };
+            let fitting = self.moved.iter().filter(|(typed, inner)| {
+                let (typed, inner) = (typed.as_str(), inner.as_str());
+                !is_in_path && !typed.is_empty() && rest.starts_with(typed) && ends(typed, inner)
             });
             let (old, new) = match fitting.max_by_key(|(typed, _)| typed.as_str().len()) {
                 Some((typed, inner)) => (typed.as_str(), inner.as_str()),
                 None => (&rest[..next.len_utf8()], &rest[..next.len_utf8()]),
             };
-            is_in_path =
-                old.ends_with(|last: char| last.is_alphanumeric() || "/._-}".contains(last));
             result.push_str(new);
+            // A path may follow an option directly, as in `-I/opt/include`.
+            let before = result.trim_end_matches(|it: char| it.is_ascii_alphabetic());
+            let is_option = before.len() < result.len()
+                && before
+                    .strip_suffix('-')
+                    .is_some_and(|it| it.is_empty() || it.ends_with([' ', '"', '\'']));
+            is_in_path = !is_option
+                && old.ends_with(|last: char| last.is_alphanumeric() || "/._-}".contains(last));
             rest = &rest[old.len()..];
             if result.len() > bounds::ARG_BYTES {
                 return None;

@@ -43,6 +43,8 @@ struct Listed {
 pub struct Listing {
     entries: BTreeMap<String, Listed>,
     moved: BTreeSet<(String, String)>,
+    /// Parts of the absolute path of the working folder, if the entries keep their places around it.
+    here: Vec<String>,
 }
 
 /// Large file of a tree.
@@ -69,14 +71,54 @@ impl Listing {
         Ok(listing)
     }
 
+    /// Creates a listing whose entries have their absolute paths, for a native program that starts in the folder `here`.
+    pub fn around(here: &str) -> Listing {
+        let moved = [(here.to_owned(), ".".to_owned())].into();
+        Listing { here: resolved(&[], here), moved, ..Listing::default() }
+    }
+
+    /// Returns the path of the folder in which the program starts.
+    pub fn folder(&self) -> String {
+        self.here.join("/")
+    }
+
     /// Returns the path by which a program knows a typed one, and lets its arguments lead there.
     pub fn place(&mut self, typed: &str, is_native: bool) -> String {
+        if !self.here.is_empty() {
+            return self.place_around(typed);
+        }
         let inside = name_for_program(format!("{typed}/").as_ref());
         let (inner, typed) = (archive_path(&inside), with_slashes(typed));
         if inside.len() <= typed.len() || is_native && typed.starts_with('/') {
             self.moved.insert(moved(typed.trim_end_matches('/'), &inner));
         }
         inner
+    }
+
+    fn place_around(&mut self, typed: &str) -> String {
+        let way = |to: &str| {
+            let to = resolved(&[], to);
+            let shared = self.here.iter().zip(&to).take_while(|(one, other)| one == other).count();
+            let up = std::iter::repeat_n("..", self.here.len() - shared);
+            ["."]
+                .into_iter()
+                .chain(up)
+                .chain(to[shared..].iter().map(String::as_str))
+                .collect::<Vec<_>>()
+                .join("/")
+        };
+        let new =
+            match typed.trim_end_matches('/').rsplit_once('/').filter(|_| typed.starts_with('/')) {
+                Some(("", _)) => Some((typed.to_owned(), way(typed))),
+                // `/data` is also the beginning of `/database`.
+                Some((folder, _)) if folder.rfind('/') == Some(0) => {
+                    Some((format!("{folder}/"), way(folder) + "/"))
+                }
+                Some((folder, _)) => Some((folder.to_owned(), way(folder))),
+                None => None,
+            };
+        self.moved.extend(new);
+        resolved(&self.here, typed).join("/")
     }
 
     /// Adds a file, or all in a folder, which the program knows as `inner`.
@@ -155,6 +197,22 @@ impl Listing {
         }
         self.entries.entry(inner.to_owned()).or_insert(listed);
         if self.entries.len() > bounds::DATA_FILES { Err(too_many()) } else { Ok(()) }
+    }
+
+    /// Adds the folder that contains the program's path `inner`, unless it has entries, or is below one.
+    pub fn add_folder_of(&mut self, inner: &str) {
+        let Some((folder, _)) = inner.rsplit_once('/') else { return };
+        self.entries.retain(|name, it| {
+            !matches!(it.kind, Kind::Folder) || !Path::new(folder).starts_with(name)
+        });
+        if !self
+            .names()
+            .any(|name| Path::new(name).starts_with(folder) || Path::new(folder).starts_with(name))
+        {
+            let listed =
+                Listed { path: folder.into(), id: None, modified: UNIX_EPOCH, kind: Kind::Folder };
+            self.entries.insert(folder.to_owned(), listed);
+        }
     }
 
     /// True if there are no entries.
@@ -255,6 +313,15 @@ impl Listing {
         to.write_all(&end).and_then(|()| to.flush()).map_err(not_stored)?;
         Ok((tree, large))
     }
+}
+
+/// Returns the parts of the absolute path to which `path` leads from the folder `from`, if no part is a link.
+fn resolved(from: &[String], path: &str) -> Vec<String> {
+    let mut parts = if path.starts_with('/') { Vec::new() } else { from.to_vec() };
+    for part in path.split('/').filter(|part| !["", "."].contains(part)) {
+        if part == ".." { _ = parts.pop() } else { parts.push(part.to_owned()) }
+    }
+    parts
 }
 
 /// Returns the beginning of a typed path that no chunk can have, and its replacement. It is the folder,

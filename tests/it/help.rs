@@ -91,7 +91,7 @@ fn only_commands_that_use_the_network_show_its_options() {
     online.retain(|verb| help(&world, verb, "--help", 100).contains("--listen <ADDR>"));
     assert_eq!(
         online.join(" "),
-        "run attach cancel jobs serve join service install peers pair bench doctor"
+        "run exec attach cancel jobs serve join service install peers pair bench doctor"
     );
     assert!(help(&world, "swarm show", "-h", 100).contains("--swarm <NAME>"));
 }

@@ -51,7 +51,7 @@ A pipeline pauses while this machine is off. `essaim top` shows its steps.
 Exit status: That of the command; 125 if essaim cannot run it or save its outputs,
 and 2 if the command line is wrong.";
 
-/// Run one command on the best machine, as a step of make or of a script.
+/// Run one command on the best machine, as a step of a pipeline.
 ///
 /// The command finds only the files of --in, in a folder of its own. It prints and ends as it would
 /// here, and Ctrl-C ends it. Its outputs appear whole or not at all, and are newer than its inputs.
@@ -71,7 +71,7 @@ and 2 if the command line is wrong.";
     mut_arg("sandbox", |sandbox| sandbox.hide(true))
 )]
 pub struct Exec {
-    /// Give the command these files and folders, under the same paths
+    /// Give the command these files and folders, under the same relative paths
     #[arg(long = "in", value_name = "PATH", num_args = 0..)]
     pub inputs: Vec<String>,
     /// Save these files and folders if the command succeeds; a missing one is an error

@@ -10,7 +10,7 @@ use super::global::NETWORK;
 
 /// All commands, grouped by their purpose.
 const GROUPS: [(&str, &[&str]); 6] = [
-    ("run jobs", &["run", "attach", "results", "cancel"]),
+    ("run jobs", &["run", "exec", "attach", "results", "cancel"]),
     ("watch jobs", &["jobs", "top", "explain", "logs", "serve", "open"]),
     ("lend this machine", &["join", "status", "pause", "resume", "stop", "service"]),
     ("connect machines", &["peers", "pair", "invite", "swarm", "bench"]),
@@ -18,8 +18,11 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("maintain essaim", &["doctor", "config", "clean", "shell"]),
 ];
 /// Commands that connect to other machines.
-const ONLINE: [&str; 10] =
-    ["run", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench", "doctor"];
+const ONLINE: [&str; 11] = [
+    "run", "exec", "attach", "cancel", "jobs", "serve", "join", "peers", "pair", "bench", "doctor",
+];
+/// Options that `essaim exec -h` leaves out.
+const LONG_EXEC: [&str; 6] = ["max-output", "no-software", "needs", "strict", "trust", "copies"];
 /// Options in `essaim run -h`. All of them would fill four screens.
 const SHORT_RUN: [&str; 14] = [
     "per-file", "block", "data", "timeout", "memory", "out", "results", "detach", "native", "cpus",
@@ -81,6 +84,7 @@ fn shorten(command: Command) -> Command {
     let short = |arg: Arg| {
         let is_left_out = match (verb.as_str(), arg.get_long()) {
             ("essaim", _) => is_of_network(&arg),
+            ("exec", Some(name)) => is_of_network(&arg) || LONG_EXEC.contains(&name),
             ("run", Some(name)) => !SHORT_RUN.contains(&name),
             _ => false,
         };

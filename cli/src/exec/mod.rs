@@ -64,7 +64,7 @@ async fn run(console: Console, options: &NodeOptions, args: &args::Exec) -> Resu
             ended = step.run(&service, &mut stdin) => ended,
             never = node.relay() => match never {},
         };
-        node.finish(ended.is_err());
+        node.finish();
         if let Some(output) = ended? {
             // A signal would leave unfinished files beside the outputs.
             let _deferred = Interrupts::listen();

@@ -1,11 +1,12 @@
 //! Node for steps: a running one that fits, or else one that the first step starts, and that ends by itself.
 //!
 //! Such a node has a label, which is a hash of its options. It holds the lock of a file with that name, and writes its
-//! messages to a second one. The step that has started it passes them on.
+//! messages to a second one. The step that has started it passes them on, and so does each step at its end. A third
+//! file says how far they have come.
 
 use std::convert::Infallible;
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -43,8 +44,6 @@ pub struct StepNode<'a> {
     machine: Machine,
     hosts: Vec<Login>,
     label: String,
-    /// File with the messages of the node, from the first on that this process has not passed on.
-    messages: Option<File>,
     /// The node's process and its lock, if this process has started it.
     started: Option<(Child, File)>,
 }
@@ -71,7 +70,7 @@ impl<'a> StepNode<'a> {
             scratch,
         );
         let label = format!("{LABEL}{}", BlobId::of(&encode(&all)).short());
-        Ok(StepNode { args, options, machine, hosts, label, messages: None, started: None })
+        Ok(StepNode { args, options, machine, hosts, label, started: None })
     }
 
     /// Returns a swarm of the kind that the node is in.
@@ -103,11 +102,6 @@ impl<'a> StepNode<'a> {
                     || self.hosts.is_empty()
                         && wanted.fits(service.about(), self.machine, memory_bytes)
                 {
-                    if is_for_steps && self.messages.is_none() {
-                        self.messages = File::open(self.path("log")?)
-                            .ok()
-                            .filter(|mut it| it.seek(SeekFrom::End(0)).is_ok());
-                    }
                     return Ok(service.with_cores(self.machine.cpus));
                 }
             }
@@ -144,6 +138,7 @@ impl<'a> StepNode<'a> {
         let (messages, is_native) = (open(&log)?, self.options.native.is_some());
         let spawn = || {
             messages.set_len(0)?;
+            private_files::write(&log.with_extension("read"), &[])?;
             let mut node = Command::new(this_executable()?);
             node.args(&self.args.typed[1..]).arg(format!("--node={is_native}"));
             // The lock lasts while either process has the file.
@@ -154,7 +149,7 @@ impl<'a> StepNode<'a> {
         let node = spawn().map_err(|error| {
             Fail::new(format!("cannot start a node: {error}"), "check `ulimit -u`")
         })?;
-        (self.started, self.messages) = (Some((node, lock)), File::open(log).ok());
+        self.started = Some((node, lock));
         Ok(())
     }
 
@@ -167,19 +162,29 @@ impl<'a> StepNode<'a> {
         std::future::pending().await
     }
 
-    /// Passes the last messages on if this process has started the node, or if the step `has_failed` without its command.
-    pub fn finish(&mut self, has_failed: bool) {
-        if self.started.take().is_some() || has_failed {
-            self.pass_on();
-        }
+    /// Passes the last messages on.
+    pub fn finish(&mut self) {
+        self.started = None;
+        self.pass_on();
     }
 
-    fn pass_on(&mut self) {
-        let mut new = Vec::new();
-        if self
-            .messages
-            .as_mut()
-            .is_some_and(|it| it.take(MESSAGES).read_to_end(&mut new).is_ok_and(|len| len > 0))
+    /// Prints the messages of the node that no step has printed.
+    fn pass_on(&self) {
+        let take = |log: PathBuf| -> io::Result<Vec<u8>> {
+            let mut mark =
+                File::options().read(true).write(true).open(log.with_extension("read"))?;
+            try_lock(&mark)?;
+            let (mut messages, mut at, mut new) = (File::open(log)?, [0; 8], Vec::new());
+            let at = mark.read_exact(&mut at).map_or(0, |()| u64::from_le_bytes(at));
+            messages.seek(SeekFrom::Start(at))?;
+            if messages.take(MESSAGES).read_to_end(&mut new)? > 0 {
+                mark.rewind()
+                    .and_then(|()| mark.write_all(&(at + new.len() as u64).to_le_bytes()))?;
+            }
+            Ok(new)
+        };
+        if let Some(new) =
+            self.path("log").ok().and_then(|log| take(log).ok()).filter(|new| !new.is_empty())
         {
             print_message(String::from_utf8_lossy(&new).trim_end());
         }

@@ -56,7 +56,9 @@ class Executor(RemoteExecutor):
         settings = self.executor_settings or ExecutorSettings()
         command = shutil.which("essaim", path=sysconfig.get_path("scripts")) or shutil.which("essaim")
         if not command:
-            raise WorkflowError("essaim: the command `essaim` is not in your PATH\n  hint: install it with `pip install essaim`")
+            raise WorkflowError(
+                "essaim: the command `essaim` is not in your PATH\n  hint: install it with `pip install essaim`"
+            )
         hosts = [f"--sshlogin={settings.ssh}"] if settings.ssh else []
         self._command = [command, "exec", *hosts, *shlex.split(settings.options or "")]
         # A Snakefile can set variables for its commands. Lists of this machine's folders would be wrong elsewhere.

@@ -49,6 +49,7 @@ def _main() -> None:
     os.makedirs(order["start"], exist_ok=True)
     os.chdir(order["start"])
     sys.dont_write_bytecode = True
+    os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
     if order["interpreter"] and os.path.exists(python := os.path.join(os.environ["CONDA_PREFIX"], "bin", "python")):
         # Snakemake runs a script with this one, as it does in an environment that it has activated itself.
         sys.executable = python

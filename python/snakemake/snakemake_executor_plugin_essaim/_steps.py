@@ -1,12 +1,13 @@
 """Translation of a job to the words of `essaim exec`.
 
 A shell rule runs as its command. For all else, Snakemake starts again on the worker, from the environment that essaim
-sends there. A step runs in the folder that contains all its relative paths, and then changes to the workflow's folder.
+sends there. Such a step runs in the folder that contains all its paths, and then changes to the workflow's folder.
 """
 
 from __future__ import annotations
 
 import functools
+import glob
 import itertools
 import json
 import os
@@ -55,7 +56,7 @@ class Step:
     """Arguments of `essaim exec`, the folder in which that runs, and its standard input."""
 
     words: list[str]
-    folder: str
+    folder: str | None
     stdin: bytes = b""
 
 
@@ -103,11 +104,14 @@ class Steps:
         members = _members(job)
         environments = {os.path.abspath(it.address) for one in members if (it := self._conda(one))}
         if len(environments) > 1:
-            raise WorkflowError(f"essaim cannot run the group {job.name}, which has several conda environments\n  hint: split it")
+            raise WorkflowError(
+                f"essaim cannot run the group {job.name}, which has several conda environments\n  hint: split it"
+            )
         made = [file for one in members for file in one.output]
-        is_optional = lambda file: any(is_flagged(file, it) for it in [*_OPTIONAL, *["temp"][: job.is_group()]])  # noqa: E731
-        logs = [*filter(is_optional, made), *(file for one in members for file in [*one.log, one.benchmark] if file)]
-        outputs = [file for file in made if not is_optional(file)]
+        flags = [*_OPTIONAL, "temp"] if job.is_group() else _OPTIONAL
+        optional = [file for file in made if any(is_flagged(file, it) for it in flags)]
+        logs = [*optional, *(file for one in members for file in [*one.log, one.benchmark] if file)]
+        outputs = [file for file in made if file not in optional]
         inputs = [file for one in members for file in one.input if file not in made]
         inputs += [file for file in made if is_flagged(file, "update") and os.path.exists(file)]
         words = [f"--step={_name(job)}", *_resources(job), *(f"--with={it}" for it in environments)]
@@ -116,12 +120,8 @@ class Steps:
             program = os.path.basename(job.resources.get("shell_exec") or shell.get_executable() or "sh")
             script = " ".join([shell._get_process_prefix(program), command, shell._process_suffix]).strip()
             inputs += self._mentioned(command, [*inputs, *made, *logs])
-            root = _root(file for file in [*inputs, *outputs, *logs] if not os.path.isabs(file))
-            place = lambda file: file if os.path.isabs(file) else os.path.relpath(file, root)  # noqa: E731
+            root = None
             start = f"export {' '.join(f'{name}={job.threads}' for name in _THREADS)}; {_ACTIVATE if environments else ''}"
-            if root != os.getcwd():
-                words.append(f"--env=ESSAIM_WORKDIR={place('.')}")
-                start += 'mkdir -p "$ESSAIM_WORKDIR" && cd "$ESSAIM_WORKDIR" || exit; '
             is_long = len(script) > _ARGUMENT
             command_words = [program, "-c", start + ('eval "$(cat)"' if is_long else script)]
             stdin = os.fsencode(script) if is_long else b""
@@ -130,14 +130,16 @@ class Steps:
             inputs = [file for file in inputs if not is_flagged(file, "sourcecache_entry")]
             inputs += [*filter(os.path.exists, sources), *self._checkpoints(members)]
             root = _root([*inputs, *outputs, *logs, self._workflow.workdir_init])
-            place = lambda file: os.path.relpath(file, root)  # noqa: E731
+            place = functools.partial(os.path.relpath, start=root)
             order = self._order(members, arguments(), place) | {"names": [place(name) for name in names]}
             order["interpreter"] = bool(environments) and not job.is_group() and job.is_script
             words += [f"--with={sys.prefix}", f"--env=ESSAIM_SNAKEMAKE={{environment}}{sys.executable}"]
             start = f'{_ACTIVATE if environments else ""}exec "$ESSAIM_SNAKEMAKE" -m {__package__}._job'
             command_words, stdin = ["bash", "-c", start], json.dumps(order).encode()
         for option, files in [("in", inputs), ("out", outputs), ("log", logs)]:
-            words += [f"--{option}={path}" for path in dict.fromkeys(place(str(file)) for file in files)]
+            words += [
+                f"--{option}={path}" for path in dict.fromkeys(os.path.relpath(it, root) if root else str(it) for it in files)
+            ]
         return Step([*words, "--", *command_words], root, stdin)
 
     def _order(self, members: list[Any], arguments: list[str], place: Callable[[str], str]) -> dict[str, Any]:
@@ -161,19 +163,24 @@ class Steps:
         }
 
     def _mentioned(self, command: str, declared: list[str]) -> list[str]:
-        """Returns the files of the workflow that a command names without declaring them, such as its scripts.
+        """Returns the files of the workflow that a command names without declaring them, also by a folder or a pattern.
 
-        A script may need others. So a command that names such a file, or a folder with some, gets all small ones.
+        A script may need others. So a command that names any such file gets all small ones, too.
         """
-        folders = [os.getcwd(), self._workflow.basedir, self._workflow.sourcecache.runtime_cache_path]
-        paths = {word: os.path.abspath(word) for word in re.split(r"""[\s'"=<>|;&(),`]+""", command) if word}
+        folders = [os.getcwd(), str(self._workflow.basedir), str(self._workflow.sourcecache.runtime_cache_path)]
+        words = set(re.split(r"""[\s'"=<>|;&(),`]+""", command)) - {""}
+        # A lone star is more likely a product, or for a folder that the command has entered.
+        patterns = [word for word in words if re.search(r"[*?[]", word) and re.search(r"\w", word) and word[:2] != "/*"]
+        paths = {word: os.path.abspath(word) for word in words.union(*map(glob.glob, patterns))}
         known, starts = set(map(os.path.abspath, declared)), tuple(os.path.join(folder, "") for folder in folders)
-        words = [word for word, path in paths.items() if (path + os.sep).startswith(starts) and path not in known]
-        files, small = list(filter(os.path.isfile, words)), self._sources[0]
-        named = tuple(paths[word] + os.sep for word in words if os.path.isdir(word))
-        if not files and not any(file.startswith(named) for file in small):
-            return []
-        return [*files, *(os.path.relpath(file) for file in small if file not in known and os.path.exists(file))]
+        named = [word for word, path in paths.items() if (path + os.sep).startswith(starts) and path not in known]
+        files, (small, large) = list(filter(os.path.isfile, named)), self._sources
+        inner = {paths[word] + os.sep: word for word in named if os.path.isdir(word)}
+        for folder, word in inner.items():
+            below = [*small, *([] if folder in starts else large)]
+            files += [os.path.join(word, it[len(folder) :]) for it in below if it.startswith(folder) and it not in known]
+        others = [os.path.relpath(file) for file in small if file not in known] if files else []
+        return list(filter(os.path.exists, [*files, *others]))
 
     def _checkpoints(self, members: list[Any]) -> Iterator[str]:
         """Returns the outputs of the checkpoints that the input functions of jobs may look at."""
@@ -241,7 +248,9 @@ def _resources(job: Any) -> list[str]:
     # Without a demand of the rule, the memory finds its size. Snakemake's default is only a guess.
     defaults = job.dag.workflow.resource_settings._parsed_default_resources
     rules = [one.rule for one in _members(job)]
-    demands = [any(it is not defaults.get(name) for name, it in rule.resources.items() if name.startswith("mem")) for rule in rules]
+    demands = [
+        any(it is not defaults.get(name) for name, it in rule.resources.items() if name.startswith("mem")) for rule in rules
+    ]
     if all(demands) and isinstance(megabytes := resources.get("mem_mb"), int | float) and megabytes > 0:
         # Steps with equal resources share a job, so there are only four sizes between two powers of two.
         unit = 1 << max(int(megabytes).bit_length() - 3, 5)

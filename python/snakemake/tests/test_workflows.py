@@ -35,11 +35,11 @@ def test_shell_rules_get_their_files_and_resources_and_no_snakemake(workflow):
             log: "logs/sort"
             threads: 2
             resources: mem_mb=100
-            shell: "mkdir {output}; sort -- {input:q} >{output}/1; echo $OMP_NUM_THREADS ${{ESSAIM_SNAKEMAKE-plain}} s* >{log}"
+            shell: "mkdir {output}; sort -- {input:q} >{output}/1; echo $OMP_NUM_THREADS ${{ESSAIM_SNAKEMAKE-plain}} * >{log}"
     """
     command = workflow(text)
     run(command)
-    assert (read("counts/all"), read("logs/sort")) == ("2\n", "2 plain sorted\n")
+    assert (read("counts/all"), read("logs/sort")) == ("2\n", "2 plain -it's a.txt logs sorted\n")
     assert not os.path.exists("sorted")
     assert "Nothing to be done" in run(command)
 
@@ -72,7 +72,9 @@ def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_tra
 
 
 def test_a_command_is_the_one_that_snakemake_would_run(workflow):
-    Path("module.smk").write_text('name = "inner"\nrule one:\n    output: "out"\n    shell: "sh tools/say {name} {config} >{output}"')
+    Path("module.smk").write_text(
+        'name = "inner"\nrule one:\n    output: "out"\n    shell: "sh tools/say {name} {config} >{output}"'
+    )
     os.mkdir("tools")
     Path("tools/say").write_text('. tools/words; echo "$@" $WORD $SET')
     Path("tools/words").write_text("WORD=sourced")
@@ -86,6 +88,22 @@ def test_a_command_is_the_one_that_snakemake_would_run(workflow):
     """
     run(workflow(text, "--", "out"))
     assert read("out") == "inner its-own sourced set\n"
+
+
+def test_a_command_gets_the_folders_and_patterns_that_it_names(workflow):
+    os.mkdir("db")
+    for name, size in {"db/small": 1, "db/big": 2 << 20, "ref": 1, "ref.index": 2 << 20}.items():
+        Path(name).write_bytes(bytes(size))
+    Path("main.sh").write_text('. "$(dirname "$0")/words.sh"; echo $WORD')
+    Path("words.sh").write_text("WORD=sourced")
+    text = """
+        rule:
+            input: "ref"
+            output: "out"
+            shell: "echo $(ls db) {input}* $(sh {workflow.basedir}/main.sh) >{output}"
+    """
+    run(workflow(text))
+    assert read("out") == "big small ref ref.index sourced\n"
 
 
 def test_a_failed_job_leaves_its_log_and_no_output_and_is_tried_again(workflow):

@@ -44,6 +44,31 @@ pub struct ExecFiles {
     pub logs: Vec<String>,
 }
 
+impl ExecFiles {
+    /// Lists the inputs. If a path of a native step leaves the working folder, all keep their places around that.
+    fn listing(&self, is_native: bool) -> Result<Listing, Error> {
+        let leaves =
+            |path: &String| path.starts_with('/') || path.split('/').any(|part| part == "..");
+        let is_spread = is_native
+            && [&self.inputs, &self.outputs, &self.logs].into_iter().flatten().any(leaves);
+        let here =
+            std::env::current_dir().ok().and_then(|it| it.into_os_string().into_string().ok());
+        let here = here.filter(|it| is_spread && it.len() > 1 && it.starts_with('/'));
+        let mut listing = here.as_deref().map_or_else(Listing::default, Listing::around);
+        for typed in &self.inputs {
+            if let Err(error) = std::fs::metadata(typed) {
+                return Err(Error::new(
+                    format!("cannot read {}: {error}", printable_line(typed)),
+                    "check the paths of --in",
+                ));
+            }
+            let inner = listing.place(typed, is_native);
+            listing.add(Path::new(typed), &inner)?;
+        }
+        Ok(listing)
+    }
+}
+
 /// Step that has been checked.
 #[derive(Debug)]
 pub struct Exec {
@@ -106,7 +131,7 @@ impl Exec {
             Some(native) => CheckedProgram::native(&reporter, options.program.clone(), native)?,
             None => CheckedProgram::read(&reporter, options.program.clone(), options)?,
         };
-        let mut listing = Listing::of(&files.inputs, options.is_native)?;
+        let mut listing = files.listing(options.is_native)?;
         let all = files
             .outputs
             .iter()
@@ -120,6 +145,10 @@ impl Exec {
                     &format!("`{}` cannot be an output", printable_line(typed)),
                     "name a file, or a folder below this one",
                 );
+            }
+            // A native program gets such folders from its worker.
+            if !options.is_native {
+                listing.add_folder_of(&inner);
             }
             targets.push(Target::new(typed, inner, is_log)?);
         }
@@ -185,9 +214,18 @@ impl Exec {
                 .map(|it| it.inner.clone())
                 .collect()
         };
-        let step =
-            Step { argv: self.choices.args.clone(), outputs: paths(false), logs: paths(true) };
-        let gone = || self.error(Error::new("your node has ended", "run the command again"));
+        let step = Step {
+            argv: self.choices.args.clone(),
+            outputs: paths(false),
+            logs: paths(true),
+            folder: self.listing.folder(),
+        };
+        let gone = || {
+            self.error(Error::new(
+                "your node has ended",
+                "unless it has said why, run the command again",
+            ))
+        };
         let Some(mut running) =
             service.step(work, StepOrder { name: self.name.clone(), step }).await?
         else {
@@ -243,7 +281,7 @@ impl Exec {
                     .exit_status()
                     .filter(|_| note.kind == FailureKind::Exit)
                     .ok_or_else(|| error.clone())?;
-                if !is_shown {
+                if !is_shown || self.description.native.is_some() {
                     self.reporter
                         .warn(&Diagnostic::new(error.parts().0, error.parts().1), "failed");
                 }
@@ -254,6 +292,9 @@ impl Exec {
 
     fn failure(&self, machine: Option<String>, note: &FailureNote) -> Error {
         let Diagnostic { message, hint } = note.diagnostic();
+        let hint = hint
+            .replace(", or make the chunks smaller (--block)", "")
+            .replace(", or make the chunks smaller", "");
         let place = machine.map(|machine| format!("on {machine}, ")).unwrap_or_default();
         self.error(Error::new(format!("{place}{message}"), hint))
     }

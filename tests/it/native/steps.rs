@@ -188,6 +188,30 @@ fn outputs_appear_together_after_a_success_and_are_newer_than_the_inputs() {
 }
 
 #[test]
+fn paths_that_leave_the_working_folder_lead_to_the_same_files_as_here() {
+    let pipeline = Pipeline::new(1);
+    let (side, own) = (pipeline.world.dir.path().join("side"), pipeline.path("own"));
+    fs::create_dir(&side).unwrap();
+    [side.join("a"), own.clone()].iter().for_each(|path| fs::write(path, "x").unwrap());
+    let script = "p=-I../side; cat ${p#-I}/a; echo ../side/* ${PWD##*/} >../side/out";
+    assert_eq!(
+        pipeline.run(&["--in", "../side/a", "--out", "../side/out"], script).well().stdout,
+        b"x"
+    );
+    assert_eq!(fs::read_to_string(side.join("out")).unwrap(), "../side/a work\n");
+    let (side, own) = (side.display(), own.to_str().unwrap());
+    let script = format!(
+        "test -e own && echo -I{side} {own} {}s",
+        pipeline.world.dir.path().join("work").display()
+    );
+    let ran = pipeline.run(&["--in", &format!("{side}/a"), own], &script).well();
+    assert_eq!(
+        String::from_utf8_lossy(&ran.stdout),
+        format!("-I./../side ./own {}s\n", pipeline.world.dir.path().join("work").display())
+    );
+}
+
+#[test]
 fn a_wrong_step_is_refused_with_a_hint() {
     let pipeline = Pipeline::new(1);
     for (words, status, said) in [
@@ -195,7 +219,7 @@ fn a_wrong_step_is_refused_with_a_hint() {
         (&["--in", "x", "--", "true"], 125, "x"),
         (&["--out", ".", "--", "true"], 2, "cannot be an output"),
         (&["--out", "/dev/null", "--", "true"], 2, "cannot be an output"),
-        (&["--out", "../x", "x", "--", "true"], 2, "both"),
+        (&["--out", "../x", "x", "--", guest("echo").to_str().unwrap()], 2, "both"),
         (&["--", "no-such-command"], 125, "no machine runs the step"),
         (&["--needs", "moon", "--", "true"], 125, "no machine runs the step"),
         (&["--timeout", "1s", "--", "sleep", "600"], 125, "1 s"),
@@ -261,7 +285,10 @@ fn many_steps_share_one_node_and_all_machines() {
     let runs = timeline["runs"].as_array().unwrap();
     assert_eq!(timeline["ended"], 40);
     let machines: BTreeSet<_> = runs.iter().map(|run| run["machine"].as_str().unwrap()).collect();
-    assert_eq!((runs.iter().filter(|run| run["has_failed"] == false).count(), machines.len()), (40, 2));
+    assert_eq!(
+        (runs.iter().filter(|run| run["has_failed"] == false).count(), machines.len()),
+        (40, 2)
+    );
     assert_eq!(pipeline.world.jobs(&pipeline.home()), [Value::Null; 0]);
 }
 
@@ -411,5 +438,19 @@ fn webassembly_is_a_step_in_a_private_swarm_and_in_a_public_one() {
         };
         assert_eq!(step("args", b"in").well().stdout, b"args\n{}\nin");
         assert_eq!(step("exit3", b"").status, 3);
+        fs::write(pipeline.path("in"), "text").unwrap();
+        let copy = guest("copy");
+        let words = [
+            "--in",
+            "in",
+            "--out",
+            "new/folder/out",
+            "--",
+            copy.to_str().unwrap(),
+            "in",
+            "new/folder/out",
+        ];
+        run(&mut pipeline.exec(&words), b"").well();
+        assert_eq!(pipeline.read("new/folder/out"), "text");
     }
 }

@@ -46,9 +46,8 @@ const BEFORE_REPEAT: Duration = Duration::from_secs(2);
 /// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
 const NOT_STARTED: i32 = 126;
 const TERMINATED: i32 = 143;
-const FILE_TOO_LONG: i32 = 153;
 /// Exit statuses for SIGKILL, SIGTERM and SIGXFSZ. With these, a step counts as failed, and may run elsewhere.
-const BY_THE_SYSTEM: [i32; 3] = [137, TERMINATED, FILE_TOO_LONG];
+const BY_THE_SYSTEM: [i32; 3] = [137, TERMINATED, watch::TOO_LONG];
 
 /// State of a sandbox process.
 struct Runner {
@@ -244,13 +243,18 @@ impl Runner {
             // Copies can take longer than a process may be silent.
             say(Report::Started { ticket });
         }
-        self.fill(&job, &given)?;
+        let start = chunk.step.as_ref().map_or("", |step| &step.folder);
+        self.fill(&job, &given, start)?;
         self.logs.1.clone_from(&job.extras.logs);
         let began = watch::cpu();
         let serves = self.commands.native.origin == Origin::Environment;
         let command = self.commands.of(&job, &chunk.share);
         let mut command = command.ok_or_else(|| self.not_started(&ErrorKind::NotFound.into()))?;
-        command.current_dir(&self.scratch.folder);
+        command.current_dir(if start.is_empty() {
+            self.scratch.folder.clone()
+        } else {
+            self.scratch.folder.join(start)
+        });
         let described = format!("{command:?}");
         let mut program = match self.server.take() {
             Some((server, same)) if same == described => {
@@ -324,11 +328,16 @@ impl Runner {
         self.output(&job, ticket, (streams, None), &unfinished)
     }
 
-    /// Prepares the working folder for a chunk.
-    fn fill(&mut self, job: &ProgramSpec, given: &[Given]) -> Result<(), Failure> {
+    /// Prepares the working folder for a chunk that begins in its folder `start`.
+    fn fill(&mut self, job: &ProgramSpec, given: &[Given], start: &str) -> Result<(), Failure> {
         let folder = |path: &String| archive_path(path.rsplit_once('/').unwrap_or_default().0);
-        let folders: Vec<String> =
-            job.out_files.iter().map(folder).filter(|it| !it.is_empty()).collect();
+        let folders: Vec<String> = job
+            .out_files
+            .iter()
+            .map(folder)
+            .chain([start.to_owned()])
+            .filter(|it| !it.is_empty())
+            .collect();
         let folders: Vec<&str> = folders.iter().map(String::as_str).collect();
         let mut paths = folders.iter().copied().chain(given.iter().map(|it| it.path.as_str()));
         if let Some(path) = paths.find(|path| manifest::check_names([*path].into_iter()).is_err()) {
@@ -364,7 +373,7 @@ impl Runner {
             advice::of_failure(&stderr, &self.commands.host.allowance, self.commands.host.support),
         );
         let message = match (code, &hint) {
-            _ if shell_status(status) == Some(FILE_TOO_LONG) => {
+            _ if shell_status(status) == Some(watch::TOO_LONG) => {
                 return watch::no_room(self.commands.host.disk_bytes, stderr);
             }
             (Some(code), None) => return Failure::Exit { code, unread: false, stderr },

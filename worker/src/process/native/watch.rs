@@ -30,7 +30,7 @@ const GRACE: Duration = Duration::from_secs(1);
 const KILLED: &str = "the program has left processes in the background; they were killed, and their \
                       output may be missing; `wait` at the end of a script waits for them";
 /// Exit status by which a shell reports a program whose file has become too long (SIGXFSZ).
-const TOO_LONG: i32 = 153;
+pub(super) const TOO_LONG: i32 = 153;
 /// Maximum number of bytes that are passed at once. It is the usual capacity of a pipe.
 const PIECE: usize = 64 << 10;
 /// Length of the number before each input and output of a program that serves many chunks.
