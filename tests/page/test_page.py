@@ -1,11 +1,12 @@
 """The page in a real browser, with real nodes. `Screen.audit` checks each view with axe, and for overflow."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
 
-from nodes import FUSSY, GUESTS, until
+from nodes import ESSAIM, FUSSY, GUESTS, until
 
 # Markup that leaves an element in the page if the page interprets it. It has no slash, so it can be the name of a file.
 MARKUP = "<img id=planted src=x onerror=alert(1)><script id=planted>alert(2)"
@@ -91,6 +92,24 @@ def test_a_volunteer_sees_what_the_machine_has_done(world, screen):
     expect(screen.card("CPU time per day")).to_contain_text("3 chunks")
     expect(screen.card("Work by program")).to_contain_text(MARKUP[:30])
     expect(screen.card("Workers")).to_contain_text("MiB")
+    expect(screen.page.locator("#planted")).to_have_count(0)
+    screen.audit()
+
+
+def test_the_steps_of_a_pipeline_are_on_a_timeline(world, screen):
+    key = world.folder / "key"
+    key.touch(0o600)
+    key.write_bytes(subprocess.check_output([ESSAIM, "swarm", "new", "lab"], env=world.environment))
+    world.swarm = str(key)
+    server = world.serve("--cpus", "1")
+    screen.open(server, "steps")
+    screen.audit()
+    for name, guest in [(MARKUP, "echo"), ("second", "exit3")]:
+        step = [ESSAIM, "exec", "-n", "--cpus=1", *world.where(server.home), f"--step={name}", "--", GUESTS / f"{guest}.wat"]
+        assert subprocess.run(step, env=world.environment).returncode == (3 if guest == "exit3" else 0)
+    expect(screen.page.locator(".gantt .step")).to_have_count(2)
+    expect(screen.page.locator(".gantt .step.failed")).to_have_attribute("title", "second")
+    expect(screen.page.get_by_role("table")).to_contain_text(MARKUP[:30])
     expect(screen.page.locator("#planted")).to_have_count(0)
     screen.audit()
 
