@@ -37,6 +37,8 @@ pub struct Step {
     pub logs: Vec<String>,
     /// Path of the folder in which a native program starts. Like the others, it begins at the root of the step's tree.
     pub folder: String,
+    /// True if the other files that a native program writes in this folder are returned after a success, too.
+    pub returns_rest: bool,
 }
 
 impl Step {

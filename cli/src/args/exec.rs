@@ -76,7 +76,8 @@ pub struct Exec {
     pub inputs: Vec<String>,
     /// Save these files and folders if the command succeeds; a missing one is an error
     ///
-    /// A folder that exists here keeps the files that the command has not written.
+    /// A folder that exists here keeps the files that the command has not written. `.` also
+    /// saves the other files that it writes in the working folder, but replaces none.
     #[arg(long = "out", value_name = "PATH", num_args = 0..)]
     pub outputs: Vec<String>,
     /// Save these files with any exit status, if the command has written them

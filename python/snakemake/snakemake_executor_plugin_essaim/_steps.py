@@ -120,6 +120,7 @@ class Steps:
             program = os.path.basename(job.resources.get("shell_exec") or shell.get_executable() or "sh")
             script = " ".join([shell._get_process_prefix(program), command, shell._process_suffix]).strip()
             inputs += self._mentioned(command, [*inputs, *made, *logs])
+            outputs += [] if job.is_shadow else ["."]
             root = None
             start = f"export {' '.join(f'{name}={job.threads}' for name in _THREADS)}; {_ACTIVATE if environments else ''}"
             is_long = len(script) > _ARGUMENT

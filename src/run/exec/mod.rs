@@ -80,6 +80,8 @@ pub struct Exec {
     listing: Listing,
     /// Outputs, and then logs.
     targets: Vec<Target>,
+    /// True if the working folder is among the outputs.
+    returns_rest: bool,
     reporter: Reporter,
 }
 
@@ -132,9 +134,12 @@ impl Exec {
             None => CheckedProgram::read(&reporter, options.program.clone(), options)?,
         };
         let mut listing = files.listing(options.is_native)?;
+        let is_rest = |typed: &&String| options.is_native && [".", "./"].contains(&typed.as_str());
+        let returns_rest = files.outputs.iter().any(|it| is_rest(&it));
         let all = files
             .outputs
             .iter()
+            .filter(|it| !is_rest(it))
             .map(|it| (it, false))
             .chain(files.logs.iter().map(|it| (it, true)));
         let mut targets = Vec::new();
@@ -165,7 +170,17 @@ impl Exec {
         let name =
             name.or_else(|| files.outputs.first().cloned()).unwrap_or_else(|| program.name.clone());
         let name = printable_line(&essaim_jobs::bounds::cut(name, essaim_jobs::bounds::NAME_BYTES));
-        Ok(Exec { name, choices, description, program, software, listing, targets, reporter })
+        Ok(Exec {
+            name,
+            choices,
+            description,
+            program,
+            software,
+            listing,
+            targets,
+            returns_rest,
+            reporter,
+        })
     }
 
     /// Writes the files of the step to a draft in a home.
@@ -219,6 +234,7 @@ impl Exec {
             outputs: paths(false),
             logs: paths(true),
             folder: self.listing.folder(),
+            returns_rest: self.returns_rest,
         };
         let gone = || {
             self.error(Error::new(
@@ -319,7 +335,30 @@ impl StepOutput<'_> {
         };
         let (written, tree) = output.written_tree().map_err(|error| plain(unreadable(&error)))?;
         let newest = exec.listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH);
-        let saved = outputs::save(&exec.targets, (&written.files, &tree), status == 0, newest);
+        let (mut targets, folder) = (exec.targets.clone(), exec.listing.folder());
+        let is_named =
+            |path: &&String| exec.targets.iter().any(|it| Path::new(path).starts_with(&it.inner));
+        let rest = written
+            .files
+            .iter()
+            .map(|(path, _)| path)
+            .filter(|it| exec.returns_rest && !is_named(it));
+        for (inner, path) in
+            rest.filter_map(|it| Some((it, Path::new(it).strip_prefix(&folder).ok()?.to_str()?)))
+        {
+            if Path::new(path).symlink_metadata().is_ok() {
+                let message = format!(
+                    "step {} has written `{}`, which is not replaced here",
+                    exec.name,
+                    printable_line(path)
+                );
+                exec.reporter
+                    .warn(&Diagnostic::new(message, "name it among the outputs"), "not-replaced");
+            } else {
+                targets.push(Target::new(path, inner.clone(), false)?);
+            }
+        }
+        let saved = outputs::save(&targets, (&written.files, &tree), status == 0, newest);
         saved.map(|()| status).map_err(|error| exec.error(plain(error)))
     }
 }

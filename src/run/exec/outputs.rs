@@ -18,7 +18,7 @@ use crate::output::{ChunkFiles, OutputError, not_written};
 const STAGE: &str = ".essaim-";
 
 /// Output or log of a step.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Target {
     path: PathBuf,
     /// Path by which the program knows it.

@@ -212,12 +212,28 @@ fn paths_that_leave_the_working_folder_lead_to_the_same_files_as_here() {
 }
 
 #[test]
+fn a_dot_also_saves_the_files_that_were_not_named_and_replaces_none() {
+    let pipeline = Pipeline::new(1);
+    fs::write(pipeline.path("mine"), "stays").unwrap();
+    let script = "mkdir d .cache; for name in out d/index mine .cache/x; do echo new >$name; done";
+    assert_eq!(pipeline.run(&["--out", "out", "."], &format!("{script}; false")).status, 1);
+    assert_eq!(pipeline.names(), ["mine"]);
+    let ran = pipeline.run(&["--out", "out", "."], script).well();
+    assert!(ran.stderr.contains("`mine`, which is not replaced"), "{}", ran.stderr);
+    assert_eq!(
+        ["out", "d/index", "mine"].map(|name| pipeline.read(name)),
+        ["new\n", "new\n", "stays"]
+    );
+    assert_eq!(pipeline.names(), ["d", "mine", "out"]);
+}
+
+#[test]
 fn a_wrong_step_is_refused_with_a_hint() {
     let pipeline = Pipeline::new(1);
     for (words, status, said) in [
         (&["--in", "x"][..], 2, "no command"),
         (&["--in", "x", "--", "true"], 125, "x"),
-        (&["--out", ".", "--", "true"], 2, "cannot be an output"),
+        (&["--out", "..", "--", "true"], 2, "cannot be an output"),
         (&["--out", "/dev/null", "--", "true"], 2, "cannot be an output"),
         (&["--out", "../x", "x", "--", guest("echo").to_str().unwrap()], 2, "both"),
         (&["--", "no-such-command"], 125, "no machine runs the step"),

@@ -17,6 +17,8 @@ use super::scratch::Scratch;
 
 /// Maximum number of written files that a message names.
 const NAMED: usize = 3;
+/// Maximum number of the files that a step returns without having named them.
+const REST: usize = 1_000;
 
 /// Length of each file in bytes, by its path in the archive of the output.
 pub(super) type Files = BTreeMap<String, u64>;
@@ -54,6 +56,22 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
     let entries =
         files.keys().map(file).chain(others.into_iter().map(|(path, it)| (path, None, it)));
     attributes(entries.collect(), job.has_trees).map(|tree| (files, tree))
+}
+
+/// Returns the files that the program has written in a folder, except for links, caches, and those that are still `open`.
+/// Returns none if they are too many.
+pub(super) fn rest(scratch: &Scratch, folder: &str, open: &[PathBuf]) -> Vec<String> {
+    let mut files = Files::new();
+    let _ = add_written(scratch, folder, &mut files, None);
+    let root = scratch.folder.canonicalize().unwrap_or_default();
+    files.retain(|path, _| {
+        let (whole, below) = (root.join(path), &path[folder.len()..]);
+        !below
+            .split('/')
+            .any(|part| part.starts_with('.') || part == "__pycache__" || part.contains('\\'))
+            && whole.canonicalize().is_ok_and(|real| real == whole && !open.contains(&real))
+    });
+    if files.len() > REST { Vec::new() } else { files.into_keys().collect() }
 }
 
 /// Names some of the files that the program has written beside those that are `saved`.

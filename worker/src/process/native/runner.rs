@@ -317,6 +317,9 @@ impl Runner {
             job.to_mut()
                 .out_files
                 .retain(|path| is_wanted(path) && self.scratch.folder.join(path).exists());
+            if step.returns_rest && code == 0 {
+                job.to_mut().out_files.extend(outputs::rest(&self.scratch, start, &unfinished));
+            }
             return self.output(&job, ticket, (streams, Some(code as u8)), &unfinished);
         } else if serves || !status.code().is_some_and(|code| job.ok.contains(code)) {
             return Err(self.failure(status, streams.stderr.text()));
