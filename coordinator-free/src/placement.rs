@@ -27,7 +27,7 @@ const DETOUR: f64 = 16.0;
 const LOOK: Duration = Duration::from_millis(100);
 /// Time for which a step stays where it was queued. Behind a short one, it may have begun without the author knowing.
 const QUEUED: Duration = Duration::from_millis(200);
-/// Maximum number of the runs of a step that may fail or be lost.
+/// Maximum number of the runs of a step that may fail or be lost. Those on a machine that is too small do not count.
 const TRIES: usize = 5;
 /// Load of a machine that is full, with room for errors of rounding.
 const FULL: f64 = 1.0 + 1e-9;
@@ -147,7 +147,10 @@ impl Placer {
     /// Adds a step of a job.
     pub fn add(&mut self, number: u64, job: JobId, inputs: Inputs, since: Duration) {
         let (runs, barred, tries, is_alone) = Default::default();
-        self.steps.insert(number, Step { job, since, sent: since, inputs, runs, barred, tries, is_alone });
+        self.steps.insert(
+            number,
+            Step { job, since, sent: since, inputs, runs, barred, tries, is_alone },
+        );
     }
 
     /// Forgets a step that has ended.
@@ -172,6 +175,10 @@ impl Placer {
             self.loads(seats, |_, stage| matches!(stage, Stage::Fetching | Stage::Running));
         let mut moves = Vec::new();
         for (number, step) in &mut self.steps {
+            // If the other members have gone, one more failure tells the user why the step cannot run.
+            if !step.barred.is_empty() && step.seats(seats).next().is_none() {
+                step.barred.clear();
+            }
             let queued = step.stages(seats).find(|(.., stage)| *stage == Stage::Queued);
             let Some((node, threads, _)) = queued else { continue };
             let load = loads.entry(node).or_default();
@@ -184,7 +191,8 @@ impl Placer {
                 moves.push(Move::Turn(*number));
             }
         }
-        let may_move = |step: &Step| !step.has_seat(seats) || step.waits(seats) && now >= step.sent + QUEUED;
+        let may_move =
+            |step: &Step| !step.has_seat(seats) || step.waits(seats) && now >= step.sent + QUEUED;
         self.fill(seats, (loads, false), now, may_move, &mut moves);
 
         let running = self.loads(seats, |step, stage| stage == Stage::Running && !step.is_alone);
@@ -297,7 +305,12 @@ impl Placer {
         note: &FailureNote,
         seats: &Seats,
     ) -> bool {
-        let may_go_on = self.on_loss(number, node) && Blame::of(note, true) != Blame::Chunk;
+        self.steps.entry(number).and_modify(|step| _ = step.runs.remove(&node));
+        let may_go_on = match Blame::of(note, true) {
+            Blame::Machine => true,
+            Blame::Either => self.on_loss(number, node),
+            Blame::Chunk => false,
+        };
         let is_crowded = self.steps.values().any(|other| other.runs.contains_key(&node));
         let Some(step) = self.steps.get_mut(&number).filter(|_| may_go_on) else { return false };
         if is_crowded
@@ -426,7 +439,31 @@ mod tests {
         let (mut placer, one) = (with(&[&[][..]; 2]), seats(&[(A, 1)]));
         placer.place(&seats(&[(A, 1), (B, 1)]), NOW);
         placer.add(2, JOBS[0], Inputs::default(), NOW);
-        assert_eq!(placer.place(&one, NOW), [Move::Send { step: 0, node: A, lacking: 0, is_queued: true }]);
+        assert_eq!(
+            placer.place(&one, NOW),
+            [Move::Send { step: 0, node: A, lacking: 0, is_queued: true }]
+        );
+    }
+
+    #[test]
+    fn a_step_that_lacks_memory_tries_each_machine() {
+        let members: Vec<_> = (0..9).map(|it| (NodeId([it; 32]), 1)).collect();
+        let (mut placer, seats) = (with(&[&[]]), seats(&members));
+        let note = FailureNote::new(FailureKind::PeerMemory, "", "");
+        for (left, (node, _)) in members.into_iter().enumerate().rev() {
+            assert_eq!(nodes(placer.place(&seats, NOW)), [(0, node)]);
+            assert_eq!(placer.on_failure(0, node, &note, &seats), left > 0);
+        }
+    }
+
+    #[test]
+    fn a_step_does_not_wait_for_ever_if_it_has_failed_at_all_members_that_stay() {
+        let note = FailureNote::new(FailureKind::DiskFull, "", "");
+        let (mut placer, both, one) = (with(&[&[]]), seats(&[(A, 1), (B, 1)]), seats(&[(B, 1)]));
+        assert_eq!(nodes(placer.place(&both, NOW)), [(0, B)]);
+        assert!(placer.on_failure(0, B, &note, &both));
+        assert_eq!(nodes(placer.place(&one, NOW)), [(0, B)]);
+        assert!(!placer.on_failure(0, B, &note, &one));
     }
 
     #[test]

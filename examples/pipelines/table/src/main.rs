@@ -16,7 +16,10 @@ fn main() -> Done {
         [verb, part, prefix, ranges] if verb == "split" => split(part, prefix, ranges.parse()?),
         [verb, range, pieces @ ..] if verb == "merge" => merge(range, pieces),
         [verb, range, groups] if verb == "group" => group(range, groups),
-        _ => Err("usage: table split PART PREFIX RANGES | merge RANGE PIECE... | group RANGE GROUPS".into()),
+        _ => {
+            Err("usage: table split PART PREFIX RANGES | merge RANGE PIECE... | group RANGE GROUPS"
+                .into())
+        }
     }
 }
 
