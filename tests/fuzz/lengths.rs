@@ -10,6 +10,8 @@ use bytes::Bytes;
 use coordinator_free::message::Message;
 use essaim::node::wire::{Announcement, AuthorLocation, Collected, Direct, Ownership};
 use essaim_jobs::manifest::Arg;
+use essaim_jobs::step::Entry;
+use essaim_jobs::tree::TreeRef;
 use essaim_jobs::{
     BlobId, BlobRef, ChunkInput, Leaf, Manifest, Mount, Page, Receipt, Results, Signed, WireError,
     bounds, decode, encode,
@@ -113,7 +115,16 @@ fn of_leaf(leaf: &mut Leaf) -> Option<&mut u64> {
 }
 
 fn of_page(Page(inputs): &mut Page) -> Lengths<'_> {
-    let blobs = inputs.iter_mut().filter_map(|input| match input {
+    of_inputs(inputs)
+}
+
+fn of_step(entry: &mut Entry) -> Lengths<'_> {
+    let Entry { step: _, input, tree: TreeRef { tree, blobs: _, bytes: _ } } = entry;
+    of_inputs([input, tree])
+}
+
+fn of_inputs<'a>(inputs: impl IntoIterator<Item = &'a mut ChunkInput>) -> Lengths<'a> {
+    let blobs = inputs.into_iter().filter_map(|input| match input {
         ChunkInput::Blob(blob) | ChunkInput::File { name: _, blob } => Some(blob),
         ChunkInput::Inline(_) => None,
     });
@@ -158,6 +169,7 @@ fn no_message_can_name_a_blob_that_is_too_long() {
     let file = ChunkInput::File { name: "a.txt".to_owned().try_into().unwrap(), blob };
     assert_eq!(check(&Page(vec![ChunkInput::Blob(blob), inline, file]), of_page), 2);
     assert_eq!(check(&Collected(vec![blob; 2]), of_list), 2);
+    assert_eq!(check(&seeds::step(), of_step), 2);
 }
 
 #[test]

@@ -6,12 +6,16 @@ use coordinator_free::Invitation;
 use coordinator_free::message::{Ban, Close, Contact, Load, Message, Reason, Record, Seal};
 use essaim::control::{JobSummary, LendingRequest, Request, Response};
 use essaim::net::{Advert, decoders};
-use essaim::node::wire::{Announcement, AuthorLocation, Bundle, Collected, Direct, Ownership};
+use essaim::node::wire::{
+    Added, Announcement, AuthorLocation, Bundle, Collected, Direct, Ownership,
+};
 use essaim_guest::codec;
 use essaim_jobs::archive::{Entry, Index};
+use essaim_jobs::logs::{Piece, Pieces};
 use essaim_jobs::manifest::VERSION;
 use essaim_jobs::output::{STDERR, to_tail};
-use essaim_jobs::tree::{self, Content, Kind, Tree};
+use essaim_jobs::step::{self, Step};
+use essaim_jobs::tree::{self, Content, Kind, Tree, TreeRef};
 use essaim_jobs::{
     AuthorId, BlobRef, ChunkIndex, ChunkInput, ChunkSet, FailureKind, FailureNote, JobId,
     JobOptions, Keypair, Leaf, Limits, Manifest, Mount, NodeId, OutFile, Page, Receipt, Results,
@@ -35,7 +39,7 @@ pub fn all() -> Vec<(&'static str, Vec<Vec<u8>>)> {
 fn of(name: &str) -> Vec<Vec<u8>> {
     match name {
         "message" => messages().iter().map(encode).collect(),
-        "direct" => directs().iter().map(encode).collect(),
+        "direct" => directs().iter().map(encode).chain(added().iter().map(encode)).collect(),
         "announcement" => [0, 1, 40].map(|data| encode(&announcement(data))).into(),
         "manifest" => [0, 1, 40].map(|data| encode(&manifest(data))).into(),
         "page" => pages(),
@@ -269,6 +273,22 @@ pub fn messages() -> Vec<Message> {
         Message::Contacts { contacts: vec![contact, contact] },
         Message::Results(results(3)),
         Message::Refused { chunks: chunks() },
+    ]
+}
+
+pub fn step() -> step::Entry {
+    let (words, input) =
+        (vec!["a b".to_owned(), String::new()], ChunkInput::Blob(BlobRef::of(b"in")));
+    let step = Step { argv: words.clone(), outputs: words, ..Step::default() };
+    step::Entry { step, input: input.clone(), tree: TreeRef { tree: input, blobs: 1, bytes: 9 } }
+}
+
+fn added() -> [Added; 3] {
+    let pieces = Pieces(vec![Piece { stream: 1, at: 7, bytes: Bytes::from_static(b"line") }]);
+    [
+        Added::Files { job: JOB, is_unbounded: true, input_bytes: 1 << 40, grows: false },
+        Added::Step { job: JOB, chunk: ChunkIndex(1), entry: Box::new(step()) },
+        Added::Stepping { job: JOB, chunk: ChunkIndex(1), pieces },
     ]
 }
 
