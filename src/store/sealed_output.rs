@@ -1,8 +1,11 @@
 //! Final output of a chunk, and its parts: what the program has printed, the files that the job
 //! wants, and the end of standard error.
 
+use std::fs::File;
 use std::io;
 use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use easy_ext::ext;
@@ -91,6 +94,13 @@ impl Written {
 
 #[ext(SealedOutputExt)]
 pub impl SealedOutput {
+    /// Opens the file with the output of a step. The file does not name its worker.
+    fn of_step(path: &Path) -> io::Result<SealedOutput> {
+        let file = Arc::new(File::open(path)?);
+        let bytes = Blob::File { len: file.metadata()?.len(), file, offset: 0 };
+        Ok(SealedOutput { bytes, worker: NodeId([0; 32]), failed: false, cpu: None })
+    }
+
     /// Works as [`SealedOutput::written`] does. Also returns the tree of the files, which is empty unless
     /// the job has trees.
     fn written_tree(&self) -> io::Result<(Written, Tree)> {

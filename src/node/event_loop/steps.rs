@@ -1,7 +1,7 @@
 //! Author's side of the open jobs: sends each step to the member that the [`Placer`] has chosen, and fetches its output.
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -240,7 +240,7 @@ impl Steps {
                     let seconds = ctx.node.now().as_secs_f64() - shown.ran.unwrap_or_default();
                     self.placer.measure(shown.bytes_out, Duration::from_secs_f64(seconds.max(0.0)));
                 }
-                self.settle(ctx, id, status(&path, worker) != Some(0));
+                self.settle(ctx, id, status(&path) != Some(0));
                 self.end(ctx, number, Some(StepEnd::Output(path.into())));
             }
             Err(Lack::Disk(error)) => {
@@ -459,13 +459,7 @@ fn served_as(step: u64) -> JobId {
 }
 
 /// Returns the exit status in the output of a step. It has just been written, so the disk is not read.
-fn status(output: &std::path::Path, worker: NodeId) -> Option<u8> {
-    let file = std::fs::File::open(output).ok()?;
-    let bytes = essaim_base::blob::Blob::File {
-        len: file.metadata().ok()?.len(),
-        file: Arc::new(file),
-        offset: 0,
-    };
-    let ending = SealedOutput { bytes, worker, failed: false, cpu: None }.ending().ok()?;
+fn status(output: &Path) -> Option<u8> {
+    let ending = SealedOutput::of_step(output).ok()?.ending().ok()?;
     ending.map_or(Some(0), |ending| ending.read(0, 1).ok()?.first().copied())
 }

@@ -3,7 +3,6 @@
 mod outputs;
 mod streams;
 
-use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use essaim_base::description::Description;
 use essaim_jobs::extras::Extras;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::step::{Step, WORDS};
-use essaim_jobs::{Diagnostic, FailureKind, FailureNote, NodeId, printable_line};
+use essaim_jobs::{Diagnostic, FailureKind, FailureNote, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
 use essaim_service::report::{Error, Event, Observer, Reporter};
 use essaim_service::{RunningStep, Service, ServiceExt, StepOrder, StepUpdate, Storage};
@@ -286,7 +285,8 @@ impl Exec {
         };
         match end {
             StepEnd::Output(path) => {
-                let output = open(path.as_ref()).map_err(|error| plain(unreadable(&error)))?;
+                let output = SealedOutput::of_step(path.as_ref())
+                    .map_err(|error| plain(unreadable(&error)))?;
                 let status = streams.finish(&output).map_err(|error| self.error(plain(error)))?;
                 Ok(Some(StepOutput { exec: self, status, output: Some((output, running)) }))
             }
@@ -374,12 +374,6 @@ fn push(stream: &mut dyn Read, draft: &mut Draft) -> io::Result<bool> {
     let (number, file) = draft.scratch()?;
     let len = io::copy(&mut start.chain(stream), &mut &*file)?;
     draft.push_blob(Blob::File { file, offset: 0, len }.name()?, number, 0).map(|()| true)
-}
-
-fn open(path: &Path) -> io::Result<SealedOutput> {
-    let file = Arc::new(File::open(path)?);
-    let bytes = Blob::File { len: file.metadata()?.len(), file, offset: 0 };
-    Ok(SealedOutput { bytes, worker: NodeId([0; 32]), failed: false, cpu: None })
 }
 
 fn plain(error: OutputError) -> Error {

@@ -126,15 +126,21 @@ pub fn save(
 /// Moves a file or folder to its place. A folder that is there already keeps its other files.
 fn merge(from: &Path, to: &Path, now: SystemTime) -> io::Result<()> {
     let is_folder = from.is_dir() && !from.is_symlink();
+    // Not every system lets a program open a folder. Its time is then the present.
+    let date = |time| drop(File::open(to).and_then(|folder| folder.set_modified(time)));
     if is_folder && to.is_dir() {
-        fs::read_dir(from)?.try_for_each(|it| {
-            it.and_then(|it| merge(&it.path(), &to.join(it.file_name()), now))
-        })?;
+        let before = fs::metadata(to)?.modified()?;
+        for entry in fs::read_dir(from)? {
+            entry.and_then(|it| merge(&it.path(), &to.join(it.file_name()), now))?;
+            // make would take a folder with a new time for finished.
+            date(before);
+        }
     } else {
         rename(from, to)?;
     }
-    // Not every system lets a program open a folder. Its time is then the present.
-    let _ = is_folder.then(|| File::open(to).and_then(|folder| folder.set_modified(now)));
+    if is_folder {
+        date(now);
+    }
     Ok(())
 }
 

@@ -188,6 +188,37 @@ fn outputs_appear_together_after_a_success_and_are_newer_than_the_inputs() {
 }
 
 #[test]
+fn a_folder_that_has_got_only_some_of_its_files_does_not_look_new() {
+    let pipeline = Pipeline::new(0);
+    fs::create_dir_all(pipeline.path("tree/25/in-the-way")).unwrap();
+    let old = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000_000);
+    fs::File::open(pipeline.path("tree")).unwrap().set_modified(old).unwrap();
+    let ran = pipeline.run(&["--out", "tree"], "mkdir tree; cd tree; touch $(seq 50)");
+    fails(&ran, &["cannot write tree", "hint:"]);
+    assert_eq!(modified(&pipeline.path("tree")), old);
+}
+
+#[test]
+fn a_folder_that_is_also_an_input_may_stay_as_it_is() {
+    let pipeline = Pipeline::new(0);
+    fs::create_dir_all(pipeline.path("tree/inner")).unwrap();
+    fs::write(pipeline.path("tree/inner/a"), "stays").unwrap();
+    pipeline.run(&["--in", "tree", "--out", "tree", "tree/inner"], "true").well();
+    assert_eq!(pipeline.read("tree/inner/a"), "stays");
+}
+
+#[test]
+fn a_file_that_was_removed_from_a_returned_folder_stays_here_and_is_named() {
+    let pipeline = Pipeline::new(0);
+    fs::create_dir(pipeline.path("tree")).unwrap();
+    ["other", "tree/a"].iter().for_each(|it| fs::write(pipeline.path(it), "x").unwrap());
+    let words = ["--in", "other", "tree", "--out", "tree"];
+    let ran = pipeline.run(&words, "rm other; mv tree/a tree/b").well();
+    assert!(ran.stderr.contains("has removed `tree/a`; "), "{}", ran.stderr);
+    assert_eq!(["tree/a", "tree/b"].map(|it| pipeline.read(it)), ["x", "x"]);
+}
+
+#[test]
 fn paths_that_leave_the_working_folder_lead_to_the_same_files_as_here() {
     let pipeline = Pipeline::new(1);
     let (side, own) = (pipeline.world.dir.path().join("side"), pipeline.path("own"));

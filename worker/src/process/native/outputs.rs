@@ -53,9 +53,39 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
         (path.clone(), about.and_then(|about| about.modified().ok()), kind)
     };
     others.retain(|path, _| !files.contains_key(path));
+    // A folder whose files were all given is returned as an empty one. Inner folders come first.
+    for folder in folders(scratch, job).into_iter().rev() {
+        if !files.keys().chain(others.keys()).any(|it| Path::new(it).starts_with(&folder)) {
+            others.insert(folder, Kind::Folder);
+        }
+    }
     let entries =
         files.keys().map(file).chain(others.into_iter().map(|(path, it)| (path, None, it)));
     attributes(entries.collect(), job.has_trees).map(|tree| (files, tree))
+}
+
+/// Returns the folders that a job returns with their trees, except the working folder.
+fn folders(scratch: &Scratch, job: &ProgramSpec) -> BTreeSet<String> {
+    let paths = job
+        .out_files
+        .iter()
+        .filter(|it| job.has_trees && !it.ends_with('/'))
+        .map(|it| archive_path(it));
+    paths.filter(|it| !it.is_empty() && scratch.folder.join(it).is_dir()).collect()
+}
+
+/// Names some of the given files that the program has removed from the folders that it returns.
+pub(super) fn removed(scratch: &Scratch, job: &ProgramSpec) -> Option<String> {
+    let folders = folders(scratch, job);
+    let paths = folders.iter().flat_map(|folder| scratch.removed_from(Path::new(folder)));
+    some_of(paths.filter_map(Path::to_str))
+}
+
+fn some_of<'a>(mut paths: impl Iterator<Item = &'a str>) -> Option<String> {
+    let name = |path: &str| format!("`{}`", bounds::cut(path.to_owned(), bounds::NAME_BYTES));
+    let named: Vec<String> = paths.by_ref().take(NAMED).map(name).collect();
+    let more = if paths.next().is_some() { " and more" } else { "" };
+    (!named.is_empty()).then(|| named.join(", ") + more)
 }
 
 /// Returns the files that the program has written in a folder, except for links, caches, and those that are still `open`.
@@ -84,10 +114,7 @@ pub(super) fn unsaved(scratch: &Scratch, saved: &Files) -> Option<String> {
     let saved: BTreeSet<PathBuf> =
         saved.keys().filter(|_| !files.is_empty()).filter_map(real).collect();
     files.retain(|path, _| real(path).is_none_or(|real| !saved.contains(&real)));
-    let name = |path: &String| format!("`{}`", bounds::cut(path.clone(), bounds::NAME_BYTES));
-    let named: Vec<String> = files.keys().take(NAMED).map(name).collect();
-    let more = if files.len() > NAMED { " and more" } else { "" };
-    (!named.is_empty()).then(|| named.join(", ") + more)
+    some_of(files.keys().map(String::as_str))
 }
 
 /// Returns the end of a log file as a piece of `stream`, if the program has written one.

@@ -433,6 +433,11 @@ impl Runner {
                  it write into its working folder instead of ~ or /tmp, and add --out-file"
             ));
         }
+        if let Some(removed) = outputs::removed(&self.scratch, job) {
+            streams.remark(&format!(
+                "the program has removed {removed}; your folder keeps such files, unless you remove them yourself"
+            ));
+        }
         let is_private = |path: &&String| {
             self.scratch.folder.join(path).metadata().is_ok_and(|it| system::is_private(&it))
         };

@@ -137,6 +137,13 @@ impl Scratch {
             .is_some_and(|written| now().is_some_and(|now| stamp(&now) == *written))
     }
 
+    /// Returns the data files and inputs that the program has removed from a folder.
+    pub(super) fn removed_from(&self, folder: &Path) -> impl Iterator<Item = &Path> {
+        let given =
+            self.written.keys().map(PathBuf::as_path).filter(move |it| it.starts_with(folder));
+        given.filter(|path| fs::symlink_metadata(self.folder.join(path)).is_err())
+    }
+
     /// Removes all that a chunk has left or changed, and its inputs.
     pub(super) fn restore(&mut self) -> io::Result<()> {
         self.inputs.drain(..).for_each(|path| _ = self.written.remove(&path));
