@@ -199,9 +199,8 @@ impl Listing {
         if self.entries.len() > bounds::DATA_FILES { Err(too_many()) } else { Ok(()) }
     }
 
-    /// Adds the folder that contains the program's path `inner`, unless it has entries, or is below one.
-    pub fn add_folder_of(&mut self, inner: &str) {
-        let Some((folder, _)) = inner.rsplit_once('/') else { return };
+    /// Adds an empty folder at a path of the program, unless that has entries, or is below one.
+    pub fn add_folder(&mut self, folder: &str) {
         self.entries.retain(|name, it| {
             !matches!(it.kind, Kind::Folder) || !Path::new(folder).starts_with(name)
         });
@@ -233,6 +232,11 @@ impl Listing {
     /// Returns a path that the user has typed and that the program does not get, and the one that it gets.
     pub fn example_of_moved(&self) -> Option<&(String, String)> {
         self.moved.first()
+    }
+
+    /// Returns the beginnings of the typed paths that the program does not get.
+    pub fn moved(&self) -> impl Iterator<Item = &str> {
+        self.moved.iter().map(|(typed, _)| typed.as_str())
     }
 
     /// Returns the distinct times of the entries, the latest first.

@@ -39,10 +39,12 @@ def _guard(root: str, expected: list[tuple[str, dict[str, str], list[str]]]) -> 
 
 def _main() -> None:
     order, root = json.load(sys.stdin), os.getcwd()
+    links = []
     for name in order["names"]:
         with contextlib.suppress(OSError):
             os.makedirs(os.path.dirname(name) or ".", exist_ok=True)
             os.symlink(_ABSENT, name)
+            links.append(name)
     paths = [word for option, each in order["paths"].items() for word in [option, *map(os.path.abspath, each)]]
     own = [os.path.abspath(os.path.join(order[name], ".snakemake")) for name in ["start", "folder"]]
     _guard(root, order["inputs"])
@@ -61,6 +63,12 @@ def _main() -> None:
     finally:
         for folder in own:
             shutil.rmtree(folder, ignore_errors=True)
+        # essaim would report these links, and their folders, as lost.
+        os.chdir(root)
+        for link in filter(os.path.islink, links):
+            os.remove(link)
+            with contextlib.suppress(OSError):
+                os.removedirs(os.path.dirname(link))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 //! One step, as `essaim exec` runs it: a command with its input files, its output files and its streams.
 
+mod files;
 mod outputs;
 mod streams;
 
@@ -11,7 +12,6 @@ use std::time::SystemTime;
 use essaim_base::blob::Blob;
 use essaim_base::description::Description;
 use essaim_jobs::extras::Extras;
-use essaim_jobs::manifest::check_names;
 use essaim_jobs::step::{Step, WORDS};
 use essaim_jobs::{Diagnostic, FailureKind, FailureNote, printable_line};
 use essaim_node::{NewJob, StepEnd, StepNews};
@@ -31,42 +31,10 @@ use crate::program::CheckedProgram;
 use crate::software::Software;
 use crate::trees::Listing;
 
+pub use self::files::ExecFiles;
+
 /// Number of the reports that no machine takes a step after which its user is told. They are two seconds apart.
 const PATIENCE: u32 = 3;
-
-/// Files of a step, with their paths as they were typed.
-#[derive(Clone, Debug, Default)]
-pub struct ExecFiles {
-    pub inputs: Vec<String>,
-    pub outputs: Vec<String>,
-    /// Files that are saved with any exit status.
-    pub logs: Vec<String>,
-}
-
-impl ExecFiles {
-    /// Lists the inputs. If a path of a native step leaves the working folder, all keep their places around that.
-    fn listing(&self, is_native: bool) -> Result<Listing, Error> {
-        let leaves =
-            |path: &String| path.starts_with('/') || path.split('/').any(|part| part == "..");
-        let is_spread = is_native
-            && [&self.inputs, &self.outputs, &self.logs].into_iter().flatten().any(leaves);
-        let here =
-            std::env::current_dir().ok().and_then(|it| it.into_os_string().into_string().ok());
-        let here = here.filter(|it| is_spread && it.len() > 1 && it.starts_with('/'));
-        let mut listing = here.as_deref().map_or_else(Listing::default, Listing::around);
-        for typed in &self.inputs {
-            if let Err(error) = std::fs::metadata(typed) {
-                return Err(Error::new(
-                    format!("cannot read {}: {error}", printable_line(typed)),
-                    "check the paths of --in",
-                ));
-            }
-            let inner = listing.place(typed, is_native);
-            listing.add(Path::new(typed), &inner)?;
-        }
-        Ok(listing)
-    }
-}
 
 /// Step that has been checked.
 #[derive(Debug)]
@@ -133,30 +101,8 @@ impl Exec {
             None => CheckedProgram::read(&reporter, options.program.clone(), options)?,
         };
         let mut listing = files.listing(options.is_native)?;
-        let is_rest = |typed: &&String| options.is_native && [".", "./"].contains(&typed.as_str());
-        let returns_rest = files.outputs.iter().any(|it| is_rest(&it));
-        let all = files
-            .outputs
-            .iter()
-            .filter(|it| !is_rest(it))
-            .map(|it| (it, false))
-            .chain(files.logs.iter().map(|it| (it, true)));
-        let mut targets = Vec::new();
-        for (typed, is_log) in all {
-            let inner = listing.place(typed, options.is_native);
-            if check_names([inner.as_str()].into_iter()).is_err() {
-                return wrong(
-                    &format!("`{}` cannot be an output", printable_line(typed)),
-                    "name a file, or a folder below this one",
-                );
-            }
-            // A native program gets such folders from its worker.
-            if !options.is_native {
-                listing.add_folder_of(&inner);
-            }
-            targets.push(Target::new(typed, inner, is_log)?);
-        }
-        outputs::check_distinct(&mut targets)?;
+        let (targets, returns_rest) = files.targets(&mut listing, options.is_native)?;
+        files::warn_of_paths(&options.args, &listing, &reporter);
         let description = Description {
             name: program.name.clone(),
             native,
@@ -311,6 +257,11 @@ impl Exec {
         let hint = hint
             .replace(", or make the chunks smaller (--block)", "")
             .replace(", or make the chunks smaller", "");
+        let hint = if note.kind == FailureKind::OutFile {
+            "check what the command writes at the paths of --out"
+        } else {
+            &hint
+        };
         let place = machine.map(|machine| format!("on {machine}, ")).unwrap_or_default();
         self.error(Error::new(format!("{place}{message}"), hint))
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use essaim_base::blob::Blob;
+use essaim_jobs::manifest::check_names;
 use essaim_jobs::printable_line;
 use essaim_jobs::tree::Tree;
 use essaim_os::file::rename;
@@ -31,7 +32,10 @@ impl Target {
     pub fn new(typed: &str, inner: String, is_log: bool) -> Result<Target, Error> {
         let path: PathBuf = Path::new(typed).components().collect();
         let is_special = fs::metadata(&path).is_ok_and(|about| !about.is_file() && !about.is_dir());
-        if is_special || path.file_name().is_none() {
+        if is_special
+            || path.file_name().is_none()
+            || check_names([inner.as_str()].into_iter()).is_err()
+        {
             let message = format!("`{}` cannot be an output", printable_line(typed));
             return Err(Error::new(message, "name a file, or a folder below this one").wrong_use());
         }

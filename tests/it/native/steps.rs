@@ -193,7 +193,7 @@ fn a_folder_that_has_got_only_some_of_its_files_does_not_look_new() {
     fs::create_dir_all(pipeline.path("tree/25/in-the-way")).unwrap();
     let old = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000_000);
     fs::File::open(pipeline.path("tree")).unwrap().set_modified(old).unwrap();
-    let ran = pipeline.run(&["--out", "tree"], "mkdir tree; cd tree; touch $(seq 50)");
+    let ran = pipeline.run(&["--out", "tree"], "cd tree; touch $(seq 50)");
     fails(&ran, &["cannot write tree", "hint:"]);
     assert_eq!(modified(&pipeline.path("tree")), old);
 }
@@ -208,14 +208,32 @@ fn a_folder_that_is_also_an_input_may_stay_as_it_is() {
 }
 
 #[test]
-fn a_file_that_was_removed_from_a_returned_folder_stays_here_and_is_named() {
+fn an_output_folder_that_exists_here_exists_for_the_step() {
     let pipeline = Pipeline::new(0);
-    fs::create_dir(pipeline.path("tree")).unwrap();
-    ["other", "tree/a"].iter().for_each(|it| fs::write(pipeline.path(it), "x").unwrap());
-    let words = ["--in", "other", "tree", "--out", "tree"];
-    let ran = pipeline.run(&words, "rm other; mv tree/a tree/b").well();
-    assert!(ran.stderr.contains("has removed `tree/a`; "), "{}", ran.stderr);
-    assert_eq!(["tree/a", "tree/b"].map(|it| pipeline.read(it)), ["x", "x"]);
+    fs::create_dir(pipeline.path("to")).unwrap();
+    pipeline.run(&["--out", "to/"], "mkdir from; echo x >from/a; mv from to").well();
+    assert_eq!(pipeline.read("to/from/a"), "x\n");
+}
+
+#[test]
+fn what_will_differ_from_a_run_in_the_shell_is_named() {
+    let pipeline = Pipeline::new(0);
+    fs::write(pipeline.path("a"), "x").unwrap();
+    let words = ["--in", "a", "--out", "b", "--log", "logs/none"];
+    let recorded = format!("echo {} >b", pipeline.path("a").display());
+    let unsaid = [
+        ("mv a b", "has removed `a`; "),
+        ("ln -s a b", "copies of their targets: `b`"),
+        ("cp a b; ln -s b c; ln -s nowhere d; mkdir e", "are lost: `c`, `d`, `e`; "),
+        ("install -m 444 a b", "saved as writable ones: `b`"),
+        ("install -m 640 a b", "not everybody could read `b`"),
+        (&recorded, "has another path where the step runs"),
+    ]
+    .into_iter()
+    .filter(|(script, said)| !pipeline.run(&words, script).well().stderr.contains(said));
+    assert_eq!(unsaid.collect::<Vec<_>>(), []);
+    fs::remove_file(pipeline.path("b")).unwrap();
+    assert_eq!(pipeline.run(&words, "mkdir -p b/empty; ln -s empty b/link").well().stderr, "");
 }
 
 #[test]

@@ -81,9 +81,9 @@ pub fn send_file(mut parent: &ToParent, bytes: &[u8], file: &File) -> io::Result
     parent.write_all(&bytes[sent..])
 }
 
-/// True if only its owner may read a file.
+/// True if some users may not read a file.
 pub fn is_private(about: &Metadata) -> bool {
-    about.mode() & 0o044 == 0
+    about.mode() & 0o044 != 0o044
 }
 
 /// Returns numbers that change whenever a file is replaced or changed.

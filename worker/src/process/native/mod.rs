@@ -8,6 +8,7 @@ mod common;
 mod gpus;
 mod host;
 mod layers;
+mod losses;
 mod outputs;
 pub(super) mod runner;
 mod scratch;

@@ -65,7 +65,7 @@ pub(super) fn find(scratch: &Scratch, job: &ProgramSpec) -> Result<(Files, Optio
 }
 
 /// Returns the folders that a job returns with their trees, except the working folder.
-fn folders(scratch: &Scratch, job: &ProgramSpec) -> BTreeSet<String> {
+pub(super) fn folders(scratch: &Scratch, job: &ProgramSpec) -> BTreeSet<String> {
     let paths = job
         .out_files
         .iter()
@@ -74,14 +74,8 @@ fn folders(scratch: &Scratch, job: &ProgramSpec) -> BTreeSet<String> {
     paths.filter(|it| !it.is_empty() && scratch.folder.join(it).is_dir()).collect()
 }
 
-/// Names some of the given files that the program has removed from the folders that it returns.
-pub(super) fn removed(scratch: &Scratch, job: &ProgramSpec) -> Option<String> {
-    let folders = folders(scratch, job);
-    let paths = folders.iter().flat_map(|folder| scratch.removed_from(Path::new(folder)));
-    some_of(paths.filter_map(Path::to_str))
-}
-
-fn some_of<'a>(mut paths: impl Iterator<Item = &'a str>) -> Option<String> {
+/// Names the first of some paths, unless there are none.
+pub(super) fn some_of<'a>(mut paths: impl Iterator<Item = &'a str>) -> Option<String> {
     let name = |path: &str| format!("`{}`", bounds::cut(path.to_owned(), bounds::NAME_BYTES));
     let named: Vec<String> = paths.by_ref().take(NAMED).map(name).collect();
     let more = if paths.next().is_some() { " and more" } else { "" };

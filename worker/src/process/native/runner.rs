@@ -28,7 +28,7 @@ use super::command::{Commands, with_slot};
 use super::host::Order;
 use super::scratch::{self, Scratch};
 use super::watch::{self, Streams, THREADS, Watch};
-use super::{advice, gpus, layers, outputs};
+use super::{advice, gpus, layers, losses, outputs};
 use crate::error::{Failure, bounded};
 use crate::message::{Report, Request};
 use crate::meter::Spent;
@@ -433,17 +433,17 @@ impl Runner {
                  it write into its working folder instead of ~ or /tmp, and add --out-file"
             ));
         }
-        if let Some(removed) = outputs::removed(&self.scratch, job) {
-            streams.remark(&format!(
-                "the program has removed {removed}; your folder keeps such files, unless you remove them yourself"
-            ));
-        }
+        let losses = match (status, &attributes) {
+            (Some(0), Some(saved)) => losses::of_step(&self.scratch, saved),
+            _ => losses::of_chunk(&self.scratch, job),
+        };
+        losses.iter().for_each(|loss| streams.remark(loss));
         let is_private = |path: &&String| {
             self.scratch.folder.join(path).metadata().is_ok_and(|it| system::is_private(&it))
         };
         if let Some(path) = files.keys().find(is_private) {
             streams.remark(&format!(
-                "only its owner could read `{path}`, but it is saved as any new file is; to keep it private, begin with `umask 077`"
+                "not everybody could read `{path}`, but it is saved as any new file is; to keep it private, begin with `umask 077`"
             ));
         }
         let ending = status.map(|status| streams.ending(status));

@@ -40,7 +40,7 @@ pub(super) struct Scratch {
     folders: BTreeSet<PathBuf>,
     /// State in which each data file or input was written.
     written: BTreeMap<PathBuf, [i128; 5]>,
-    /// Files of the latest chunk alone.
+    /// Files and folders of the latest chunk alone.
     inputs: Vec<PathBuf>,
     /// [Sources](Scratch::sources) of the files that were in the folder at its beginning, until a job has come.
     found: Option<BlobId>,
@@ -105,6 +105,7 @@ impl Scratch {
             self.folders.iter().map(PathBuf::as_path).chain(expected.iter().map(Path::new));
         needed.into_iter().try_for_each(|folder| fs::create_dir_all(self.folder.join(folder)))?;
         self.inputs = inputs.iter().map(|given| given.path.clone().into()).collect();
+        self.inputs.extend(expected.iter().map(PathBuf::from));
         for Given { path, age, kind } in missing {
             let file = self.folder.join(path);
             if self.written.contains_key(Path::new(path)) {
@@ -135,6 +136,12 @@ impl Scratch {
         self.written
             .get(path)
             .is_some_and(|written| now().is_some_and(|now| stamp(&now) == *written))
+    }
+
+    /// True if a folder was there when the program began.
+    pub(super) fn has_had(&self, folder: &Path) -> bool {
+        folder == Path::new("")
+            || self.folders.iter().chain(&self.inputs).any(|it| it.starts_with(folder))
     }
 
     /// Returns the data files and inputs that the program has removed from a folder.

@@ -1,0 +1,79 @@
+//! Places of a step's inputs and outputs in its tree.
+
+use std::path::Path;
+
+use essaim_jobs::{Diagnostic, printable_line};
+use essaim_service::report::{Error, Reporter};
+
+use super::outputs::{Target, check_distinct};
+use crate::trees::Listing;
+
+/// Files of a step, with their paths as they were typed.
+#[derive(Clone, Debug, Default)]
+pub struct ExecFiles {
+    pub inputs: Vec<String>,
+    pub outputs: Vec<String>,
+    /// Files that are saved with any exit status.
+    pub logs: Vec<String>,
+}
+
+impl ExecFiles {
+    /// Lists the inputs. If a path of a native step leaves the working folder, all keep their places around that.
+    pub(super) fn listing(&self, is_native: bool) -> Result<Listing, Error> {
+        let leaves =
+            |path: &String| path.starts_with('/') || path.split('/').any(|part| part == "..");
+        let is_spread = is_native
+            && [&self.inputs, &self.outputs, &self.logs].into_iter().flatten().any(leaves);
+        let here =
+            std::env::current_dir().ok().and_then(|it| it.into_os_string().into_string().ok());
+        let here = here.filter(|it| is_spread && it.len() > 1 && it.starts_with('/'));
+        let mut listing = here.as_deref().map_or_else(Listing::default, Listing::around);
+        for typed in &self.inputs {
+            if let Err(error) = std::fs::metadata(typed) {
+                return Err(Error::new(
+                    format!("cannot read {}: {error}", printable_line(typed)),
+                    "check the paths of --in",
+                ));
+            }
+            let inner = listing.place(typed, is_native);
+            listing.add(Path::new(typed), &inner)?;
+        }
+        Ok(listing)
+    }
+
+    /// Places the outputs and the logs. Also returns true if the working folder is among the outputs.
+    pub(super) fn targets(
+        &self,
+        listing: &mut Listing,
+        is_native: bool,
+    ) -> Result<(Vec<Target>, bool), Error> {
+        let is_rest = |typed: &String| is_native && [".", "./"].contains(&typed.as_str());
+        let outputs = self.outputs.iter().filter(|it| !is_rest(it)).map(|it| (it, false));
+        let mut targets = Vec::new();
+        for (typed, is_log) in outputs.chain(self.logs.iter().map(|it| (it, true))) {
+            let inner = listing.place(typed, is_native);
+            targets.push(Target::new(typed, inner.clone(), is_log)?);
+            if Path::new(typed).is_dir() {
+                // `cp -r a b` does something else if the folder `b` exists.
+                listing.add_folder(&inner);
+            } else if let Some((folder, _)) = inner.rsplit_once('/').filter(|_| !is_native) {
+                // A native program gets such folders from its worker.
+                listing.add_folder(folder);
+            }
+        }
+        check_distinct(&mut targets)?;
+        Ok((targets, self.outputs.iter().any(is_rest)))
+    }
+}
+
+/// Warns if an argument has a path that is another one for the program.
+pub fn warn_of_paths(arguments: &[String], listing: &Listing, reporter: &Reporter) {
+    let here = std::env::current_dir().ok().filter(|it| it.parent().is_some());
+    let mut paths = listing.moved().chain(here.as_deref().and_then(Path::to_str));
+    if let Some(path) = paths.find(|path| arguments.iter().any(|it| it.contains(path))) {
+        let message = format!("{} has another path where the step runs", printable_line(path));
+        let hint =
+            "if the command records paths, as `cc -g` and `cc -MD` do, give it relative ones";
+        reporter.warn(&Diagnostic::new(message, hint), "other-name");
+    }
+}
