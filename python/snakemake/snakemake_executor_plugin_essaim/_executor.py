@@ -10,6 +10,7 @@ import tempfile
 import threading
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, Optional
 
 from snakemake_interface_common.exceptions import WorkflowError
@@ -139,3 +140,7 @@ async def _prepare(job: Any) -> None:
     for one in job.jobs if job.is_group() else [job]:
         await one.check_protected_output()
         await one.remove_existing_output()
+        for file in one.output:
+            # After a failure, Snakemake deletes the outputs, and restores these.
+            if file.flags.get("update") and os.path.exists(file):
+                one.rule.workflow.persistence.backup_output(Path(file))

@@ -30,6 +30,10 @@ _SMALL, _SMALL_FILES = 1 << 20, 1_000
 _NAMES = 100_000
 # Length of a command, in characters, above which Linux may refuse it as an argument.
 _ARGUMENT = 30_000
+# Memory that Snakemake itself takes on a worker, in MiB.
+_OWN_MEMORY = 256
+# Endings of the names of scripts.
+_SCRIPTS = (".py", ".r", ".rmd", ".sh", ".bash", ".pl", ".rb", ".jl", ".js", ".lua", ".awk")
 # Options of Snakemake that name a place on this machine, or software that essaim provides.
 _DROPPED = {
     "--apptainer-prefix",
@@ -114,9 +118,11 @@ class Steps:
         outputs = [file for file in made if file not in optional]
         inputs = [file for one in members for file in one.input if file not in made]
         inputs += [file for file in made if is_flagged(file, "update") and os.path.exists(file)]
-        words = [f"--step={_name(job)}", *_resources(job), *(f"--with={it}" for it in environments)]
+        command = command_of(job)
+        words = [f"--step={_name(job)}", *_resources(job, 0 if command else _OWN_MEMORY)]
+        words += [f"--with={it}" for it in environments]
         words += [f"--env={name}={value}" for name, value in self._variables.items()]
-        if command := command_of(job):
+        if command:
             program = os.path.basename(job.resources.get("shell_exec") or shell.get_executable() or "sh")
             script = " ".join([shell._get_process_prefix(program), command, shell._process_suffix]).strip()
             inputs += self._mentioned(command, [*inputs, *made, *logs])
@@ -166,7 +172,8 @@ class Steps:
     def _mentioned(self, command: str, declared: list[str]) -> list[str]:
         """Returns the files of the workflow that a command names without declaring them, also by a folder or a pattern.
 
-        A script may need others. So a command that names any such file gets all small ones, too.
+        A script may need others. So a command that names any such file, or that has a script among its inputs, gets
+        all small ones, too.
         """
         folders = [os.getcwd(), str(self._workflow.basedir), str(self._workflow.sourcecache.runtime_cache_path)]
         words = set(re.split(r"""[\s'"=<>|;&(),`]+""", command)) - {""}
@@ -180,7 +187,8 @@ class Steps:
         for folder, word in inner.items():
             below = [*small, *([] if folder in starts else large)]
             files += [os.path.join(word, it[len(folder) :]) for it in below if it.startswith(folder) and it not in known]
-        others = [os.path.relpath(file) for file in small if file not in known] if files else []
+        has_script = any(file in known and file.lower().endswith(_SCRIPTS) for file in small)
+        others = [os.path.relpath(file) for file in small if file not in known] if files or has_script else []
         return list(filter(os.path.exists, [*files, *others]))
 
     def _checkpoints(self, members: list[Any]) -> Iterator[str]:
@@ -241,8 +249,8 @@ def _files_below(folders: list[str], made: set[str]) -> Iterator[str]:
                 folders.append(entry.path)
 
 
-def _resources(job: Any) -> list[str]:
-    """Returns the options for the threads, the memory and the GPUs of a job."""
+def _resources(job: Any, more_memory: int) -> list[str]:
+    """Returns the options for the threads, the memory and the GPUs of a job. `more_memory` is in MiB."""
     words, resources = [f"--cores={max(job.threads, 1)}"], job.resources
     if gpus := next(filter(None, (resources.get(name) for name in ["gpu", "gpus", "nvidia_gpu"])), None):
         words.append(f"--gpus={gpus}")
@@ -253,6 +261,7 @@ def _resources(job: Any) -> list[str]:
         any(it is not defaults.get(name) for name, it in rule.resources.items() if name.startswith("mem")) for rule in rules
     ]
     if all(demands) and isinstance(megabytes := resources.get("mem_mb"), int | float) and megabytes > 0:
+        megabytes += more_memory
         # Steps with equal resources share a job, so there are only four sizes between two powers of two.
         unit = 1 << max(int(megabytes).bit_length() - 3, 5)
         words.append(f"--memory={-(-int(megabytes) // unit) * unit}MiB")

@@ -63,6 +63,7 @@ def test_python_rules_benchmarks_and_checkpoints_run_with_the_snakemake_that_tra
         rule double:
             input: "parts/{n}"
             output: "double/{n}"
+            resources: mem_mb=10
             script: "double.py"
     """
     run(workflow(text, "--config", "names=ab"))
@@ -118,6 +119,26 @@ def test_a_failed_job_leaves_its_log_and_no_output_and_is_tried_again(workflow):
     assert (read("log"), os.path.exists("out")) == ("1\n", False)
     run(workflow(text, "--retries=1"))
     assert read("out") == "2\n"
+
+
+def test_a_failed_update_leaves_the_earlier_file(workflow):
+    Path("out").write_text("earlier\n")
+    text = """
+        rule:
+            output: update("out")
+            shell: "echo later >>{output}; exit {config[status]}"
+    """
+    run(workflow(text, "--forceall", "--config", "status=1"), status=1)
+    assert read("out") == "earlier\n"
+    run(workflow(text, "--forceall", "--config", "status=0"))
+    assert read("out") == "earlier\nlater\n"
+
+
+def test_a_script_among_the_inputs_finds_the_files_that_it_includes(workflow):
+    Path("main.sh").write_text("test -e words && . ./words; echo $WORD")
+    Path("words").write_text("WORD=sourced")
+    run(workflow('rule:\n    input: "main.sh"\n    output: "out"\n    shell: "sh {input} >{output}"'))
+    assert read("out") == "sourced\n"
 
 
 def test_the_memory_that_a_rule_demands_is_its_limit(workflow):
