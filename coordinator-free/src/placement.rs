@@ -204,7 +204,7 @@ impl Placer {
         let is_busy =
             !self.loads(seats, |step, stage| stage == Stage::Fetching && step.is_new()).is_empty();
         let may_queue =
-            |step: &Step| !step.has_seat(seats) && !(step.is_alone || is_busy && step.is_new());
+            |step: &Step| !(step.has_seat(seats) || step.is_alone || is_busy && step.is_new());
         self.fill(seats, (loads, true), now, may_queue, &mut moves);
         moves
     }

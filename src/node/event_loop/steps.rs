@@ -125,7 +125,7 @@ impl Steps {
         for next in self.placer.place(&seats, ctx.node.now()) {
             match next {
                 Move::Send { step, node, lacking, is_queued } => {
-                    self.begin(ctx, step, (node, is_queued), lacking)
+                    self.begin(ctx, step, (node, is_queued), lacking);
                 }
                 Move::Turn(step) => self
                     .runs
