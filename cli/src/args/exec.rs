@@ -44,12 +44,13 @@ In a Makefile, for `make -j 500`:
           essaim exec -n -S n1,n2 --in $^ --out $@ -- cc -c $<";
 
 const TOPICS: &str = "\
-The node: Steps use your running node if it fits. Otherwise the first step starts
-one, which logs in to the hosts once, and ends within a minute of the last step.
-A pipeline pauses while this machine is off. `essaim top` shows its steps.
+The node: Steps use your running node if it fits. Otherwise the first step
+starts one, which logs in to the hosts once, and ends within a minute of the
+last step. A pipeline pauses while this machine is off. `essaim top` shows its
+steps.
 
-Exit status: That of the command; 125 if essaim cannot run it or save its outputs,
-and 2 if the command line is wrong.";
+Exit status: That of the command; 125 if essaim cannot run it or save its
+outputs, and 2 if the command line is wrong.";
 
 /// Run one command on the best machine, as a step of a pipeline.
 ///
