@@ -18,7 +18,7 @@ need() {
 [ "$(id -u)" = 0 ] || fail "the lab needs root"
 need ip:iproute2
 # shellcheck disable=SC2034
-root=$(realpath "$(dirname "$0")/../..")
+root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 lab=$(mktemp -d /tmp/lab.XXXX)
 chmod 755 "$lab"
 hosts=()
