@@ -7,7 +7,7 @@ use essaim_jobs::NodeId;
 
 use super::piece_set::{CHOICE, PieceSet};
 use super::session::Session;
-use super::{DisconnectReason, Exchange, Message};
+use super::{DisconnectReason, Exchange, Message, PIECE_BYTES};
 
 impl Exchange {
     /// Requests pieces from every peer, up to the maximum number of open requests per peer. Healthy
@@ -85,7 +85,9 @@ impl Exchange {
         let Some(rate) = rate else { return least as usize };
         let ahead = session.latency.unwrap_or_default() + self.tuning.pipeline;
         let pieces = rate * ahead.as_secs_f64() / self.layout.bytes(0) as f64;
-        (pieces as u32).saturating_add(1).clamp(least, most) as usize
+        // The answers may all wait in this node's memory.
+        let most = most / self.layout.bytes(0).div_ceil(PIECE_BYTES).max(1) as u32;
+        (pieces as u32).saturating_add(1).min(most).max(least) as usize
     }
 
     /// Chooses the rarest missing piece that can be requested from a peer (rarest first). Pieces

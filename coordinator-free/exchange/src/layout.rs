@@ -7,8 +7,9 @@ use std::ops::Range;
 /// pieces for every peer, and that a piece can be passed on after 20 ms at 100 Mbit/s; large enough
 /// that messages and proofs add a thousandth.
 pub const PIECE_BYTES: u64 = 256 << 10;
-/// Number of pieces beyond which a blob has pieces of twice the size, or four times.
-pub const PIECES: u32 = 4_096;
+/// Number of pieces beyond which a blob has pieces of twice the size, or four times. Larger pieces need larger buffers,
+/// but each piece costs a pass over the bit sets of all.
+pub const PIECES: u32 = 1 << 18;
 /// Maximum size in bytes of a blob that can be exchanged in pieces.
 pub const BLOB_BYTES: u64 = essaim_jobs::bounds::FILE_BYTES;
 /// Maximum size of a piece of a blob, in bytes. Several pieces per peer are in memory.
@@ -75,7 +76,7 @@ mod tests {
     #[test]
     fn pieces_cover_the_blob_once_within_the_limits_of_number_and_size() {
         for len in
-            [0, 1, PIECE_BYTES, PIECE_BYTES + 1, 64 << 20, 1 << 30, (1 << 30) + 1, BLOB_BYTES]
+            [0, 1, PIECE_BYTES, PIECE_BYTES + 1, 64 << 20, 64 << 30, (64 << 30) + 1, BLOB_BYTES]
         {
             let layout = Layout::of(len).unwrap();
             assert!(layout.pieces() <= PIECES || layout.bytes(0) == PIECE_BYTES_MOST);
@@ -90,6 +91,7 @@ mod tests {
             assert_eq!(layout.bytes(layout.pieces()), 0);
             assert_eq!(layout.bytes(u32::MAX), 0);
         }
+        assert_eq!(Layout::of(64 << 30).unwrap().bytes(0), PIECE_BYTES);
         assert_eq!(Layout::of(BLOB_BYTES + 1), None);
         assert_eq!(Layout::of(u64::MAX), None);
     }

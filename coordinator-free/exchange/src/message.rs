@@ -34,11 +34,10 @@ mod tests {
     use essaim_jobs::{decode, encode};
 
     use super::*;
-    use crate::PIECES;
 
     #[test]
     fn the_longest_messages_fit_and_longer_lists_are_rejected() {
-        let sparse: IntervalSet = (0..PIECES).step_by(2).collect();
+        let sparse: IntervalSet = (0..).step_by(2).take(SPANS).collect();
         let pieces: Vec<u32> = (0..REQUESTS as u32).map(|n| u32::MAX - n).collect();
         for message in [
             Message::Have(sparse),

@@ -10,7 +10,7 @@ pub struct Tuning {
     pub sessions: usize,
     /// Maximum number of banned peers to remember.
     pub banned: usize,
-    /// Minimum and maximum number of open requests to one peer.
+    /// Minimum and maximum number of open requests to one peer. The maximum is for pieces of the usual size.
     pub window: (u32, u32),
     /// Amount of data to request from each peer in advance, expressed as transfer time. The peer's
     /// latency is added. Too little leaves the source idle; too much queues pieces at one source
