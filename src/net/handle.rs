@@ -28,8 +28,8 @@ use super::finding::cpu_adverts::{self, Found};
 use super::finding::rendezvous::{self, Unreached};
 use super::limits::{self, BLOBS_PROVIDED, GOSSIP_BYTES, GREETING_BYTES, GREETINGS};
 use super::naming::addr::{self, PeerAddr};
+use super::naming::own_address;
 use super::naming::peer_names::PeerNames;
-use super::naming::reach;
 use super::naming::swarm_key::SwarmName;
 use super::naming::topic::Topic;
 use super::naming::versions::OtherVersions;
@@ -146,7 +146,7 @@ impl Handle {
     /// Returns `None` if only neighbours can.
     #[must_use]
     pub fn outside_address(&self) -> Option<PeerAddr> {
-        reach::outside_address(&self.contact_addresses())
+        own_address::outside_address(&self.contact_addresses())
     }
 
     /// Returns the way in which peers in other networks can connect to this node.

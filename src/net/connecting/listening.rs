@@ -11,7 +11,7 @@ use libp2p::{Multiaddr, Swarm};
 use tokio::time::timeout;
 
 use crate::limits;
-use crate::naming::{addr, reach};
+use crate::naming::{addr, own_address, reach};
 use crate::tuning::CONNECTIONS;
 
 /// Reason why a node's networking could not be started.
@@ -80,7 +80,7 @@ pub async fn listen<B: NetworkBehaviour>(
         for (all, loopback, quic_port) in families {
             // The system confirms no listener if the machine has no address of this kind. The
             // second kind is optional.
-            let is_needed = waiting.is_empty() && reach::source_ip(loopback).is_some();
+            let is_needed = waiting.is_empty() && own_address::source_ip(loopback).is_some();
             let ([tcp, _], [_, quic]) = (addr::both(all, 0), addr::both(all, quic_port));
             for address in [tcp, quic] {
                 match begin(swarm, &address) {

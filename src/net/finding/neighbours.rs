@@ -18,7 +18,7 @@ use libp2p::{PeerId, mdns};
 use tokio::time::Instant;
 
 use crate::limits;
-use crate::naming::reach::{self, unspecified};
+use crate::naming::own_address::{source_ip, unspecified};
 use crate::tuning::DISCOVERY;
 
 /// Port of multicast DNS. The next two constants are its addresses.
@@ -167,7 +167,7 @@ fn pause(neighbours: usize) -> Duration {
 /// Returns the address from which this node asks in the network of the machine `other`. With IPv6,
 /// libp2p uses only the interface that the system chooses.
 fn network_of(other: IpAddr) -> Option<IpAddr> {
-    if other.is_ipv4() { reach::source_ip(other) } else { Some(unspecified(other)) }
+    if other.is_ipv4() { source_ip(other) } else { Some(unspecified(other)) }
 }
 
 /// Opens a socket that receives multicast DNS at the address `group`, and does not block. Other

@@ -15,6 +15,7 @@ use super::peer::{PeerState, Upgrade};
 use crate::connecting::nat::traversal::{Reachability, Traversal};
 use crate::limits;
 use crate::naming::addr;
+use crate::naming::own_address::outgoing_ip;
 use crate::naming::reach::{self, is_relayed, is_tcp};
 use crate::tuning::NAT;
 
@@ -114,7 +115,7 @@ impl Nat {
         // Some clocks stand still while the machine sleeps.
         let passed = now.1.duration_since(before.1).unwrap_or_default().max(now.0 - before.0);
         let is_gone = |ip: &IpAddr| listening.iter().all(|at| addr::ip(at) != Some(*ip));
-        let left = reach::outgoing_ip()
+        let left = outgoing_ip()
             .and_then(|new| self.traversal.outgoing.replace(new).filter(|old| *old != new));
         passed >= NAT.slept || left.as_ref().is_some_and(is_gone)
     }

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use super::router::{Refusal, Router};
 use crate::connecting::commands::{Client, Command};
 use crate::limits;
-use crate::naming::{addr, reach};
+use crate::naming::{addr, own_address};
 use crate::tuning::NAT;
 
 /// Address at which the routers of a local network receive searches.
@@ -32,7 +32,7 @@ pub async fn keep_forwarded(
             // A command that soon ends needs no forwarded port.
             sleep(NAT.forward_after).await;
             let is_private = |own: &IpAddr| matches!(own, IpAddr::V4(own) if own.is_private());
-            let (ip, mut own) = (reach::outgoing_ip(), listening.borrow_and_update().clone());
+            let (ip, mut own) = (own_address::outgoing_ip(), listening.borrow_and_update().clone());
             own.retain(|at| addr::ip(at).is_some_and(|at| Some(at) == ip && is_private(&at)));
             let forwarded = mappings.renew(&own, ROUTERS.into()).await.unwrap_or_default();
             tracing::debug!(?forwarded, "asked the router to forward ports");
