@@ -134,6 +134,12 @@ impl Step {
         self.inputs.bytes > 0 && self.inputs.held.len() <= 1
     }
 
+    /// Counts a run that has failed. Returns true if another one may follow.
+    fn use_try(&mut self) -> bool {
+        self.tries += 1;
+        self.tries < TRIES
+    }
+
     fn send(&mut self, step: u64, node: NodeId, is_queued: bool) -> Move {
         self.runs.retain(|_, stage| *stage != Stage::Queued);
         let lacking = self.inputs.bytes.saturating_sub(self.held(&node));
@@ -201,8 +207,8 @@ impl Placer {
             *loads.entry(*node).or_default() += 1.0 - running.get(node).copied().unwrap_or(0.0);
         }
         // The author's line first serves the threads that are idle.
-        let is_busy =
-            !self.loads(seats, |step, stage| stage == Stage::Fetching && step.is_new()).is_empty();
+        let new = self.steps.values().filter(|step| step.is_new());
+        let is_busy = new.flat_map(|it| it.stages(seats)).any(|(.., it)| it == Stage::Fetching);
         let may_queue =
             |step: &Step| !(step.has_seat(seats) || step.is_alone || is_busy && step.is_new());
         self.fill(seats, (loads, true), now, may_queue, &mut moves);
@@ -293,8 +299,7 @@ impl Placer {
     pub fn on_loss(&mut self, number: u64, node: NodeId) -> bool {
         let Some(step) = self.steps.get_mut(&number) else { return false };
         step.runs.remove(&node);
-        step.tries += 1;
-        step.tries < TRIES
+        step.use_try()
     }
 
     /// Notes that a step has failed at a node. Returns true if it is tried again, because the machine may be at fault.
@@ -305,14 +310,15 @@ impl Placer {
         note: &FailureNote,
         seats: &Seats,
     ) -> bool {
-        self.steps.entry(number).and_modify(|step| _ = step.runs.remove(&node));
-        let may_go_on = match Blame::of(note, true) {
-            Blame::Machine => true,
-            Blame::Either => self.on_loss(number, node),
-            Blame::Chunk => false,
-        };
-        let is_crowded = self.steps.values().any(|other| other.runs.contains_key(&node));
-        let Some(step) = self.steps.get_mut(&number).filter(|_| may_go_on) else { return false };
+        let is_crowded =
+            self.steps.iter().any(|(at, it)| *at != number && it.runs.contains_key(&node));
+        let Some(step) = self.steps.get_mut(&number) else { return false };
+        step.runs.remove(&node);
+        match Blame::of(note, true) {
+            Blame::Machine => {}
+            Blame::Either if step.use_try() => {}
+            Blame::Either | Blame::Chunk => return false,
+        }
         if is_crowded
             && !step.is_alone
             && matches!(note.kind, FailureKind::DiskFull | FailureKind::PeerMemory)

@@ -22,6 +22,16 @@ pub const NEAR_BYTES: u64 = 256 << 10;
 pub const ENDING: &str = "/dev/ending";
 /// Number of the first bytes of standard error that this entry has. Of the rest, it has only the end.
 pub const ERRORS_BYTES: usize = 16 << 20;
+/// Maximum number of the files that a step returns without having named them.
+pub const REST: usize = 1_000;
+
+/// True if a step may return a file without having named it. Its `path` begins at the working folder.
+#[must_use]
+pub fn may_be_rest(path: &str) -> bool {
+    !path
+        .split('/')
+        .any(|part| part.starts_with('.') || part == "__pycache__" || part.contains('\\'))
+}
 
 /// Command line of a step, and the files that it returns. Nothing in it is a placeholder.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

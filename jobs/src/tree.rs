@@ -136,6 +136,7 @@ impl Tree {
     #[must_use]
     pub fn relocate(&self, argument: &str) -> Option<String> {
         let (mut result, mut rest, mut is_in_path) = (String::new(), argument, false);
+        let mut is_behind_dash = false;
         while let Some(next) = rest.chars().next() {
             // A folder that has another name in the tree is not the beginning of a longer name.
             let ends = |typed: &str, inner: &str| {
@@ -153,11 +154,10 @@ impl Tree {
             };
             result.push_str(new);
             // A path may follow an option directly, as in `-I/opt/include`.
-            let before = result.trim_end_matches(|it: char| it.is_ascii_alphabetic());
-            let is_option = before.len() < result.len()
-                && before
-                    .strip_suffix('-')
-                    .is_some_and(|it| it.is_empty() || it.ends_with([' ', '"', '\'']));
+            let is_option = is_behind_dash && old.bytes().all(|it| it.is_ascii_alphabetic());
+            let begins_word =
+                |before: &str| before.is_empty() || before.ends_with([' ', '"', '\'']);
+            is_behind_dash = is_option || result.strip_suffix('-').is_some_and(begins_word);
             is_in_path = !is_option
                 && old.ends_with(|last: char| last.is_alphanumeric() || "/._-}".contains(last));
             rest = &rest[old.len()..];

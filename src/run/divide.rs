@@ -17,7 +17,7 @@ use essaim_store::{Demands, DraftExt, InputsExt, OutputParts, Parts, RunsExt, Se
 use serde_json::json;
 
 use super::cutting::{Cutting, Piece};
-use super::failures::{FailedChunk, Failures};
+use super::failures::{FailedChunk, Failures, remedy};
 use super::files::not_stored;
 use super::steps::{Source, Step};
 
@@ -225,7 +225,7 @@ impl Division<'_> {
         self.is_whole = false;
         let (worker, me) = (part.output.worker, shared.step.service.me());
         // No chunk is smaller than one record.
-        let hint = note.hint.split(", or make the chunks smaller").next().unwrap_or_default();
+        let hint = remedy(note).unwrap_or(&note.hint);
         let note = &FailureNote { hint: hint.to_owned(), ..note.clone() };
         let mut failed = FailedChunk::new(labels, self.chunk, note, worker, me);
         if let Some(Piece { input, bytes }) = &part.piece {

@@ -1,7 +1,7 @@
 //! Lists the failed chunks of jobs that continued despite failures. Each error is listed once, with
 //! all chunks that have it.
 
-use essaim_jobs::{Diagnostic, FailureKind, FailureNote, IntervalSet, NodeId};
+use essaim_jobs::{Diagnostic, FailureKind, FailureNote, IntervalSet, NodeId, Resource};
 use essaim_node::{ChunkLabels, Segment};
 use essaim_service::report::Error;
 use essaim_service::report::format::{self, chunk, count};
@@ -193,5 +193,16 @@ impl Failures {
         };
         let (hint, print) = (first(|error| &error.text.hint), first(|error| &error.print));
         Some(Error::new(message, format::hint([hint, print, rest])))
+    }
+}
+
+/// Returns the hint for work that has exceeded a limit, and that cannot be made smaller.
+pub fn remedy(note: &FailureNote) -> Option<&'static str> {
+    match note.limit.filter(|_| note.kind == FailureKind::Limit)?.resource {
+        Resource::Memory => Some("allow more memory (--memory)"),
+        Resource::Time => Some("allow more time (--timeout)"),
+        Resource::Fuel => Some("allow more fuel (--fuel)"),
+        Resource::Output => Some("allow more output (--max-output)"),
+        Resource::Unknown(_) => None,
     }
 }

@@ -77,7 +77,7 @@ impl Plan {
         program.name = options.arg0.clone().or(script).unwrap_or(program.name);
         let limits = options.limits;
         let mut draft = home.draft().map_err(|error| not_stored(home.dir(), &error))?;
-        let common = Listing::of(&invocation.in_paths.common, options.is_native)?;
+        let common = Listing::default().with(&invocation.in_paths.common, options.is_native)?;
         let has_warned = input::warn_of_moved(&common, reporter);
         let mut data = Data::open((&data, common), reporter, home, &mut draft)?;
         data.add_layers(invocation.software.pack(&Hashes::of(home.dir()), reporter)?, &mut draft)?;

@@ -25,8 +25,7 @@ const SMALL_BYTES: u64 = 64 << 10;
 /// Difference between the ages of two files for all chunks, in milliseconds. Those of one chunk fit in between.
 const STEP: u64 = 1_000_000;
 /// Hint for a file that does not exist.
-const NO_FILE: &str =
-    "--in takes a file or folder on this machine; `--dry-run` only checks the job";
+const NO_FILE: &str = "--in takes a file or folder on this machine";
 
 /// Entry of a tree on this machine.
 #[derive(Debug)]
@@ -58,17 +57,16 @@ pub struct Large {
 pub type Known = HashMap<(FileId, u64), Large>;
 
 impl Listing {
-    /// Lists the files and folders with the given paths.
+    /// Adds the files and folders with the given paths.
     ///
     /// # Errors
     /// Returns the errors of [`Listing::add`].
-    pub fn of(paths: &[String], is_native: bool) -> Result<Listing, Error> {
-        let mut listing = Listing::default();
+    pub fn with(mut self, paths: &[String], is_native: bool) -> Result<Listing, Error> {
         for typed in paths {
-            let inner = listing.place(typed, is_native);
-            listing.add(Path::new(typed), &inner)?;
+            let inner = self.place(typed, is_native);
+            self.add(Path::new(typed), &inner)?;
         }
-        Ok(listing)
+        Ok(self)
     }
 
     /// Creates a listing whose entries have their absolute paths, for a native program that starts in the folder `here`.
@@ -229,14 +227,9 @@ impl Listing {
         self.entries.values().map(|it| if let Kind::File(len, _) = it.kind { len } else { 0 }).sum()
     }
 
-    /// Returns a path that the user has typed and that the program does not get, and the one that it gets.
-    pub fn example_of_moved(&self) -> Option<&(String, String)> {
-        self.moved.first()
-    }
-
-    /// Returns the beginnings of the typed paths that the program does not get.
-    pub fn moved(&self) -> impl Iterator<Item = &str> {
-        self.moved.iter().map(|(typed, _)| typed.as_str())
+    /// Returns the beginnings of the typed paths that the program does not get, each with the one that it gets.
+    pub fn moved(&self) -> &BTreeSet<(String, String)> {
+        &self.moved
     }
 
     /// Returns the distinct times of the entries, the latest first.

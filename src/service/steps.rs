@@ -65,12 +65,8 @@ pub async fn answer(
 /// Returns the error for a step that all machines refuse.
 fn refusal(news: &StepNews) -> Option<Error> {
     let StepNews::Waiting { reasons, is_refused: true, .. } = news else { return None };
-    let (_, first) = reasons.first()?;
-    let lines: String = reasons
-        .iter()
-        .map(|(machine, notice)| format!("\n  {machine}: {}", notice.text.message))
-        .collect();
-    Some(Error::new(format!("no machine runs the step{lines}"), &first.text.hint))
+    let text = StepNews::with_reasons("no machine runs the step", reasons);
+    Some(Error::new(text.message, text.hint))
 }
 
 /// Runs a step in the open job of its kind. The returned draft has its output.

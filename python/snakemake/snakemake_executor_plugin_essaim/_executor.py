@@ -137,10 +137,12 @@ class Executor(RemoteExecutor):
 
 async def _prepare(job: Any) -> None:
     """Removes the earlier outputs of a job, so that none of their files remains in a folder."""
+    from snakemake.io import is_flagged
+
     for one in job.jobs if job.is_group() else [job]:
         await one.check_protected_output()
         await one.remove_existing_output()
         for file in one.output:
             # After a failure, Snakemake deletes the outputs, and restores these.
-            if file.flags.get("update") and os.path.exists(file):
+            if is_flagged(file, "update") and os.path.exists(file):
                 one.rule.workflow.persistence.backup_output(Path(file))

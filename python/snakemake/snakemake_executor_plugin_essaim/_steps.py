@@ -111,13 +111,7 @@ class Steps:
             raise WorkflowError(
                 f"essaim cannot run the group {job.name}, which has several conda environments\n  hint: split it"
             )
-        made = [file for one in members for file in one.output]
-        flags = [*_OPTIONAL, "temp"] if job.is_group() else _OPTIONAL
-        optional = [file for file in made if any(is_flagged(file, it) for it in flags)]
-        logs = [*optional, *(file for one in members for file in [*one.log, one.benchmark] if file)]
-        outputs = [file for file in made if file not in optional]
-        inputs = [file for one in members for file in one.input if file not in made]
-        inputs += [file for file in made if is_flagged(file, "update") and os.path.exists(file)]
+        inputs, outputs, logs = _files(job)
         command = command_of(job)
         words = [f"--step={_name(job)}", *_resources(job, 0 if command else _OWN_MEMORY)]
         words += [f"--with={it}" for it in environments]
@@ -125,7 +119,7 @@ class Steps:
         if command:
             program = os.path.basename(job.resources.get("shell_exec") or shell.get_executable() or "sh")
             script = " ".join([shell._get_process_prefix(program), command, shell._process_suffix]).strip()
-            inputs += self._mentioned(command, [*inputs, *made, *logs])
+            inputs += self._mentioned(command, [*inputs, *outputs, *logs])
             outputs += [] if job.is_shadow else ["."]
             root = None
             start = f"export {' '.join(f'{name}={job.threads}' for name in _THREADS)}; {_ACTIVATE if environments else ''}"
@@ -176,10 +170,7 @@ class Steps:
         all small ones, too.
         """
         folders = [os.getcwd(), str(self._workflow.basedir), str(self._workflow.sourcecache.runtime_cache_path)]
-        words = set(re.split(r"""[\s'"=<>|;&(),`]+""", command)) - {""}
-        # A lone star is more likely a product, or for a folder that the command has entered.
-        patterns = [word for word in words if re.search(r"[*?[]", word) and re.search(r"\w", word) and word[:2] != "/*"]
-        paths = {word: os.path.abspath(word) for word in words.union(*map(glob.glob, patterns))}
+        paths = _paths_in(command)
         known, starts = set(map(os.path.abspath, declared)), tuple(os.path.join(folder, "") for folder in folders)
         named = [word for word, path in paths.items() if (path + os.sep).startswith(starts) and path not in known]
         files, (small, large) = list(filter(os.path.isfile, named)), self._sources
@@ -218,6 +209,27 @@ class Steps:
 
 def _members(job: Any) -> list[Any]:
     return list(job.jobs) if job.is_group() else [job]
+
+
+def _files(job: Any) -> tuple[list[str], list[str], list[str]]:
+    """Returns the inputs of a job, the outputs that it must leave, and its other files."""
+    members = _members(job)
+    made = [file for one in members for file in one.output]
+    flags = [*_OPTIONAL, "temp"] if job.is_group() else _OPTIONAL
+    optional = [file for file in made if any(is_flagged(file, it) for it in flags)]
+    logs = [*optional, *(file for one in members for file in [*one.log, one.benchmark] if file)]
+    outputs = [file for file in made if file not in optional]
+    inputs = [file for one in members for file in one.input if file not in made]
+    inputs += [file for file in made if is_flagged(file, "update") and os.path.exists(file)]
+    return inputs, outputs, logs
+
+
+def _paths_in(command: str) -> dict[str, str]:
+    """Returns the absolute path for each word of a command, and for each match of its patterns."""
+    words = set(re.split(r"""[\s'"=<>|;&(),`]+""", command)) - {""}
+    # A lone star is more likely a product, or for a folder that the command has entered.
+    patterns = [word for word in words if re.search(r"[*?[]", word) and re.search(r"\w", word) and word[:2] != "/*"]
+    return {word: os.path.abspath(word) for word in words.union(*map(glob.glob, patterns))}
 
 
 def _name(job: Any) -> str:

@@ -56,6 +56,18 @@ pub enum StepNews {
     },
 }
 
+impl StepNews {
+    /// Returns a message with a line for each of the reasons why a step is waiting.
+    #[must_use]
+    pub fn with_reasons(message: &str, reasons: &[(String, StandbyNotice)]) -> Diagnostic {
+        let lines =
+            reasons.iter().map(|(machine, it)| format!("\n  {machine}: {}", it.text.message));
+        let hint =
+            reasons.first().map_or("`essaim peers` lists who is there", |(_, it)| &it.text.hint);
+        Diagnostic::new(format!("{message}{}", lines.collect::<String>()), hint)
+    }
+}
+
 /// End of a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum StepEnd {

@@ -27,18 +27,7 @@ impl ExecFiles {
         let here =
             std::env::current_dir().ok().and_then(|it| it.into_os_string().into_string().ok());
         let here = here.filter(|it| is_spread && it.len() > 1 && it.starts_with('/'));
-        let mut listing = here.as_deref().map_or_else(Listing::default, Listing::around);
-        for typed in &self.inputs {
-            if let Err(error) = std::fs::metadata(typed) {
-                return Err(Error::new(
-                    format!("cannot read {}: {error}", printable_line(typed)),
-                    "check the paths of --in",
-                ));
-            }
-            let inner = listing.place(typed, is_native);
-            listing.add(Path::new(typed), &inner)?;
-        }
-        Ok(listing)
+        here.as_deref().map_or_else(Listing::default, Listing::around).with(&self.inputs, is_native)
     }
 
     /// Places the outputs and the logs. Also returns true if the working folder is among the outputs.
@@ -69,7 +58,11 @@ impl ExecFiles {
 /// Warns if an argument has a path that is another one for the program.
 pub fn warn_of_paths(arguments: &[String], listing: &Listing, reporter: &Reporter) {
     let here = std::env::current_dir().ok().filter(|it| it.parent().is_some());
-    let mut paths = listing.moved().chain(here.as_deref().and_then(Path::to_str));
+    let mut paths = listing
+        .moved()
+        .iter()
+        .map(|(typed, _)| typed.as_str())
+        .chain(here.as_deref().and_then(Path::to_str));
     if let Some(path) = paths.find(|path| arguments.iter().any(|it| it.contains(path))) {
         let message = format!("{} has another path where the step runs", printable_line(path));
         let hint =

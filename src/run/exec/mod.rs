@@ -23,6 +23,7 @@ use self::outputs::Target;
 use self::streams::Streams;
 use crate::choices::Choices;
 use crate::data::Data;
+use crate::failures::remedy;
 use crate::files::not_stored;
 use crate::input::OwnFiles;
 use crate::native;
@@ -212,18 +213,8 @@ impl Exec {
                 StepUpdate::News(StepNews::Waiting { reasons, is_first, .. }) => {
                     waited += 1;
                     if is_first && waited == PATIENCE {
-                        let lines = reasons
-                            .iter()
-                            .map(|(machine, it)| format!("\n  {machine}: {}", it.text.message));
-                        let message = format!(
-                            "step {} waits for a machine{}",
-                            self.name,
-                            lines.collect::<String>()
-                        );
-                        let hint = reasons
-                            .first()
-                            .map_or("`essaim peers` lists who is there", |(_, it)| &it.text.hint);
-                        self.reporter.warn(&Diagnostic::new(message, hint), "waiting");
+                        let message = format!("step {} waits for a machine", self.name);
+                        self.reporter.warn(&StepNews::with_reasons(&message, &reasons), "waiting");
                     }
                 }
                 StepUpdate::Ended(end) => break end.map_err(|error| self.error(error))?,
@@ -254,13 +245,9 @@ impl Exec {
 
     fn failure(&self, machine: Option<String>, note: &FailureNote) -> Error {
         let Diagnostic { message, hint } = note.diagnostic();
-        let hint = hint
-            .replace(", or make the chunks smaller (--block)", "")
-            .replace(", or make the chunks smaller", "");
-        let hint = if note.kind == FailureKind::OutFile {
-            "check what the command writes at the paths of --out"
-        } else {
-            &hint
+        let hint = match note.kind {
+            FailureKind::OutFile => "check what the command writes at the paths of --out",
+            _ => remedy(note).unwrap_or(&hint),
         };
         let place = machine.map(|machine| format!("on {machine}, ")).unwrap_or_default();
         self.error(Error::new(format!("{place}{message}"), hint))
@@ -286,27 +273,18 @@ impl StepOutput<'_> {
         };
         let (written, tree) = output.written_tree().map_err(|error| plain(unreadable(&error)))?;
         let newest = exec.listing.times().first().copied().unwrap_or(SystemTime::UNIX_EPOCH);
+        let paths =
+            written.files.iter().map(|(path, _)| path.as_str()).filter(|_| exec.returns_rest);
         let (mut targets, folder) = (exec.targets.clone(), exec.listing.folder());
-        let is_named =
-            |path: &&String| exec.targets.iter().any(|it| Path::new(path).starts_with(&it.inner));
-        let rest = written
-            .files
-            .iter()
-            .map(|(path, _)| path)
-            .filter(|it| exec.returns_rest && !is_named(it));
-        for (inner, path) in
-            rest.filter_map(|it| Some((it, Path::new(it).strip_prefix(&folder).ok()?.to_str()?)))
-        {
+        for (inner, path) in outputs::rest(paths, &folder, &exec.targets) {
             if Path::new(path).symlink_metadata().is_ok() {
-                let message = format!(
-                    "step {} has written `{}`, which is not replaced here",
-                    exec.name,
-                    printable_line(path)
-                );
+                let (name, path) = (&exec.name, printable_line(path));
+                let message =
+                    format!("step {name} has written `{path}`, which is not replaced here");
                 exec.reporter
                     .warn(&Diagnostic::new(message, "name it among the outputs"), "not-replaced");
             } else {
-                targets.push(Target::new(path, inner.clone(), false)?);
+                targets.push(Target::new(path, inner.to_owned(), false)?);
             }
         }
         let saved = outputs::save(&targets, (&written.files, &tree), status == 0, newest);

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use essaim_base::blob::Blob;
 use essaim_jobs::manifest::check_names;
 use essaim_jobs::printable_line;
+use essaim_jobs::step::{REST, may_be_rest};
 use essaim_jobs::tree::Tree;
 use essaim_os::file::rename;
 use essaim_service::report::Error;
@@ -91,6 +92,20 @@ pub fn check_distinct(targets: &mut Vec<Target>) -> Result<(), Error> {
     Err(Error::new(message, "give their paths without `..`").wrong_use())
 }
 
+/// Selects the returned files that are not `named`, each with its path from the working folder on. An honest worker has
+/// applied the same rule.
+pub fn rest<'a>(
+    paths: impl Iterator<Item = &'a str>,
+    folder: &str,
+    named: &[Target],
+) -> Vec<(&'a str, &'a str)> {
+    let others =
+        paths.filter(|path| !named.iter().any(|it| Path::new(path).starts_with(&it.inner)));
+    let inside =
+        others.filter_map(|it| Some((it, Path::new(it).strip_prefix(folder).ok()?.to_str()?)));
+    inside.filter(|(_, path)| may_be_rest(path)).take(REST).collect()
+}
+
 /// Saves the logs in the output of a step, and its outputs if it `has_succeeded`. They are newer than the time `newest`.
 pub fn save(
     targets: &[Target],
@@ -156,4 +171,17 @@ fn refused(path: &Path, error: &io::Error) -> OutputError {
         format!("cannot write {}: {error}", path.display()),
         "check this path and its folder",
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_worker_cannot_add_hidden_files_or_any_number_of_others() {
+        let paths = [".w/a", ".w/.git/hooks/pre-commit", "beside", ".w/out/b"].into_iter();
+        let named = [Target::new("out", ".w/out".to_owned(), false).unwrap()];
+        assert_eq!(rest(paths, ".w", &named), [(".w/a", "a")]);
+        assert_eq!(rest(std::iter::repeat_n("a", 2 * REST), "", &[]).len(), REST);
+    }
 }

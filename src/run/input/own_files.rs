@@ -124,7 +124,7 @@ impl OwnFiles<'_> {
         reporter: &Reporter,
     ) -> Result<(), Error> {
         let Some(paths) = self.paths.get(draft.chunks() as usize) else { return Ok(()) };
-        let listing = Listing::of(paths, self.is_native)?;
+        let listing = Listing::default().with(paths, self.is_native)?;
         self.has_warned = self.has_warned || warn_of_moved(&listing, reporter);
         self.add_listed(&listing, draft, home)
     }
@@ -153,7 +153,7 @@ impl OwnFiles<'_> {
 
 /// Warns if the program gets other paths than the user has typed. Returns true then.
 pub fn warn_of_moved(listing: &Listing, reporter: &Reporter) -> bool {
-    let Some((typed, inner)) = listing.example_of_moved() else { return false };
+    let Some((typed, inner)) = listing.moved().first() else { return false };
     let message = format!("the program gets {typed} as {inner}, inside its own folder");
     let hint =
         "if it prints such names, run essaim in a folder above the files, with relative paths";

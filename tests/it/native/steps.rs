@@ -134,6 +134,7 @@ fn a_step_prints_and_ends_as_its_command_does() {
             assert!(run(&mut pipeline.exec(&["--", "cat"]), &input).well().stdout == input);
         }
         assert_eq!(run(&mut pipeline.exec(&["-n", "--", "cat"]), b"unread").well().stdout, b"");
+        assert_eq!(pipeline.run(&[], "exit 153").stderr, "");
         assert_eq!(pipeline.run(&[], "kill -SEGV $$").status, 139);
         assert_eq!(pipeline.nodes().len(), 1);
     }
@@ -320,8 +321,9 @@ fn both_streams_are_live_and_a_signal_ends_the_command() {
 #[test]
 fn many_steps_share_one_node_and_all_machines() {
     let pipeline = Pipeline::new(2);
-    // Two steps must run at once before any ends. Different commands have different open jobs.
-    let script = r#"mkdir -p "$SIGNS/$1"; until [ $(ls "$SIGNS" | wc -l) -ge 2 ]; do sleep 0.05; done; echo $1 >$1"#;
+    // Two steps must run at once before any ends, and never three. Different commands have different open jobs.
+    let script = r#"exec 8>"$SIGNS/.a" 9>"$SIGNS/.b"; flock -n 8 || flock -n 9 || exit 9
+        mkdir -p "$SIGNS/$1"; until [ $(ls "$SIGNS" | wc -l) -ge 2 ]; do sleep 0.05; done; echo $1 >$1"#;
     let start = |number: usize| {
         let name = format!("out{number}");
         Process(

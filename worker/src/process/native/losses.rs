@@ -5,18 +5,55 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use essaim_jobs::tree::{Kind, Tree};
+use essaim_os::native::is_private;
 use essaim_wasi::ProgramSpec;
 
-use super::outputs::{folders, some_of};
+use super::outputs::{Files, folders, some_of};
 use super::scratch::Scratch;
 
-/// Names the given files that a chunk has removed from the folders that it returns.
-pub(super) fn of_chunk(scratch: &Scratch, job: &ProgramSpec) -> Vec<String> {
-    folders(scratch, job).iter().find_map(|folder| removed(scratch, folder)).into_iter().collect()
+/// Names the `lost` files of a chunk, and the given ones that it has removed from the folders that it returns. If it
+/// has no output at all, `temporary` is its folder for temporary files.
+pub(super) fn of_chunk(
+    scratch: &Scratch,
+    job: &ProgramSpec,
+    lost: Option<String>,
+    temporary: Option<&Path>,
+) -> Vec<String> {
+    let lost = lost.map(|lost| {
+        format!(
+            "the program has written files that are lost: {lost}; `--return .` saves them all here, \
+             --out-file 'PLACE=FILE' one, and --collect 'FOLDER/{{#}}=.' those of each chunk"
+        )
+    });
+    let misplaced = || {
+        let name = visible_file(temporary?)?;
+        Some(format!(
+            "the program has written only temporary files, such as `{name}`, which are lost; let \
+             it write into its working folder instead of ~ or /tmp, and add --out-file"
+        ))
+    };
+    let removed = folders(scratch, job).iter().find_map(|folder| removed(scratch, folder));
+    lost.or_else(misplaced).into_iter().chain(removed).collect()
+}
+
+/// Names the `saved` files whose permissions are lost. Only after a step do the read-only ones count.
+pub(super) fn of_modes(scratch: &Scratch, saved: &Files, is_step: bool) -> Vec<String> {
+    let about = |path| scratch.folder.join(path).metadata().ok();
+    let all: Vec<_> = saved.keys().filter_map(|path| Some((path.as_str(), about(path)?))).collect();
+    let protected = all.iter().filter(|(_, it)| is_step && it.permissions().readonly());
+    let protected = some_of(protected.map(|(path, _)| *path));
+    let private = all.iter().find(|(_, it)| is_private(it)).map(|(path, _)| {
+        format!("not everybody could read `{path}`, but it is saved as any new file is; to keep it private, begin with `umask 077`")
+    });
+    protected
+        .map(|it| format!("read-only files are saved as writable ones: {it}"))
+        .into_iter()
+        .chain(private)
+        .collect()
 }
 
 /// Names what will differ from a run in the user's shell, after a step has returned the tree `saved`.
-pub(super) fn of_step(scratch: &Scratch, saved: &Tree) -> Vec<String> {
+pub(super) fn of_step(scratch: &Scratch, saved: &Tree, lost: Option<String>) -> Vec<String> {
     let paths = || saved.entries.iter().map(|entry| entry.path.as_str());
     let kept = saved.entries.iter().filter(|entry| !matches!(entry.kind, Kind::File(..)));
     let kept: BTreeSet<_> = kept.map(|entry| entry.path.as_str()).collect();
@@ -24,16 +61,19 @@ pub(super) fn of_step(scratch: &Scratch, saved: &Tree) -> Vec<String> {
     let others = || others.iter().filter_map(|it| it.to_str()).filter(|it| !kept.contains(it));
     let places: BTreeSet<_> = paths().flat_map(|path| Path::new(path).ancestors()).collect();
     let is_saved = |other: &&str| places.contains(Path::new(other));
-    let is_protected = |path: &&str| {
-        scratch.folder.join(path).metadata().is_ok_and(|it| it.permissions().readonly())
-    };
     let sentences = [
+        lost.map(|it| format!("the step has written files that are lost: {it}; they are not among its outputs")),
         removed(scratch, ""),
         some_of(others().filter(is_saved)).map(|it| format!("links are saved as copies of their targets: {it}")),
         some_of(others().filter(|it| !is_saved(it))).map(|it| format!("the step has made links or empty folders that are lost: {it}; only a folder of --out keeps them")),
-        some_of(paths().filter(is_protected)).map(|it| format!("read-only files are saved as writable ones: {it}")),
     ];
     sentences.into_iter().flatten().collect()
+}
+
+/// Returns the name of any entry of a folder that is not hidden, as caches are.
+fn visible_file(folder: &Path) -> Option<String> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.map(|it| it.file_name().to_string_lossy().into_owned()).find(|it| !it.starts_with('.'))
 }
 
 fn removed(scratch: &Scratch, folder: &str) -> Option<String> {

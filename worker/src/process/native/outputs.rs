@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use essaim_jobs::bounds;
 use essaim_jobs::logs::{LOG_BYTES, Piece};
 use essaim_jobs::output::archive_path;
+use essaim_jobs::step::{REST, may_be_rest};
 use essaim_jobs::tree::{Kind, Tree, is_inner};
 use essaim_os::file::{AtOffset, is_executable};
 use essaim_wasi::{ProgramSpec, attributes, lost_link};
@@ -17,8 +18,6 @@ use super::scratch::Scratch;
 
 /// Maximum number of written files that a message names.
 const NAMED: usize = 3;
-/// Maximum number of the files that a step returns without having named them.
-const REST: usize = 1_000;
 
 /// Length of each file in bytes, by its path in the archive of the output.
 pub(super) type Files = BTreeMap<String, u64>;
@@ -89,10 +88,8 @@ pub(super) fn rest(scratch: &Scratch, folder: &str, open: &[PathBuf]) -> Vec<Str
     let _ = add_written(scratch, folder, &mut files, None);
     let root = scratch.folder.canonicalize().unwrap_or_default();
     files.retain(|path, _| {
-        let (whole, below) = (root.join(path), &path[folder.len()..]);
-        !below
-            .split('/')
-            .any(|part| part.starts_with('.') || part == "__pycache__" || part.contains('\\'))
+        let whole = root.join(path);
+        may_be_rest(&path[folder.len()..])
             && whole.canonicalize().is_ok_and(|real| real == whole && !open.contains(&real))
     });
     if files.len() > REST { Vec::new() } else { files.into_keys().collect() }
@@ -119,12 +116,6 @@ pub(super) fn end_of(scratch: &Scratch, path: &str, stream: u8) -> Option<Piece>
     let mut bytes = vec![0; (len - at) as usize];
     fs::File::open(path).ok()?.read_exact_at(&mut bytes, at).ok()?;
     Some(Piece { stream, at, bytes: bytes.into() })
-}
-
-/// Returns the name of any entry of a folder that is not hidden, as caches are.
-pub(super) fn visible_file(folder: &Path) -> Option<String> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    entries.map(|it| it.file_name().to_string_lossy().into_owned()).find(|it| !it.starts_with('.'))
 }
 
 /// Returns the path of a `saved` file that is among the files `open`.

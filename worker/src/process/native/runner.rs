@@ -46,8 +46,8 @@ const BEFORE_REPEAT: Duration = Duration::from_secs(2);
 /// Exit statuses by which a shell reports a program that it cannot start, and one ended by SIGTERM.
 const NOT_STARTED: i32 = 126;
 const TERMINATED: i32 = 143;
-/// Exit statuses for SIGKILL, SIGTERM and SIGXFSZ. With these, a step counts as failed, and may run elsewhere.
-const BY_THE_SYSTEM: [i32; 3] = [137, TERMINATED, watch::TOO_LONG];
+/// Exit statuses for SIGKILL and SIGTERM. With these, a step counts as failed, and may run elsewhere.
+const BY_THE_SYSTEM: [i32; 2] = [137, TERMINATED];
 
 /// State of a sandbox process.
 struct Runner {
@@ -302,6 +302,11 @@ impl Runner {
         };
         let unfinished = system::files_being_written();
         system::end_descendants();
+        // A program can also choose this status.
+        let is_full = || status.code().is_none() || scratch::size(own) >= disk.1;
+        if shell_status(status) == Some(watch::TOO_LONG) && is_full() {
+            return Err(watch::no_room(disk.1, streams.stderr.text()));
+        }
         let code = shell_status(status).filter(|code| !BY_THE_SYSTEM.contains(code));
         if let Some((step, code)) = chunk.step.as_ref().zip(code).filter(|_| !serves) {
             let (errors, host) = (streams.stderr.text(), &self.commands.host);
@@ -376,9 +381,6 @@ impl Runner {
             advice::of_failure(&stderr, &self.commands.host.allowance, self.commands.host.support),
         );
         let message = match (code, &hint) {
-            _ if shell_status(status) == Some(watch::TOO_LONG) => {
-                return watch::no_room(self.commands.host.disk_bytes, stderr);
-            }
             (Some(code), None) => return Failure::Exit { code, unread: false, stderr },
             (Some(code), Some(_)) => format!("the program ended with exit status {code}"),
             (None, _) => format!("the program {}", describe_end(status)),
@@ -411,44 +413,22 @@ impl Runner {
                 stderr: streams.stderr.text(),
             });
         }
-        let (lost, is_empty) = (
-            outputs::unsaved(&self.scratch, &files),
-            streams.stdout.is_empty() && files.is_empty(),
-        );
-        if let Some(status) = status {
-            let remark = |lost| {
-                format!(
-                    "the step has written files that are lost: {lost}; they are not among its outputs"
-                )
-            };
-            lost.iter().filter(|_| status == 0).for_each(|lost| streams.remark(&remark(lost)));
-        } else if let Some(lost) = &lost {
-            streams.remark(&format!(
-                "the program has written files that are lost: {lost}; `--return .` saves them all here, \
-                 --out-file 'PLACE=FILE' one, and --collect 'FOLDER/{{#}}=.' those of each chunk"
-            ));
-        } else if is_empty && let Some(name) = outputs::visible_file(&self.commands.temporary) {
-            streams.remark(&format!(
-                "the program has written only temporary files, such as `{name}`, which are lost; let \
-                 it write into its working folder instead of ~ or /tmp, and add --out-file"
-            ));
-        }
+        let (scratch, is_empty) = (&self.scratch, streams.stdout.is_empty() && files.is_empty());
+        let lost = outputs::unsaved(scratch, &files);
+        let lost_files = is_empty && lost.is_some();
         let losses = match (status, &attributes) {
-            (Some(0), Some(saved)) => losses::of_step(&self.scratch, saved),
-            _ => losses::of_chunk(&self.scratch, job),
+            (Some(0), Some(saved)) => losses::of_step(scratch, saved, lost),
+            (Some(_), _) => Vec::new(),
+            (None, _) => {
+                losses::of_chunk(scratch, job, lost, is_empty.then_some(&self.commands.temporary))
+            }
         };
-        losses.iter().for_each(|loss| streams.remark(loss));
-        let is_private = |path: &&String| {
-            self.scratch.folder.join(path).metadata().is_ok_and(|it| system::is_private(&it))
-        };
-        if let Some(path) = files.keys().find(is_private) {
-            streams.remark(&format!(
-                "not everybody could read `{path}`, but it is saved as any new file is; to keep it private, begin with `umask 077`"
-            ));
-        }
+        losses
+            .into_iter()
+            .chain(losses::of_modes(scratch, &files, status == Some(0)))
+            .for_each(|it| streams.remark(&it));
         let ending = status.map(|status| streams.ending(status));
         let Streams { stdout, stderr, .. } = streams;
-        let lost_files = is_empty && lost.is_some();
         let add = |output: &mut Collector, path: &str, len| {
             if let Some(ending) = ending.as_ref().filter(|_| path == ENDING) {
                 return output.copy(len, |into, at| {

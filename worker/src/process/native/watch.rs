@@ -234,7 +234,7 @@ pub(super) fn no_room(most: u64, stderr: String) -> Failure {
         message: format!(
             "the chunk's files have more than the {most} bytes that its machine allows"
         ),
-        hint: "raise --disk there, or make the chunks smaller".to_owned(),
+        hint: "raise --disk there, or let the program write less at a time".to_owned(),
         code: Some(TOO_LONG),
         stderr,
     }
