@@ -16,7 +16,9 @@ use serde_json::{Value, json};
 
 use crate::fail::{self, Fail};
 use crate::stdio;
-use crate::terminal::{OutputWriter, can_show_bar, print_message, remove_bar, start_bar};
+use crate::terminal::{
+    OutputWriter, can_show_bar, print_message, print_passing, print_prose, remove_bar, start_bar,
+};
 
 /// Settings for the amount and the format of a command's messages.
 #[derive(Clone, Copy, Debug, Default)]
@@ -59,7 +61,14 @@ impl Console {
         if self.json {
             print_message(&event(name, fields).to_string());
         } else if !self.quiet {
-            print_message(&message.to_string());
+            print_prose(&message.to_string());
+        }
+    }
+
+    /// Writes a minor event, which must not push a QR code out of the terminal.
+    pub fn mention(self, message: String, name: &str, fields: Value) {
+        if !print_passing(&message) {
+            self.report(message, name, fields);
         }
     }
 
@@ -90,7 +99,7 @@ impl Console {
             let event = json!({ "event": "error", "message": message, "hint": hint });
             print_message(&event.to_string());
         } else {
-            print_message(&format!("essaim: {error}"));
+            print_prose(&format!("essaim: {error}"));
         }
         ExitCode::from(fail::status(error.kind()))
     }

@@ -68,8 +68,14 @@ impl Interrupts {
 
     /// Stops a node. Waits until the node has left the swarm, or until the user insists on the end.
     pub async fn shut_down(&mut self, node: Service) {
+        let stop = async {
+            if node.node().is_some() && node.invites() {
+                crate::invite::rest(&node).await;
+            }
+            node.shutdown().await;
+        };
         tokio::select! {
-            () = node.shutdown() => {}
+            () = stop => {}
             () = self.insisted() => {}
         }
     }

@@ -1,7 +1,7 @@
-//! `essaim join`: lends the cores of this machine to the swarm, and perhaps those of hosts.
+//! `essaim join`: lends the cores of this machine to the swarm or to the author of a link, and perhaps those of hosts.
 
 use essaim_base::machine::half_memory;
-use essaim_node::sandbox::Kind;
+use essaim_node::sandbox::{Kind, check_public};
 use essaim_node::{Terms, Whose};
 use essaim_store::Home;
 use essaim_worker::native::Allowance;
@@ -10,11 +10,13 @@ use tokio::time::Instant;
 
 use crate::args::Join;
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, with_hint};
 use crate::http::Listener;
+use crate::invite::volunteer::Held;
 use crate::node::{self, NodeOptions};
 use crate::resident::{Resident, Until};
 use crate::slurm::{Allocation, Submitted};
+use crate::talk;
 
 /// Options that apply to the workers on other machines, if they are typed.
 const FOR_WORKERS: [&str; 16] = [
@@ -41,6 +43,9 @@ const FOR_WORKERS: [&str; 16] = [
 /// # Errors
 /// Returns an error if the node cannot start, or if Slurm refuses the workers.
 pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Result<(), Fail> {
+    if let Some(link) = &join.link {
+        return help(console, options, join, Held::read(link).await?).await;
+    }
     let allowance = Allowance { gpus: join.gpus.clone(), ..join.native.terms().allowance };
     crate::native::check_rights(console, &allowance, join.native.native, true);
     let options = &options.with_native(join.native());
@@ -56,7 +61,7 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
     let file =
         (has_workers && !options.swarm.is_private()).then(|| Home::occasion_file(home.dir()));
     let options = &if has_workers { options.private(&home)? } else { options.clone() };
-    let resident = Resident::start(console, options, home, Kind::Process, terms).await?;
+    let mut resident = Resident::start(console, options, home, Kind::Process, terms).await?;
     if let Some(file) = file {
         let file = std::path::absolute(&file).unwrap_or(file).display().to_string();
         let message = format!(
@@ -65,7 +70,7 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
         );
         console.report(message, "occasion", json!({ "file": file }));
     }
-    crate::invite::open(console, &resident.service, join.invite.terms()).await?;
+    resident.link = crate::invite::open(console, &resident.service, join.invite.terms()).await?;
     let mut words = join.typed.words(|name| FOR_WORKERS.contains(&name));
     words.extend(crate::native::words(options.native.as_ref().map(|it| &it.allowance)));
     node::add_hosts(console, &resident.service, hosts, words.clone()).await?;
@@ -75,11 +80,28 @@ pub async fn join(console: Console, options: &NodeOptions, join: &Join) -> Resul
         }
         None => None,
     };
-    let stayed = resident.stay(listener, until).await;
+    let stayed =
+        talk::during(console, options, resident.service.clone(), resident.stay(listener, until))
+            .await;
     if let Some(submitted) = submitted {
         submitted.cancel().await;
     }
     stayed
+}
+
+/// Lends cores to the author of a link, at most until that ends.
+async fn help(
+    console: Console,
+    options: &NodeOptions,
+    join: &Join,
+    link: Held,
+) -> Result<(), Fail> {
+    check_public().map_err(with_hint)?;
+    let (terms, until) = terms(console, join).await;
+    let (listener, home) = (Listener::bind_if_wanted(&join.http).await?, options.open_home()?);
+    let options = &options.for_link(home.dir(), link, join.thank_me_as.clone());
+    let resident = Resident::start(console, options, home, Kind::Process, terms).await?;
+    talk::during(console, options, resident.service.clone(), resident.stay(listener, until)).await
 }
 
 /// Returns the conditions for lending, and for leaving. An allocation of Slurm limits both.

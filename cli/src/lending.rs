@@ -1,21 +1,23 @@
 //! `essaim status`, `pause`, `resume` and `stop`: commands that control the nodes on this
 //! machine.
 
-use std::path::Path;
 use std::time::Duration;
 
-use essaim_node::{LendingLimit, WorkReport, WorkShare, WorkerUse};
-use essaim_service::Service;
+use essaim_node::{
+    Admission, Engagement, LendingLimit, People, Person, WorkReport, WorkShare, WorkerUse,
+    past_work,
+};
 use essaim_service::control::{self, JobLending, LendingRequest, NodeStatus};
+use essaim_service::{Service, ServiceExt};
 use serde_json::json;
 
-use super::console::Console;
+use super::console::{Console, print};
 use super::fail::Fail;
-use super::format::{coarse_duration, count, running_time, short, size};
+use super::format::{coarse_duration, count, running_time, size};
 use super::homes::{no_answer, settle};
 use super::node::NodeOptions;
 use super::peer_label::label_of;
-use super::reachability;
+use super::{invite, reachability, talk};
 
 /// Number of days, of people and of programs that the status shows as text.
 const SHOWN: usize = 5;
@@ -30,8 +32,8 @@ pub async fn send(
     options: &NodeOptions,
     request: LendingRequest,
 ) -> Result<(), Fail> {
-    let mut nodes = Vec::new();
-    for home in options.homes()? {
+    let (mut nodes, homes) = (Vec::new(), options.homes()?);
+    for home in homes.iter().cloned() {
         let ask = async || control::lending(&home, request).await;
         let mut status = ask().await;
         // The node may have ended during the request.
@@ -39,52 +41,112 @@ pub async fn send(
             status = ask().await;
         }
         let Some(status) = status.map_err(|error| no_answer(&home, &error))? else { continue };
-        let work = match request {
-            LendingRequest::Status => work(&home).await,
-            _ => None,
-        };
-        nodes.push((status, work));
+        let service =
+            if request == LendingRequest::Status { Service::connect(&home).await } else { None };
+        nodes.push((home, status, service));
     }
-    if nodes.is_empty() {
-        let hint =
-            "`essaim join` lends them; if it runs with --home DIR, give the same option here";
-        return Err(Fail::new("you are not lending the cores of this machine", hint));
-    }
-    for (status, work) in nodes {
-        let (mut fields, mut text) = (json!(status), as_text(&status));
-        if let Some(work) = work {
-            fields["work"] = json!(work);
-            text += &work_text(&work);
+    let link = invite::saved(&homes).filter(|_| request == LendingRequest::Status);
+    let is_lending = !nodes.is_empty();
+    for (_, status, service) in &nodes {
+        let (mut fields, mut text) = (json!(status), as_text(status));
+        // A node of another version tells no more.
+        if let Some(service) = service
+            && let Some(work) = service.work().await
+        {
+            let (people, engagement) = service.people().await;
+            text += &(engagement_text(&engagement) + &work_text(&work, &people));
+            for (name, value) in
+                [("work", json!(work)), ("engagement", json!(engagement)), ("link", json!(link))]
+            {
+                fields[name] = value;
+            }
         }
         console.print(fields, text)?;
     }
-    Ok(())
+    // In JSON, standard output has only running nodes.
+    let add = |text: String, name, fields| {
+        if !console.is_json() {
+            return print(text);
+        }
+        console.report("", name, fields);
+        Ok(())
+    };
+    for home in homes
+        .iter()
+        .filter(|home| request == LendingRequest::Status && nodes.iter().all(|it| it.0 != **home))
+    {
+        let Some(work) = past_work(home).await.ok().filter(|work| work.chunks > 0) else {
+            continue;
+        };
+        let people = People::read(home);
+        let never_authors = people.blocked().unwrap_or_default();
+        let text =
+            work_text(&work, &people.list(&Admission { never_authors, ..Admission::default() }));
+        add(
+            format!("given earlier, in {}{text}", home.display()),
+            "history",
+            json!({ "home": home.to_string_lossy(), "work": work }),
+        )?;
+    }
+    if let Some(link) = link.filter(|_| !(console.is_json() && is_lending)) {
+        let (left, short) = (
+            invite::time_left(link.seconds_left),
+            link.short_url.iter().map(|it| format!("\n  short: {it}")),
+        );
+        let text = format!(
+            "your link for volunteers, as {}, for another {left}\n  {}{}",
+            link.name,
+            link.url,
+            String::from_iter(short)
+        );
+        add(text, "link", json!(link))?;
+    }
+    let hint = "`essaim join` lends them; if it runs with --home DIR, give the same option here";
+    if is_lending {
+        Ok(())
+    } else {
+        Err(Fail::new("you are not lending the cores of this machine", hint))
+    }
 }
 
-/// Asks the node in a home for its work. A node of another version does not tell it.
-async fn work(home: &Path) -> Option<WorkReport> {
-    Service::connect(home).await?.work().await
+/// Formats for whom a node works, as indented lines.
+fn engagement_text(Engagement { jobs, plea }: &Engagement) -> String {
+    let request = plea.iter().filter(|it| !it.person.is_empty()).map(talk::request);
+    let jobs = jobs.iter().flat_map(|(person, jobs)| {
+        jobs.iter().map(move |job| format!("working for {person} on `{job}`"))
+    });
+    request
+        .chain(plea.iter().map(|it| talk::relation(it).to_owned()))
+        .chain(jobs)
+        .map(|line| format!("\n  {line}"))
+        .collect()
 }
 
 /// Formats the workers of a node, and its past work, as indented lines.
-fn work_text(work: &WorkReport) -> String {
+fn work_text(work: &WorkReport, people: &[Person]) -> String {
     let cpu = |seconds: f64| running_time(Duration::from_secs_f64(seconds));
     let mut text = String::new();
     for WorkerUse { process, cpu_percent, memory_bytes, .. } in &work.workers {
         let share = cpu_percent.map(|it| format!("{it} % of a core, ")).unwrap_or_default();
         text += &format!("\n  worker {process}: {share}{} of memory", size(*memory_bytes));
     }
+    let refused = people.iter().filter(|it| it.is_blocked).take(SHOWN);
+    text.extend(refused.map(|it| format!("\n  refuses {}", it.label)));
     if work.chunks == 0 {
         return text;
     }
-    let hours = work.cpu_seconds / 3_600.0;
-    text += &format!("\n  in all: {hours:.2} CPU hours, {}", count(work.chunks, "chunk"));
+    text += &format!(
+        "\n  in all: {} of CPU time, {}",
+        cpu(work.cpu_seconds),
+        count(work.chunks, "chunk")
+    );
     let days: Vec<WorkShare> = work.days.iter().rev().cloned().collect();
     for (word, shares) in [("on", &days), ("for", &work.authors), ("of", &work.programs)] {
         for WorkShare { name, chunks, cpu_seconds, .. } in shares.iter().take(SHOWN) {
-            let name = if word == "for" { short(name) } else { name };
+            let person = people.iter().find(|it| word == "for" && it.key == *name);
+            let name = person.map_or(name, |it| &it.label);
             let (time, chunks) = (cpu(*cpu_seconds), count(*chunks, "chunk"));
-            text += &format!("\n    {word:3} {name:12} {time:>9}, {chunks}");
+            text += &format!("\n    {word:3} {name:20} {time:>9}, {chunks}");
         }
     }
     text

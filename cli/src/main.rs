@@ -45,10 +45,12 @@ mod slurm;
 mod staying;
 mod stdio;
 mod swarm;
+mod talk;
 mod terminal;
 mod top;
 mod ulimits;
 mod web;
+mod wrapping;
 
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
@@ -62,6 +64,7 @@ use essaim_service::control::LendingRequest;
 use essaim_service::report::{format, labels as peer_label};
 
 use crate::args::Command;
+use crate::args::service::{ServiceAction, ServiceArgs};
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::http::{Listener, Owner};
@@ -84,7 +87,7 @@ fn command() -> ExitCode {
         Ok(started) => started,
         Err(fail) => return Console::default().report_error(&fail),
     };
-    let args::Cli { global, command } = match args::parse(words) {
+    let args::Cli { global, mut command } = match args::parse(words) {
         Ok(parsed) => parsed,
         Err(error) => {
             // Clap reports --help as an error, too, but on standard output.
@@ -99,6 +102,13 @@ fn command() -> ExitCode {
     console.start_log();
     if global.unconfined {
         essaim_node::sandbox::allow_unconfined();
+    }
+    if let Command::Join(join)
+    | Command::Service(ServiceArgs { action: ServiceAction::Install { join, .. }, .. }) =
+        &mut command
+        && let Err(fail) = join.identify_people(&options)
+    {
+        return console.report_error(&fail);
     }
     if let Command::Exec(step) = &command
         && step.node.is_none()
@@ -167,6 +177,9 @@ async fn run(console: Console, options: &NodeOptions, command: Command) -> Resul
         Command::Serve(serve) if serve.stdio => python::serve(console, options, &serve).await,
         Command::Serve(serve) => serve::serve(console, options, &serve).await,
         Command::Open(open) => http::open(console, options, &open).await,
+        Command::Invite(ref args) if let Some(file) = &args.thanks => {
+            invite::thank(console, &options.homes()?, file).await
+        }
         Command::Invite(args) => invite::invite(console, &options.homes()?, args.terms()).await,
         Command::New { path } => new::new(console, &path),
         Command::Install(install) => programs::install(console, options, &install).await,

@@ -7,9 +7,11 @@ use essaim_base::machine::{Memory, all_cpus, half_memory, loopback_place};
 use essaim_jobs::Diagnostic;
 use essaim_net::{
     Handle, Internet, KeyFolder, MachineName, Multiaddr, PeerAddr, SwarmName, Unreached,
-    shared_address,
+    is_on_loopback, shared_address, swarm_of_link,
 };
-use essaim_node::{Config, Node, Terms, Whose, outdated_key, sandbox};
+use essaim_node::{
+    Config, GateConfig, Node, NodeExt, Terms, Volunteering, Whose, outdated_key, sandbox,
+};
 use essaim_os::process::this_executable;
 use essaim_run::Settings;
 use essaim_service::remote::{Login, Ssh};
@@ -21,6 +23,7 @@ use serde_json::json;
 use crate::console::Console;
 use crate::fail::{Fail, cannot, with_hint};
 use crate::format::{count, size};
+use crate::invite::volunteer::{Held, gate_address};
 use crate::{homes, invite, native, node_failure, peer_label, ulimits};
 
 /// Name of a private swarm that is made for one occasion.
@@ -47,6 +50,8 @@ pub struct NodeOptions {
     pub mdns: bool,
     /// Search for peers all over the internet; `None` if the node does not search there.
     pub internet: Option<Internet>,
+    /// Way into BitTorrent's DHT. A link uses it without `--internet`, too.
+    pub dht: Internet,
     /// Folder that the other machines of a private swarm see, too.
     pub shared_files: Option<PathBuf>,
     /// Maximum upload rate of the node, in bytes per second.
@@ -59,6 +64,8 @@ pub struct NodeOptions {
     pub native: Option<NativeTerms>,
     /// Word by which steps recognize the node that one of them has started.
     pub label: Option<String>,
+    /// Link for whose author alone the node works.
+    pub volunteering: Option<Volunteering>,
 }
 
 /// Part of this machine that works on the jobs of a command.
@@ -111,6 +118,42 @@ impl NodeOptions {
     /// Returns the options for a node with the conditions `native` for native programs.
     pub fn with_native(&self, native: Option<NativeTerms>) -> NodeOptions {
         NodeOptions { native, ..self.clone() }
+    }
+
+    /// Returns the ways in which the author and the holders of a link find each other. A node that searches its own
+    /// network also searches the internet for that.
+    pub fn gate(&self) -> GateConfig {
+        let searches =
+            self.mdns && (self.listen.is_empty() || !self.listen.iter().all(is_on_loopback));
+        let internet = self.internet.clone().or_else(|| searches.then(|| self.dht.clone()));
+        GateConfig { mdns: self.mdns, internet, upload: self.upload }
+    }
+
+    /// Returns the options for a node in `home` that works for the author of a link. That person and the other holders
+    /// are strangers, although their swarm has a key.
+    pub fn for_link(&self, home: &Path, link: Held, public_name: Option<String>) -> NodeOptions {
+        let name = self.name.clone().or_else(|| "volunteer".parse().ok());
+        let volunteering = Volunteering {
+            secret: link.secret,
+            addresses: link.address.map(gate_address).into_iter().collect(),
+            is_named: public_name.is_some(),
+            name: public_name
+                .or_else(|| name.as_ref().map(ToString::to_string))
+                .unwrap_or_default(),
+        };
+        NodeOptions {
+            name,
+            swarm: swarm_of_link(&link.secret.to_be_bytes()),
+            peers: if self.are_peers_typed { self.peers.clone() } else { Vec::new() },
+            internet: self.gate().internet,
+            shared_files: None,
+            disk_bytes: Some(
+                self.disk_bytes.unwrap_or_else(|| essaim_store::usual_budget(home, false)),
+            ),
+            native: None,
+            volunteering: Some(volunteering),
+            ..self.clone()
+        }
     }
 
     /// Returns the options for the node of a command that submits jobs, perhaps to `hosts`. Those
@@ -251,7 +294,7 @@ impl NodeOptions {
         let node = self.start(home, machine.sandbox, machine.terms()).await?;
         report_gaps(console, &node);
         let service = Service::start(node.clone(), &self.swarm, None)?;
-        invite::start(console, &service);
+        invite::start(console, &service, self.gate());
         report_unreached(console, node.net());
         Ok(service)
     }
@@ -338,7 +381,7 @@ impl NodeOptions {
             terms,
             sandbox,
         };
-        let node = Node::start(config).await.map_err(|error| {
+        let node = Node::start_for(config, self.volunteering.clone()).await.map_err(|error| {
             let limits = ulimits::harsh().map(|low| low.advice());
             let hints: Vec<String> = [error.hint()].into_iter().chain(limits).collect();
             Fail::of(&error, hints.join("; "))

@@ -19,6 +19,7 @@ use super::fail::Fail;
 use super::format::{coarse_duration, count, exact_duration, size};
 use super::http::{self, Listener, Owner, Visits};
 use super::interrupts::Interrupts;
+use super::invite::{self, Link};
 use super::node::{self, NodeOptions};
 use super::peer_label::{peer_label, peer_name};
 
@@ -83,6 +84,8 @@ async fn idle_for(node: &Node, time: Option<Duration>) -> Duration {
 pub struct Resident<'a> {
     pub service: Service,
     pub node: Node,
+    /// Link that is shown after all other messages of the start.
+    pub link: Option<Link>,
     console: Console,
     options: &'a NodeOptions,
     interrupts: Interrupts,
@@ -104,14 +107,16 @@ impl Resident<'_> {
         // Scripts may send a request or a signal as soon as the node reports that it has joined.
         let service = Service::start(node.clone(), &options.swarm, Some(options.network()));
         let service = service.inspect_err(|_| node::report_gaps(console, &node))?;
-        crate::invite::start(console, &service);
+        invite::start(console, &service, options.gate());
         let interrupts = Interrupts::listen();
         if node.terms().whose == Whose::Anyones {
             report_start(console, options, &node);
         }
         node::report_gaps(console, &node);
-        node::report_unreached(console, node.net());
-        Ok(Resident { service, node, console, options, interrupts })
+        if options.volunteering.is_none() {
+            node::report_unreached(console, node.net());
+        }
+        Ok(Resident { service, node, link: None, console, options, interrupts })
     }
 
     /// Runs the node, perhaps with an HTTP server, until its user ends it, or `until` says so.
@@ -119,8 +124,9 @@ impl Resident<'_> {
     /// # Errors
     /// Returns an error if the server cannot start.
     pub async fn stay(self, listener: Option<Listener>, until: Until) -> Result<(), Fail> {
-        let Resident { service, node, console, options, mut interrupts } = self;
+        let Resident { service, node, link, console, options, mut interrupts } = self;
         let server = http::show(console, listener, &service, options, Owner::Api).await?;
+        link.inspect(|link| invite::report(console, link));
         let (status, mut visits, mut runs) = (node.status(), Visits::new(server), JoinSet::new());
         let (mut reported, mut due) = (Status::default(), std::pin::pin!(until.due(&node)));
         let mut report = tokio::time::interval(STATUS_EVERY);
@@ -129,7 +135,7 @@ impl Resident<'_> {
                 _ = report.tick() => {
                     let now = status.borrow().clone();
                     if differs(&now, &reported) && options.label.is_none() {
-                        console.report(status_line(&now), "status", json!(Lending::from(&now)));
+                        console.mention(status_line(&now), "status", json!(Lending::from(&now)));
                     }
                     reported = now;
                 }
@@ -189,17 +195,27 @@ fn report_start(console: Console, options: &NodeOptions, node: &Node) {
         }
         false => "",
     };
+    let (whom, way) = match options.volunteering {
+        Some(_) => ("the author of the link".to_owned(), String::new()),
+        None => (
+            format!(
+                "the {} swarm `{}`",
+                if options.swarm.is_private() { "private" } else { "public" },
+                options.swarm
+            ),
+            format!(
+                "\n  if another machine does not find it: essaim run {}{} …",
+                swarm_option(&options.swarm),
+                node::peer_option(&own)
+            ),
+        ),
+    };
     let message = format!(
-        "essaim: this machine ({}) lends {} and {} of memory to the {} swarm `{}` (home {}){protection}\n  \
-         if another machine does not find it: essaim run {}{} …{}\n  press Ctrl-C to leave",
+        "essaim: this machine ({}) lends {} and {} of memory to {whom} (home {}){protection}{way}{}\n  press Ctrl-C to leave",
         peer_label(&id),
         count(u64::from(cpus), "core"),
         size(memory_bytes),
-        if options.swarm.is_private() { "private" } else { "public" },
-        options.swarm,
         home.display(),
-        swarm_option(&options.swarm),
-        node::peer_option(&own),
         node::address_list(console, &addresses)
     );
     let fields = json!({

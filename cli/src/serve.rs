@@ -7,7 +7,7 @@ use crate::console::Console;
 use crate::fail::Fail;
 use crate::http::{self, Listener};
 use crate::interrupts::Interrupts;
-use crate::invite::{self, Wish};
+use crate::invite;
 use crate::node::{self, NodeOptions};
 use crate::resident::{Resident, Until};
 
@@ -25,23 +25,26 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     {
         let mut interrupts = Interrupts::listen();
         page.report(console);
-        let has_invited = invite::open(console, &service, serve.invite.terms()).await?;
+        let has_invited = serve.invite.terms().is_some() && !service.invites();
+        invite::open(console, &service, serve.invite.terms())
+            .await?
+            .inspect(|it| invite::report(console, it));
         tokio::select! {
             _ = interrupts.next() => {}
             // The node has ended.
             _ = visit.read_u8() => {}
         }
         if has_invited {
-            invite::ask(service.home().dir(), &Wish::Revoke).await?;
+            invite::rest(&service).await;
         }
         return Ok(());
     }
     let listener = Listener::bind(&serve.http).await?;
     let home = options.open_home()?;
     let options = &options.for_jobs(&home, &hosts)?;
-    let resident =
+    let mut resident =
         Resident::start(console, options, home, machine.sandbox, machine.terms()).await?;
-    invite::open(console, &resident.service, serve.invite.terms()).await?;
+    resident.link = invite::open(console, &resident.service, serve.invite.terms()).await?;
     node::add_hosts(console, &resident.service, hosts, Vec::new()).await?;
     resident.stay(Some(listener), Until::default()).await
 }

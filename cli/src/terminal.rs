@@ -9,11 +9,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use ::console::{Term, colors_enabled_stderr, is_dumb, set_colors_enabled};
+use ::console::{Term, colors_enabled_stderr, is_dumb, set_colors_enabled, truncate_str};
 use essaim_jobs::printable;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 
 use crate::stdio::StdWriter;
+use crate::wrapping::wrap;
 
 /// Maximum number of times per second that the progress bar is drawn because of progress.
 const BAR_HZ: u8 = 8;
@@ -28,6 +29,45 @@ static BAR: OnceLock<ProgressBar> = OnceLock::new();
 
 /// True if the last line on the terminal is an incomplete line of output.
 static IS_LINE_OPEN: AtomicBool = AtomicBool::new(false);
+
+/// True if the terminal shows a QR code, which further lines would push out.
+static HAS_CODE: AtomicBool = AtomicBool::new(false);
+
+/// Returns the numbers of rows and of columns, if standard error is a terminal that knows them.
+pub fn size() -> Option<(usize, usize)> {
+    Term::stderr().size_checked().map(|(rows, columns)| (rows.into(), columns.into()))
+}
+
+/// Returns the number of columns that the progress bar has.
+pub fn bar_width() -> u16 {
+    Term::stderr().size().1.saturating_sub(FREE_COLUMNS).max(FREE_COLUMNS)
+}
+
+/// Prints a picture that minor messages will not push out; see [`print_passing`].
+pub fn keep_in_view(picture: &str) {
+    print_message(picture);
+    HAS_CODE.store(true, Relaxed);
+}
+
+/// Shows the beginning of a message on the last line, instead of the one before, unless the progress bar is there.
+/// Returns false and does nothing if no picture is to stay in view.
+pub fn print_passing(message: &str) -> bool {
+    if HAS_CODE.load(Relaxed) && BAR.get().is_none() {
+        let line = printable(message.lines().next().unwrap_or_default());
+        let line = format!("\r\x1b[2K{}", truncate_str(&line, bar_width().into(), "…"));
+        IS_LINE_OPEN.store(true, Relaxed);
+        let _ = StdWriter::stderr().write_all(line.as_bytes());
+    }
+    HAS_CODE.load(Relaxed)
+}
+
+/// Prints a message for people, as [`print_message`] does. On a terminal, its lines break between words.
+pub fn print_prose(message: &str) {
+    print_message(&size().map_or_else(
+        || message.to_owned(),
+        |(_, columns)| wrap(&printable(message), columns, "  "),
+    ));
+}
 
 /// True if standard error is a terminal on which lines can be removed.
 pub fn can_show_bar() -> bool {
@@ -133,7 +173,7 @@ impl BarLine {
 
 impl TermLike for BarLine {
     fn width(&self) -> u16 {
-        Term::stderr().size().1.saturating_sub(FREE_COLUMNS).max(FREE_COLUMNS)
+        bar_width()
     }
 
     fn height(&self) -> u16 {

@@ -345,6 +345,7 @@ fn router_answer(bytes: &[u8]) {
 /// Fuzzes the decoder of a browser's messages.
 fn tab_message(bytes: &[u8]) {
     bounded(bytes.len(), || essaim::node::TabReply::decode(bytes).is_some());
+    bounded(bytes.len(), || essaim_node::card::Word::read(bytes).is_some());
 }
 
 /// Fuzzes the function that escapes outside text for terminals, logs and JSON.

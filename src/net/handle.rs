@@ -68,6 +68,7 @@ pub struct Handle {
     pub(super) namesake: watch::Receiver<Option<Multiaddr>>,
     pub(super) unreached: watch::Receiver<Vec<Unreached>>,
     pub(super) searchable: watch::Receiver<bool>,
+    pub(super) lacks: watch::Sender<Option<bool>>,
     /// Channel that is closed unless the router may forward ports to this node.
     pub(super) forwarding: watch::Receiver<()>,
 }
@@ -449,6 +450,11 @@ pub impl Handle {
     /// Dials addresses at which members have been. The search for members does not wait for them.
     async fn try_addresses(&self, addresses: Vec<Multiaddr>) {
         self.client.tell(Command::Try(addresses)).await;
+    }
+
+    /// Searches the internet as a node without members does, or as one with enough, however many are connected.
+    fn seek_member(&self, lacks: bool) {
+        self.lacks.send_if_modified(|known| known.replace(lacks) != Some(lacks));
     }
 
     /// Returns the number of bytes of blobs that this node has sent.

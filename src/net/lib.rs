@@ -54,7 +54,7 @@ pub use naming::key_folder::KeyFolder;
 pub use naming::own_address::shared_address;
 pub use naming::peer_names::{MachineName, PeerNames, PeerNamesExt};
 pub use naming::reach::{is_on_loopback, is_public, link_of};
-pub use naming::swarm_key::SwarmName;
+pub use naming::swarm_key::{SwarmName, swarm_of_link};
 pub use naming::topic::Topic;
 pub use naming::versions;
 pub use naming::versions::{OtherVersions, agent};

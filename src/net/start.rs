@@ -160,8 +160,14 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
         task.tasks.spawn(namesake::listen(me, addresses_now.clone(), same_key));
         tokio::spawn(keep_forwarded(client.clone(), addresses_now.clone(), forwarding));
     }
-    let searchable =
-        internet::search(config.internet, &config.swarm, &client, &addresses_now, &members_now);
+    let (lacks, lacks_now) = watch::channel(None);
+    let searchable = internet::search(
+        config.internet,
+        &config.swarm,
+        &client,
+        &addresses_now,
+        (&members_now, lacks_now),
+    );
     if !config.peers.is_empty() {
         let members = members_now.clone();
         let seek = rendezvous::seek(config.peers, config.swarm, client.clone(), members, unreached);
@@ -190,6 +196,7 @@ pub async fn start_with(config: Config, keys: KeyFolder) -> Result<(Handle, Even
             namesake: same_key_now,
             unreached: unreached_now,
             searchable,
+            lacks,
             forwarding: forwarding_now,
         },
         events,

@@ -65,7 +65,7 @@ pub use authoring::own_nodes::{StartedNode, runs_here, started_here};
 pub use authoring::reputation::{PeerReputation, forgive, own_peers, reputations, set_own};
 pub use authoring::step::{NewStep, StepEnd, StepNews, save_output};
 pub use authoring::survey::{SurveyPurpose, SurveyedJob, onlooker, survey};
-pub use config::{Config, StartError};
+pub use config::{Config, StartError, Volunteering};
 pub use coordinator_free::message::Reason;
 pub use coordinator_free::{Bound, Checks};
 pub use essaim_base::description::ALLOW_BROWSERS;
@@ -75,6 +75,7 @@ pub use lending::admission::{Admission, JOBS_PER_AUTHOR};
 pub use lending::claims::CoreClaim;
 pub use lending::governor::{Terms, When, Whose};
 pub use lending::hours::{HourRange, Hours, HoursError};
+pub use lending::people::{People, Person};
 pub use lending::power::on_battery;
 pub use log_book::{ChunkRun, Excerpt, LogReader, RunState};
 pub use observing::bottleneck::{Bottleneck, Limit};
@@ -83,18 +84,24 @@ pub use observing::diagnosis::standby::StandbyNotice;
 pub use observing::diagnosis::{Cause, Finding};
 pub use observing::outcome::{JobOutcome, outcomes, record_fold, record_parts};
 pub use observing::snapshot::{CellSnapshot, JobSnapshot, MemberSnapshot, Snapshot, Traffic};
-pub use observing::status::{JobStatus, LendingLimit, Status, outdated_key};
+pub use observing::status::{
+    Engagement, JobStatus, LendingLimit, Plea, PleaState, Status, outdated_key,
+};
 pub use observing::text_position::TextPosition;
 pub use observing::timeline::{StepRun, Timeline};
-pub use observing::work_report::{WorkReport, WorkShare, WorkerUse};
+pub use observing::work_report::{WorkReport, WorkShare, WorkerUse, past_work};
 pub use released::Submission;
 pub use running::assets::spec;
 pub use segment::Segment;
 pub use submitting::opening::{NOTICES, NodeSubmitExt, mounted, saved_progress};
 pub use submitting::submission::{NewJob, SubmitError};
+pub use tabs::card::{self, Card};
+pub use tabs::gate::{Gate, GateConfig};
+pub use tabs::givers::{Giver, Givers};
 pub use tabs::messages::{Device, Farewell, Reply as TabReply, TAB_MESSAGE_BYTES, TabHello};
 pub use tabs::offer::{BROWSERS, Worker, obstacle as obstacle_for_tabs};
-pub use tabs::port::{TabPort, TabStatus};
+pub use tabs::port::{TabPort, TabPortExt, TabStatus};
+pub use tabs::reception::Reception;
 pub use tabs::roster::TabReport;
 
 /// Maximum number of queued commands to the event loop.
@@ -114,6 +121,7 @@ pub struct Node {
     blobs: Arc<Blobs>,
     commands: mpsc::Sender<Command>,
     status: watch::Receiver<Status>,
+    engagement: watch::Receiver<Engagement>,
     requests: watch::Sender<OwnerRequest>,
     claims: watch::Sender<Claims>,
     /// End of the event loop. The value is true unless the loop has panicked.
@@ -132,17 +140,23 @@ impl Node {
     /// Returns an error if the home, the network or the engine cannot be used, or if other people's
     /// programs could not be contained.
     pub async fn start(config: Config) -> Result<Node, StartError> {
-        Node::boxed_start(config).await
+        Node::boxed_start(config, None).await
     }
 
     /// An `async fn` is compiled in each crate that awaits it, with all tasks that it starts, and at that crate's
     /// level of optimisation. Behind this box, the node and its network are compiled once, here.
     #[inline(never)]
-    fn boxed_start(config: Config) -> BoxFuture<'static, Result<Node, StartError>> {
-        Box::pin(Node::start_parts(config))
+    fn boxed_start(
+        config: Config,
+        volunteering: Option<Volunteering>,
+    ) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(Node::start_parts(config, volunteering))
     }
 
-    async fn start_parts(config: Config) -> Result<Node, StartError> {
+    async fn start_parts(
+        config: Config,
+        volunteering: Option<Volunteering>,
+    ) -> Result<Node, StartError> {
         machine::check_node_threads(config.terms.cpus)
             .map_err(|error| EngineError::Thread { message: error.to_string() })?;
         let protection = config.check_sandbox().await?;
@@ -191,6 +205,8 @@ impl Node {
         }
         let (commands, incoming) = mpsc::channel(COMMANDS);
         let (status, watching) = watch::channel(Status::default());
+        let plea = volunteering.as_ref().map(|_| Plea::default());
+        let (engaged, engagement) = watch::channel(Engagement { plea, ..Engagement::default() });
         let (requests, requested) = watch::channel(OwnerRequest::Lend);
         let claims = watch::Sender::default();
         let alarm = Alarm::default();
@@ -206,6 +222,8 @@ impl Node {
             requests: requested,
             claims: claims.subscribe(),
             status,
+            engagement: engaged,
+            volunteering,
         })?;
         let event_loop = tokio::spawn(event_loop.run(events, incoming));
         let event_loop = event_loop.map(|ended| ended.is_ok()).boxed().shared();
@@ -219,6 +237,7 @@ impl Node {
             blobs,
             commands,
             status,
+            engagement,
             requests,
             claims,
             event_loop,
@@ -347,7 +366,7 @@ impl Node {
     /// they are measured for a fifth of a second.
     pub async fn work(&self) -> WorkReport {
         let (history, processes) = self.ask(Command::Work).await.unwrap_or_default();
-        WorkReport::new(history, self.author, &processes).await
+        WorkReport::new(history, Some(self.author), &processes).await
     }
 
     /// Returns the jobs of this node's user that the node works on, except those that only combine
@@ -409,6 +428,29 @@ impl Node {
 
 #[ext(NodeExt)]
 pub impl Node {
+    /// Starts a node as [`Node::start`] does, perhaps for the author of a link alone.
+    async fn start_for(
+        config: Config,
+        volunteering: Option<Volunteering>,
+    ) -> Result<Node, StartError> {
+        Node::boxed_start(config, volunteering).await
+    }
+
+    /// Returns a channel with the people for whom the node works.
+    fn engagement(&self) -> watch::Receiver<Engagement> {
+        self.engagement.clone()
+    }
+
+    /// Returns the people who have asked this machine for work.
+    async fn people(&self) -> Vec<Person> {
+        self.ask(Command::People).await.unwrap_or_default()
+    }
+
+    /// Refuses a person's jobs from now on, also at later nodes of this user, or allows them again.
+    async fn block(&self, person: AuthorId, is_blocked: bool) -> std::io::Result<()> {
+        self.ask(|reply| Command::Block(person, is_blocked, reply)).await.unwrap_or(Ok(()))
+    }
+
     /// Hands no job over to `peers`, which are about to end.
     async fn expect_loss(&self, peers: Vec<NodeId>) {
         // A node that has ended hands nothing over.

@@ -151,6 +151,10 @@ impl Host {
             }
             Call::Logs(reader) => reply(Ok(node.logs(reader).await)),
             Call::Timeline => reply(Ok(node.timeline().await)),
+            Call::People => {
+                let people = node.people().await;
+                reply(Ok((people, node.engagement().borrow().clone())))
+            }
             Call::Work => reply(Ok(node.work().await)),
             Call::Lenders => {
                 let lender = |Found { node, advert, rtt, is_relayed, .. }| Lender {
@@ -200,7 +204,12 @@ impl Host {
         rule: Continuing,
         cores: u16,
     ) -> Result<Opened, Error> {
-        if work.description.native.is_some() && self.node.native().is_none() {
+        if self.node.engagement().borrow().plea.is_some() {
+            let hint = "`essaim serve` and `essaim run` start another node for your own jobs";
+            return Err(
+                Error::new("this node works for the author of a link alone", hint).wrong_use()
+            );
+        } else if work.description.native.is_some() && self.node.native().is_none() {
             let hint = "start it with --native, in a private swarm (`essaim pair`)";
             return Err(
                 Error::new("this node was not started for native programs", hint).wrong_use()

@@ -25,7 +25,8 @@ use easy_ext::ext;
 use essaim_jobs::{JobId, NodeId};
 use essaim_net::SwarmName;
 use essaim_node::{
-    Bottleneck, Excerpt, Finding, Job, LogReader, NewJob, Node, Submission, Timeline, WorkReport,
+    Bottleneck, Engagement, Excerpt, Finding, Job, LogReader, NewJob, Node, Person, Submission,
+    Timeline, WorkReport,
 };
 use serde::de::DeserializeOwned;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -317,6 +318,11 @@ pub impl Service {
             *reader = after;
             excerpts
         })
+    }
+
+    /// Returns the people who have asked the node for work, and those for whom it works now.
+    async fn people(&self) -> (Vec<Person>, Engagement) {
+        self.ask(Call::People).await.unwrap_or_default()
     }
 
     /// Takes charge of a job that the caller has submitted to [`Service::node`].

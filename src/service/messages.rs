@@ -22,7 +22,7 @@ use crate::control::Request;
 use crate::report::{Error, ErrorKind};
 
 /// Version of essaim, and revision of the messages within it. It is the first line of a connection.
-pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/7");
+pub const PROTOCOL: &str = concat!(env!("CARGO_PKG_VERSION"), "/8");
 
 /// Description of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,6 +100,7 @@ pub enum Call {
     /// Runs a step with the given number of cores. [`StepUpdate`]s follow the reply, unless that is false: the node is leaving.
     Step(Box<Parcel>, StepOrder, u16),
     Timeline,
+    People,
 }
 
 /// Part of a step that is not in its [`NewJob`]. That has one chunk, with a tree, and neither arguments nor output files.

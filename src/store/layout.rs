@@ -45,8 +45,10 @@ pub(super) const OCCASION: &str = "occasion.swarm";
 pub(super) const SLURM: &str = "slurm";
 /// Name of the file with the work that the node has done.
 pub(super) const HISTORY: &str = "history";
+/// Name of the folder with the link for volunteers, and with what is known of other people.
+pub(super) const PEOPLE: &str = "people";
 /// Names of all files and folders that essaim creates in a home folder.
-pub(super) const NAMES: [&str; 23] = [
+pub(super) const NAMES: [&str; 24] = [
     STORE,
     LOCK,
     TURN,
@@ -68,6 +70,7 @@ pub(super) const NAMES: [&str; 23] = [
     OCCASION,
     SLURM,
     HISTORY,
+    PEOPLE,
     "node.key",
     "author.key",
 ];

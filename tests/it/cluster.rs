@@ -207,5 +207,5 @@ fn a_worker_remembers_its_work_across_restarts() {
     });
     let text = run(world.bare("status").arg("--home").arg(&home), b"").well().stdout;
     let text = String::from_utf8(text).unwrap();
-    assert!(text.contains("CPU hours, 5 chunks") && text.contains("of  slow"), "{text}");
+    assert!(text.contains("of CPU time, 5 chunks") && text.contains("of  slow"), "{text}");
 }

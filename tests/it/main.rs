@@ -74,6 +74,7 @@ mod terminal;
 mod top;
 mod tree;
 mod uses;
+mod volunteers;
 #[cfg(linux)]
 mod wine;
 #[cfg(unix)]

@@ -87,7 +87,8 @@ impl Machine {
 #[test]
 fn no_command_stands_outside_the_tested_sections() {
     let readme = fs::read_to_string(root().join("README.md")).unwrap();
-    let tested = ["Install, run, test", "Two machines", "Your own program", "Any command"];
+    let tested =
+        ["Install, run, test", "Two machines", "Volunteers", "Your own program", "Any command"];
     assert_eq!(lines(&readme, "sh"), tested.map(|heading| code(heading, "sh")).concat());
 }
 
@@ -141,6 +142,21 @@ fn two_machines_are_paired_and_work_together() {
     let done = ran.event("done");
     assert_eq!(done["by"][joined["peer"].as_str().unwrap()], done["chunks"], "{done}");
     assert!(String::from_utf8_lossy(&ran.stdout).contains("\nessaim\t"));
+}
+
+#[test]
+fn a_volunteer_helps_and_is_thanked() {
+    let lines = code("Volunteers", "sh");
+    let [serve, join, job, thank] = &lines[..] else { panic!("{lines:?}") };
+    let (teacher, volunteer) = (Machine::new(), Machine::new());
+    // With many cores, the teacher would end the job alone.
+    let (_node, events) = spawn(&mut teacher.shell(&format!("{} --cpus 0", words(serve))));
+    let link = wait_for(&events, "invited")["url"].clone();
+    let _worker = spawn(&mut volunteer.shell(&join.replace("LINK", link.as_str().unwrap())));
+    teacher.runs(&job.replace("run", "run --cpus 0"));
+    teacher.runs(thank);
+    let page = fs::read_to_string(teacher.clone.join("thanks.html")).unwrap();
+    assert!(page.contains("Prof. Ada") && page.contains("Zoe"), "{page}");
 }
 
 #[test]

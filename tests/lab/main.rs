@@ -8,6 +8,7 @@
 //! - `pairs` lets all pairs of machines work together, and prints how they are connected.
 //! - `interruptions` moves machines to other networks during a job, and suspends them.
 //! - `strangers` lets machines find each other through BitTorrent's distributed hash table.
+//! - `volunteers` lets a machine follow the link of an author.
 //! - `costs` measures what a relay and idle nodes cost.
 //!
 //! In networks of a few machines, `routers` asks mocks of routers to forward ports, and
@@ -43,6 +44,7 @@ mod routers;
 mod strangers;
 mod swarm;
 mod torrent;
+mod volunteers;
 
 use std::fs;
 use std::path::{Path, PathBuf};

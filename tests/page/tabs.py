@@ -7,6 +7,7 @@ import ssl
 import struct
 import subprocess
 import threading
+import time
 import uuid
 from contextlib import suppress
 
@@ -53,7 +54,7 @@ class Inviter:
         link = link or self.link.replace("127.0.0.1", LAN)
         screen.origins.append(link)
         screen.page.goto(link)
-        expect(screen.page.get_by_role("heading", level=1)).to_have_text("teacher asks for your computing power")
+        expect(screen.page.get_by_role("heading", level=1)).to_contain_text(" asks for your computing power")
 
     def lend(self, screen, name, link=None):
         """Opens the link in a real browser, and lends one core."""
@@ -149,6 +150,12 @@ class Impostor:
         except ConnectionClosed:
             pass
         return count
+
+    def follow(self, seconds):
+        """Answers the chunks of a job of `slow.wat`, as a core does that needs `seconds` for each. Returns its thread."""
+        thread = threading.Thread(target=self.answer, args=[lambda data: time.sleep(seconds) or data + b"\n"], daemon=True)
+        thread.start()
+        return thread
 
     def farewell(self):
         """Waits for the end of the connection, and returns the node's reason."""

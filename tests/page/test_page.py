@@ -88,7 +88,7 @@ def test_a_volunteer_sees_what_the_machine_has_done(world, screen):
     screen.open(peer, "jobs")
     expect(screen.page.get_by_role("heading", name="No jobs of your own")).to_be_visible()
     screen.link("See what it has done.").click()
-    expect(screen.page.get_by_role("group", name="CPU hours given")).to_contain_text("3 chunks in all")
+    expect(screen.page.get_by_role("group", name="CPU time given")).to_contain_text("3 chunks in all")
     expect(screen.card("CPU time per day")).to_contain_text("3 chunks")
     expect(screen.card("Work by program")).to_contain_text(MARKUP[:30])
     expect(screen.card("Workers")).to_contain_text("MiB")

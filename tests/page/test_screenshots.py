@@ -11,7 +11,8 @@ from PIL import Image
 from playwright.sync_api import expect
 
 from nodes import GUESTS, until
-from tabs import Inviter
+from screen import Screen
+from tabs import Inviter, output
 
 FOLDER = os.environ.get("ESSAIM_SCREENSHOTS")
 CHUNKS = 900
@@ -57,13 +58,26 @@ def test_screenshots_of_a_running_job(world, screen):
 
 
 @pytest.mark.skipif(not FOLDER, reason="optional: ESSAIM_SCREENSHOTS names no folder")
-def test_screenshots_of_a_volunteer(world, screen):
-    node, page = Inviter(world, "--cpus", "0"), screen.page
-    node.server.submit(GUESTS / "brief.wat", name="simulate", range="0..100000", options=["--block", "1"])
-    page.set_viewport_size({"width": 390, "height": 760})
-    node.lend(screen, "Chrome on Android")
-    expect(page.locator("#accepted")).to_have_text(re.compile(r"\d{3}"))
-    for scheme in ["light", "dark"]:
-        page.emulate_media(color_scheme=scheme)
-        picture = Image.open(io.BytesIO(page.screenshot(full_page=True))).convert("RGB")
-        with_palette(picture).save(Path(FOLDER, f"volunteer-{scheme}.png"), optimize=True)
+def test_screenshots_of_a_class(world, context, screen):
+    node = Inviter(world, "--cpus", "0", "--invite-name", "Prof. Ada", "--invite-about", "We draw a fractal.", "--invite-trust")
+    guests = [Screen(context.new_page()) for _ in range(6)]
+    for number, guest in enumerate(guests):
+        node.lend(guest, f"Desk {'ABCDEF'[number]}")
+        guest.page.get_by_role("checkbox").set_checked(number < 4)
+
+    def save(page, name, width, height):
+        page.set_viewport_size({"width": width, "height": height})
+        for scheme in ["light", "dark"]:
+            page.emulate_media(color_scheme=scheme)
+            page.wait_for_timeout(700)
+            picture = Image.open(io.BytesIO(page.screenshot(full_page=True))).convert("RGB")
+            picture.quantize(method=Image.Quantize.FASTOCTREE).save(Path(FOLDER, f"{name}-{scheme}.png"), optimize=True)
+
+    screen.open(node.server, "projector")
+    node.start("mandelbrot", "0..4320", "--block", "12", "--", "7680", "4320")
+    expect(screen.tile("of “mandelbrot”")).to_have_text(re.compile(r"^[5-9]\d"))
+    save(screen.page, "projector", 1280, 720)
+    save(guests[0].page, "volunteer", 390, 760)
+    output(node.command("invite", "--thanks", file := world.folder / "thanks.html"))
+    guests[0].page.goto(file.as_uri())
+    save(guests[0].page, "thanks", 800, 500)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from nodes import ESSAIM, GUESTS, ROOT, World, until, wait_for_event
+from nodes import ESSAIM, GUESTS, ROOT, World, until
 from screen import Screen
 from tabs import Inviter, Proxy, output
 
@@ -73,17 +73,17 @@ def test_a_phone_works_only_between_start_and_stop(world, screen):
 def test_the_owners_page_invites_shows_browsers_and_revokes(world, context, screen):
     server = world.serve("--cpus", "1", "--name", "teacher")
     screen.open(server, "peers")
-    screen.button("Invite browsers").click()
+    screen.button("Invite volunteers").click()
     expect(screen.page.get_by_role("img", name="QR code of the link")).to_be_visible()
-    link, guest = screen.card("Browsers").get_by_role("link").inner_text(), context.new_page()
+    link, guest = screen.card("Volunteers").get_by_role("link", name="http").inner_text(), context.new_page()
     guest.goto(link)
     guest.get_by_label("Name of this device").fill(MARKUP)
     guest.get_by_role("button", name="Start").click()
-    expect(screen.page.get_by_role("table", name="Browsers").get_by_role("rowheader")).to_contain_text(f"{MARKUP}computer")
+    expect(screen.page.get_by_role("table", name="Volunteers").get_by_role("rowheader")).to_contain_text(f"{MARKUP}computer")
     screen.audit()
     screen.button("Revoke the link").click()
     expect(guest.get_by_role("alert")).to_contain_text("This invitation has ended")
-    expect(screen.button("Invite browsers")).to_be_visible()
+    expect(screen.button("Invite volunteers")).to_be_visible()
 
 
 @pytest.mark.parametrize(
@@ -186,23 +186,6 @@ def test_a_tab_behind_a_proxy_with_tls_returns_after_a_freeze_a_locked_screen_an
             run = screen.page.locator("#run")
             expect(run).not_to_have_text(run.inner_text())
         assert [(tab["cores"], tab["wrong"]) for tab in node.tabs()] == [(1, 0)]
-
-
-def test_run_invites_says_who_can_read_and_ends_the_link(world, screen):
-    home = world.folder / "run"
-    with home.with_suffix(".log").open("wb") as log:
-        command = [ESSAIM, "run", "--json", *world.where(home), "--invite", "--cpus", "0", GUESTS / "echo.wat", *VALUES]
-        world.processes.append(job := subprocess.Popen(command, env=world.environment, stdout=subprocess.PIPE, stderr=log))
-    link = wait_for_event(job, home, "invited")["url"]
-    screen.tolerate("ERR_CONNECTION")
-    screen.origins.append(link[:-1])
-    screen.page.goto(link[:-1])
-    screen.button("Start").click()
-    assert job.communicate()[0].split() == [value.encode() for value in VALUES[1:]]
-    expect(screen.page.get_by_role("alert")).to_contain_text("This invitation has ended")
-    events = [json.loads(line) for line in home.with_suffix(".log").read_text().splitlines()]
-    assert events[-1]["event"] == "browsers" and events[-1]["tabs"][0]["accepted"] > 0
-    assert next(event["by"] for event in events if "by" in event)["0" * 64] == events[-1]["tabs"][0]["accepted"]
 
 
 def test_a_run_uses_the_link_of_a_running_node_and_credits_its_browsers(lent):

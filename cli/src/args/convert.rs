@@ -1,14 +1,15 @@
 //! Conversion of parsed command-line arguments into options that do not depend on clap.
 
+use std::cell::LazyCell;
 use std::ffi::{OsStr, OsString};
 
 use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, FromArgMatches};
 use essaim_base::machine::{all_cpus, half_memory};
-use essaim_jobs::Diagnostic;
+use essaim_jobs::{AuthorId, Diagnostic};
 use essaim_net::{Internet, SwarmName};
 use essaim_node::sandbox::Kind as Sandbox;
-use essaim_node::{Admission, Hours, Terms, When, Whose};
+use essaim_node::{Admission, Hours, People, Terms, When, Whose};
 use essaim_os::file::{bytes_of_name, name_of_bytes, wildcard_matches};
 use essaim_run::{
     Choices, Given, InputOptions, JobSpec, Options, OutputOptions, ReducePlace, Settings,
@@ -30,6 +31,7 @@ impl Global {
 
     /// Returns the options for starting a node.
     pub fn node_options(&self) -> NodeOptions {
+        let dht = Internet { bootstrap: self.internet_bootstrap.clone(), ..Internet::default() };
         NodeOptions {
             home: self.home.clone(),
             name: self.machine_name.clone(),
@@ -38,16 +40,15 @@ impl Global {
             peers: self.peers.clone(),
             are_peers_typed: self.are_peers_typed,
             mdns: !self.no_mdns,
-            internet: self.internet.then(|| Internet {
-                bootstrap: self.internet_bootstrap.clone(),
-                ..Internet::default()
-            }),
+            internet: self.internet.then(|| dht.clone()),
+            dht,
             shared_files: self.shared_files.clone(),
             upload: self.upload,
             disk_bytes: self.is_disk_chosen.then_some(self.disk),
             swarm_file: self.swarm_file.clone(),
             native: None,
             label: None,
+            volunteering: None,
         }
     }
 }
@@ -96,8 +97,32 @@ impl Typed {
 }
 
 impl Join {
-    /// Returns the conditions for lending this machine's cores.
+    /// Replaces the labels of people by their whole keys, which other machines and later starts understand, too.
+    ///
+    /// # Errors
+    /// Returns an error for a label that fits no person in the user's homes, or several.
+    pub fn identify_people(&mut self, options: &NodeOptions) -> Result<(), Fail> {
+        let homes = LazyCell::new(|| {
+            Vec::from_iter(options.homes().unwrap_or_default().iter().map(|it| People::read(it)))
+        });
+        for label in self.only_authors.iter_mut().chain(&mut self.never_authors) {
+            let key = People::find(&homes, label)
+                .map_err(|it| Fail::new(it.message, it.hint).wrong_use())?;
+            let typed = self
+                .typed
+                .0
+                .iter_mut()
+                .filter(|(name, _)| name.ends_with("-authors"))
+                .flat_map(|it| &mut it.1);
+            typed.filter(|word| **word == **label).for_each(|word| *word = key.to_string().into());
+            *label = key.to_string();
+        }
+        Ok(())
+    }
+
+    /// Returns the conditions for lending this machine's cores, after [`Join::identify_people`].
     pub fn terms(&self) -> Terms {
+        let keys = |all: &[String]| all.iter().filter_map(|key| AuthorId::parse(key)).collect();
         Terms {
             whose: Whose::Anyones,
             cpus: self.cpus.unwrap_or_else(all_cpus),
@@ -110,8 +135,8 @@ impl Join {
                 max_chunk_time: self.max_chunk_time,
                 max_keep: self.max_keep,
                 max_jobs_per_author: self.max_jobs_per_author,
-                only_authors: self.only_authors.clone(),
-                never_authors: self.never_authors.clone(),
+                only_authors: keys(&self.only_authors),
+                never_authors: keys(&self.never_authors),
             },
         }
     }

@@ -70,7 +70,7 @@ pub struct Global {
     /// internet provider may think that you use BitTorrent.
     #[arg(long, global = true, help_heading = NETWORK)]
     pub internet: bool,
-    /// With --internet, enter BitTorrent's DHT at HOST:PORT [default: well-known computers]
+    /// With --internet or a link, enter BitTorrent's DHT at HOST:PORT [default: well-known computers]
     ///
     /// This is for networks that have a DHT of their own. The option can be repeated.
     #[arg(long, global = true, value_name = "ADDR", value_parser = dht_node)]

@@ -1,74 +1,127 @@
-//! Options for the link with which browsers lend their cores.
+//! Options for the link with which volunteers lend their cores.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Arg, Args};
+use essaim_node::card::{ABOUT_BYTES, NAME_BYTES};
 
 use super::values::lifetime;
 use crate::invite::{Place, Terms};
 
-const AT: &str = "Wait for browsers at ADDR, which is PORT or IP:PORT [default: a free port]";
-const URL: &str =
-    "Begin the link with URL, at which a proxy passes requests on, for example with TLS";
-const MORE_URL: &str = "Begin the link with URL, at which a proxy passes requests on, for example \
-    with TLS\n\nThis needs --invite-at, whose IP address is then 127.0.0.1 by default. The proxy must pass \
-    WebSockets on, and set the header X-Forwarded-For.";
-const FOR: &str = "End the link after TIME [default: 8h]";
-
-/// Options that invite browsers to work for a node.
+/// Options that invite volunteers to work for a node.
 #[derive(Debug, Clone, Default, Args)]
-#[command(next_help_heading = "Browsers")]
+#[command(next_help_heading = "Volunteers")]
 pub struct InviteArgs {
-    /// Print a link and a QR code with which any browser lends its cores to your jobs
+    /// Print a link and a QR code with which volunteers lend their cores to your jobs
     ///
-    /// Whoever has the link can read the programs and the inputs of your jobs. This machine checks
-    /// a sample of the browsers' results, on one core even with --cpus 0. `essaim invite --revoke`
-    /// ends the link. The options below imply this one.
+    /// They open it in a browser, or give it to `essaim join`. The link stays the same for all your
+    /// commands, until it ends, or `essaim invite --revoke` ends it. Whoever has it can read the programs
+    /// and the inputs of the jobs with this option. This machine checks a sample of the results, on one
+    /// core even with --cpus 0. The options below imply this one.
     #[arg(long)]
     pub invite: bool,
-    #[arg(long, value_name = "TIME", value_parser = lifetime, help = FOR, hide_short_help = true)]
-    pub invite_for: Option<Duration>,
-    #[arg(long, value_name = "ADDR", value_parser = place, help = AT, hide_short_help = true)]
-    pub invite_at: Option<Place>,
-    #[arg(long, value_name = "URL", value_parser = url, help = URL, long_help = MORE_URL)]
-    #[arg(requires = "invite_at", hide_short_help = true)]
-    pub invite_url: Option<String>,
+    #[command(flatten)]
+    link: LinkArgs,
+}
+
+/// Identifiers of the options in [`LinkArgs`], each with its short name in `essaim invite`.
+const OF_LINK: [(&str, Option<&str>); 7] = [
+    ("invite_name", None),
+    ("invite_about", Some("about")),
+    ("invite_for", Some("for")),
+    ("invite_trust", Some("trust")),
+    ("invite_local", Some("local")),
+    ("invite_at", Some("at")),
+    ("invite_url", Some("url")),
+];
+
+#[derive(Debug, Clone, Default, Args)]
+struct LinkArgs {
+    /// Tell the volunteers your NAME, such as "Prof. Ada" [default: that of your last link, or of this machine]
+    #[arg(long, value_name = "NAME", value_parser = text::<NAME_BYTES>, hide_short_help = true)]
+    invite_name: Option<String>,
+    /// Tell the volunteers in TEXT what they work for
+    #[arg(long, value_name = "TEXT", value_parser = text::<ABOUT_BYTES>, hide_short_help = true)]
+    invite_about: Option<String>,
+    /// End the link after TIME from now, such as 30d [default: 8h]
+    #[arg(long, value_name = "TIME", value_parser = lifetime, hide_short_help = true)]
+    invite_for: Option<Duration>,
+    /// Trust the holders of the link, as in a class, and check few of their results
+    ///
+    /// A holder who lies can then spoil the output. This lasts until the node ends.
+    #[arg(long, hide_short_help = true)]
+    invite_trust: bool,
+    /// Keep the link off BitTorrent's DHT, on which `essaim join LINK` finds you from other networks
+    #[arg(long, hide_short_help = true)]
+    invite_local: bool,
+    /// Wait for volunteers at ADDR, which is PORT or IP:PORT [default: a free port]
+    #[arg(long, value_name = "ADDR", value_parser = place, hide_short_help = true)]
+    invite_at: Option<Place>,
+    /// Begin the link with URL, at which a proxy passes requests on, for example with TLS
+    ///
+    /// This needs --invite-at, whose IP address is then 127.0.0.1 by default. The proxy must pass
+    /// WebSockets on, and set the header X-Forwarded-For.
+    #[arg(long, value_name = "URL", value_parser = url, requires = "invite_at", hide_short_help = true)]
+    invite_url: Option<String>,
+}
+
+impl LinkArgs {
+    fn terms(&self) -> Terms {
+        Terms {
+            at: self.invite_at,
+            url: self.invite_url.clone(),
+            lifetime: self.invite_for,
+            name: self.invite_name.clone(),
+            about: self.invite_about.clone(),
+            is_local: self.invite_local,
+            is_trusted: self.invite_trust,
+        }
+    }
 }
 
 impl InviteArgs {
     /// Returns the conditions of the link, if one is wanted.
     pub fn terms(&self) -> Option<Terms> {
-        let terms =
-            Terms { at: self.invite_at, url: self.invite_url.clone(), lifetime: self.invite_for };
-        (self.invite || terms != Terms::default()).then_some(terms)
+        Some(self.link.terms()).filter(|terms| self.invite || *terms != Terms::default())
     }
 }
 
-/// Invite browsers to work for a running node, or revoke its link.
+/// Show, change or revoke your link for volunteers, or thank them.
 ///
-/// The command prints the link of the node, and a QR code. It makes the link if the node has none.
-/// Whoever has the link can lend cores to your jobs, and read their programs and inputs.
+/// The command prints your link, and a QR code. A running node begins to serve the link, and makes one if
+/// there is none. Whoever has the link can lend cores to that node's jobs, and read their programs and inputs.
 #[derive(Debug, Args)]
+#[command(mut_args(shown))]
 pub struct Invite {
-    /// End the link at once, and send all browsers away
-    #[arg(long, conflicts_with_all = ["invite_for", "invite_at", "invite_url"])]
+    /// End the link at once, and send all volunteers away
+    #[arg(long, conflicts_with_all = OF_LINK.map(|it| it.0))]
     revoke: bool,
-    #[arg(long, alias = "for", value_name = "TIME", value_parser = lifetime, help = FOR)]
-    invite_for: Option<Duration>,
-    #[arg(long, alias = "at", value_name = "ADDR", value_parser = place, help = AT)]
-    invite_at: Option<Place>,
-    #[arg(long, alias = "url", value_name = "URL", value_parser = url, help = URL, long_help = MORE_URL)]
-    #[arg(requires = "invite_at")]
-    invite_url: Option<String>,
+    /// Save a web page to FILE that says who has given how much through your latest link
+    #[arg(long, value_name = "FILE", conflicts_with = "revoke", conflicts_with_all = OF_LINK.map(|it| it.0))]
+    pub thanks: Option<PathBuf>,
+    #[command(flatten)]
+    link: LinkArgs,
 }
 
 impl Invite {
     /// Returns the conditions of the link, unless it is to be revoked.
     pub fn terms(&self) -> Option<Terms> {
-        let (at, url, lifetime) = (self.invite_at, self.invite_url.clone(), self.invite_for);
-        (!self.revoke).then_some(Terms { at, url, lifetime })
+        (!self.revoke).then(|| self.link.terms())
     }
+}
+
+/// Returns an option as `essaim invite` has it.
+fn shown(option: Arg) -> Arg {
+    let alias = OF_LINK.iter().find(|(id, _)| option.get_id() == id).and_then(|it| it.1);
+    option.hide_short_help(false).aliases(alias)
+}
+
+/// Parses a text for people of at most `N` bytes.
+pub fn text<const N: usize>(text: &str) -> Result<String, String> {
+    let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    if (1..=N).contains(&text.len()) { Ok(text) } else { Err(format!("write from 1 to {N} bytes")) }
 }
 
 fn place(text: &str) -> Result<Place, String> {

@@ -208,6 +208,30 @@ pub fn contradiction(command: &Command) -> Option<Diagnostic> {
                            breaks out of WebAssembly could read your files and keys";
             return Some(Diagnostic::new(message, "leave out `--sandbox none`"));
         }
+        Command::Join(join)
+        | Command::Service(ServiceArgs { action: ServiceAction::Install { join, .. }, .. })
+            if join.link.is_some() =>
+        {
+            let others = [
+                "native",
+                "allow-",
+                "gpus",
+                "tag",
+                "ssh",
+                "slurm",
+                "invite",
+                "only-authors",
+                "shared-files",
+            ];
+            let (option, _) = join
+                .typed
+                .0
+                .iter()
+                .find(|(name, _)| others.iter().any(|it| name.starts_with(it)))?;
+            let message =
+                "with a link, this machine runs only the WebAssembly jobs of the link's author";
+            return Some(Diagnostic::new(message, format!("leave out --{option}")));
+        }
         Command::Join(join) if join.typed.has("tag") && !join.native.native => {
             return Some(Diagnostic::new(
                 "only native jobs choose machines by tags",

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use clap::builder::{NonEmptyStringValueParser, OsStr as ClapOsStr, Resettable};
 use clap::{Arg, ArgAction, Args, CommandFactory, Parser, Subcommand, ValueEnum};
-use essaim_jobs::AuthorId;
+use essaim_node::card::NAME_BYTES;
 use essaim_node::{HourRange, JOBS_PER_AUTHOR};
 
 use self::bench::Bench;
@@ -36,7 +36,7 @@ use self::native::{NATIVE, Tags};
 use self::programs::{Install, ListPrograms, Uninstall};
 use self::service::ServiceArgs;
 use self::swarm::{Pair, SwarmKeys};
-use self::values::{author, chunk_time, keep, memory, parsed, search_time, tags};
+use self::values::{chunk_time, keep, memory, parsed, search_time, tags};
 use crate::shell;
 
 pub use self::convert::{Typed, job_options};
@@ -160,7 +160,8 @@ pub enum Command {
     /// Show which jobs use this machine's cores at the moment
     ///
     /// If the machine lends fewer cores than it could, the command shows the reason. It also shows
-    /// the CPU time that the machine has given, by day, person and program.
+    /// the CPU time that the machine has given, by day, person and program, and your link for volunteers.
+    /// If no node lends cores, it shows only these two, and ends with the exit status 1.
     Status,
     /// Stop lending this machine's cores until you run `essaim resume`
     ///
@@ -214,6 +215,15 @@ pub struct Setup {
 #[derive(Debug, Args)]
 #[command(mut_arg("native", |it| it.help(JOIN_NATIVE.0).long_help(JOIN_NATIVE.1)))]
 pub struct Join {
+    /// Link of a person who asks for help, or a file with it; this machine then works for that person alone
+    ///
+    /// It gets only WebAssembly jobs, and ends with the link. Beyond the local network, it finds the person on
+    /// BitTorrent's public DHT, unless you add --no-mdns.
+    #[arg(value_name = "LINK")]
+    pub link: Option<String>,
+    /// With LINK, tell its author your NAME, and agree to be thanked by it in public
+    #[arg(long, value_name = "NAME", value_parser = invite::text::<NAME_BYTES>, requires = "link")]
+    pub thank_me_as: Option<String>,
     /// Lend at most N processor cores [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     #[arg(alias = "cores")]
@@ -255,16 +265,15 @@ pub struct Join {
     #[arg(long, value_name = "N", default_value_t = JOBS_PER_AUTHOR, help_heading = GUESTS)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=64), hide_short_help = true)]
     pub max_jobs_per_author: u16,
-    /// Accept jobs only from the person with the public key KEY (can be repeated)
+    /// Accept jobs only from PERSON, as `essaim status` shows people (can be repeated)
     ///
-    /// `essaim run -v` prints the key of the job's author.
-    #[arg(long, value_name = "KEY", value_parser = author, help_heading = GUESTS)]
-    pub only_authors: Vec<AuthorId>,
-    /// Refuse jobs from the person with the public key KEY (can be repeated)
-    ///
-    /// `essaim join -v` prints the key of each job's author.
-    #[arg(long, value_name = "KEY", value_parser = author, help_heading = GUESTS)]
-    pub never_authors: Vec<AuthorId>,
+    /// The digits before the `@` decide, as anybody can choose any name. A person who has never asked this
+    /// machine needs the whole public key, which `essaim run -v` prints.
+    #[arg(long, value_name = "PERSON", help_heading = GUESTS)]
+    pub only_authors: Vec<String>,
+    /// Refuse jobs from PERSON, as `essaim status` shows people (can be repeated)
+    #[arg(long, value_name = "PERSON", help_heading = GUESTS)]
+    pub never_authors: Vec<String>,
     /// Isolation of programs; only `process` is allowed for the programs of other people
     #[arg(long, value_name = "KIND", hide = true)]
     pub sandbox: Option<SandboxArg>,

@@ -137,7 +137,8 @@ pub enum Reduce {
     after_long_help = format!("{EXAMPLES}{MORE_EXAMPLES}\n\n{TOPICS}"),
     // Otherwise, the program would be taken for the address.
     mut_arg("http", |http| http.require_equals(true).conflicts_with_all(["detach", "dry_run"])),
-    mut_group("InviteArgs", |invite| invite.conflicts_with_all(["detach", "dry_run"])),
+    mut_arg("invite", |invite| invite.conflicts_with_all(["detach", "dry_run"])),
+    mut_group("LinkArgs", |invite| invite.conflicts_with_all(["detach", "dry_run"])),
     // Here, `--cores` is an option of its own.
     mut_arg("cpus", |cpus| cpus.alias(None)),
     mut_arg("native", |native| native.help(NATIVE).long_help(format!("{NATIVE}\n\n{MORE_NATIVE}")))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use essaim_base::machine::LEAST_MEMORY;
-use essaim_jobs::{AuthorId, Diagnostic};
+use essaim_jobs::Diagnostic;
 use essaim_net::{Multiaddr, PeerAddr, SwarmName, parse_listen};
 use essaim_run::DataOption;
 use essaim_service::remote::Login;
@@ -93,12 +93,6 @@ pub fn data() -> impl TypedValueParser<Value = DataOption> {
 /// Parses a value whose type explains what is wrong with a text.
 pub fn parsed<T: FromStr<Err: Hinted>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|error: T::Err| hinted(&error, error.advice()))
-}
-
-/// Parses the public key of an author.
-pub fn author(text: &str) -> Result<AuthorId, String> {
-    let hint = "`essaim run -v` prints the key of the job's author";
-    AuthorId::parse(text).ok_or_else(|| hinted(&"a key has 64 hexadecimal digits", hint))
 }
 
 /// Parses the upload limit, in bytes per second.

@@ -16,6 +16,7 @@ use tokio::sync::{Mutex, Semaphore, watch};
 
 use super::guard::Guard;
 use super::monitor::Monitor;
+use super::preview::Preview;
 use super::problem::Problem;
 use super::state::JobInfo;
 use crate::fail::Fail;
@@ -38,6 +39,8 @@ pub struct Api {
     pub folds: Arc<Semaphore>,
     /// Latest list of peers, and the time of its search.
     pub peers: Mutex<Option<(Instant, Vec<PeerReport>)>>,
+    /// Previews of the jobs that were asked for last, the latest first.
+    pub previews: Mutex<Vec<Preview>>,
     /// Lock that is held while a job is opened or removed.
     pub opening: Mutex<()>,
     /// Jobs of the API that the node works on.
@@ -54,6 +57,7 @@ impl Api {
             plans: Arc::new(Semaphore::new(PROGRAMS)),
             folds: Arc::new(Semaphore::new(PROGRAMS)),
             peers: Mutex::default(),
+            previews: Mutex::default(),
             opening: Mutex::default(),
             followed: watch::Sender::default(),
         }

@@ -6,10 +6,12 @@
 
 mod api;
 mod elsewhere;
+mod extension;
 mod guard;
 mod monitor;
 mod open;
 mod page;
+mod preview;
 mod problem;
 mod routes;
 mod state;

@@ -1,49 +1,76 @@
-//! Task that owns the link of a node in this process, and answers requests about it.
+//! Task that serves the user's link at a node in this process, and answers requests about it.
 
+use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::time::{Duration, SystemTime};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
 
-use essaim_net::{self as net, MachineName, PeerAddr, shared_address};
-use essaim_node::TabPort;
-use essaim_service::{Service, control};
+use essaim_jobs::{Diagnostic, Keypair, Signed};
+use essaim_net::{
+    self as net, AddrPart, Internet, MachineName, Multiaddr, PeerAddr, shared_address,
+};
+use essaim_node::{Gate, GateConfig, Givers, NodeExt, Reception, TabPort, TabPortExt};
+use essaim_service::{Service, blocking, control};
+use essaim_store::PeopleFiles;
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::link::{Invitation, Link, Terms, Wish};
-use super::server::{self, Host};
+use super::record::Record;
+use super::volunteer::gate_address;
+use super::{notices, server};
 use crate::console::Console;
 use crate::fail::Fail;
 use crate::web::connections;
 
-/// Time for which a link is valid by default.
-const LIFETIME: Duration = Duration::from_hours(8);
-/// Interval between two looks at the end of a link. The clock of timers stops while a machine sleeps.
+/// Interval between two looks at the end of a link, and at its volunteers. The clock of timers stops while a
+/// machine sleeps.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Ports for links. They are short to type, and no system gives them to programs that want any port.
+const PORTS: Range<u16> = 7_100..8_000;
+/// Number of attempts to get a port.
+const TRIES: u32 = 10;
 
-/// Valid link. Its server ends when it is dropped.
+/// Link that is being served.
 struct Open {
-    url: String,
-    until: SystemTime,
-    is_local: bool,
-    _closing: watch::Sender<()>,
+    record: Record,
+    /// Right to the saved link. Without it, another node serves that, and this one ends with its node.
+    lock: Option<File>,
+    reception: Arc<Reception>,
+    gate: Option<Gate>,
+    server: (watch::Sender<()>, JoinHandle<()>),
+    /// Record of the volunteers as it is on the disk.
+    saved: Givers,
+    is_trusted: bool,
 }
 
 struct Inviter {
     console: Console,
     port: TabPort,
     net: net::Handle,
+    /// Key of the user, or `None` if the node takes no jobs of its user.
+    author: Option<Keypair>,
+    files: PeopleFiles,
+    gate: GateConfig,
     open: Option<Open>,
-    /// Conditions of the latest link.
-    terms: Terms,
+    /// Place of this node's latest link. A new link thus keeps its TLS.
+    place: Terms,
 }
 
-/// Begins to answer requests about the link of a node in this process, until the node ends.
-pub fn start(console: Console, service: &Service) {
+/// Begins to answer requests about the link at a node in this process, until the node ends.
+pub fn start(console: Console, service: &Service, mut gate: GateConfig) {
     let Some(node) = service.node() else { return };
-    let (port, net) = (node.tabs().clone(), node.net().clone());
-    let mut inviter = Inviter { console, port, net, open: None, terms: Terms::default() };
+    let (port, net, home) = (node.tabs().clone(), node.net().clone(), node.home());
+    let peers_dir = Some(home.peers_dir());
+    gate.internet = gate.internet.map(|it| Internet { peers_dir, ..it });
+    let author = home.keypair("author").ok().filter(|_| node.engagement().borrow().plea.is_none());
+    let files = PeopleFiles::of(home.dir());
+    let mut inviter =
+        Inviter { console, port, net, author, files, gate, open: None, place: Terms::default() };
     let mut requests = service.invitation_requests();
     tokio::spawn(async move {
         loop {
@@ -57,12 +84,13 @@ pub fn start(console: Console, service: &Service) {
                     // The client may have gone.
                     let _ = timeout(LOOK_EVERY, control::respond(&mut client, &answer)).await;
                 }
-                () = tokio::time::sleep(LOOK_EVERY), if inviter.open.is_some() => {}
+                () = tokio::time::sleep(LOOK_EVERY), if inviter.open.is_some() => drop(inviter.save().await),
             }
-            if inviter.open.as_ref().is_some_and(|open| open.until <= SystemTime::now()) {
-                inviter.close().await;
+            if inviter.open.as_ref().is_some_and(|open| !open.record.is_valid()) {
+                // The saved link has ended in any case.
+                let _ = inviter.close(true).await;
                 let message =
-                    "essaim: the link for browsers has ended; `essaim invite` makes a new one";
+                    "essaim: the link for volunteers has ended; `essaim invite` makes a new one";
                 console.report(message, "link-ended", json!({}));
             }
         }
@@ -71,77 +99,198 @@ pub fn start(console: Console, service: &Service) {
 
 impl Inviter {
     async fn answer(&mut self, wish: Wish) -> Result<Invitation, Fail> {
-        match (wish, &self.open) {
-            (Wish::Open(terms), None) => {
-                let terms = self.with_place(terms);
-                (self.open, self.terms) = (Some(self.listen(&terms).await?), terms);
-            }
-            (Wish::Open(terms), Some(_))
-                if terms != Terms::default() && self.with_place(terms.clone()) != self.terms =>
-            {
-                let hint = "end it first with `essaim invite --revoke`";
-                return Err(Fail::new("the node has a link with other options already", hint));
-            }
-            (Wish::Revoke, _) => self.close().await,
-            (Wish::Open(_) | Wish::Show, _) => {}
+        match wish {
+            Wish::Open(terms) => self.serve(terms).await?,
+            Wish::Revoke if self.open.is_none() => _ = Record::change(&self.files, Record::end)?,
+            Wish::Revoke | Wish::Rest => self.close(matches!(wish, Wish::Revoke)).await?,
+            Wish::Show => {}
         }
-        let link = self.open.as_ref().map(|open| {
-            let left = open.until.duration_since(SystemTime::now()).unwrap_or_default();
-            Link::new(open.url.clone(), left.as_secs_f64().round() as u64, open.is_local)
+        let link = self.open.as_ref().map(|Open { record, is_trusted, gate, .. }| Link {
+            is_trusted: *is_trusted,
+            is_on_dht: gate.is_some() && self.gate_of(record).1.internet.is_some(),
+            ..record.link()
         });
-        Ok(Invitation { link, tabs: self.port.status().tabs })
+        let volunteers = self.save().await.unwrap_or_default().ranked();
+        Ok(Invitation { link, tabs: self.port.status().tabs, volunteers })
     }
 
-    /// Adds the address and the proxy of the latest link to `terms` that name none. A new link thus
-    /// keeps its TLS.
-    fn with_place(&self, terms: Terms) -> Terms {
-        match terms.at {
-            Some(_) => terms,
-            None => Terms { lifetime: terms.lifetime, ..self.terms.clone() },
+    /// Saves the record of the volunteers if it has changed, and returns it.
+    async fn save(&mut self) -> Option<Givers> {
+        let (open, givers) = (self.open.as_mut()?, self.port.givers().await?);
+        if open.lock.is_some() && givers != open.saved {
+            match blocking(|| givers.write(&self.files)) {
+                Ok(()) => open.saved = givers.clone(),
+                Err(error) => tracing::warn!(%error, "the work of volunteers was not recorded"),
+            }
         }
+        Some(givers)
     }
 
-    async fn close(&mut self) {
-        self.open = None;
+    /// Saves the link after a change, and shows its new card to the volunteers.
+    fn publish(&self) -> Result<(), Fail> {
+        let Some((open, author)) = self.open.as_ref().zip(self.author.as_ref()) else {
+            return Ok(());
+        };
+        open.reception.card.send_replace(Signed::sign(open.record.card.clone(), author));
+        if open.lock.is_some() { open.record.write(&self.files) } else { Ok(()) }
+    }
+
+    async fn serve(&mut self, mut terms: Terms) -> Result<(), Fail> {
+        if let Some(open) = &self.open
+            && open.record.clone().apply(&terms)
+        {
+            terms.is_trusted |= open.is_trusted;
+            self.close(false).await?;
+        }
+        let mut open = match self.open.take() {
+            Some(open) => open,
+            None => self.listen(&terms).await?,
+        };
+        open.record.apply(&terms);
+        if terms.is_trusted {
+            open.is_trusted = true;
+            self.port.trust().await;
+        }
+        let Record { at, proxy: url, is_local, .. } = open.record.clone();
+        (self.open, self.place) = (Some(open), Terms { at, url, is_local, ..Terms::default() });
+        self.publish()
+    }
+
+    /// Stops serving the link, which ends if it `is_over`.
+    async fn close(&mut self, is_over: bool) -> Result<(), Fail> {
+        let ending = self.open.as_mut().filter(|open| is_over || open.lock.is_none());
+        let saved = ending.map(|open| open.record.end()).map_or(Ok(()), |()| self.publish());
         self.port.set_link(None).await;
+        self.save().await;
+        if let Some(Open { gate, server: (closing, server), lock: _lock, .. }) = self.open.take() {
+            drop(closing);
+            let _ =
+                tokio::join!(server, futures::future::OptionFuture::from(gate.map(Gate::close)));
+        }
+        saved
     }
 
-    /// Starts the server of a new link.
+    /// Starts the server and the gate of the saved link, or of a new one.
     async fn listen(&self, terms: &Terms) -> Result<Open, Fail> {
-        let own = match shared_address(&self.net.addresses()).filter(|_| terms.url.is_none()) {
-            Some(PeerAddr::Host(ip, _)) => ip.parse().ok(),
-            _ => None,
+        let busy = || {
+            Fail::new(
+                "this node works for the author of another link",
+                "start `essaim serve --invite`",
+            )
         };
-        let own: IpAddr = own.unwrap_or(Ipv4Addr::LOCALHOST.into());
-        let (ip, port) = terms.at.unwrap_or_default();
-        let wanted = SocketAddr::new(ip.unwrap_or(own), port);
-        let refused = |error| {
-            let hint = "name a free port, or another address of this machine";
-            Fail::new(format!("cannot wait for browsers on {wanted}: {error}"), hint)
-        };
-        let socket = TcpListener::bind(wanted).await.map_err(refused)?;
-        let mut address = socket.local_addr().map_err(refused)?;
-        if address.ip().is_unspecified() {
-            address.set_ip(own);
+        let author = self.author.as_ref().ok_or_else(busy)?;
+        let lock = self.files.lock().ok().flatten();
+        let before = if lock.is_some() { Record::read(&self.files)? } else { None };
+        let valid = before.clone().filter(|it| it.is_valid() && it.author == author.public());
+        let mut record = valid.clone().unwrap_or_else(|| Record::new(author.public(), before));
+        for terms in [&self.place, terms] {
+            record.apply(terms);
         }
-        let name = self.net.names().of(&self.net.node()).or_else(MachineName::of_host);
-        let host = Host {
-            console: self.console,
+        if record.card.name.is_empty() {
+            let name = self.net.names().of(&self.net.node()).or_else(MachineName::of_host);
+            record.card.name = name.map(|name| name.to_string()).unwrap_or_default();
+        }
+        let socket = self.bind(&mut record, terms.at.is_some()).await?;
+        if lock.is_none() {
+            let message = "another node of yours has the lasting link, so this one gets a link that ends with it";
+            self.console.warn(
+                &Diagnostic::new(
+                    message,
+                    "`essaim serve --invite` serves one link for all commands",
+                ),
+                "other-link",
+            );
+        } else if valid.is_some_and(|it| it.url() != record.url()) {
+            let hint = "browsers must open it again; `essaim join` finds it with the earlier one";
+            self.console.warn(&Diagnostic::new("your link has a new address", hint), "link-moved");
+        }
+        let (console, link, saved) = (self.console, record.number(), record.givers(&self.files)?);
+        let reception = Arc::new(Reception {
             port: self.port.clone(),
-            link: rand::random(),
-            secret: format!("{:032x}", rand::random::<u128>()),
-            name: name.map(|name| name.to_string()),
-            until: SystemTime::now() + terms.lifetime.unwrap_or(LIFETIME),
-            is_behind_proxy: terms.url.is_some(),
-        };
-        let base = terms.url.clone().unwrap_or_else(|| format!("http://{address}"));
-        let (url, until) = (format!("{base}/{}/", host.secret), host.until);
-        let is_local = terms.url.is_none()
-            && address.ip().is_loopback()
-            && ip.is_none_or(|ip| !ip.is_loopback());
-        self.port.set_link(Some(host.link)).await;
+            link,
+            card: watch::Sender::new(Signed::sign(record.card.clone(), author)),
+            report: Box::new(move |tab| notices::report_tab(console, tab)),
+        });
+        self.port.continue_link(link, saved.clone()).await;
         let (closing, closed) = watch::channel(());
-        tokio::spawn(connections::serve(socket, server::router(host, closed.clone()), closed));
-        Ok(Open { url, until, is_local, _closing: closing })
+        let router = server::router(Arc::clone(&reception), &record, closed.clone());
+        let server = (closing, tokio::spawn(connections::serve(socket, router, closed)));
+        let gate = self.open_gate(&reception, &record).await;
+        Ok(Open { record, lock, reception, gate, server, saved, is_trusted: false })
+    }
+
+    /// Returns the address by which other machines most likely reach this node.
+    fn own_ip(&self) -> IpAddr {
+        let Some(PeerAddr::Host(ip, _)) = shared_address(&self.net.addresses()) else {
+            return Ipv4Addr::LOCALHOST.into();
+        };
+        ip.parse().unwrap_or(Ipv4Addr::LOCALHOST.into())
+    }
+
+    /// Opens the port of a link, and notes its address. Unless the place `is_given`, another one will do.
+    async fn bind(&self, record: &mut Record, is_given: bool) -> Result<TcpListener, Fail> {
+        let own = if record.proxy.is_some() { Ipv4Addr::LOCALHOST.into() } else { self.own_ip() };
+        let (ip, port) = record.at.unwrap_or_default();
+        let first = [port, record.address.port()].into_iter().find(|port| *port > 0);
+        let mut wanted =
+            SocketAddr::new(ip.unwrap_or(own), first.unwrap_or_else(|| rand::random_range(PORTS)));
+        let mut left = if port > 0 && (is_given || record.proxy.is_some()) { 0 } else { TRIES };
+        let socket = loop {
+            match TcpListener::bind(wanted).await {
+                Ok(socket) => break socket,
+                Err(_) if left > 0 => {
+                    (wanted, left) = ((wanted.ip(), rand::random_range(PORTS)).into(), left - 1);
+                }
+                Err(error) => {
+                    let hint =
+                        "name a free port, or another address of this machine, with --invite-at";
+                    return Err(Fail::new(
+                        format!("cannot wait for browsers on {wanted}: {error}"),
+                        hint,
+                    ));
+                }
+            }
+        };
+        record.address =
+            (if wanted.ip().is_unspecified() { own } else { wanted.ip() }, wanted.port()).into();
+        Ok(socket)
+    }
+
+    /// Returns the IP address at which the gate of a link listens, and its ways to find volunteers.
+    fn gate_of(&self, record: &Record) -> (IpAddr, GateConfig) {
+        let ip = if record.proxy.is_some() { self.own_ip() } else { record.address.ip() };
+        if ip.is_loopback() || record.is_local {
+            return (ip, GateConfig { mdns: false, internet: None, ..self.gate });
+        }
+        let is_chosen = record.at.is_some_and(|(chosen, _)| chosen == Some(ip));
+        (
+            if is_chosen || ip.is_ipv6() { ip } else { Ipv4Addr::UNSPECIFIED.into() },
+            self.gate.clone(),
+        )
+    }
+
+    /// Opens the gate for nodes, at the link's port number in UDP. An earlier gate may have that for a moment.
+    async fn open_gate(&self, reception: &Arc<Reception>, record: &Record) -> Option<Gate> {
+        let (ip, config) = self.gate_of(record);
+        let listen = vec![
+            gate_address((ip, record.address.port()).into()),
+            Multiaddr::from(ip).with(AddrPart::Tcp(0)),
+        ];
+        for left in (0..3 * TRIES).rev() {
+            match Gate::open(Arc::clone(reception), (record.seed, listen.clone()), config.clone())
+                .await
+            {
+                Ok(gate) => return Some(gate),
+                Err(_) if left > 0 => tokio::time::sleep(LOOK_EVERY / TRIES).await,
+                Err(error) => {
+                    let message = format!("only browsers can use the link: {error}");
+                    self.console.warn(
+                        &Diagnostic::new(message, "name another port with --invite-at"),
+                        "no-gate",
+                    );
+                }
+            }
+        }
+        None
     }
 }

@@ -1,34 +1,38 @@
-//! Invitation of browsers: a link with which any browser lends its cores to a node.
+//! Link with which volunteers lend their cores to one person, in a browser or with `essaim join`.
 //! docs/browsers.md describes it.
 //!
-//! Each node's command answers requests about the link on the control socket (`inviter`). The
-//! option `--invite`, the verb `essaim invite` and the owner's page all send such requests. The link
-//! has a server of its own (`server`), which knows nothing but the node's tabs.
+//! The link is saved in the user's home (`record`). Each node's command answers requests about it on the control
+//! socket (`inviter`). The option `--invite`, the verb `essaim invite` and the owner's page all send such requests.
+//! The link has a server of its own (`server`), which knows nothing but the node's tabs.
 
 mod inviter;
 mod link;
+mod notices;
+mod record;
 mod server;
+mod thanks;
+pub mod volunteer;
 
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use essaim_jobs::Diagnostic;
-use essaim_node::TabReport;
 use essaim_service::{Service, control};
+use essaim_store::PeopleFiles;
 use serde_json::json;
 
+use self::record::Record;
 use crate::console::Console;
-use crate::fail::Fail;
-use crate::format::{coarse_duration, count};
+use crate::fail::{Fail, cannot};
+use crate::format::count;
 
 pub use self::inviter::start;
 pub use self::link::{Invitation, Link, Place, Terms, Wish};
+pub use self::notices::{report, report_work, time_left};
 
 /// Maximum time until a node's answer arrives.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends a request to the node in a home. Returns `None` if no node there can invite browsers.
+/// Sends a request to the node in a home. Returns `None` if no node there can invite volunteers.
 ///
 /// # Errors
 /// Returns an error if the node cannot make the link.
@@ -38,26 +42,44 @@ pub async fn ask(home: &Path, wish: &Wish) -> Result<Option<Invitation>, Fail> {
     answer.ok().and_then(Result::ok).map(|(invitation, _)| invitation).transpose()
 }
 
-/// Makes a link to a node if there are `terms` for one, and shows it. Returns true if the link
-/// is a new one.
+/// Lets a node serve the link if there are `terms` for one. Returns it if the caller is to [`report`] it, after its
+/// other messages, which would push the QR code out of a terminal.
 ///
 /// # Errors
 /// Returns an error if the node cannot make the link.
-pub async fn open(console: Console, service: &Service, terms: Option<Terms>) -> Result<bool, Fail> {
-    let Some(terms) = terms else { return Ok(false) };
-    let home = service.home().dir().to_owned();
-    let is_new = ask(&home, &Wish::Show).await?.is_none_or(|it| it.link.is_none());
-    let link = ask(&home, &Wish::Open(terms)).await?.and_then(|it| it.link);
+pub async fn open(
+    console: Console,
+    service: &Service,
+    terms: Option<Terms>,
+) -> Result<Option<Link>, Fail> {
+    let Some(terms) = terms else { return Ok(None) };
+    let link = ask(service.home().dir(), &Wish::Open(terms)).await?.and_then(|it| it.link);
     let link = link.ok_or_else(|| Fail::new("the node has made no link", "start it again"))?;
-    report(console, &link);
-    Ok(is_new)
+    if !console.shows_bar() {
+        report(console, &link);
+    }
+    Ok(console.shows_bar().then_some(link))
 }
 
-/// Runs `essaim invite` for the first node in `homes` that has a link, or else for the first one that
-/// runs. Without `terms`, it revokes the links of all nodes.
+/// Has a node stop serving its link, which stays valid.
+pub async fn rest(service: &Service) {
+    // A node that has ended serves nothing.
+    let _ = ask(service.home().dir(), &Wish::Rest).await;
+}
+
+/// Returns the valid link in the first of some homes that has one.
+pub fn saved(homes: &[PathBuf]) -> Option<Link> {
+    homes
+        .iter()
+        .find_map(|home| Record::read(&PeopleFiles::of(home)).ok()?.filter(Record::is_valid))
+        .map(|it| it.link())
+}
+
+/// Runs `essaim invite` for the first node in `homes` that serves a link, or else for the first one that runs, or
+/// else for the saved link. Without `terms`, it revokes all links.
 ///
 /// # Errors
-/// Returns an error if no node runs, or if it cannot make the link.
+/// Returns an error if there is neither a node nor a link, or if the link cannot be made.
 pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -> Result<(), Fail> {
     let mut nodes = Vec::new();
     for home in homes {
@@ -68,58 +90,86 @@ pub async fn invite(console: Console, homes: &[PathBuf], terms: Option<Terms>) -
                     with --home DIR, give the same option here";
         Fail::new("none of your nodes is running", hint)
     };
-    let (home, _) =
-        nodes.iter().find(|(_, has_link)| *has_link).or(nodes.first()).ok_or_else(none)?;
+    let change = |how: &dyn Fn(&mut Record)| {
+        homes
+            .iter()
+            .find_map(|home| Record::change(&PeopleFiles::of(home), how).transpose())
+            .transpose()
+    };
     if let Some(terms) = terms {
-        let link = ask(home, &Wish::Open(terms)).await?.and_then(|it| it.link);
+        let link = match nodes.iter().find(|(_, has_link)| *has_link).or(nodes.first()) {
+            Some((home, _)) => ask(home, &Wish::Open(terms)).await?.and_then(|it| it.link),
+            None if terms.is_trusted || terms.at.is_some() => None,
+            None => change(&|record| _ = record.apply(&terms))?.map(|record| record.link()),
+        };
         let link = link.ok_or_else(none)?;
         report(console, &link);
+        if nodes.is_empty() {
+            console.report(
+                "essaim: it opens only while a command with --invite runs",
+                "link-idle",
+                json!({}),
+            );
+        }
         return console.print(json!(link), link.url);
     }
-    nodes.retain(|(_, has_link)| *has_link);
-    for (home, _) in &nodes {
+    let serving: Vec<_> = nodes.iter().filter(|(_, has_link)| *has_link).collect();
+    for (home, _) in &serving {
         ask(home, &Wish::Revoke).await?.ok_or_else(|| {
-            let message = format!("the node in {} does not answer", home.display());
-            Fail::new(message, "try again; its link also ends with the node")
+            Fail::new(format!("the node in {} does not answer", home.display()), "try again")
         })?;
     }
-    let message = format!("essaim: {} revoked", count(nodes.len() as u64, "link"));
-    console.report(message, "revoked", json!({ "links": nodes.len() }));
+    let idle = change(&Record::end)?;
+    if nodes.is_empty() && idle.is_none() {
+        return Err(none());
+    }
+    let links = serving.len() + usize::from(idle.is_some());
+    let untold = idle.map_or(
+        "",
+        |_| "; no node was serving it, so its holders are not told, but they get nothing more",
+    );
+    console.report(
+        format!("essaim: {} revoked{untold}", count(links as u64, "link")),
+        "revoked",
+        json!({ "links": links }),
+    );
     Ok(())
 }
 
-/// Shows a link, and says what its holders can see.
-fn report(console: Console, link: &Link) {
-    let is_seen = std::io::stderr().is_terminal() && !console.is_json();
-    let code = if is_seen { format!("\n{}\n", link.qr_text()) } else { String::new() };
-    let message = format!(
-        "essaim: browsers can lend their cores with this link, for {}:\n{code}  {}\n  whoever has it \
-         can read the programs and the inputs of your jobs; `essaim invite --revoke` ends it",
-        coarse_duration(Duration::from_secs(link.seconds_left)),
-        link.url
-    );
-    console.report(message, "invited", json!({ "url": link.url, "seconds": link.seconds_left }));
-    if link.is_local {
-        let hint =
-            "connect this machine to a network, or name its address with --invite-at IP:PORT";
-        console.warn(&Diagnostic::new("only this machine can open the link", hint), "local-link");
+/// Returns the page of thanks for the latest link in the first of some homes that has had one.
+///
+/// # Errors
+/// Returns an error if there is no such link.
+pub async fn page_of_thanks(homes: &[PathBuf]) -> Result<String, Fail> {
+    for home in homes {
+        // A node saves its latest counts before it answers.
+        ask(home, &Wish::Show).await?;
     }
+    for files in homes.iter().map(|home| PeopleFiles::of(home)) {
+        if let Some(record) = Record::read(&files)? {
+            return Ok(thanks::page(&record.link(), &record.givers(&files)?.ranked()));
+        }
+    }
+    Err(Fail::new(
+        "you have not invited anybody yet",
+        "add --invite to `essaim run` or `essaim serve`",
+    ))
 }
 
-/// Reports what browsers have done for a node.
-pub fn report_work(console: Console, tabs: &[TabReport]) {
-    let sum = |of: fn(&TabReport) -> u64| tabs.iter().map(of).sum::<u64>();
-    let (accepted, right) = (sum(|tab| tab.accepted), sum(|tab| tab.right.into()));
-    let wrong = match sum(|tab| tab.wrong.into()) {
-        0 => String::new(),
-        wrong => format!(", and rejected {}", count(wrong, "wrong result")),
-    };
-    if !tabs.is_empty() {
-        let message = format!(
-            "essaim: {} ran {}; this machine checked {right} of them{wrong}",
-            count(tabs.len() as u64, "browser"),
-            count(accepted, "chunk")
-        );
-        console.report(message, "browsers", json!({ "tabs": tabs }));
-    }
+/// Runs `essaim invite --thanks FILE`.
+///
+/// # Errors
+/// Returns an error if there is no link, or if the file cannot be written.
+pub async fn thank(console: Console, homes: &[PathBuf], file: &Path) -> Result<(), Fail> {
+    let written = std::fs::write(file, page_of_thanks(homes).await?);
+    written.map_err(|error| {
+        cannot("write", file, error, "name a file in a folder that you can write")
+    })?;
+    let file = file.to_string_lossy();
+    console.report(
+        format!("essaim: saved the page of thanks as {file}"),
+        "thanked",
+        json!({ "file": file }),
+    );
+    Ok(())
 }

@@ -1,9 +1,9 @@
 //! Server of a link: the volunteers' page, the files of jobs, and a WebSocket per tab. Every path
-//! begins with the link's secret. The server has no access to the node except its tabs.
+//! begins with the link's secret, to which its short address leads. The server has no access to the node except its tabs.
 
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
@@ -13,19 +13,21 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
-use essaim_jobs::{BlobId, Diagnostic};
-use essaim_node::{Farewell, TAB_MESSAGE_BYTES, TabHello, TabPort, TabReport};
+use essaim_base::locking::Locking;
+use essaim_jobs::{AuthorId, BlobId, printable_line};
+use essaim_net::{is_public, link_of};
+use essaim_node::{Reception, TAB_MESSAGE_BYTES, TabHello};
 use futures::{SinkExt, StreamExt, future};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
-use crate::console::Console;
-use crate::format::count;
+use super::record::Record;
 use crate::web::connections::Connection;
 use crate::web::{self, HEADERS, is_same};
 
 /// Names and contents of the files of the page.
 static FILES: &[(&str, &[u8])] = &[
+    ("awake.js", include_bytes!("page/awake.js")),
     ("connection.js", include_bytes!("page/connection.js")),
     ("crew.js", include_bytes!("page/crew.js")),
     ("icon.svg", include_bytes!("../http/page/icon.svg")),
@@ -43,30 +45,62 @@ const POLICY: (&str, &str) = (
      connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
 );
 /// Answer to a request without the secret.
-const UNKNOWN: &str = "This link has ended, or is incomplete. Ask for a new one.\n";
+const UNKNOWN: &str = "This link is mistyped, or has ended. Check it, or scan its QR code.\n";
 /// Size of the buffer for reading from a WebSocket, in bytes.
 const BUFFER_BYTES: usize = 16 << 10;
 /// Time for which the server tries to tell a tab why its connection ends.
 const FAREWELL: Duration = Duration::from_millis(500);
+/// Maximum number of wrong short addresses, from one address and in all. Afterwards, only the long one works.
+const GUESSES: (usize, usize) = (20, 1_000);
 
 /// Node that invites, as far as the holders of a link may know it.
-pub(super) struct Host {
-    pub(super) console: Console,
-    pub(super) port: TabPort,
-    /// Number of the link at the node.
-    pub(super) link: u64,
-    pub(super) secret: String,
-    /// Name of this machine.
-    pub(super) name: Option<String>,
-    pub(super) until: SystemTime,
-    pub(super) is_behind_proxy: bool,
+struct Host {
+    reception: Arc<Reception>,
+    secret: String,
+    /// Digits of the short address.
+    code: String,
+    /// Origin of each wrong short address so far.
+    guesses: Mutex<Vec<IpAddr>>,
+    is_behind_proxy: bool,
+}
+
+impl Host {
+    /// True if a device in a local network has typed the short address.
+    fn takes_code(&self, given: &str, from: IpAddr) -> bool {
+        let (digits, mut guesses) = (given.replace('-', ""), self.guesses.locked());
+        let own = guesses.iter().filter(|it| **it == link_of(from)).count();
+        let is_guess =
+            digits.len() == self.code.len() && digits.bytes().all(|it| it.is_ascii_digit());
+        if !is_guess
+            || self.is_behind_proxy
+            || is_public(from)
+            || own >= GUESSES.0
+            || guesses.len() >= GUESSES.1
+        {
+            return false;
+        }
+        let is_right = is_same(&digits, &self.code);
+        guesses.extend((!is_right).then(|| link_of(from)));
+        is_right
+    }
 }
 
 type Shared = State<Arc<Host>>;
 
-/// Returns the routes of a link, which is valid until `closed` loses its sender.
-pub(super) fn router(host: Host, closed: watch::Receiver<()>) -> Router {
-    let host = Arc::new(host);
+/// Returns the routes of a link, which is served until `closed` loses its sender.
+pub(super) fn router(
+    reception: Arc<Reception>,
+    record: &Record,
+    closed: watch::Receiver<()>,
+) -> Router {
+    let (secret, code) = (format!("{:032x}", reception.secret()), record.code.replace('-', ""));
+    let host = Arc::new(Host {
+        reception,
+        secret,
+        code,
+        guesses: Mutex::default(),
+        is_behind_proxy: record.proxy.is_some(),
+    });
     let with_slash = async |State(host): Shared| Redirect::temporary(&format!("{}/", host.secret));
     let routes = web::files("/{secret}", FILES)
         .route("/{secret}", get(with_slash))
@@ -81,13 +115,19 @@ pub(super) fn router(host: Host, closed: watch::Receiver<()>) -> Router {
 /// Passes a request on if its path begins with the secret of a valid link.
 async fn guard(
     State((host, closed)): State<(Arc<Host>, watch::Receiver<()>)>,
+    Extension(connection): Extension<Connection>,
     request: Request,
     next: Next,
 ) -> Response {
     let given = request.uri().path().split('/').nth(1).unwrap_or_default();
-    let mut response = match is_same(given, &host.secret) && closed.has_changed().is_ok() {
-        true => next.run(request).await,
-        false => (StatusCode::NOT_FOUND, UNKNOWN).into_response(),
+    let mut response = if closed.has_changed().is_err() {
+        StatusCode::SERVICE_UNAVAILABLE.into_response()
+    } else if is_same(given, &host.secret) {
+        next.run(request).await
+    } else if host.takes_code(given, connection.remote) {
+        Redirect::temporary(&format!("/{}/", host.secret)).into_response()
+    } else {
+        (StatusCode::NOT_FOUND, UNKNOWN).into_response()
     };
     for (name, value) in HEADERS.into_iter().chain([POLICY]) {
         response.headers_mut().insert(name, HeaderValue::from_static(value));
@@ -99,8 +139,10 @@ async fn guard(
 
 /// Says who asks, and for what.
 async fn about(State(host): Shared) -> Json<Value> {
-    let left = host.until.duration_since(SystemTime::now()).unwrap_or_default();
-    Json(json!({ "name": host.name, "jobs": host.port.status().jobs, "seconds": left.as_secs() }))
+    let (card, jobs) = (host.reception.card.borrow(), host.reception.port.status().jobs);
+    let [name, about] = [&card.body.name, &card.body.about].map(|text| printable_line(text));
+    let (key, seconds) = (AuthorId(card.signer).short(), card.body.left().as_secs());
+    Json(json!({ "name": name, "key": key, "about": about, "jobs": jobs, "seconds": seconds }))
 }
 
 /// Sends the program or a data file of a job that tabs work on.
@@ -109,7 +151,7 @@ async fn file(
     Path((_, name)): Path<(String, String)>,
 ) -> Result<Response, StatusCode> {
     let name = BlobId::parse(&name).ok_or(StatusCode::NOT_FOUND)?;
-    let (len, content) = host.port.file(name).await.ok_or(StatusCode::NOT_FOUND)?;
+    let (len, content) = host.reception.port.file(name).await.ok_or(StatusCode::NOT_FOUND)?;
     Ok(([(header::CONTENT_LENGTH, len)], Body::from_stream(content)).into_response())
 }
 
@@ -139,23 +181,7 @@ async fn work(host: &Host, hello: TabHello, address: IpAddr, socket: WebSocket) 
         Ok(Message::Binary(bytes)) => Some(bytes),
         _ => None,
     });
-    let mut label = None;
-    let on_admitted = |tab: &TabReport, is_new| {
-        label = Some(tab.label());
-        if is_new {
-            let cores = count(tab.cores.into(), "core");
-            let message = format!("essaim: browser {} lends {cores}", tab.label());
-            host.console.report(message, "browser", json!(tab));
-        }
-    };
-    let farewell =
-        host.port.serve((host.link, hello, address), (orders, replies), on_admitted).await;
-    if let (Farewell::Banned, Some(label)) = (farewell, label) {
-        let message = format!("browser {label} has returned wrong results, and gets no more work");
-        let hint =
-            "its unchecked results are computed again; `essaim invite --revoke` ends the link";
-        host.console.warn(&Diagnostic::new(message, hint), "browser-banned");
-    }
+    let farewell = host.reception.attend((hello, address), (orders, replies)).await;
     let reason = json!(farewell).as_str().unwrap_or_default().into();
     let close = Message::Close(Some(CloseFrame { code: close_code::NORMAL, reason }));
     // The tab may be gone.

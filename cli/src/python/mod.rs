@@ -63,7 +63,9 @@ pub async fn serve(console: Console, options: &NodeOptions, serve: &Serve) -> Re
     let options = &options;
     node::add_hosts(console, &service, hosts, Vec::new()).await?;
     let page = http::show(console, listener, &service, options, Owner::Command).await?;
-    crate::invite::open(console, &service, serve.invite.terms()).await?;
+    crate::invite::open(console, &service, serve.invite.terms())
+        .await?
+        .inspect(|it| crate::invite::report(console, it));
     let (mut requests, mut interrupts) = (read_requests()?, Interrupts::listen());
     let ready = json!({
         "version": env!("CARGO_PKG_VERSION"),

@@ -87,7 +87,7 @@ pub async fn run(
     if let Some(on_start) = on_start {
         on_start(&service).await?;
     }
-    invite::open(console, &service, invite).await?;
+    let link = invite::open(console, &service, invite).await?;
     let plan = Plan::on(&service, invocation).await?;
     if dry_run {
         plan.report();
@@ -100,6 +100,7 @@ pub async fn run(
         earlier::report_other(console, options, &service, &command, job, reason);
     }
     let at_peers = kept.filter(|kept| kept.job == job).map_or(0, |kept| kept.report(console));
+    link.inspect(|link| invite::report(console, link));
     if !detach {
         let tabs = service.node().map(|node| node.tabs().clone());
         let ended = watch(console, service, run, interrupts, Some((copies, at_peers))).await;

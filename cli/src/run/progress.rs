@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::console::Console;
 use crate::format::{count, duration, rate, size};
 use crate::rate::Rate;
-use crate::terminal::bar_style;
+use crate::terminal::{bar_style, bar_width};
 
 /// Interval between two progress reports if there is no progress bar.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
@@ -18,9 +18,11 @@ const LINE_INTERVAL: Duration = Duration::from_secs(5);
 const ALONE_AFTER: Duration = Duration::from_secs(2);
 
 /// Layout of the progress bar.
-const BAR: &str = "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed}{prefix} · {msg}";
+const BAR: &str = "{wide_bar:.cyan/black.bright} {pos}/{len} · {elapsed} · {msg}";
+/// Number of columns that it needs beside the counts and the message, with a short bar.
+const BAR_COLUMNS: usize = 18;
 /// Template of the line that replaces the bar while the number of chunks is unknown.
-const SPINNER: &str = "{spinner:.cyan} {pos} of {len} chunks so far · {elapsed} · {msg}";
+const SPINNER: &str = "{spinner:.cyan} {pos} of {len} chunks so far · {elapsed} · {wide_msg}";
 
 /// Progress display of one run.
 pub struct ProgressView {
@@ -102,22 +104,25 @@ impl ProgressView {
         self.bar.set_length(u64::from(state.chunks));
         self.bar.set_position(u64::from(state.sealed));
         self.rate.observe(self.began.elapsed(), state.sealed.max(self.earlier).into());
-        self.bar.set_prefix(self.speed(state).unwrap_or_default());
         let parts = [
+            self.speed(state).filter(|_| template == BAR),
             state.read.map(|bytes| self.read_speed(bytes)),
             (state.failed > 0).then(|| format!("{} failed", state.failed)),
-            (state.held_back > 0).then(|| count(state.held_back, "result") + " being checked"),
             state.combined.map(|(done, of)| format!("combined {done} of {of}")),
             Some(self.describe_workers(state)),
+            (state.held_back > 0).then(|| count(state.held_back, "result") + " being checked"),
         ];
-        self.bar.set_message(parts.into_iter().flatten().collect::<Vec<_>>().join(" · "));
+        let message = parts.into_iter().flatten().collect::<Vec<_>>().join(" · ");
+        let room = usize::from(bar_width())
+            .saturating_sub(BAR_COLUMNS + 2 * state.chunks.to_string().len());
+        self.bar.set_message(::console::truncate_str(&message, room.max(1), "…").into_owned());
     }
 
     /// Formats the speed in chunks per second and the remaining time, once they are known.
     fn speed(&self, state: &JobView) -> Option<String> {
         let left = self.rate.seconds_for(state.chunks.saturating_sub(state.sealed).into());
         let left = duration(Duration::from_secs(left.filter(|seconds| *seconds > 0)?));
-        Some(format!(" · {}/s · {left} left", rate(self.rate.per_second()?)))
+        Some(format!("{}/s · {left} left", rate(self.rate.per_second()?)))
     }
 
     /// Names the machines that work on the job. If there are none yet, names the reason.
@@ -148,7 +153,7 @@ impl ProgressView {
     /// another machine.
     fn name_workers(&self, state: &JobView) -> String {
         let peers = count(state.workers as u64, "peer");
-        let browsers = format!("{} of browsers", count(state.browser_cores.into(), "core"));
+        let browsers = format!("{} of volunteers", count(state.browser_cores.into(), "core"));
         let (has_browsers, is_here) =
             (state.browser_cores > 0, self.working(state) > state.workers);
         let parts = [
@@ -246,7 +251,11 @@ impl ProgressView {
                 "run `essaim peers` to see which peers lend cores",
             ),
         };
-        self.console.report(format!("essaim: {}", Diagnostic::new(message, hint)), "alone", fields);
+        self.console.mention(
+            format!("essaim: {}", Diagnostic::new(message, hint)),
+            "alone",
+            fields,
+        );
     }
 
     /// Removes the progress bar from the terminal.

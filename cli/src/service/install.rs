@@ -5,20 +5,22 @@ use std::fs;
 use std::path::{Path, PathBuf, absolute};
 use std::time::{Duration, Instant};
 
+use essaim_base::private_files;
 use essaim_jobs::Diagnostic;
 use essaim_node::sandbox::check_public;
 use essaim_os::private::user_name;
-use essaim_service::Service;
+use essaim_service::{Service, ServiceExt};
 use essaim_store::Home;
 use serde_json::json;
 
 use super::systemd::{Scope, run};
 use super::unit::{self, NAME};
-use crate::args::{Join, Typed};
+use crate::args::Join;
 use crate::console::Console;
 use crate::fail::{Fail, cannot, with_hint};
+use crate::invite::volunteer::Held;
 use crate::node::NodeOptions;
-use crate::stdio;
+use crate::{stdio, talk};
 
 /// Folders from which the system's service runs the command. Its account may not reach others, and
 /// SELinux keeps a command from most others in systemd's own domain, without a network.
@@ -46,7 +48,7 @@ pub async fn install(
     only_print: bool,
 ) -> Result<(), Fail> {
     let is_system = scope == Scope::System;
-    if is_system && !options.swarm.is_private() && !join.typed.has("swarm") {
+    if is_system && join.link.is_none() && !options.swarm.is_private() && !join.typed.has("swarm") {
         // sudo hides the swarm that `essaim pair` has set for the user.
         let hint = "add --swarm ~/.local/share/essaim/default.swarm for the swarm of `essaim pair`, \
                     or --swarm public to lend to everybody";
@@ -57,12 +59,12 @@ pub async fn install(
         let message = "the service of the system has its home in /var/lib/essaim";
         return Err(Fail::new(message, "leave out --home and ESSAIM_HOME").wrong_use());
     }
-    check_swarm(options, join)?;
+    let link = check_swarm(options, join).await?;
     let own = std::env::current_exe().map_err(|error| Fail::of(&error, "install essaim again"))?;
     let is_copied = is_system && !COMMANDS.iter().any(|it| own.parent() == Some(Path::new(it)));
     let command = if is_copied { Path::new(COPY) } else { &own };
     let unit_with = |home: &Path| {
-        let (words, variables) = command_line(options, scope, &join.typed, command, home)?;
+        let (words, variables) = command_line(options, scope, join, command, home)?;
         Ok::<_, Fail>(unit::text(is_system, &words, &variables))
     };
     let named = scope.home().or_else(|| options.home.clone());
@@ -93,7 +95,7 @@ pub async fn install(
     if is_copied {
         run("install", &["-D", "-m", "755", &own.to_string_lossy(), COPY])?;
     }
-    write_key(options, scope)?;
+    write_key(options, link, scope)?;
     let text = unit_with(&home)?;
     write(&file, || fs::write(&file, text))?;
     for words in [&["daemon-reload"][..], &["enable", NAME], &["restart", NAME]] {
@@ -103,24 +105,48 @@ pub async fn install(
         delete_copies(Some(command))?;
     }
     wait_for_node(scope, &home).await?;
-    report(console, options, scope, &file);
+    report(console, options, scope, &file, &whom(options, &home).await);
     warn_of_hosts(console, scope, join);
     Ok(())
 }
 
-/// Checks that the options of a service fit its swarm.
-pub fn check_swarm(options: &NodeOptions, join: &Join) -> Result<(), Fail> {
+/// Checks that the options of a service fit its swarm, and returns its link if it has one.
+pub async fn check_swarm(options: &NodeOptions, join: &Join) -> Result<Option<Held>, Fail> {
     let has_hosts = !join.cluster.ssh().hosts()?.is_empty();
-    if options.swarm.is_private() {
-        Ok(())
+    if let Some(link) = &join.link {
+        check_public().map_err(with_hint)?;
+        Held::read(link).await.map(Some)
+    } else if options.swarm.is_private() {
+        Ok(None)
     } else if join.native.native {
         Err(crate::native::public_swarm())
     } else if has_hosts {
         let hint = "create one with `essaim swarm new NAME > FILE`, and add --swarm FILE";
         Err(Fail::new("a service with hosts needs a private swarm", hint).wrong_use())
     } else {
-        check_public().map_err(with_hint)
+        check_public().map(|()| None).map_err(with_hint)
     }
+}
+
+/// Says to whom the node of a new service in `home` lends its cores. Waits a moment for the author of a link.
+pub async fn whom(options: &NodeOptions, home: &Path) -> String {
+    let (service, began) = (Service::connect(home).await, Instant::now());
+    while let Some(service) = &service
+        && let Some(plea) = service.people().await.1.plea
+    {
+        if !plea.person.is_empty() {
+            return format!("one person: {}", talk::request(&plea));
+        } else if began.elapsed() > talk::SEARCH {
+            return "the author of the link, whom `essaim service status` names once it is found"
+                .to_owned();
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    format!(
+        "the {} swarm `{}`",
+        if options.swarm.is_private() { "private" } else { "public" },
+        options.swarm
+    )
 }
 
 /// Returns a path as absolute text.
@@ -137,21 +163,22 @@ type Variables = Vec<(&'static str, String)>;
 pub fn command_line(
     options: &NodeOptions,
     scope: Scope,
-    typed: &Typed,
+    join: &Join,
     command: &Path,
     home: &Path,
 ) -> Result<(Vec<String>, Variables), Fail> {
-    let mut typed = typed.clone();
+    let mut typed = join.typed.clone();
     for (name, value) in &mut typed.0 {
         if let Some(path) = value.as_mut().filter(|_| PATHS.contains(&name.as_str())) {
             *path = text(path)?.into();
         }
     }
-    let swarm = match options.swarm.is_private() {
-        true => text(scope.key_file()?.as_os_str())?,
-        false => options.swarm.to_string(),
+    let whom = match options.swarm.is_private() {
+        _ if join.link.is_some() => text(scope.key_file()?.as_os_str())?,
+        true => format!("--swarm={}", text(scope.key_file()?.as_os_str())?),
+        false => format!("--swarm={}", options.swarm),
     };
-    let mut words = vec![text(command.as_os_str())?, "join".into(), format!("--swarm={swarm}")];
+    let mut words = vec![text(command.as_os_str())?, "join".into(), whom];
     words.push(format!("--home={}", text(home.as_os_str())?));
     words.extend(typed.words(|name| !NOT_PASSED.contains(&name)));
     let set = |name| Some((name, std::env::var_os(name).filter(|value| !value.is_empty())?));
@@ -196,14 +223,20 @@ fn warn_of_hosts(console: Console, scope: Scope, join: &Join) {
     console.warn(&Diagnostic::new(message, hint), "no-agent");
 }
 
-/// Gives the service a copy of the swarm's key, so that it never falls back to the public swarm.
-pub fn write_key(options: &NodeOptions, scope: Scope) -> Result<(), Fail> {
+/// Gives the service a copy of the swarm's key, so that it never falls back to the public swarm. A link takes its
+/// place, because other users can read a unit.
+pub fn write_key(options: &NodeOptions, link: Option<Held>, scope: Scope) -> Result<(), Fail> {
     let (swarm, file) = (options.keys().latest(&options.swarm), scope.key_file()?);
-    if swarm.is_private() {
+    if swarm.is_private() || link.is_some() {
         if scope == Scope::System {
             run("install", &["-d", "-m", "755", "/etc/essaim"])?;
         }
-        write(&file, || swarm.write(&file))?;
+        write(&file, || {
+            link.map_or_else(
+                || swarm.write(&file),
+                |it| private_files::replace(&file, it.text().as_bytes()),
+            )
+        })?;
         if scope == Scope::System {
             run("chown", &[NAME, &file.to_string_lossy()])?;
         }
@@ -253,13 +286,10 @@ async fn wait_for_node(scope: Scope, home: &Path) -> Result<(), Fail> {
     Err(Fail::new("the service does not start, and is switched off", hint))
 }
 
-fn report(console: Console, options: &NodeOptions, scope: Scope, file: &Path) {
+fn report(console: Console, options: &NodeOptions, scope: Scope, file: &Path, whom: &str) {
     let (swarm, user) = (&options.swarm, user_name());
-    let kind = if swarm.is_private() { "private" } else { "public" };
-    let mut message = format!(
-        "essaim: the service lends this machine's cores to the {kind} swarm `{swarm}` ({})",
-        file.display()
-    );
+    let mut message =
+        format!("essaim: the service lends this machine's cores to {whom} ({})", file.display());
     let linger = || run("loginctl", &["show-user", &user, "--property=Linger"]);
     let at_boot = scope == Scope::System || linger().is_ok_and(|it| it.trim() == "Linger=yes");
     message += match at_boot {

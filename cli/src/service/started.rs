@@ -12,7 +12,7 @@ use essaim_service::control::{self, LendingRequest};
 use essaim_store::{Home, HomeError};
 use serde_json::json;
 
-use super::install::{START, check_swarm, command_line, delete, text, write, write_key};
+use super::install::{START, check_swarm, command_line, delete, text, whom, write, write_key};
 use super::runner::{Definition, log_of};
 use super::starter::Starter;
 use super::systemd::Scope;
@@ -55,7 +55,7 @@ impl Started {
         at_boot: bool,
         only_print: bool,
     ) -> Result<(), Fail> {
-        check_swarm(options, join)?;
+        let link = check_swarm(options, join).await?;
         if at_boot && self.starter == Starter::Launchd {
             let hint = "leave out --system: the service then starts when you log in";
             return Err(Fail::new("macOS has no service of the system", hint).wrong_use());
@@ -72,10 +72,10 @@ impl Started {
         }
         self.stop().await?;
         let home = PathBuf::from(text(options.open_home()?.dir().as_os_str())?);
-        let (words, variables) = command_line(options, Scope::User, &join.typed, &own, &home)?;
+        let (words, variables) = command_line(options, Scope::User, join, &own, &home)?;
         let variables = variables.into_iter().map(|(name, value)| (name.into(), value)).collect();
         let definition = Definition { words, variables, home, at_boot };
-        write_key(options, Scope::User)?;
+        write_key(options, link, Scope::User)?;
         write(&self.file, || fs::write(&self.file, serde_json::to_vec(&definition)?))?;
         let path = self.starter.entry(&self.file)?;
         write(&path, || fs::write(&path, self.starter.encode(&entry)))?;
@@ -85,9 +85,9 @@ impl Started {
             return Err(fail);
         }
         let (swarm, unit) = (&options.swarm, path.to_string_lossy());
-        let kind = if swarm.is_private() { "private" } else { "public" };
+        let whom = whom(options, &definition.home).await;
         let message = format!(
-            "essaim: the service lends this machine's cores to the {kind} swarm `{swarm}` ({unit})\n  \
+            "essaim: the service lends this machine's cores to {whom} ({unit})\n  \
              it starts {}; `essaim service uninstall` removes it",
             when(at_boot)
         );

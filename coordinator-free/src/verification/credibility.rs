@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use essaim_jobs::ChunkIndex;
+use serde::{Deserialize, Serialize};
 
 /// Number of passed checks after which a stranger counts as proven (reliable).
 pub(super) const PROVEN: u32 = 2;
@@ -15,7 +16,7 @@ const REMEMBERED: u32 = 32;
 const RIGHT_PER_WRONG: u32 = 40;
 
 /// Results of all checks of one stranger.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     /// Number of checks that the stranger has passed.
     pub right: u32,

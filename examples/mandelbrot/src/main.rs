@@ -37,6 +37,8 @@ fn size() -> (u32, u32) {
 
 fn rows(range: Range<u32>) -> Bytes {
     let (width, height) = size();
+    // With this line, essaim's page shows the picture while it grows.
+    eprintln!("preview: {width}x{}+0+{} of {width}x{height}", range.len(), range.start);
     let at = |pixel: u32, sample: u32, pixels: u32| {
         let pixel = f64::from(pixel) + f64::from(sample) / f64::from(SAMPLES);
         (pixel - f64::from(pixels) / 2.0) * WIDTH / f64::from(width)

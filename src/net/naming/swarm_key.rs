@@ -68,6 +68,13 @@ impl SwarmName {
     }
 }
 
+/// Returns the private swarm in which the holders of a link meet. It has no manager.
+#[must_use]
+pub fn swarm_of_link(secret: &[u8]) -> SwarmName {
+    let key = SwarmKey(blake3::derive_key("essaim 2026 swarm of a link v1", secret));
+    SwarmName { name: "link".to_owned(), key: Some(key), pass: None }
+}
+
 /// The default swarm name is `public`.
 impl Default for SwarmName {
     fn default() -> SwarmName {

@@ -111,6 +111,19 @@ impl Config {
     }
 }
 
+/// Conditions of a node that works for the author of a link alone.
+#[derive(Clone, Debug)]
+pub struct Volunteering {
+    /// Secret of the link. The node must be in its swarm.
+    pub secret: u128,
+    /// Addresses that the link names for its gate.
+    pub addresses: Vec<Multiaddr>,
+    /// Name of the volunteer.
+    pub name: String,
+    /// True if the volunteer agrees to be named in public.
+    pub is_named: bool,
+}
+
 /// Reason why a node lends no cores to a public swarm on Windows and macOS.
 #[derive(Debug, thiserror::Error)]
 #[error(

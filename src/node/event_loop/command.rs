@@ -1,11 +1,12 @@
 //! Commands that control the event loop of a node.
 
 use std::collections::HashSet;
+use std::io;
 use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::Close;
-use essaim_jobs::{JobId, NodeId, Signed};
+use essaim_jobs::{AuthorId, JobId, NodeId, Signed};
 use essaim_store::History;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Instrument;
@@ -14,6 +15,7 @@ use super::{EventLoop, spans};
 use crate::authoring::job_handle::OpenJob;
 use crate::authoring::step::NewStep;
 use crate::job::AuthorSide;
+use crate::lending::people::Person;
 use crate::log_book::{Excerpt, LogReader};
 use crate::observing::bottleneck::Bottleneck;
 use crate::observing::diagnosis::Finding;
@@ -61,6 +63,10 @@ pub enum Command {
     OpenJobs(u32, oneshot::Sender<Vec<OpenJob>>),
     /// Asks for the history of this node's work, and the IDs of its sandbox processes.
     Work(oneshot::Sender<(History, Vec<u32>)>),
+    /// Asks for the people who have asked this node for work.
+    People(oneshot::Sender<Vec<Person>>),
+    /// Blocks a person, or allows the person again.
+    Block(AuthorId, bool, oneshot::Sender<io::Result<()>>),
     /// Leaves all jobs, and ends the event loop.
     Leave,
 }
@@ -104,6 +110,20 @@ impl EventLoop {
             Command::OpenJobs(cells, reply) => answer(reply, self.open_jobs(cells)),
             Command::Work(reply) => {
                 answer(reply, (self.work.history().clone(), self.ctx.node.pool.processes()));
+            }
+            Command::People(reply) => {
+                // Other commands must recognize each label that has been shown.
+                self.work.save_people().await;
+                answer(reply, self.work.people.list(&self.ctx.node.admission));
+            }
+            Command::Block(person, is_blocked, reply) => {
+                self.ctx.node.admission.block(person, is_blocked);
+                let jobs =
+                    self.ctx.jobs.states().filter(|it| is_blocked && it.payer() == Some(person));
+                for job in jobs.map(|it| it.location.job).collect::<Vec<_>>() {
+                    self.ctx.input(job, Input::Leave);
+                }
+                answer(reply, self.work.people.block(person, is_blocked));
             }
             Command::Leave => {
                 self.leaving = true;

@@ -1,6 +1,7 @@
 //! Handles events from the network, the worker pool, and background tasks.
 
 use std::io;
+use std::sync::Arc;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::{MESSAGE_BYTES, Message};
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, info, warn};
 
 use super::context::TaskEvent;
+use super::visit::Output;
 use super::{
     EventLoop, absent_author, accounts, diagnoses, fellows, files, joining, outputs, restoring,
     saving, spans, stepping,
@@ -29,7 +31,11 @@ use crate::wire::{ANNOUNCEMENT_BYTES, Added, Announcement, Direct};
 
 impl EventLoop {
     pub(super) async fn on_event(&mut self, event: Event) {
+        if let Some(helping) = &mut self.helping {
+            helping.on_event(&mut self.ctx, (&mut self.programs, &mut self.work), &event);
+        }
         match event {
+            Event::Direct { .. } | Event::Gossip { .. } if self.helping.is_some() => {}
             Event::Up(peer) => {
                 let ctx = &mut self.ctx;
                 ctx.peers.on_up(peer);
@@ -161,6 +167,9 @@ impl EventLoop {
     }
 
     pub(super) fn on_pool_event(&mut self, event: PoolEvent) {
+        if self.helping.is_some() {
+            return self.on_pool_event_of_visit(event);
+        }
         match event {
             PoolEvent::Loaded { program } => {
                 for state in self.ctx.jobs.states_mut() {
@@ -180,7 +189,10 @@ impl EventLoop {
                 let (results, cpu_micros) = (&finished.results, finished.cpu_micros);
                 self.tabs.on_finished(&mut self.ctx, number, results, cpu_micros);
                 self.status.on_finished(results);
-                self.work.add(&self.ctx, number, results.len(), cpu_micros);
+                if let Some(state) = self.ctx.jobs.numbered(number).filter(|_| self.ctx.node.lends)
+                {
+                    self.work.add(&state.manifest, results.len(), cpu_micros);
+                }
                 if let Some(job) = self.ctx.jobs.by_number(number) {
                     let ends = results
                         .iter()
@@ -235,6 +247,24 @@ impl EventLoop {
                 }
             }
         }
+    }
+
+    /// Handles an event of the worker pool at a node that has joined by a link.
+    fn on_pool_event_of_visit(&mut self, event: PoolEvent) {
+        let visit = self.helping.as_mut().and_then(|it| it.visit.as_mut());
+        let PoolEvent::Finished { number, finished } = event else {
+            return visit.into_iter().for_each(|visit| visit.on_pool_event(&event));
+        };
+        self.status.on_finished(&finished.results);
+        let owned = |(chunk, leaf)| (chunk, Output(leaf, Arc::clone(&self.ctx.node.blobs)));
+        let outputs: Vec<_> = finished.results.into_iter().map(owned).collect();
+        let Some(visit) = visit else { return };
+        if let Some((manifest, ..)) = visit.jobs().find(|(_, other, _)| *other == number) {
+            self.work.add(manifest, outputs.len(), finished.cpu_micros);
+        }
+        outputs
+            .into_iter()
+            .for_each(|(chunk, output)| visit.on_result(number, chunk, Some(output)));
     }
 
     /// Tells the author of an open job that a step is running here, and what it has printed.
@@ -318,6 +348,11 @@ impl EventLoop {
             TaskEvent::Stored { job, stored } => self.on_stored(job, stored).await,
             TaskEvent::StepOutput { job, chunk, saved } => {
                 self.steps.on_output(&mut self.ctx, (job, chunk), saved);
+            }
+            TaskEvent::Offered { number, assets } => {
+                if let Some(visit) = self.helping.as_mut().and_then(|it| it.visit.as_mut()) {
+                    visit.on_assets(&self.ctx, &mut self.programs, number, assets);
+                }
             }
             TaskEvent::InputLost(lost) => self.on_input_lost(lost),
         }

@@ -66,6 +66,7 @@ impl EventLoop {
             return;
         }
         let manifest = announcement.manifest();
+        self.work.meet(manifest.author, name_of(&self.ctx, node));
         // The author learns at once which of its machines lack something.
         let native =
             native_refusal(self.ctx.node.native.as_deref(), manifest, self.ctx.node.cpus, false);
@@ -113,7 +114,9 @@ impl EventLoop {
             return debug!("its author has closed it meanwhile");
         }
         match assets {
-            Ok(_) if self.leaving => {}
+            Ok(_)
+                if self.leaving
+                    || !self.ctx.node.admission.serves(&announcement.manifest().author) => {}
             Ok(assets) => {
                 if self.ctx.jobs.is_full() {
                     let dropped = to_drop_for(&self.ctx, &self.accounts, node, &announcement);
@@ -124,6 +127,8 @@ impl EventLoop {
                     self.end(dropped, None, None).await;
                 }
                 self.status.on_joined();
+                // The name may have arrived after the announcement.
+                self.work.meet(announcement.manifest().author, name_of(&self.ctx, node));
                 if let essaim_worker::Input::Bytes(program) = &assets.program {
                     self.programs.remember(announcement.manifest().program, program.clone());
                 }
@@ -148,6 +153,11 @@ impl EventLoop {
             }
         }
     }
+}
+
+/// Returns the name of an author's machine, which stands for the author's own.
+fn name_of(ctx: &Context, node: Option<NodeId>) -> Option<String> {
+    ctx.node.net.names().of(&node?).map(|name| name.to_string())
 }
 
 /// Returns the job that is dropped from the full table for an announced job. The announced job

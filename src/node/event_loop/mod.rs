@@ -21,6 +21,7 @@
 //! | [`Logs`] | the logs of chunks, and who reads them |
 //! | [`Steps`] | the user's steps, their runs, and their timeline |
 //! | [`Tabs`] | the browsers that work for this node, and their chunks |
+//! | [`Helping`] | the link by which this node has joined, and its work as a tab |
 //! | [`StatusBoard`], [`Diagnoses`] | counters, problems and bottlenecks |
 
 mod absent_author;
@@ -34,6 +35,7 @@ mod diagnoses;
 mod ends;
 mod fellows;
 mod files;
+mod helping;
 mod history;
 mod incoming;
 mod joining;
@@ -52,6 +54,7 @@ mod status;
 mod stepping;
 mod steps;
 mod tabs;
+mod visit;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -65,10 +68,11 @@ use coordinator_free::message::{Close, Reason};
 use cores::Cores;
 use diagnoses::Diagnoses;
 use ends::Ends;
-use essaim_jobs::{AuthorId, JobId, Keypair, Signed, encode};
+use essaim_jobs::{AuthorId, JobId, Keypair, Manifest, Signed, encode};
 use essaim_net::{self as net, Events, Topic};
-use essaim_store::Blobs;
+use essaim_store::{Blobs, StoreError};
 use essaim_worker::{EngineError, Sandbox, Workers};
+use helping::Helping;
 use history::WorkLog;
 use logs::Logs;
 use programs::Programs;
@@ -83,13 +87,13 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use tracing::Instrument;
 
 use crate::authoring::own_nodes::OwnNodes;
-use crate::config::{Config, StartError};
+use crate::config::{Config, StartError, Volunteering};
 use crate::failure::{Alarm, NodeFailure};
 use crate::job::JobState;
 use crate::lending::claims::Claims;
 use crate::lending::governor::{Governor, Lent, OwnerRequest, watch_machine};
 use crate::lending::power::Power;
-use crate::observing::status::Status;
+use crate::observing::status::{Engagement, Status};
 use crate::running::reports::{Payers, PoolEvent, ProgressGauges, Reporter};
 use crate::running::table::InputBudgets;
 use crate::since_1970;
@@ -120,6 +124,8 @@ pub struct Parts<'a> {
     pub requests: watch::Receiver<OwnerRequest>,
     pub claims: watch::Receiver<Claims>,
     pub status: watch::Sender<Status>,
+    pub engagement: watch::Sender<Engagement>,
+    pub volunteering: Option<Volunteering>,
 }
 
 /// Event loop of a node.
@@ -139,6 +145,8 @@ pub struct EventLoop {
     logs: Logs,
     steps: Steps,
     tabs: Tabs,
+    helping: Option<Helping>,
+    engagement: watch::Sender<Engagement>,
     /// Queue of events that concern tabs.
     tab_events: mpsc::Receiver<TabEvent>,
     /// Authors whose shares of the disk the outputs of the worker pool use.
@@ -190,6 +198,11 @@ impl EventLoop {
         let shares = if config.swarm.is_private() { 2 } else { 1 };
         let input_budgets = InputBudgets::new(blobs.cache().max_bytes().saturating_mul(shares));
 
+        let (work, mut admission) = (WorkLog::open(home), terms.admission.clone());
+        if terms.lends_to_others() {
+            admission.never_authors.extend(work.people.blocked().map_err(StoreError::from)?);
+        }
+
         let ctx = Context {
             tasks: BackgroundTasks::new(alarm.clone(), input_budgets),
             node: LocalNode {
@@ -209,7 +222,7 @@ impl EventLoop {
                 cpus: terms.cpus,
                 memory_bytes: terms.memory_bytes,
                 lends: terms.lends_to_others(),
-                admission: terms.admission.clone(),
+                admission,
                 native,
                 started: Instant::now(),
                 incarnation,
@@ -226,7 +239,7 @@ impl EventLoop {
             dormant: DormantJobs::default(),
             programs: Programs::default(),
             accounts: Accounts::new(AuthorId(author.public()), config.home.account()),
-            work: WorkLog::open(home),
+            work,
             cores: Cores::new(lent.clone(), parts.claims),
             standby: Standby::new(lent, is_crowded, disk.clone()),
             status: StatusBoard::new(parts.status, disk, gauges),
@@ -234,6 +247,8 @@ impl EventLoop {
             logs: Logs::default(),
             steps: Steps::default(),
             tabs,
+            helping: parts.volunteering.map(|terms| Helping::new(terms, payers.clone())),
+            engagement: parts.engagement,
             tab_events,
             payers,
             reports,
@@ -323,17 +338,48 @@ impl EventLoop {
             if self.tabs.advance(&mut self.ctx, &mut self.programs, self.tab_events.is_empty()) {
                 self.carry_out_all().await;
             }
+            if let Some(helping) = &mut self.helping {
+                helping.follow(&self.ctx, &mut self.programs, self.cores.lent().cores);
+                helping.visit.iter_mut().for_each(|visit| visit.is_leaving = self.leaving);
+            }
             if self.leaving {
                 let by = *leave_by.get_or_insert_with(|| Instant::now() + TUNING.leave_within);
-                if self.ctx.jobs.is_empty() || by <= Instant::now() {
+                let is_done =
+                    self.ctx.jobs.is_empty() && self.visited().all(|(.., chunks)| chunks == 0);
+                if is_done || by <= Instant::now() {
                     return self.stop().await;
                 }
             }
         }
     }
 
+    /// Returns the jobs that this node has from the gate of a link, as [`visit::Visit::jobs`] does.
+    fn visited(&self) -> impl Iterator<Item = (&Manifest, u32, usize)> {
+        self.helping.iter().flat_map(|it| &it.visit).flat_map(|visit| visit.jobs())
+    }
+
+    /// Publishes for whom this node works.
+    fn publish_engagement(&self) {
+        let mut now = Engagement {
+            plea: self.helping.as_ref().map(|it| it.plea(&self.work)),
+            ..Engagement::default()
+        };
+        let others =
+            self.ctx.jobs.states().filter(|it| it.author.is_none()).map(|it| &*it.manifest);
+        for job in others.chain(self.visited().map(|it| it.0)) {
+            now.jobs
+                .entry(self.work.people.label(job.author))
+                .or_default()
+                .insert(status::printable(&job.name));
+        }
+        self.engagement.send_if_modified(|before| std::mem::replace(before, now) != *before);
+    }
+
     /// Repeats what peers must know, and drops or records what is due.
     async fn on_announce_timer(&mut self) {
+        if let Some(helping) = &mut self.helping {
+            helping.search(&self.ctx, &mut self.programs).await;
+        }
         self.announcer.announce_all(&mut self.ctx).await;
         self.ends.repeat(&self.ctx).await;
         self.standby.send_all(&mut self.ctx);
@@ -357,7 +403,9 @@ impl EventLoop {
         self.logs.send_watched(&self.ctx);
         self.cores.share_threads(&mut self.ctx, &self.accounts);
         self.tabs.publish(&mut self.ctx);
+        self.status.visited = self.status.of_visited(self.visited(), self.cores.lent().cores);
         self.status.refresh(&mut self.ctx, self.cores.lent());
+        self.publish_engagement();
         self.cores.advertise(&self.ctx, &self.status).await;
         // The report has just found out which authors are present.
         saving::save_all(&mut self.ctx);
@@ -391,6 +439,9 @@ impl EventLoop {
 
     /// Saves what the next run of this node needs.
     async fn stop(mut self) {
+        self.helping
+            .iter_mut()
+            .for_each(|it| it.leave(&self.ctx, &mut self.programs, Default::default()));
         self.tabs.publish(&mut self.ctx);
         for job in self.ctx.jobs.ids() {
             if let Some(mut state) = self.ctx.jobs.remove(&job) {

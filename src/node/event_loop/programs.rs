@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use essaim_base::blob::Pieces;
 use essaim_jobs::BlobRef;
-use essaim_worker::{Input, ProgramId, Request};
+use essaim_worker::{Input, ProgramId, ProgramSpec, Request};
 use tokio::time::Instant;
 
 use super::context::Context;
@@ -52,22 +52,36 @@ impl Programs {
         if !self.loaded.insert(state.number) {
             return;
         }
-        let (job, program) = (state.number.into(), state.program);
+        self.give(ctx, (state.number, state.spec.clone()), (state.program, bytes.clone()));
         let verified = state.held.iter().filter(|_| state.description.native.is_some());
+        self.verified.insert(state.program, verified.map(|blob| blob.pieces()).collect());
+    }
+
+    /// Gives the job with a number, and its program, to the worker pool.
+    pub(super) fn give(
+        &mut self,
+        ctx: &Context,
+        (job, spec): (u32, ProgramSpec),
+        (program, bytes): (ProgramId, Input),
+    ) {
         self.idle.remove(program);
-        self.verified.insert(program, verified.map(|blob| blob.pieces()).collect());
+        self.verified.entry(program).or_default();
         // The job comes first, because the priority of the compiler depends on its author.
-        ctx.node.pool.submit(Request::Job { job, program, spec: state.spec.clone() });
-        ctx.node.pool.submit(Request::Load { program, bytes: bytes.clone() });
+        ctx.node.pool.submit(Request::Job { job: job.into(), program, spec });
+        ctx.node.pool.submit(Request::Load { program, bytes });
     }
 
     /// Marks the program of a closed job as idle if no other job uses the program.
     pub(super) fn release(&mut self, ctx: &Context, state: &JobState) {
         self.loaded.remove(&state.number);
-        let program = state.program;
-        let is_used = ctx.jobs.states().any(|other| other.program == program);
+        if !ctx.jobs.states().any(|other| other.program == state.program) {
+            self.retire(ctx, state.program);
+        }
+    }
+
+    /// Marks a program as idle.
+    pub(super) fn retire(&mut self, ctx: &Context, program: ProgramId) {
         if self.verified.contains_key(&program)
-            && !is_used
             && let Some(program) = self.idle.add(program, Instant::now())
         {
             self.forget(ctx, program);

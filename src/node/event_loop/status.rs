@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use essaim_jobs::manifest::Name;
-use essaim_jobs::{ChunkIndex, Diagnostic, Leaf, NodeId, printable_line};
+use essaim_jobs::{ChunkIndex, Diagnostic, Leaf, Manifest, NodeId, printable_line};
 use essaim_net::HandleExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -40,6 +40,8 @@ pub(super) struct StatusBoard {
     /// Progress of the chunks running on this node.
     gauges: ProgressGauges,
     vigil: Vigil,
+    /// Jobs from the gate of a link, which are in no table.
+    pub(super) visited: Vec<JobStatus>,
 }
 
 impl StatusBoard {
@@ -59,6 +61,7 @@ impl StatusBoard {
             output_problem,
             gauges,
             vigil: Vigil::default(),
+            visited: Vec::new(),
         }
     }
 
@@ -110,7 +113,8 @@ impl StatusBoard {
     /// Publishes the current status of the node.
     fn report(&self, jobs: &JobTable, cpus: u16, lent: Lent, connected: usize) {
         let unsaved = jobs.states().find_map(|state| state.safekeeping.as_ref()?.problem.clone());
-        let jobs = jobs.states().map(|state| self.of_job(state)).collect();
+        let jobs =
+            jobs.states().map(|state| self.of_job(state)).chain(self.visited.clone()).collect();
         let trouble = (self.is_outdated.then(outdated_key))
             .or_else(|| self.output_problem.borrow().clone())
             .or_else(|| self.input_problem.clone())
@@ -127,6 +131,27 @@ impl StatusBoard {
             chunks_failed: self.chunks_failed,
             trouble,
         });
+    }
+
+    /// Describes the jobs from the gate of a link, whose chunks run on `cores` cores.
+    pub(super) fn of_visited<'a>(
+        &self,
+        jobs: impl Iterator<Item = (&'a Manifest, u32, usize)>,
+        cores: u16,
+    ) -> Vec<JobStatus> {
+        let mut free = u64::from(cores);
+        let described = |(job, number, held): (&Manifest, u32, usize)| {
+            let (held, running) = (held as u64, free.min(held as u64));
+            free -= running;
+            JobStatus {
+                name: printable(&job.name),
+                held,
+                running,
+                percents: self.gauges.of(number),
+                forgotten_in: None,
+            }
+        };
+        jobs.map(described).collect()
     }
 
     fn of_job(&self, state: &JobState) -> JobStatus {

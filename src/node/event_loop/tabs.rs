@@ -23,13 +23,10 @@ use crate::observing::snapshot::MemberSnapshot;
 use crate::running::prefetch::{of_ticket, ticket};
 use crate::running::reports::Reporter;
 use crate::tabs::dispatch::{Action, Dispatch, Part, Situation};
-use crate::tabs::messages::Farewell;
+use crate::tabs::messages::{Farewell, JOBS};
 use crate::tabs::offer::{self, BROWSERS, Offer, Prepared};
 use crate::tabs::port::{TabEvent, TabStatus};
 use crate::tabs::roster::{Answer, Roster};
-
-/// Maximum number of jobs that tabs work on at the same time. Further ones wait for their turn.
-const JOBS: usize = 8;
 
 /// Job that tabs may see, with the files that they need.
 struct Candidate {
@@ -62,6 +59,11 @@ impl Tabs {
     ) -> Tabs {
         let (roster, candidates, chosen) = Default::default();
         Tabs { link: None, roster, candidates, chosen, recent: None, events, status, reporter }
+    }
+
+    /// True if the user trusts the holders of the valid link.
+    pub(super) fn are_trusted(&self) -> bool {
+        self.roster.is_trusted
     }
 
     /// Notes a job that this node has opened, if its author lets tabs see it.
@@ -123,10 +125,11 @@ impl Tabs {
         match event {
             TabEvent::Link(link, done) => {
                 self.roster.tabs.values_mut().for_each(|tab| tab.dismiss(Farewell::Ended));
-                if link.is_some() {
-                    self.roster.forget_gone();
+                (self.link, self.recent, self.roster.is_trusted) =
+                    (link.as_ref().map(|it| it.0), None, false);
+                if let Some((link, givers)) = link {
+                    self.roster.begin(link, givers);
                 }
-                (self.link, self.recent) = (link, None);
                 self.publish(ctx);
                 let _ = done.send(());
             }
@@ -134,6 +137,17 @@ impl Tabs {
                 let _ = self.roster.admit(hello, address, seat).map(|it| admitted.send(it));
             }
             TabEvent::Hello(..) => {}
+            TabEvent::Trust => self.roster.is_trusted = true,
+            TabEvent::Givers(to) => _ = to.send(self.roster.givers()),
+            TabEvent::Store(blob, to) => {
+                let jobs = self.chosen.keys().filter_map(|number| ctx.jobs.numbered(*number));
+                let mut files = jobs.flat_map(|job| {
+                    job.manifest.data.iter().map(|it| it.blob).chain([job.manifest.program])
+                });
+                if self.link.is_some() && files.any(|file| file.id == blob) {
+                    let _ = to.send(Arc::clone(&ctx.node.blobs));
+                }
+            }
             TabEvent::Reply(connection, reply, payload) => {
                 let Some(tab) = self.roster.of_connection(connection) else { return };
                 let job = reply.job().and_then(|number| {
@@ -204,9 +218,10 @@ impl Tabs {
             self.choose(ctx, programs);
         }
         for (number, job) in &mut self.chosen {
-            let (Some(state), Some((offer, dispatch))) = (ctx.jobs.numbered(*number), job) else {
-                continue;
-            };
+            let Some((offer, dispatch)) = job else { continue };
+            // The job's sample may draw a new result before it is believed.
+            carry_out(ctx, *number, dispatch, (&self.reporter, &self.roster));
+            let Some(state) = ctx.jobs.numbered(*number) else { continue };
             let (threads, id) = (state.member.own_threads(), state.location.job);
             let situation = Situation {
                 now: Instant::now(),

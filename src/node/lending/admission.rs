@@ -43,6 +43,22 @@ impl Default for Admission {
 }
 
 impl Admission {
+    /// True if the node works for an author.
+    pub(crate) fn serves(&self, author: &AuthorId) -> bool {
+        (self.only_authors.is_empty() || self.only_authors.contains(author))
+            && !self.never_authors.contains(author)
+    }
+
+    /// Lets the node refuse an author, or work for the author.
+    pub(crate) fn block(&mut self, author: AuthorId, is_blocked: bool) {
+        self.never_authors.retain(|other| *other != author);
+        if is_blocked {
+            self.never_authors.push(author);
+        } else if !self.serves(&author) {
+            self.only_authors.push(author);
+        }
+    }
+
     /// Returns the reason why a node refuses a job. The node already works on `jobs` jobs of the
     /// same author. Returns `None` if the node accepts the job.
     pub(crate) fn refusal(
@@ -51,9 +67,8 @@ impl Admission {
         options: &JobOptions,
         jobs: usize,
     ) -> Option<StandbyNotice> {
-        let is_listed = self.only_authors.is_empty() || self.only_authors.contains(author);
         let chunk_time = Duration::from_millis(options.limits.millis);
-        let (cause, message, hint) = if !is_listed || self.never_authors.contains(author) {
+        let (cause, message, hint) = if !self.serves(author) {
             (Cause::Refuses, "it does not work for this author".to_owned(), "ask its owner")
         } else if let Some(most) = self.max_chunk_time.filter(|most| chunk_time > *most) {
             let message = format!(

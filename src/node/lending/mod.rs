@@ -7,6 +7,7 @@ mod cpu_limits;
 pub mod governor;
 pub mod hours;
 mod load;
+pub mod people;
 pub mod power;
 pub mod safekeeping;
 pub mod weights;

@@ -1,5 +1,6 @@
 //! Status of a node that lends its cores.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use essaim_jobs::Diagnostic;
@@ -52,6 +53,44 @@ pub struct JobStatus {
     /// Remaining time until the node gives up the job of an absent author. `None` if the author is
     /// present.
     pub forgotten_in: Option<Duration>,
+}
+
+/// People for whom a node works now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Engagement {
+    /// Names of the jobs in which the node takes part, by the labels of their authors.
+    pub jobs: BTreeMap<String, BTreeSet<String>>,
+    /// Request for help that the node follows, if it has joined by a link.
+    pub plea: Option<Plea>,
+}
+
+/// Request for help behind a link.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Plea {
+    /// Label of the link's author. It is empty until a holder of the link has answered.
+    pub person: String,
+    /// Description of the work, by its author.
+    pub about: String,
+    /// Time at which the link ends, in seconds since 1970.
+    pub until: u64,
+    pub state: PleaState,
+}
+
+/// Relation between the node of a volunteer and the author of its link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum PleaState {
+    /// The author's node does not answer.
+    #[default]
+    Searching,
+    /// The author's node answers.
+    Connected,
+    /// The author's node has no place for a further volunteer.
+    Full,
+    /// The author's node has found wrong results.
+    Banned,
+    /// The link has ended.
+    Ended,
 }
 
 /// Reason why a node lends fewer cores than its owner allows.

@@ -2,11 +2,13 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use essaim_jobs::AuthorId;
 use essaim_os::process::{cpu_time, has_cpu_time};
-use essaim_store::{Amount, History};
+use essaim_store::{Amount, History, PeopleFiles};
 use serde::{Deserialize, Serialize};
 use sysinfo::{Pid, ProcessRefreshKind, ProcessesToUpdate, System};
 use utoipa::ToSchema;
@@ -63,10 +65,14 @@ pub struct WorkerUse {
 
 impl WorkReport {
     /// Sums up a history, and measures the processes. `me` is the node's user.
-    pub(crate) async fn new(history: History, me: AuthorId, processes: &[u32]) -> WorkReport {
+    pub(crate) async fn new(
+        history: History,
+        me: Option<AuthorId>,
+        processes: &[u32],
+    ) -> WorkReport {
         let (mut authors, mut programs) = (BTreeMap::new(), BTreeMap::new());
         for (author, program, amount) in history.days.iter().flat_map(|day| &day.entries) {
-            let author = if *author == me { "you".to_owned() } else { author.to_string() };
+            let author = if Some(*author) == me { "you".to_owned() } else { author.to_string() };
             *authors.entry(author).or_default() += *amount;
             *programs.entry(program.clone()).or_default() += *amount;
         }
@@ -80,6 +86,11 @@ impl WorkReport {
             workers: measure(processes).await,
         }
     }
+}
+
+/// Reports the work in a home folder without a running node.
+pub async fn past_work(home: &Path) -> io::Result<WorkReport> {
+    Ok(WorkReport::new(History::read(home)?, PeopleFiles::of(home).user(), &[]).await)
 }
 
 fn share((name, Amount { chunks, cpu_micros }): (String, Amount)) -> WorkShare {

@@ -1,7 +1,7 @@
 //! Dispatch of one job's chunks to tabs and to this node's own cores.
 //!
 //! The node's cores come first, and tabs get the rest. A tab's result is withheld until the
-//! [`Auditor`] believes it. The node runs a chunk itself to check a result, after a failure in a tab,
+//! [`Auditor`] believes it, unless the user trusts the tab. The node runs a chunk itself to check a result, after a failure in a tab,
 //! and when a tab is late or the node has nothing else to do. Its own result then counts.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,17 +16,13 @@ use essaim_store::Written;
 use essaim_worker::Chunk;
 use tokio::time::Instant;
 
-use super::messages::{Farewell, Order, Reply};
+use super::messages::{Farewell, INPUT_BYTES, Order, Reply, WINDOW};
 use super::roster::{Answer, Roster};
 
-/// Maximum length of an input for a tab, in bytes. The node runs chunks with longer ones.
-const INPUT_BYTES: u64 = 64 << 20;
 /// Running time below which a chunk costs the node less than its way to a tab and back.
 const SHORTEST: Duration = Duration::from_millis(1);
 /// Amount of work that cores get in advance, measured as running time. The core has the same.
 const AHEAD: Duration = Duration::from_millis(20);
-/// Maximum number of a job's chunks at one tab, or in advance at this node.
-const WINDOW: usize = 256;
 /// Constant part of the time after which a chunk in a tab is late. The time of four chunks is added.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Factor by which a node that has other work waits longer for a late chunk.
@@ -99,6 +95,8 @@ pub struct Part {
     pub queue: VecDeque<(ChunkIndex, Instant)>,
     /// Number of the tab's results that were accepted.
     pub accepted: u32,
+    /// Number of these for which the tab has been credited with CPU time.
+    timed: u32,
     failures: u32,
     /// Number of times that the tab was late, and the time until which it gets no chunks for that.
     lapses: u32,
@@ -122,6 +120,8 @@ pub struct Dispatch {
     open: BTreeMap<ChunkIndex, Open>,
     /// Chunks that nobody runs yet.
     waiting: BTreeSet<ChunkIndex>,
+    /// Chunks with new results of trusted tabs.
+    trusted: BTreeSet<ChunkIndex>,
     /// Chunks whose accepted outputs are being stored.
     storing: BTreeSet<ChunkIndex>,
     pub parts: BTreeMap<u32, Part>,
@@ -140,6 +140,7 @@ impl Dispatch {
             manifest,
             open: BTreeMap::new(),
             waiting: BTreeSet::new(),
+            trusted: BTreeSet::new(),
             storing: BTreeSet::new(),
             parts: BTreeMap::new(),
             here: 0,
@@ -210,7 +211,11 @@ impl Dispatch {
             let is_doubted = open.is_here || needs_check(index) || !can_be(&self.manifest, answer);
             self.actions.push(Action::Helped(tab, index, BlobId::of(answer.output())));
             self.take_from_tab(index, roster, false);
-            if self.auditor.on_result(tab, index, is_doubted) {
+            // The node needs one run of its own, to know the time of a chunk.
+            let is_trusted =
+                roster.trusts(tab) && !is_doubted && (self.chunk_time.is_some() || self.here > 0);
+            self.trusted.extend(is_trusted.then_some(index));
+            if !is_trusted && self.auditor.on_result(tab, index, is_doubted || roster.trusts(tab)) {
                 self.run_here(index);
             } else {
                 self.open.entry(index).and_modify(|open| open.chunk = None);
@@ -304,8 +309,10 @@ impl Dispatch {
             }
         }
         for (tab, cores) in tabs {
-            let is_blocked =
-                || self.room(tab, cores) == 0 || !self.waiting.is_empty() && !roster.has_room(tab);
+            let is_blocked = || {
+                self.room(tab, cores, roster) == 0
+                    || !self.waiting.is_empty() && !roster.has_room(tab)
+            };
             let is_idle = self.parts.get(&tab).is_some_and(|part| part.queue.is_empty());
             if is_idle && (is_blocked() || is_dry && self.waiting.is_empty()) {
                 self.auditor.close(tab);
@@ -324,7 +331,8 @@ impl Dispatch {
     }
 
     /// Tells the tabs that the job has ended.
-    pub fn end(self, roster: &mut Roster) {
+    pub fn end(mut self, roster: &mut Roster) {
+        self.credit_time(roster);
         for (tab, part) in self.parts {
             let tab = roster.tabs.get_mut(&tab).filter(|it| it.connection() == part.connection);
             let count = part.queue.len() + 1;
@@ -384,8 +392,11 @@ impl Dispatch {
     }
 
     /// Returns the number of chunks that a tab may have, beside its undecided results.
-    fn room(&self, tab: u32, cores: u16) -> usize {
+    fn room(&self, tab: u32, cores: u16, roster: &Roster) -> usize {
         let window = (self.window(cores) + usize::from(cores / 2)).min(WINDOW);
+        if roster.trusts(tab) {
+            return window;
+        }
         (self.auditor.window(&tab, cores) as usize).saturating_sub(self.undecided(tab)).min(window)
     }
 
@@ -397,7 +408,7 @@ impl Dispatch {
         now: Instant,
         roster: &mut Roster,
     ) {
-        let room = self.room(number, cores).min(most);
+        let room = self.room(number, cores, roster).min(most);
         let part = self.parts.get_mut(&number);
         let Some(part) = part.filter(|it| it.queue.len() < room && roster.has_room(number)) else {
             return;
@@ -443,7 +454,12 @@ impl Dispatch {
 
     fn follow_verdicts(&mut self, is_deciding: impl Fn(ChunkIndex) -> bool, roster: &mut Roster) {
         let mut accepted = BTreeMap::<u32, u32>::new();
-        while let Some(verdict) = self.auditor.poll() {
+        let of_trusted = |index| {
+            if is_deciding(index) { Verdict::Check(index) } else { Verdict::Believe(index) }
+        };
+        while let Some(verdict) =
+            self.trusted.pop_first().map(of_trusted).or_else(|| self.auditor.poll())
+        {
             let (Verdict::Check(index) | Verdict::Believe(index)) = verdict;
             let Some(open) = self.open.get_mut(&index) else { continue };
             match verdict {
@@ -464,6 +480,16 @@ impl Dispatch {
             }
         }
         accepted.into_iter().for_each(|(tab, count)| self.count_accepted(tab, count, roster));
+        self.credit_time(roster);
+    }
+
+    /// Credits the tabs with this node's time for their accepted chunks, once that is known.
+    fn credit_time(&mut self, roster: &mut Roster) {
+        let Some(time) = self.chunk_time else { return };
+        for (tab, part) in self.parts.iter_mut().filter(|(_, part)| part.timed < part.accepted) {
+            let count = part.accepted - std::mem::replace(&mut part.timed, part.accepted);
+            roster.tabs.entry(*tab).and_modify(|tab| tab.cpu += time * count);
+        }
     }
 
     fn count_accepted(&mut self, tab: u32, count: u32, roster: &mut Roster) {
@@ -485,6 +511,7 @@ impl Dispatch {
     fn take(&mut self, index: ChunkIndex, roster: &mut Roster) -> Option<Open> {
         self.take_from_tab(index, roster, true);
         self.waiting.remove(&index);
+        self.trusted.remove(&index);
         self.storing.remove(&index);
         self.open.remove(&index).inspect(|open| self.here -= usize::from(open.is_here))
     }

@@ -1,11 +1,13 @@
 //! Messages between a node and a tab. Each is a binary message of a WebSocket: the length of a JSON
-//! object in four bytes (little-endian), this object, and a payload. The page comes from the node, so
-//! both sides have the same version.
+//! object in four bytes (little-endian), this object, and a payload. A page that stays open, and the node of
+//! a volunteer, may be of another version: add fields only with defaults.
 
 use std::sync::Weak;
+use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_worker::Chunk;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -15,6 +17,15 @@ pub const PART_BYTES: usize = 64 << 10;
 const HEAD_BYTES: usize = 4 << 10;
 /// Maximum length of a tab's message, in bytes.
 pub const TAB_MESSAGE_BYTES: usize = 4 + HEAD_BYTES + PART_BYTES;
+/// Maximum number of jobs that a tab has at once, and of the chunks of one job.
+pub const JOBS: usize = 8;
+pub const WINDOW: usize = 256;
+/// Interval between two signs of life, from either side.
+pub const ALIVE_EVERY: Duration = Duration::from_secs(2);
+/// Time without a message after which the other side counts as gone. It is frozen, or has lost its network.
+pub const SILENCE: Duration = Duration::from_secs(10);
+/// Maximum length of an input for a tab, in bytes. The node runs chunks with longer ones.
+pub const INPUT_BYTES: u64 = 64 << 20;
 /// Maximum length of an output from a tab, in bytes. The node runs chunks with longer ones.
 pub const OUTPUT_BYTES: usize = 16 << 20;
 
@@ -49,10 +60,16 @@ pub struct TabHello {
     pub(super) name: String,
     pub(super) device: Device,
     pub(super) cores: u16,
+    /// True if the visitor agrees to be named in public.
+    #[serde(default)]
+    pub(super) is_named: bool,
+    /// True if the tab is a node, whose key has been verified.
+    #[serde(skip)]
+    pub(super) is_node: bool,
 }
 
 /// Reason why the node ends the connection of a tab.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Farewell {
@@ -64,12 +81,18 @@ pub enum Farewell {
     Banned,
     /// The tab has sent what it must not.
     Misbehaved,
-    /// The connection has failed, or the tab has been silent for long, or has connected again.
+    /// The connection has failed, or the tab has been silent for long.
     Lost,
+    /// The node has ended, but the link stays valid.
+    #[doc(hidden)]
+    Away,
+    /// The tab, or a copy of it, has connected again.
+    #[doc(hidden)]
+    Replaced,
 }
 
 /// Message from the node to a tab.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "kebab-case")]
 pub enum Order {
     /// The tab is to download the files of a job, and to answer with `ready` or `unfit`. The
@@ -84,6 +107,9 @@ pub enum Order {
         millis: u64,
         #[serde(skip)]
         payload: Bytes,
+        /// Payload for a tab that is a node.
+        #[serde(skip)]
+        manifest: Bytes,
     },
     /// The job has ended.
     Forget { job: u32 },
@@ -101,14 +127,14 @@ pub enum Order {
     },
     /// The result of a chunk is not needed any more.
     Drop { job: u32, chunk: u32 },
-    /// The node has accepted this number of the tab's results so far.
-    Accepted { chunks: u64 },
+    /// The node has accepted this number of the tab's results so far, and knows the tab by `number`.
+    Accepted { chunks: u64, number: u32 },
     /// The node is there. The tab answers with `alive` now and then.
     Alive,
 }
 
 /// Message from a tab to the node.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "kebab-case")]
 pub enum Reply {
     /// The tab can run the chunks of a job.
@@ -126,20 +152,23 @@ pub enum Reply {
     Alive,
 }
 
-impl Order {
-    /// Encodes the message with a payload.
-    pub fn encode(&self, payload: &[u8]) -> Bytes {
-        let head = serde_json::to_vec(self).unwrap_or_default();
-        [&(head.len() as u32).to_le_bytes()[..], &head, payload].concat().into()
-    }
+/// Encodes an order or a reply with a payload.
+pub fn framed(message: &impl Serialize, payload: &[u8]) -> Bytes {
+    let head = serde_json::to_vec(message).unwrap_or_default();
+    [&(head.len() as u32).to_le_bytes()[..], &head, payload].concat().into()
+}
+
+/// Decodes an order or a reply whose JSON has at most `most` bytes, and returns it with its payload.
+pub fn unframed<T: DeserializeOwned>(message: &[u8], most: usize) -> Option<(T, &[u8])> {
+    let (len, rest) = message.split_first_chunk()?;
+    let (head, payload) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+    Some((serde_json::from_slice(Some(head).filter(|it| it.len() <= most)?).ok()?, payload))
 }
 
 impl Reply {
     /// Decodes a message, and returns it with its payload. Returns `None` if it is malformed.
     pub fn decode(message: &[u8]) -> Option<(Reply, &[u8])> {
-        let (len, rest) = message.split_first_chunk()?;
-        let (head, payload) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
-        let reply = serde_json::from_slice(Some(head).filter(|it| it.len() <= HEAD_BYTES)?).ok()?;
+        let (reply, payload) = unframed(message, HEAD_BYTES)?;
         let fits = match reply {
             // Short parts would let a tab send any number of messages.
             Reply::Part { .. } => payload.len() == PART_BYTES,

@@ -4,14 +4,22 @@
 //!
 //! | module | job |
 //! | --- | --- |
+//! | [`gate`] | the network of a link, through which nodes come that work as tabs (`essaim join LINK`) |
+//! | [`reception`] | what browsers and such nodes have in common, from their arrival to their farewell |
+//! | [`card`] | the signed description of a link, and the messages in its network |
+//! | [`givers`] | what the holders of a link have given, across restarts |
 //! | [`port`] | the connections of tabs, as the server of the link sees them |
 //! | [`dispatch`] | decides for one job which chunks run in tabs, and which at this node |
 //! | [`roster`] | the known tabs, and the limits on their number and memory |
 //! | [`offer`] | decides if tabs may run a job, and prepares its files |
 //! | [`messages`] | the messages between the node and a tab |
 
+pub mod card;
 pub mod dispatch;
+pub mod gate;
+pub mod givers;
 pub mod messages;
 pub mod offer;
 pub mod port;
+pub mod reception;
 pub mod roster;

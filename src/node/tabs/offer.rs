@@ -101,6 +101,7 @@ impl Offer {
             data: files.iter().map(|(name, _)| name.to_string()).collect(),
             millis: manifest.options.limits.millis,
             payload: encode(&(spec, manifest.role)).into(),
+            manifest: encode(manifest).into(),
         };
         files.push((program.name, Input::Bytes(program.bytes)));
         Offer { order, files }

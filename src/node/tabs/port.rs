@@ -2,16 +2,19 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::time::Duration;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use easy_ext::ext;
 use essaim_jobs::{BlobId, Diagnostic, encode};
+use essaim_store::Blobs;
 use essaim_worker::{Chunk, Input};
 use futures::{Sink, SinkExt, Stream, StreamExt, stream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use super::messages::{Farewell, Order, PART_BYTES, Reply, TabHello};
+use super::givers::Givers;
+use super::messages::{ALIVE_EVERY, Farewell, Order, PART_BYTES, Reply, SILENCE, TabHello, framed};
 use super::offer::Prepared;
 use super::roster::{Seat, TabReport};
 
@@ -19,16 +22,18 @@ use super::roster::{Seat, TabReport};
 const EVENTS: usize = 64;
 /// Maximum number of queued orders per tab. The chunks of all jobs that it may have are fewer.
 const ORDERS: usize = 8_192;
-/// Interval between two signs of life, from either side.
-const ALIVE_EVERY: Duration = Duration::from_secs(2);
-/// Time without a message after which a tab counts as gone. It is frozen, or has lost its network.
-const SILENCE: Duration = Duration::from_secs(10);
 
 /// Event for the part of the event loop that serves tabs.
 #[derive(Debug)]
 pub enum TabEvent {
-    /// The link with this number is valid from now on, and no other one.
-    Link(Option<u64>, oneshot::Sender<()>),
+    /// The link with this number is valid from now on, and no other one. It has had these volunteers.
+    Link(Option<(u64, Givers)>, oneshot::Sender<()>),
+    /// The user trusts the holders of the valid link.
+    Trust,
+    /// Request for the record of the latest link.
+    Givers(oneshot::Sender<Givers>),
+    /// Request for the node's store, which is dropped unless tabs may have this blob.
+    Store(BlobId, oneshot::Sender<Arc<Blobs>>),
     /// A tab has connected with a link. The channel receives its description if it is admitted,
     /// and true if the node did not know it.
     Hello(u64, TabHello, IpAddr, Seat, oneshot::Sender<(TabReport, bool)>),
@@ -79,10 +84,19 @@ impl TabPort {
 
     /// Admits tabs with the link that has the number `link`, or none. All present tabs are sent away.
     pub async fn set_link(&self, link: Option<u64>) {
-        let (done, wait) = oneshot::channel();
-        // A node that has ended has no tabs.
-        let _ = self.events.send(TabEvent::Link(link, done)).await;
-        let _ = wait.await;
+        self.ask(|done| TabEvent::Link(link.map(|link| (link, Givers::default())), done)).await;
+    }
+
+    /// Sends a request to the event loop. A node that has ended gives no answer.
+    async fn ask<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> TabEvent) -> Option<T> {
+        let (to, answer) = oneshot::channel();
+        self.events.send(request(to)).await.ok()?;
+        answer.await.ok()
+    }
+
+    /// Returns the node's store if a blob is the program or a data file of a job that tabs work on. Blocks.
+    pub(super) fn store_of(&self, blob: BlobId) -> Option<Arc<Blobs>> {
+        tokio::runtime::Handle::current().block_on(self.ask(|to| TabEvent::Store(blob, to)))
     }
 
     /// Returns the length and the content of the program or a data file of a job that tabs work on.
@@ -90,9 +104,7 @@ impl TabPort {
         &self,
         name: BlobId,
     ) -> Option<(u64, impl Stream<Item = io::Result<Bytes>> + use<>)> {
-        let (to, file) = oneshot::channel();
-        self.events.send(TabEvent::File(name, to)).await.ok()?;
-        let file = file.await.ok()?;
+        let file = self.ask(|to| TabEvent::File(name, to)).await?;
         let len = file.len();
         Some((len, stream::iter((0..len).step_by(PART_BYTES)).then(move |at| read(&file, at))))
     }
@@ -108,7 +120,7 @@ impl TabPort {
     ) -> Farewell {
         let ((orders, queue), (farewell, told)) = (mpsc::channel(ORDERS), oneshot::channel());
         let (connection, (admitted, report)) = (rand::random(), oneshot::channel());
-        let seat = Seat { connection, orders, farewell };
+        let (seat, is_node) = (Seat { connection, orders, farewell }, hello.is_node);
         // Without a node, the seat is dropped.
         let _ = self.events.send(TabEvent::Hello(link, hello, address, seat, admitted)).await;
         if let Ok((tab, is_new)) = report.await {
@@ -117,7 +129,7 @@ impl TabPort {
         let farewell = tokio::select! {
             biased;
             told = told => return told.unwrap_or(Farewell::Ended),
-            () = send_orders(queue, to) => Farewell::Lost,
+            () = send_orders(queue, to, is_node) => Farewell::Lost,
             farewell = self.receive(connection, from) => farewell,
         };
         let _ = self.events.send(TabEvent::Gone(connection)).await;
@@ -149,8 +161,27 @@ impl TabPort {
     }
 }
 
+#[ext(TabPortExt)]
+pub impl TabPort {
+    /// Works as [`TabPort::set_link`] does, for a link that has had volunteers before.
+    async fn continue_link(&self, link: u64, givers: Givers) {
+        self.ask(|done| TabEvent::Link(Some((link, givers)), done)).await;
+    }
+
+    /// Believes the holders of the valid link, unless they have returned a wrong result.
+    async fn trust(&self) {
+        // A node that has ended has no tabs.
+        let _ = self.events.send(TabEvent::Trust).await;
+    }
+
+    /// Returns the record of the latest link, unless the node has ended.
+    async fn givers(&self) -> Option<Givers> {
+        self.ask(TabEvent::Givers).await
+    }
+}
+
 /// Sends the queued orders to a tab, until that fails. A queue without a sender just stays empty.
-async fn send_orders(mut queue: mpsc::Receiver<Order>, to: impl Sink<Bytes>) {
+async fn send_orders(mut queue: mpsc::Receiver<Order>, to: impl Sink<Bytes>, is_node: bool) {
     let (mut to, mut alive) = (std::pin::pin!(to), tokio::time::interval(ALIVE_EVERY));
     loop {
         let order = tokio::select! {
@@ -159,8 +190,9 @@ async fn send_orders(mut queue: mpsc::Receiver<Order>, to: impl Sink<Bytes>) {
         };
         let message = match &order {
             Order::Run { .. } => last_message(order, &mut to).await,
-            Order::Job { payload, .. } => Some(order.encode(payload)),
-            _ => Some(order.encode(&[])),
+            Order::Job { manifest, .. } if is_node => Some(framed(&order, manifest)),
+            Order::Job { payload, .. } => Some(framed(&order, payload)),
+            _ => Some(framed(&order, &[])),
         };
         let Some(message) = message else { continue };
         if to.send(message).await.is_err() {
@@ -178,12 +210,14 @@ async fn last_message(order: Order, to: &mut (impl Sink<Bytes> + Unpin)) -> Opti
     let head = payload.len();
     for at in (0..len).step_by(PART_BYTES) {
         if at > 0 {
-            to.send(Order::Part { job, chunk }.encode(&std::mem::take(&mut payload))).await.ok()?;
+            to.send(framed(&Order::Part { job, chunk }, &std::mem::take(&mut payload)))
+                .await
+                .ok()?;
         }
         let part = read(&input.upgrade()?.input, at);
         payload.extend(part.await.ok()?);
     }
-    Some(Order::Run { job, chunk, head, input }.encode(&payload))
+    Some(framed(&Order::Run { job, chunk, head, input }, &payload))
 }
 
 /// Reads the part of an input or a file that begins at offset `at`.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use coordinator_free::Standing;
 use essaim_jobs::{NodeId, bounds, printable_line};
@@ -12,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 use utoipa::ToSchema;
 
+use super::card::NAME_BYTES;
+use super::givers::{Giver, Givers};
 use super::messages::{Device, Farewell, OUTPUT_BYTES, Order, PART_BYTES, TabHello};
 
 /// Maximum number of tabs, in all and from one address. A class behind a router has one address.
@@ -23,8 +26,6 @@ const BYTES: [usize; 3] = [32 << 20, 64 << 20, 256 << 20];
 const RESULT_BYTES: usize = 256;
 /// Maximum number of cores that count for one tab.
 const CORES: u16 = 64;
-/// Maximum length of a tab's name, in bytes.
-const NAME_BYTES: usize = 40;
 /// Maximum number of messages in a tab's answer to one order.
 const ANSWER_MESSAGES: usize = OUTPUT_BYTES / PART_BYTES + 2;
 
@@ -79,6 +80,12 @@ pub struct Tab {
     seat: Option<Seat>,
     pub standing: Standing,
     accepted: u64,
+    /// CPU time that the accepted results are worth.
+    pub cpu: Duration,
+    /// Entry of the tab in the link's record, before this node met it.
+    before: (Giver, Standing),
+    /// Number of the link with which the tab has come.
+    link: u64,
     /// Number of messages about withdrawn orders that may still arrive.
     late_messages: usize,
     /// Memory used by the tab's [`Answer`]s, in bytes.
@@ -120,7 +127,8 @@ impl Tab {
     /// Counts results that the node has accepted, and tells the tab.
     pub fn accept(&mut self, count: u64) {
         self.accepted += count;
-        self.send(Order::Accepted { chunks: self.accepted });
+        let Giver { chunks, number, .. } = self.before.0;
+        self.send(Order::Accepted { chunks: chunks + self.accepted, number });
     }
 
     /// Ends the tab's connection.
@@ -137,10 +145,30 @@ impl Tab {
             address: self.address,
             cores: self.cores(),
             accepted: self.accepted,
-            right: self.standing.right,
-            wrong: self.standing.wrong,
+            right: self.standing.right - self.before.1.right,
+            wrong: self.standing.wrong - self.before.1.wrong,
             banned: self.standing.is_banned(),
         }
+    }
+
+    /// Returns the tab's entry in the record of its link.
+    fn entry(&self) -> (Giver, Standing) {
+        let (TabHello { name, is_named, device, .. }, before) =
+            (self.hello.clone(), &self.before.0);
+        let (chunks, cpu_seconds) =
+            (before.chunks + self.accepted, before.cpu_seconds + self.cpu.as_secs_f64());
+        (
+            Giver {
+                number: before.number,
+                name,
+                is_named,
+                device,
+                cores: self.cores(),
+                chunks,
+                cpu_seconds,
+            },
+            self.standing,
+        )
     }
 
     fn bytes(&self) -> usize {
@@ -186,6 +214,11 @@ impl Drop for Answer {
 pub struct Roster {
     pub tabs: BTreeMap<u32, Tab>,
     numbers: u32,
+    /// Number of the latest link, and its record without the latest news of `tabs`.
+    link: u64,
+    givers: Givers,
+    /// True if the user trusts the holders of the link.
+    pub is_trusted: bool,
 }
 
 impl Roster {
@@ -197,12 +230,16 @@ impl Roster {
         address: IpAddr,
         seat: Seat,
     ) -> Option<(TabReport, bool)> {
-        let id = NodeId(blake3::derive_key("essaim 2026 tab v1", hello.key.as_bytes()));
+        // The key of a node is public, so no browser may pass for it.
+        let kind =
+            if hello.is_node { "essaim 2026 node as a tab v1" } else { "essaim 2026 tab v1" };
+        let id = NodeId(blake3::derive_key(kind, hello.key.as_bytes()));
         let name = printable_line(bounds::cut(hello.name, NAME_BYTES).trim());
         hello.name = if name.is_empty() { "browser".into() } else { bounds::cut(name, NAME_BYTES) };
         (hello.key, hello.cores) = (String::new(), hello.cores.clamp(1, CORES));
-        let known = self.tabs.iter().find(|(_, tab)| tab.id == id).map(|(number, _)| *number);
-        let is_banned = known.is_some_and(|number| self.tabs[&number].standing.is_banned());
+        let known = self.tabs.iter().find(|(_, tab)| (tab.id, tab.link) == (id, self.link));
+        let before = known.map_or_else(|| self.givers.of(id), |(_, tab)| tab.entry());
+        let (known, is_banned) = (known.map(|(number, _)| *number), before.1.is_banned());
         if is_banned || !self.make_room(known, address) {
             let _ = seat.farewell.send(if is_banned { Farewell::Banned } else { Farewell::Full });
             return None;
@@ -213,12 +250,15 @@ impl Roster {
             hello: hello.clone(),
             address,
             seat: None,
-            standing: Standing::default(),
+            standing: before.1,
+            cpu: Duration::ZERO,
+            before,
+            link: self.link,
             accepted: 0,
             late_messages: 0,
             bytes: Arc::default(),
         });
-        tab.dismiss(Farewell::Lost);
+        tab.dismiss(Farewell::Replaced);
         (tab.hello, tab.address, tab.seat, tab.late_messages) = (hello, address, Some(seat), 0);
         tab.accept(0);
         Some((tab.report(), known.is_none()))
@@ -236,15 +276,30 @@ impl Roster {
                 let gone =
                     others.find(|(_, tab)| tab.is_over() && (is_all || tab.standing.wrong == 0));
                 let Some(number) = gone.map(|(number, _)| *number) else { return false };
-                self.tabs.remove(&number);
+                if let Some(tab) = self.tabs.remove(&number).filter(|tab| tab.link == self.link) {
+                    self.givers.put(tab.id, tab.entry());
+                }
             }
         }
         true
     }
 
-    /// Forgets all tabs that are gone.
-    pub fn forget_gone(&mut self) {
+    /// Forgets all tabs that are gone, and continues the record of a link.
+    pub fn begin(&mut self, link: u64, givers: Givers) {
         self.tabs.retain(|_, tab| !tab.is_over());
+        (self.link, self.givers) = (link, givers);
+    }
+
+    /// Returns the record of the latest link.
+    pub fn givers(&mut self) -> Givers {
+        let tabs = self.tabs.values().filter(|tab| tab.link == self.link);
+        tabs.for_each(|tab| self.givers.put(tab.id, tab.entry()));
+        self.givers.clone()
+    }
+
+    /// True if the results of a tab need no checks.
+    pub fn trusts(&self, tab: u32) -> bool {
+        self.is_trusted && self.tabs.get(&tab).is_some_and(|tab| tab.standing.wrong == 0)
     }
 
     /// Returns the number of the tab with a connection.
@@ -294,7 +349,14 @@ mod tests {
     /// Connects a tab, and returns its number or the reason for its refusal.
     fn connect(roster: &mut Roster, key: usize, host: u8) -> Result<u32, Farewell> {
         let name = "Ada\x1b[2J".to_owned();
-        let hello = TabHello { key: key.to_string(), name, device: Device::Phone, cores: 999 };
+        let hello = TabHello {
+            key: key.to_string(),
+            name,
+            device: Device::Phone,
+            cores: 999,
+            is_named: false,
+            is_node: false,
+        };
         let ((orders, queue), (farewell, mut told)) = (mpsc::channel(8), oneshot::channel());
         let seat = Seat { connection: key as u64, orders, farewell };
         roster.admit(hello, [10, 0, 0, host].into(), seat);

@@ -66,8 +66,8 @@ export async function request(method, path, { body, signal } = {}) {
 }
 
 /** Reads at most `limit` bytes from the start of a response, which can be huge. */
-export async function firstBytes(path, limit, signal) {
-  const reader = (await request("GET", path, { signal })).body.getReader();
+export async function firstBytes(response, limit) {
+  const reader = response.body.getReader();
   const bytes = new Uint8Array(limit);
   let length = 0;
   while (length < limit) {

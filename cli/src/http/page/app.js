@@ -9,12 +9,13 @@ import { connect, live } from "./live.js";
 import { MachineView } from "./machine.js";
 import { Badge, Empty, Logo, Title } from "./parts.js";
 import { PeersView } from "./peers.js";
+import { ProjectorView } from "./projector.js";
 import { route, start } from "./route.js";
 import { StepsView } from "./steps.js";
 import { SubmitView } from "./submit.js";
 import { html, render } from "./vendor/htm-preact.js";
 
-const TABS = [["jobs", "Jobs"], ["new", "New job"], ["steps", "Steps"], ["peers", "Peers"], ["machine", "This machine"]];
+const TABS = [["jobs", "Jobs"], ["new", "New job"], ["steps", "Steps"], ["peers", "Peers"], ["projector", "Projector"], ["machine", "This machine"]];
 
 function App() {
   const { connection, node, jobs } = live.use();
@@ -37,6 +38,7 @@ function App() {
 
 function view([section = "jobs", id, ...rest], query, node, jobs) {
   if (section === "peers") return html`<${PeersView} node=${node} />`;
+  if (section === "projector") return html`<${ProjectorView} jobs=${jobs} />`;
   if (section === "steps") return html`<${StepsView} />`;
   if (section === "machine") return html`<${MachineView} node=${node} />`;
   if (section === "new") return html`<${SubmitView} node=${node} />`;

@@ -1,17 +1,20 @@
-// The card of the link with which browsers lend their cores, and of these browsers.
+// The card of the link with which volunteers lend their cores, and of these volunteers.
 
+import { API } from "./api.js";
 import { count, duration, number } from "./format.js";
 import { useCommand, useResource } from "./hooks.js";
 import { Badge, Card, Problem, Table } from "./parts.js";
 import { html, useState } from "./vendor/htm-preact.js";
 
 /**
- * @typedef {{ url: string, seconds_left: number, is_local: boolean, qr_size: number, qr_path: string }} Link
+ * @typedef {{ url: string, seconds_left: number, is_local: boolean, qr_size: number, qr_path: string, short_url: ?string,
+ *   name: string, about: string }} Link
+ * @typedef {{ number: number, name: string, cores: number, chunks: number, cpu_seconds: number }} Volunteer
  * @typedef {{ tab: string, name: string, device: string, address: string, cores: number, accepted: number, right: number,
  *   wrong: number, banned: boolean }} Tab
  */
 
-/** Time between two requests for the browsers. */
+/** Time between two requests for the volunteers. */
 const REFRESH_MS = 1000;
 /** Width of the empty margin that cameras need around a QR code, in squares. */
 const MARGIN = 4;
@@ -24,7 +27,7 @@ function state({ banned, cores }) {
 
 /** @type {[string, (tab: Tab) => unknown, string?][]} */
 const COLUMNS = [
-  ["Browser", (tab) => html`${tab.name}<small>${tab.device} · ${tab.address}</small>`],
+  ["Volunteer", (tab) => html`<bdi>${tab.name}</bdi><small>${tab.device} · ${tab.address}</small>`],
   ["State", state, "corner"],
   ["Cores lent", (tab) => number(tab.cores)],
   ["Chunks", (tab) => number(tab.accepted)],
@@ -32,36 +35,53 @@ const COLUMNS = [
 ];
 
 /** @param {{ link: Link }} properties */
-function Invitation({ link }) {
+export function Code({ link }) {
   const size = link.qr_size + 2 * MARGIN;
+  return html`<svg class="code" viewBox="${-MARGIN} ${-MARGIN} ${size} ${size}" role="img" aria-label="QR code of the link">
+    <path d=${link.qr_path} />
+  </svg>`;
+}
+
+/** @param {{ link: Link }} properties */
+function Invitation({ link }) {
   return html`<div class="invitation">
-    <svg viewBox="${-MARGIN} ${-MARGIN} ${size} ${size}" role="img" aria-label="QR code of the link"><path d=${link.qr_path} /></svg>
+    <${Code} link=${link} />
     <div>
       <p>Scan the code, or open this link, and press Start:</p>
       <p><a href=${link.url} target="_blank" rel="noreferrer">${link.url}</a></p>
       <p class="soft">The link ends in ${duration(link.seconds_left)}. ${link.is_local && "Only this machine can open it."}</p>
+      <div class="buttons">
+        <a class="button" href="#/projector">Show on a projector</a>
+        <a class="button" href="${API}/invitation/thanks" download="">Save a page of thanks</a>
+      </div>
     </div>
   </div>`;
 }
 
-export function Browsers() {
+/** Returns the link and its holders, and the button that makes or revokes the link. */
+export function useInvitation() {
   const { send, failure } = useCommand();
   const [version, setVersion] = useState(0);
-  /** @type {{ data?: { link: Link | null, tabs: Tab[] } }} */
+  /** @type {{ data?: { link: Link | null, tabs: Tab[], volunteers: Volunteer[] } }} */
   const { data } = useResource("/invitation", /** @type {any} */ ({ everyMs: REFRESH_MS, version }));
-  if (!data) return null;
-  const change = () => send(data.link ? "DELETE" : "POST", "/invitation").then(() => setVersion(version + 1));
-  const button = html`<button class=${data.link ? "danger" : "primary"} onClick=${change}>
-    ${data.link ? "Revoke the link" : "Invite browsers"}
+  const change = () => send(data?.link ? "DELETE" : "POST", "/invitation").then(() => setVersion(version + 1));
+  const button = html`<button class=${data?.link ? "danger" : "primary"} onClick=${change}>
+    ${data?.link ? "Revoke the link" : "Invite volunteers"}
   </button>`;
+  return { data, button, failure };
+}
+
+export function Browsers() {
+  const { data, button, failure } = useInvitation();
+  if (!data) return null;
   const cores = data.tabs.reduce((sum, tab) => sum + tab.cores, 0);
-  return html`<${Card} title=${cores ? `Browsers lend ${count(cores, "core")}` : "Browsers"} tools=${button}>
+  return html`<${Card} title=${cores ? `Volunteers lend ${count(cores, "core")}` : "Volunteers"} tools=${button}>
     <${Problem} failure=${failure} />
     ${data.link && html`<${Invitation} link=${data.link} />`}
     <p class="soft">
       Any phone or computer that opens the link works on your jobs. Whoever has it can read their programs and inputs.
     </p>
-    ${data.tabs.length > 0 && html`<${Table} label="Browsers" columns=${COLUMNS} rows=${data.tabs}
+    ${data.tabs.length > 0 && html`<${Table} label="Volunteers" columns=${COLUMNS} rows=${data.tabs}
       rowKey=${(/** @type {Tab} */ tab) => tab.tab} />`}
   <//>`;
 }

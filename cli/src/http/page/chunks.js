@@ -1,6 +1,6 @@
 // The drawer over a job's view, with a list of chunks or with the story of one chunk.
 
-import { API, firstBytes } from "./api.js";
+import { API, firstBytes, request } from "./api.js";
 import { Findings } from "./findings.js";
 import { NONE, count, machineName, number, runningTime, short, size } from "./format.js";
 import { useResource } from "./hooks.js";
@@ -103,7 +103,7 @@ function Story({ job, chunk }) {
     ${findings.length > 0 && html`<h3>What happened</h3><${Findings} key=${path} findings=${findings} />`}
     ${story.stderr && html`<h3>Standard error</h3><${Printed} label="Standard error" text=${story.stderr} />`}
     ${story.logs.map((log) => html`<${Log} log=${log} />`)}
-    ${story.state === "done" && html`<${Output} key=${path} path="${path}/output" name="${job.name}.${chunk}.out" />`}
+    ${story.state === "done" && html`<${Output} key=${path} path="${path}/output" />`}
     ${story.files.length > 0 && html`<h3>${count(story.files.length, "file")}</h3><ul>${story.files.map(file)}</ul>`}`;
 }
 
@@ -127,11 +127,11 @@ function preview(bytes) {
   return { text: digits.join(" "), note: "The output is not text. These are its first bytes." };
 }
 
-function Output({ path, name }) {
+function Output({ path }) {
   const [resource, setResource] = useState({});
   useEffect(() => {
     const stop = new AbortController();
-    firstBytes(path, PREVIEW_BYTES, stop.signal).then(
+    request("GET", path, { signal: stop.signal }).then((response) => firstBytes(response, PREVIEW_BYTES)).then(
       (bytes) => setResource({ data: preview(bytes) }),
       (failure) => stop.signal.aborted || setResource({ failure }),
     );
@@ -142,5 +142,5 @@ function Output({ path, name }) {
     ${!data ? html`<${Pending} resource=${resource} />`
       : !data.text ? html`<p class="soft">The program has printed nothing.</p>`
       : html`<${Printed} label="Output" text=${data.text} />
-        <p class="soft">${data.note} <a href=${API + path} download=${name}>Download the chunk's output</a></p>`}`;
+        <p class="soft">${data.note} <a href=${API + path} download="">Download the chunk's output</a></p>`}`;
 }

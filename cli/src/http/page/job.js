@@ -10,6 +10,7 @@ import { useCommand, useResource, useUnchanged } from "./hooks.js";
 import { JobState, timeLeft, timeTaken } from "./jobs.js";
 import { ChunkMap } from "./map.js";
 import { Card, Confirm, Empty, Pending, Problem, Tile, Title } from "./parts.js";
+import { Result } from "./result.js";
 import { chunksLink, go } from "./route.js";
 import { Summary } from "./summary.js";
 import { html, useMemo, useState } from "./vendor/htm-preact.js";
@@ -43,6 +44,7 @@ export function JobView({ node, job, path, query }) {
     </p>`}
     ${gone ? html`<${Gone} />` : html`<${ChunkMap} job=${job} resource=${map} />`}
     <${Diagnosis} job=${job} />
+    ${map.data && html`<${Result} job=${job} />`}
     ${!gone && (history ?? html`<${Card} title="Machines"><${Pending} resource=${activity} /><//>`)}
     ${path[0] === "chunks" && html`<${ChunkDrawer} job=${job} chunk=${path[1]} query=${query} />`}`;
 }
@@ -56,7 +58,7 @@ function Buttons({ node, job, gone, send }) {
   const removable = !running && job.state !== "detached" && job.stored && node.accepts_jobs;
   const remove = async () => (await send("DELETE", path)) && go("#/jobs");
   return html`
-    ${download && html`<a class="button ${complete ? "primary" : ""}" download="${job.name}.out"
+    ${download && html`<a class="button ${complete ? "primary" : ""}" download=""
       href="${API}${path}/output${complete ? "" : "?partial=true"}">Download ${complete ? "output" : "partial output"}</a>`}
     ${running && html`<button onClick=${() => send("POST", `${path}/detach`)}
       title="Leave the job to the other machines">Detach</button>`}

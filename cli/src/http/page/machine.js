@@ -4,6 +4,7 @@ import { DayChart } from "./charts.js";
 import { NONE, capitalized, count, duration, number, runningTime, short, size } from "./format.js";
 import { useCommand, useResource } from "./hooks.js";
 import { Badge, Card, Confirm, Facts, Problem, Prose, Table, Tile, Title } from "./parts.js";
+import { usePeople } from "./people.js";
 import { html } from "./vendor/htm-preact.js";
 
 /** Reasons for which the node offers fewer cores than it may. */
@@ -40,7 +41,8 @@ export function MachineView({ node }) {
   const work = useResource("/node/work", { everyMs: 2000 }).data;
   const badge = html`<span role="status"><${State} node=${node} /></span>`;
   const running = node.jobs.reduce((sum, job) => sum + job.running, 0);
-  const use = node.terms.lends ? "for all jobs of the swarm" : "for your own jobs";
+  const { people, plea, card } = usePeople();
+  const use = plea ? "for the author of a link" : node.terms.lends ? "for all jobs of the swarm" : "for your own jobs";
   return html`<${Title} text="This machine" about=${node.name} badge=${badge}>
       <button class=${node.paused ? "primary" : ""} onClick=${() => send("POST", node.paused ? "/node/resume" : "/node/pause")}>
         ${node.paused ? "Resume" : "Pause"}
@@ -56,13 +58,14 @@ export function MachineView({ node }) {
       <${Tile} value="${number(node.lent)} of ${number(node.cpus)}" label="cores offered">${REASONS[node.why] ?? use}<//>
       <${Tile} value=${number(running)} label="chunks running">of ${count(node.jobs.length, "job")}<//>
       <${Tile} value=${number(node.chunks_run)} label="chunks run">since the start, ${number(node.chunks_failed)} failed<//>
-      ${node.terms.lends && work && html`<${Tile} value=${(work.cpu_seconds / 3600).toFixed(2)} label="CPU hours given">
+      ${node.terms.lends && work && html`<${Tile} value=${work.cpu_seconds ? runningTime(work.cpu_seconds) : "0 s"} label="CPU time given">
         ${count(work.chunks, "chunk")} in all
       <//>`}
       <${Tile} value=${number(node.connected)} label="peers connected"><a href="#/peers">Show peers</a><//>
     </div>
-    ${work?.chunks > 0 && html`<${History} work=${work} />`}
-    <div class="columns"><${Terms} node=${node} /><${Identity} node=${node} /></div>
+    ${work?.chunks > 0 && html`<${History} work=${work} people=${people} />`}
+    ${card}
+    <div class="columns"><${Terms} node=${node} plea=${plea} /><${Identity} node=${node} /></div>
     <${Card} title="Jobs on this machine">
       ${node.jobs.length ? html`<${Table} label="Jobs on this machine" columns=${JOB_COLUMNS} rows=${node.jobs} />`
         : html`<p class="soft">This machine is not working on any job.</p>`}
@@ -72,20 +75,20 @@ export function MachineView({ node }) {
     <//>`}`;
 }
 
-function History({ work }) {
+function History({ work, people }) {
   const table = (title, heading, name, rows) => html`<${Card} title=${title}>
     <${Table} label=${title} columns=${[[heading, name], ...WORK_COLUMNS]} rows=${rows} />
   <//>`;
   return html`<${DayChart} work=${work} />
     <div class="columns">
-      ${table("Work by person", "Person", (share) => short(share.name), work.authors)}
+      ${table("Work by person", "Person", (share) => people.find(({ key }) => key === share.name)?.label ?? short(share.name), work.authors)}
       ${table("Work by program", "Program", (share) => share.name, work.programs)}
     </div>`;
 }
 
-function Terms({ node: { cpus, terms } }) {
+function Terms({ node: { cpus, terms }, plea }) {
   const rows = [
-    ["Works for", terms.lends ? "everybody in the swarm" : "you alone"],
+    ["Works for", plea ? `${plea.person || "the author of a link"} alone` : terms.lends ? "everybody in the swarm" : "you alone"],
     ["Hours", terms.hours.length ? terms.hours.map((hours) => html`<div>${hours}</div>`) : "at any time"],
     ["Cores", `at most ${number(cpus)}${terms.only_when_idle ? ", while no other program needs them" : ""}`],
     ["Memory", `at most ${size(terms.memory_bytes)}`],

@@ -2,7 +2,8 @@
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header};
+use axum::response::{Html, IntoResponse};
 
 use super::{Reply, Shared};
 use crate::http::api::Api;
@@ -18,9 +19,9 @@ pub async fn show_invitation(State(api): Shared) -> Reply<Invitation> {
     ask(&api, Wish::Show).await
 }
 
-/// Makes a link for browsers, unless the node has one.
+/// Serves the user's link for volunteers, and makes one if there is none.
 ///
-/// The link has a server of its own, at the node's address on the network. It ends after eight hours.
+/// The link has a server of its own, at the node's address on the network. A new one ends after eight hours.
 #[utoipa::path(
     post, path = "/invitation", tag = "node",
     responses((status = 200, description = "The link and the browsers.", body = Invitation))
@@ -36,6 +37,17 @@ pub async fn invite_browsers(State(api): Shared) -> Reply<Invitation> {
 )]
 pub async fn revoke_invitation(State(api): Shared) -> Reply<Invitation> {
     ask(&api, Wish::Revoke).await
+}
+
+/// Returns a web page that says who has given how much through the user's latest link.
+#[utoipa::path(
+    get, path = "/invitation/thanks", tag = "node",
+    responses((status = 200, description = "Page of thanks.", body = String, content_type = "text/html"))
+)]
+pub async fn read_thanks(State(api): Shared) -> Result<impl IntoResponse, Problem> {
+    let page = invite::page_of_thanks(&[api.monitor.node.home().dir().to_owned()]).await;
+    let page = page.map_err(|fail| Problem::of(StatusCode::CONFLICT, &fail))?;
+    Ok(([(header::CONTENT_DISPOSITION, "attachment; filename=\"thanks.html\"")], Html(page)))
 }
 
 async fn ask(api: &Api, wish: Wish) -> Reply<Invitation> {

@@ -10,6 +10,7 @@ mod jobs;
 mod metrics;
 mod node;
 mod outputs;
+mod people;
 mod submit;
 mod uploads;
 
@@ -103,6 +104,10 @@ pub fn router() -> Router<Arc<Api>> {
             invitation::invite_browsers,
             invitation::revoke_invitation
         ))
+        .routes(routes!(invitation::read_thanks))
+        .routes(routes!(people::list_people))
+        .routes(routes!(people::block_person))
+        .routes(routes!(people::allow_person))
         .routes(routes!(uploads::upload_file))
         .routes(routes!(uploads::remove_file))
         .routes(routes!(jobs::list_jobs, submit::submit_job))
@@ -117,6 +122,7 @@ pub fn router() -> Router<Arc<Api>> {
         .routes(routes!(chunks::show_chunk))
         .routes(routes!(outputs::read_output))
         .routes(routes!(outputs::read_chunk_output))
+        .routes(routes!(outputs::read_preview))
         .routes(routes!(events::follow_events))
         .routes(routes!(metrics::read_metrics));
     let (router, document) =

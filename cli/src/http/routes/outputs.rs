@@ -23,12 +23,16 @@ use utoipa::IntoParams;
 use super::chunks::index_of;
 use super::fold::fold;
 use super::{Binary, ChunkPath, JobPath, Shared};
+use crate::http::extension;
+use crate::http::preview::Preview;
 use crate::http::problem::Problem;
 
 /// Shortest and longest interval at which a request looks for an output that has not arrived.
 const POLL: Range<Duration> = Duration::from_millis(2)..Duration::from_millis(100);
 /// Maximum number of outputs that are read at once.
 const CHUNKS_AT_ONCE: u32 = 4_096;
+/// Maximum number of previews in memory.
+const PREVIEWS: usize = 3;
 /// Hint for a request that needs outputs which do not exist.
 const PARTIAL: &str =
     "with partial=true, these chunks are left out; GET …/explain tells the reason";
@@ -75,7 +79,7 @@ pub async fn read_output(
         (api.monitor.segment(job.job).await?, wanted.partial.unwrap_or(false));
     let from = wanted.from.map_or(Ok(0), |from| index_of(&job, from))?;
     let to = wanted.to.map_or(job.chunks, |to| to.saturating_sub(job.first_chunk).min(job.chunks));
-    let name = format!("{}.out", job.job.short());
+    let name = job.job.short();
     if to < from {
         let message = "the range of chunks ends before it begins";
         return Err(Problem::invalid(message, "exchange `from` and `to`"));
@@ -113,7 +117,7 @@ pub async fn read_chunk_output(
     let output = output.ok_or_else(|| {
         Problem::conflict(format!("chunk {chunk} has no output"), "GET …/explain tells the reason")
     })?;
-    let name = format!("{}-{chunk}.out", job.job.short());
+    let name = format!("{}-{chunk}", job.job.short());
     let Some(file) = &part.file else {
         return download(&name, Reader::new(segment, index..index + 1, false)).await;
     };
@@ -123,7 +127,50 @@ pub async fn read_chunk_output(
     let found = found.ok_or_else(|| {
         Problem::not_found(message, "the description of the chunk lists its files")
     })?;
-    download(&name, Reader::of(segment, found)).await
+    let plain = |it: char| if it.is_ascii_alphanumeric() || it == '.' { it } else { '_' };
+    let own: String = file.rsplit('/').take(1).flat_map(str::chars).map(plain).collect();
+    download(&format!("{name}-{own}"), Reader::of(segment, found)).await
+}
+
+/// Returns the picture that the finished chunks of a job have drawn so far.
+///
+/// The response has the width and the height in two bytes each (big-endian), and then four bytes per pixel (RGBA), row by
+/// row. Missing pixels are transparent. The response is empty if the program has offered no preview.
+#[utoipa::path(
+    get, path = "/jobs/{job}/preview", tag = "outputs", params(JobPath),
+    responses((
+        status = 200, description = "Size and pixels.",
+        body = inline(Binary),
+        content_type = "application/octet-stream"
+    ))
+)]
+pub async fn read_preview(
+    State(api): Shared,
+    Path(path): Path<JobPath>,
+) -> Result<Vec<u8>, Problem> {
+    let job = api.monitor.find(&path.job).await?.summary.job;
+    let (segment, mut all) = (api.monitor.segment(job).await, api.previews.lock().await);
+    let mut preview =
+        all.extract_if(.., |it| it.job == job).next().unwrap_or_else(|| Preview::new(job));
+    // The picture stays when the files of the job are gone.
+    if let Ok(Segment { outputs, .. }) = segment {
+        let new = outputs.sealed().difference(&preview.seen);
+        tokio::task::block_in_place(|| {
+            for chunk in new.iter() {
+                if preview.bytes.is_empty() && preview.seen.len() >= CHUNKS_AT_ONCE.into() {
+                    break;
+                }
+                preview.seen.add(chunk);
+                let parts =
+                    outputs.get(chunk).and_then(|output| outputs.standing_for(chunk, output).ok());
+                parts.iter().flatten().for_each(|part| _ = preview.draw(part));
+            }
+        });
+    }
+    let bytes = preview.bytes.clone();
+    all.insert(0, preview);
+    all.truncate(PREVIEWS);
+    Ok(bytes)
 }
 
 /// Checks that no chunk is known to stay without an output, unless the client accepts that.
@@ -157,6 +204,8 @@ fn unreadable(error: &io::Error) -> Problem {
 async fn download(name: &str, reader: Reader) -> Result<Response, Problem> {
     let mut pieces = Box::pin(reader.pieces().fuse());
     let first = pieces.next().await.transpose()?;
+    let ending = extension::of(first.as_deref().unwrap_or_default());
+    let name = if name.contains('.') { name.to_owned() } else { format!("{name}.{ending}") };
     let pieces = stream::iter(first.map(Ok)).chain(pieces);
     let body = Body::from_stream(pieces.map_err(|_| io::Error::other("an output is missing")));
     let disposition = format!("attachment; filename=\"{name}\"");

@@ -8,10 +8,10 @@
  *   | { type: "part", job: number, chunk: number }
  *   | { type: "run", job: number, chunk: number, head: number }
  *   | { type: "drop", job: number, chunk: number }
- *   | { type: "accepted", chunks: number }
+ *   | { type: "accepted", chunks: number, number: number }
  *   | { type: "alive" }} Order
  * @typedef {{ type: string, job?: number, chunk?: number, len?: number, reason?: string }} Reply
- * @typedef {{ key: string, name: string, device: string, cores: string }} Hello
+ * @typedef {{ key: string, name: string, is_named: string, device: string, cores: string }} Hello
  * @typedef {Uint8Array<ArrayBuffer>} Bytes
  *
  * @typedef {object} Listener
@@ -65,6 +65,11 @@ export class Connection {
     this.#sentAt = Date.now();
   }
 
+  /** Connects at once, unless an attempt is under way. */
+  retry() {
+    if (!this.#socket) this.#connect();
+  }
+
   close() {
     this.#events.abort();
     this.#disconnect();
@@ -77,6 +82,8 @@ export class Connection {
     socket.onmessage = ({ data }) => this.#receive(data);
     socket.onclose = ({ reason }) => {
       this.#disconnect();
+      // Browsers delay a WebSocket after many failed ones, so the page waits until the node is back.
+      if (reason === "away") return;
       if (reason && reason !== "lost") return this.#listener.onEnd(reason);
       this.#connectAfter(this.#pause);
       this.#pause = Math.min(2 * this.#pause, PAUSE_MS[1]);

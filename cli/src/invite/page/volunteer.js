@@ -1,17 +1,19 @@
 // The volunteers' page: who asks and for what, the switch, and what this device has contributed.
 
+import { MEANS, keepAwake } from "./awake.js";
 import { Connection } from "./connection.js";
 import { Crew } from "./crew.js";
 
 /** Intervals between two updates of the figures, and between two questions about the node's jobs. */
 const SHOW_MS = 200;
-const ASK_MS = 2000;
+const ASK_MS = 1000;
 
 /** Messages for the reasons with which the node sends a tab away. @type {Record<string, string>} */
 const FAREWELLS = {
   ended: "This invitation has ended. Thank you! You can close this page.",
   full: "There are enough devices at the moment. Try again later.",
   banned: "This device has returned results that differ from the right ones, and gets no more work.",
+  replaced: "Another tab has taken the place of this one.",
   misbehaved: "The connection has ended after an error. Reload this page.",
 };
 /** Labels and colours of the states. */
@@ -39,14 +41,37 @@ function device() {
   return /iPad|Android|Mac/.test(navigator.userAgent) && navigator.maxTouchPoints > 1 ? "tablet" : "computer";
 }
 
+/**
+ * Returns what this tab has saved before a reload. A browser may forbid the storage.
+ * @returns {{ key?: string, name?: string, isNamed?: boolean, cores?: string, isOn?: boolean, given?: Crew["given"],
+ *   standing?: { chunks: number, number: number } }}
+ */
+function recall() {
+  try {
+    return JSON.parse(sessionStorage.getItem(location.pathname) ?? "{}");
+  } catch {
+    return {};
+  }
+}
+
+function remember() {
+  const form = { name: element("name").value, isNamed: element("named").checked, cores: element("cores").value };
+  try {
+    sessionStorage.setItem(location.pathname, JSON.stringify({ ...form, key, standing, given: crew.given, isOn: Boolean(connection) }));
+  } catch {
+    // After a reload, this tab is a new volunteer.
+  }
+}
+
+const saved = recall();
 /** Secret by which the node recognizes this tab when it connects again. */
-const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
+const key = saved.key ?? crypto.getRandomValues(new Uint32Array(4)).join("-");
 const crew = new Crew((reply, payload) => connection?.send(reply, payload));
 /** @type {Connection | undefined} */
 let connection;
-/** @type {WakeLockSentinel | undefined} */
-let wakeLock;
-let accepted = 0;
+let allowSleep = () => {};
+/** Accepted chunks of this tab, and its number among the volunteers. */
+let standing = saved.standing ?? { chunks: 0, number: 0 };
 /** Reason for which the node has sent this tab away, or an empty text. */
 let farewell = "";
 let isReachable = true;
@@ -57,12 +82,13 @@ function start() {
   const cores = element("cores").value;
   farewell = "";
   crew.reset(Number(cores));
-  connection = new Connection({ key, name: element("name").value, device: device(), cores }, {
-    onOrder: (order, payload) => (order.type === "accepted" ? (accepted = order.chunks) : crew.follow(order, payload)),
+  const hello = { key, name: element("name").value, is_named: String(element("named").checked), device: device(), cores };
+  connection = new Connection(hello, {
+    onOrder: (order, payload) => (order.type === "accepted" ? (standing = order) : crew.follow(order, payload)),
     onLost: () => crew.reset(),
     onEnd: stop,
   });
-  keepAwake();
+  allowSleep = keepAwake(document.getElementsByTagName("video")[0], () => crew.state === "working");
 }
 
 /** @param {string} reason */
@@ -70,19 +96,14 @@ function stop(reason) {
   connection?.close();
   connection = undefined;
   farewell = reason;
-  wakeLock?.release();
+  allowSleep();
   show();
-}
-
-/** Keeps the screen on while this device works. Browsers allow that only for a page with TLS. */
-async function keepAwake() {
-  if (connection && !document.hidden) wakeLock = await navigator.wakeLock?.request().catch(() => undefined);
 }
 
 function problem() {
   if (typeof WebAssembly === "undefined") return "This browser cannot run WebAssembly. Try another one.";
   if (farewell) return FAREWELLS[farewell] ?? FAREWELLS.misbehaved;
-  if (!isReachable && !connection?.isOpen) return "The inviting machine does not answer. The invitation may have ended.";
+  if (!isReachable && !connection?.isOpen) return "The inviting machine is away at the moment. Keep this page open: it goes on by itself.";
   return connection && crew.obstacle ? `This browser cannot run the present job: ${crew.obstacle}` : "";
 }
 
@@ -93,28 +114,33 @@ function show() {
   write("state", label);
   write("chosen", `${element("cores").value} of ${element("cores").max}`);
   write("run", crew.given.chunks.toLocaleString("en"));
-  write("accepted", accepted.toLocaleString("en"));
+  write("accepted", standing.chunks.toLocaleString("en"));
+  write("number", standing.number ? `as #${standing.number}` : "");
   write("time", `in ${time} of computing`);
   write("switch", connection ? "Stop" : "Start");
   write("problem", problem());
   element("state").className = `badge ${tone}`;
   element("switch").className = connection ? "primary danger" : "primary";
-  element("problem").className = farewell === "ended" ? "card" : "problem";
+  element("problem").className = farewell === "ended" || !isReachable ? "card" : "problem";
   element("problem").hidden = !problem();
   element("name").disabled = Boolean(connection);
   element("form").style.display = ["ended", "banned"].includes(farewell) || typeof WebAssembly === "undefined" ? "none" : "";
+  remember();
 }
 
 /** Asks the node who it is and what it works on, until the link has ended. */
 async function ask() {
-  const response = await fetch("about").catch(() => undefined);
-  /** @type {{ name: string | null, jobs: string[], seconds: number } | undefined} */
+  const response = await fetch("about", { signal: AbortSignal.timeout?.(10 * ASK_MS) }).catch(() => undefined);
+  /** @type {{ name: string, key: string, about: string, jobs: string[], seconds: number } | undefined} */
   const about = response?.ok ? await response.json().catch(() => undefined) : undefined;
   isReachable = Boolean(about);
   if (about) {
     const jobs = [...new Set(about.jobs)].map((name) => `“${name}”`).join(", ");
     endsAt = Date.now() + 1000 * about.seconds;
-    write("host", about.name ?? location.hostname);
+    connection?.retry();
+    write("host", about.name || location.hostname);
+    write("key", about.key);
+    write("about", about.about);
     write("purpose", jobs ? `Your browser will compute small pieces of ${jobs}.` : "There is no job yet. Your browser will compute small pieces of the next ones.");
   } else if (response?.status === 404 || Date.now() >= endsAt) {
     stop("ended");
@@ -126,10 +152,13 @@ async function ask() {
 const cores = Math.min(navigator.hardwareConcurrency || 2, 64);
 element("cores").max = String(cores);
 // A phone gets hot with all of its cores, and a computer needs one for its user.
-element("cores").value = String(Math.max(1, device() === "computer" ? cores - 1 : Math.floor(cores / 2)));
-element("name").value = [nameIn(BROWSERS) ?? "Browser", nameIn(SYSTEMS)].filter(Boolean).join(" on ");
+element("cores").value = saved.cores ?? String(Math.max(1, device() === "computer" ? cores - 1 : Math.floor(cores / 2)));
+element("name").value = saved.name ?? [nameIn(BROWSERS) ?? "Browser", nameIn(SYSTEMS)].filter(Boolean).join(" on ");
+element("named").checked = saved.isNamed ?? false;
+element("sleep").hidden = Boolean(MEANS);
+crew.given = saved.given ?? crew.given;
 element("cores").oninput = show;
-element("cores").onchange = () => {
+element("cores").onchange = element("named").onchange = () => {
   if (!connection) return;
   stop("");
   start();
@@ -140,7 +169,9 @@ element("form").onsubmit = (event) => {
   else start();
   show();
 };
-document.addEventListener("visibilitychange", keepAwake);
+// A tab that the browser restores, or that comes back from another page, waits for Start.
+const [arrival] = /** @type {PerformanceNavigationTiming[]} */ (performance.getEntriesByType("navigation"));
+if (saved.isOn && arrival?.type === "reload") start();
 setInterval(show, SHOW_MS);
 show();
 ask();

@@ -33,6 +33,7 @@ use self::dht_client::DhtClient;
 use self::remembered::RememberedPeers;
 use self::schedule::Schedule;
 use crate::connecting::commands::{Client, Command, PeerInfo};
+use crate::limits::MEMBERS_SOUGHT;
 use crate::naming::reach::{self, Reach};
 use crate::naming::swarm_key::SwarmName;
 use crate::tuning::DISCOVERY;
@@ -59,7 +60,7 @@ pub fn search(
     swarm: &SwarmName,
     client: &Client,
     addresses: &watch::Receiver<Vec<Multiaddr>>,
-    members: &watch::Receiver<usize>,
+    (members, lacks): (&watch::Receiver<usize>, watch::Receiver<Option<bool>>),
 ) -> watch::Receiver<bool> {
     let (searchable, searchable_now) = watch::channel(true);
     if let Some(config) = config {
@@ -70,6 +71,7 @@ pub fn search(
             client: client.clone(),
             addresses: addresses.clone(),
             members: members.clone(),
+            lacks,
             dht: DhtClient::new(config.bootstrap),
             candidates: Candidates::default(),
             remembered: RememberedPeers::read(file),
@@ -94,6 +96,8 @@ struct Search {
     addresses: watch::Receiver<Vec<Multiaddr>>,
     /// Number of connected members of the swarm.
     members: watch::Receiver<usize>,
+    /// True if the application lacks a member, whatever their number. `None` if the number decides.
+    lacks: watch::Receiver<Option<bool>>,
     dht: DhtClient,
     candidates: Candidates,
     remembered: RememberedPeers,
@@ -110,7 +114,8 @@ impl Search {
             let now = Instant::now();
             // An attacker with a single IP address cannot end the search.
             let networks = self.peers().await.into_iter().map(|peer| peer.network);
-            schedule.on_members(now, reach::independent(networks));
+            let wished = self.lacks.borrow().map(|lacks| if lacks { 0 } else { MEMBERS_SOUGHT });
+            schedule.on_members(now, wished.unwrap_or_else(|| reach::independent(networks)));
             let is_due = now >= schedule.next();
             if is_due {
                 let found = self.look_up(schedule.is_lonely()).await;
@@ -138,6 +143,7 @@ impl Search {
             tokio::select! {
                 () = sleep_until(if schedule.is_lonely() { next.min(next_dials) } else { next }) => {}
                 Ok(()) = self.members.changed() => {}
+                Ok(()) = self.lacks.changed() => {}
                 Ok(()) = self.addresses.changed() => schedule.on_news(Instant::now()),
             }
         }

@@ -52,6 +52,8 @@ pub enum TaskEvent {
     Parted { job: JobId },
     /// The output of the run of a step is in a file with this path, or could not be fetched.
     StepOutput { job: JobId, chunk: ChunkIndex, saved: Result<PathBuf, Lack> },
+    /// The program and data of a job from a link's gate were fetched, or the fetch failed.
+    Offered { number: u32, assets: Result<Assets, Lack> },
     /// The input of a chunk could not be fetched.
     InputLost(LostInput),
 }
@@ -71,7 +73,7 @@ impl TaskEvent {
             | TaskEvent::Saved { job, .. }
             | TaskEvent::HandedOver { job, .. }
             | TaskEvent::Parted { job } => Some(*job),
-            TaskEvent::InputLost(_) => None,
+            TaskEvent::InputLost(_) | TaskEvent::Offered { .. } => None,
         }
     }
 }

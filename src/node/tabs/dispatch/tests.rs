@@ -17,7 +17,14 @@ fn shares(chunks: u32) -> (usize, Vec<usize>) {
     let (orders, _queue) = mpsc::channel(100);
     for connection in 0..4_u64 {
         let key = connection.to_string();
-        let hello = TabHello { name: key.clone(), key, device: Device::Phone, cores: 1 };
+        let hello = TabHello {
+            name: key.clone(),
+            key,
+            device: Device::Phone,
+            cores: 1,
+            is_named: false,
+            is_node: false,
+        };
         let seat = Seat { connection, orders: orders.clone(), farewell: oneshot::channel().0 };
         roster.admit(hello, [10, 0, 0, 1].into(), seat).unwrap();
     }

@@ -1,0 +1,99 @@
+//! Picture of a job's result that grows with its chunks. A program offers it by a line on standard error, such as
+//! `preview: 640x8+0+120 of 640x360`: its output ends with the pixels of this rectangle (docs/programs.md).
+
+use essaim_jobs::{IntervalSet, JobId};
+use essaim_store::SealedOutput;
+
+/// Maximum width and height of a preview, in pixels. A larger picture is thinned out.
+const SIDE: u64 = 1_280;
+
+/// Part of a picture, in pixels.
+#[derive(Debug, PartialEq, Eq)]
+struct Tile {
+    size: [u64; 2],
+    at: [u64; 2],
+    whole: [u64; 2],
+}
+
+impl Tile {
+    fn parse(line: &str) -> Option<Tile> {
+        let (part, whole) = line.strip_prefix("preview: ")?.trim().split_once(" of ")?;
+        let (size, at) = part.split_once('+')?;
+        let pair = |text: &str, sign| {
+            let (x, y) = text.split_once(sign)?;
+            Some([x.parse::<u16>().ok()?.into(), y.parse::<u16>().ok()?.into()])
+        };
+        let tile = Tile { size: pair(size, 'x')?, at: pair(at, '+')?, whole: pair(whole, 'x')? };
+        (0..2)
+            .all(|it| tile.size[it] > 0 && tile.at[it] + tile.size[it] <= tile.whole[it])
+            .then_some(tile)
+    }
+}
+
+/// Preview of one job.
+pub struct Preview {
+    pub job: JobId,
+    /// Chunks whose outputs have been looked at.
+    pub seen: IntervalSet,
+    /// Size of the whole picture, by the first chunk that has named one.
+    whole: Option<[u64; 2]>,
+    /// Width and height of the preview, in two bytes each (big-endian), and its pixels in RGBA. Empty if there is none.
+    pub bytes: Vec<u8>,
+}
+
+impl Preview {
+    pub fn new(job: JobId) -> Preview {
+        Preview { job, seen: IntervalSet::new(), whole: None, bytes: Vec::new() }
+    }
+
+    /// Draws the output of a chunk, if that offers a part of the same picture. Blocks.
+    pub fn draw(&mut self, output: &SealedOutput) -> Option<()> {
+        let Tile { size, at, whole } = output.stderr().lines().rev().find_map(Tile::parse)?;
+        let (printed, row_bytes) = (output.printed().ok()?, 3 * size[0]);
+        let start = printed
+            .len()
+            .checked_sub(row_bytes * size[1])
+            .filter(|_| *self.whole.get_or_insert(whole) == whole)?;
+        let step = whole[0].max(whole[1]).div_ceil(SIDE);
+        let [width, height] = whole.map(|side| side.div_ceil(step));
+        self.bytes.resize(4 + 4 * (width * height) as usize, 0);
+        self.bytes[..4]
+            .copy_from_slice([width, height].map(|it| (it as u16).to_be_bytes()).as_flattened());
+        let shown = |axis: usize| at[axis].div_ceil(step)..(at[axis] + size[axis]).div_ceil(step);
+        for y in shown(1) {
+            let row =
+                printed.read(start + (y * step - at[1]) * row_bytes, row_bytes as usize).ok()?;
+            for x in shown(0) {
+                let &[red, green, blue] = row.as_chunks().0.get((x * step - at[0]) as usize)?;
+                self.bytes[4 + 4 * (y * width + x) as usize..][..4].copy_from_slice(&[
+                    red,
+                    green,
+                    blue,
+                    u8::MAX,
+                ]);
+            }
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_rectangle_within_its_picture_is_a_tile() {
+        let tile = |text: &str| Tile::parse(&format!("preview: {text}"));
+        assert_eq!(tile("6x2+1+3 of 7x5"), Some(Tile { size: [6, 2], at: [1, 3], whole: [7, 5] }));
+        for wrong in [
+            "6x2+2+3 of 7x5",
+            "6x2+1+4 of 7x5",
+            "0x0+0+0 of 0x0",
+            "1x1+0+0 of 99999x1",
+            "1x1 of 1x1",
+            "",
+        ] {
+            assert_eq!(tile(wrong), None, "{wrong}");
+        }
+    }
+}

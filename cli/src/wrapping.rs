@@ -1,0 +1,60 @@
+//! Breaks messages between words. Commands stay on one line, so that they can be pasted.
+
+use console::measure_text_width;
+
+/// Breaks the lines of a text that are wider than `width` columns. Further lines begin with the indentation of the
+/// first one, and with `more`.
+pub fn wrap(text: &str, width: usize, more: &str) -> String {
+    let broken = |line: &str| {
+        let indent = &line[..line.len() - line.trim_start_matches(' ').len()];
+        let (mut broken, mut column) = (indent.to_owned(), indent.len());
+        for (at, word) in words(&line[indent.len()..]).enumerate() {
+            let len = measure_text_width(word);
+            if at > 0 && column + 1 + len > width {
+                broken.extend(["\n", indent, more]);
+                column = indent.len() + more.len();
+            } else if at > 0 {
+                broken.push(' ');
+                column += 1;
+            }
+            broken.push_str(word);
+            column += len;
+        }
+        broken
+    };
+    text.split('\n').map(broken).collect::<Vec<_>>().join("\n")
+}
+
+/// Splits a line at spaces, except between backticks, and in a command that is the line or follows a colon.
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    let starts = std::iter::once(0).chain(line.match_indices(": ").map(|(at, _)| at + 2));
+    let is_command =
+        |at: &usize| ["essaim ", "cd ", "sudo "].iter().any(|it| line[*at..].starts_with(it));
+    let (command, mut at, mut is_code) =
+        ({ starts }.find(is_command).unwrap_or(line.len()), 0, false);
+    line.split(move |letter: char| {
+        (at, is_code) = (at + letter.len_utf8(), is_code ^ (letter == '`'));
+        letter == ' ' && !is_code && at <= command
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_break_between_words_and_never_in_a_command() {
+        for (text, wrapped) in [
+            ("essaim: one two three four", "essaim: one two\n  three four"),
+            (
+                "a\n  hint: run `essaim join LINK` now",
+                "a\n  hint: run\n    `essaim join LINK`\n    now",
+            ),
+            ("  try: essaim run rm -- a b c d", "  try:\n    essaim run rm -- a b c d"),
+            ("日本語の名前 日本語", "日本語の名前\n  日本語"),
+            ("a  b\n", "a  b\n"),
+        ] {
+            assert_eq!(wrap(text, 16, "  "), wrapped);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Record of what the holders of a link have given. It outlives their connections, and the node.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use coordinator_free::Standing;
+use essaim_jobs::NodeId;
+use essaim_store::PeopleFiles;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::messages::Device;
+
+const FILE: &str = "volunteers";
+/// Maximum number of volunteers in the record. The absent one who has given least is forgotten first.
+const GIVERS: usize = 1_024;
+
+/// Holder of a link, with all that it has given through this link.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Volunteer)]
+pub struct Giver {
+    /// Number in the order of arrival. Unlike the name, nobody can choose it.
+    pub number: u32,
+    /// Name that the volunteer has chosen.
+    pub name: String,
+    /// True if the volunteer agrees to be named in public.
+    pub is_named: bool,
+    pub device: Device,
+    /// Number of cores that the volunteer lends now.
+    pub cores: u16,
+    /// Number of accepted results.
+    pub chunks: u64,
+    /// CPU time that these chunks would have taken on this machine, in seconds.
+    pub cpu_seconds: f64,
+}
+
+/// Volunteers of one link, each with the results of its checks, by the identifiers of their tabs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Givers {
+    link: u64,
+    arrivals: u32,
+    all: BTreeMap<String, (Giver, Standing)>,
+}
+
+impl Givers {
+    /// Reads the record of the link with the number `link`.
+    pub fn read(files: &PeopleFiles, link: u64) -> io::Result<Givers> {
+        let mut givers: Givers = files.read(FILE)?;
+        givers.all.values_mut().for_each(|(giver, _)| giver.cores = 0);
+        Ok(if givers.link == link { givers } else { Givers { link, ..Givers::default() } })
+    }
+
+    /// Replaces the record on the disk. Blocks.
+    pub fn write(&self, files: &PeopleFiles) -> io::Result<()> {
+        files.write(FILE, self)
+    }
+
+    /// Returns the volunteers that are not banned, the most generous one first.
+    #[must_use]
+    pub fn ranked(&self) -> Vec<Giver> {
+        let honest = self.all.values().filter(|(_, standing)| !standing.is_banned());
+        let mut all: Vec<_> = honest.map(|(giver, _)| giver.clone()).collect();
+        all.sort_by(|a, b| b.cpu_seconds.total_cmp(&a.cpu_seconds).then(a.number.cmp(&b.number)));
+        all
+    }
+
+    /// Returns the entry of a tab, or one for a newcomer.
+    pub(super) fn of(&mut self, tab: NodeId) -> (Giver, Standing) {
+        self.all.get(&tab.to_string()).cloned().unwrap_or_else(|| {
+            self.arrivals = self.arrivals.wrapping_add(1);
+            let (name, is_named, cores, chunks, cpu_seconds) = Default::default();
+            let (number, device) = (self.arrivals, Device::Computer);
+            (
+                Giver { number, name, is_named, device, cores, chunks, cpu_seconds },
+                Standing::default(),
+            )
+        })
+    }
+
+    /// Replaces the entry of a tab.
+    pub(super) fn put(&mut self, tab: NodeId, entry: (Giver, Standing)) {
+        self.all.insert(tab.to_string(), entry);
+        if self.all.len() > GIVERS {
+            let least = self
+                .all
+                .iter()
+                .min_by_key(|(_, (it, standing))| (it.cores > 0, it.chunks, standing.wrong));
+            least.map(|(tab, _)| tab.clone()).and_then(|tab| self.all.remove(&tab));
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Reception of the holders of a link, whether they come with a browser or with a node.
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use essaim_jobs::Signed;
+use futures::{Sink, Stream};
+use tokio::sync::watch;
+
+use super::card::Card;
+use super::messages::{Farewell, TabHello};
+use super::port::TabPort;
+use super::roster::TabReport;
+
+/// Link that a node serves.
+#[expect(missing_debug_implementations, reason = "it has the secret of the link")]
+pub struct Reception {
+    pub port: TabPort,
+    /// Number of the link at the node.
+    pub link: u64,
+    pub card: watch::Sender<Signed<Card>>,
+    /// Function that hears of a tab when it first arrives, and when it is banned.
+    pub report: Box<dyn Fn(&TabReport) + Send + Sync>,
+}
+
+impl Reception {
+    /// Returns the secret of the link.
+    pub fn secret(&self) -> u128 {
+        let card = self.card.borrow();
+        card.body.secret(&card.signer)
+    }
+
+    /// Lets a tab work, as [`TabPort::serve`] does. A link outlives its node.
+    pub async fn attend(
+        &self,
+        (hello, address): (TabHello, IpAddr),
+        connection: (impl Sink<Bytes>, impl Stream<Item = Option<Bytes>>),
+    ) -> Farewell {
+        let mut admitted = None;
+        let on_admitted = |tab: &TabReport, is_new| {
+            admitted = Some(tab.clone());
+            if is_new {
+                (self.report)(tab);
+            }
+        };
+        let farewell = self.port.serve((self.link, hello, address), connection, on_admitted).await;
+        match (farewell, admitted) {
+            (Farewell::Ended, _) if self.card.borrow().body.until > 0 => return Farewell::Away,
+            (Farewell::Banned, Some(tab)) => (self.report)(&TabReport { banned: true, ..tab }),
+            _ => {}
+        }
+        farewell
+    }
+}
