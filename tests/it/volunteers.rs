@@ -103,7 +103,7 @@ fn a_volunteer_keeps_its_limits_and_ends_with_the_time_of_the_link() {
     let (_run, events) = spawn(job(&world, "echo").args(["--timeout", "1h", ":::", "a"]));
     let name = essaim_test_support::submitted(&events);
     until("the author learns the reason", || {
-        printed(world.author("explain").arg(&name)).contains("1h")
+        printed(world.author("explain").arg(&name)).contains("for at most 1 s")
     });
     run(world.author("invite").args(["--for", "1s"]), b"").well();
     worker.ends();
@@ -154,34 +154,32 @@ fn a_person_is_blocked_by_the_label_that_is_shown_also_after_a_restart() {
     let world = World::new("people");
     let other = stranger().in_swarm(world.swarm());
     let start = |options: &[&str]| {
-        Server::start(
-            other.bare("join").args(["--no-mdns", "--json", "--http", "127.0.0.1:0"]).args(options),
-        )
+        let mut join = other.bare("join");
+        let (process, events) =
+            spawn(join.args(["--no-mdns", "--json", "--http", "127.0.0.1:0"]).args(options));
+        let address = wait_for(&events, "joined")["addresses"][0].as_str().unwrap().to_owned();
+        (Server::of(process, events), address)
     };
-    let submit = |server: &Server, options: &[&str]| {
+    let submit = |peer: &str, options: &[&str]| {
         let mut command = job(&world, "echo");
-        command.args([
-            "--name",
-            "ada",
-            "--trust",
-            "own",
-            "--peer",
-            server.get("/node")["address"].as_str().unwrap(),
-        ]);
+        command.args(["--name", "ada", "--trust", "own", "--peer", peer]);
         printed(command.args(options).args([":::", "a"]))
     };
-    let server = start(&[]);
-    assert_eq!(submit(&server, &[]), "a\n");
+    let (server, peer) = start(&[]);
+    assert_eq!(submit(&peer, &[]), "a\n");
     let label = server.get("/people")["people"][0]["label"].as_str().unwrap().to_owned();
     assert_eq!(&label[8..], "@ada");
     server.post(&format!("/people/{label}/block"));
     drop(server);
 
-    let server = start(&[]);
-    assert_eq!(submit(&server, &["--wall", "3s"]), "");
+    let (server, peer) = start(&[]);
+    assert_eq!(submit(&peer, &["--wall", "3s"]), "");
     server.post(&format!("/people/{label}/allow"));
-    assert_eq!(submit(&server, &[]), "a\n");
+    assert_eq!(submit(&peer, &[]), "a\n");
     drop(server);
-    assert_eq!(start(&["--never-authors", &label]).get("/people")["people"][0]["is_blocked"], true);
+    assert_eq!(
+        start(&["--never-authors", &label]).0.get("/people")["people"][0]["is_blocked"],
+        true
+    );
     refused(other.bare("join").args(["--only-authors", "ada"]), 2, &["anybody can choose", &label]);
 }

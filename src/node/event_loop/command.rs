@@ -118,6 +118,7 @@ impl EventLoop {
             }
             Command::Block(person, is_blocked, reply) => {
                 self.ctx.node.admission.block(person, is_blocked);
+                self.ends.forget_left();
                 let jobs =
                     self.ctx.jobs.states().filter(|it| is_blocked && it.payer() == Some(person));
                 for job in jobs.map(|it| it.location.job).collect::<Vec<_>>() {

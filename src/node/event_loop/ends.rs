@@ -118,6 +118,11 @@ impl Ends {
         self.ended.len() < before
     }
 
+    /// Lets this node join the jobs again that it has left before their ends.
+    pub(super) fn forget_left(&mut self) {
+        self.ended.retain(|(_, statement)| statement.is_some());
+    }
+
     /// True if a job has ended.
     pub(super) fn has_ended(&self, job: &JobId) -> bool {
         self.ended.iter().any(|(ended, _)| ended == job)

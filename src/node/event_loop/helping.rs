@@ -11,7 +11,7 @@ use super::visit::Visit;
 use crate::config::Volunteering;
 use crate::observing::status::{Plea, PleaState};
 use crate::running::reports::Payers;
-use crate::tabs::card::{Card, Word, is_genuine};
+use crate::tabs::card::{AT_WORK, Card, Word, is_genuine};
 use crate::tabs::messages::Farewell;
 
 /// Number of the calls of [`Helping::search`] without an answer after which only one in [`SELDOM`] does something.
@@ -52,6 +52,10 @@ impl Helping {
     pub(super) async fn search(&mut self, ctx: &Context, programs: &mut Programs) {
         if self.visit.as_ref().is_some_and(Visit::is_silent) {
             self.leave(ctx, programs, PleaState::Searching);
+        }
+        match self.visit {
+            Some(_) => ctx.node.net.subscribe(AT_WORK).await,
+            None => ctx.node.net.unsubscribe(AT_WORK).await,
         }
         let is_searching = self.state == PleaState::Searching;
         ctx.node.net.seek_member(is_searching);

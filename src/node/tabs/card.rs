@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use essaim_jobs::{Keypair, NodeId, Signable, Signed, bounds, decode, encode};
+use essaim_jobs::{JobId, Keypair, NodeId, Signable, Signed, bounds, decode, encode};
+use essaim_net::Topic;
 use serde::{Deserialize, Serialize};
 
 use super::messages::{Farewell, TAB_MESSAGE_BYTES};
@@ -17,6 +18,10 @@ pub const NAME_BYTES: usize = 80;
 pub const ABOUT_BYTES: usize = 600;
 /// Maximum length of a message, in bytes.
 const WORD_BYTES: usize = bounds::MANIFEST_BYTES + 2 * TAB_MESSAGE_BYTES;
+
+/// Topic of the nodes that work for a link. Nothing is published there, but the network layer watches the connections of a
+/// node with a job's topic, and would otherwise keep a dead one for a minute.
+pub(crate) const AT_WORK: Topic = Topic::Job(JobId([0; 32]));
 
 /// Description of a link, signed by its author.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

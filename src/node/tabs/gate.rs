@@ -15,7 +15,7 @@ use futures::{sink, stream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::card::Word;
+use super::card::{AT_WORK, Word};
 use super::messages::{Device, TabHello};
 use super::reception::Reception;
 
@@ -60,6 +60,7 @@ impl Gate {
         .await?;
         // Behind a home router, each further volunteer gets in only if the gate dials it, too.
         net.seek_member(true);
+        net.subscribe(AT_WORK).await;
         let (open, closed) = oneshot::channel();
         Ok(Gate(open, tokio::spawn(run(reception, net, events, closed))))
     }

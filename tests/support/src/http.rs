@@ -28,6 +28,11 @@ impl Server {
 
     pub fn start(command: &mut Command) -> Server {
         let (process, events) = spawn(command);
+        Server::of(process, events)
+    }
+
+    /// Waits for the server of a command that has started.
+    pub fn of(process: Process, events: Events) -> Server {
         let page = wait_for(&events, "page");
         let url = page["url"].as_str().unwrap().strip_prefix("http://").unwrap();
         let (host, token) = url.split_once("/#token=").unwrap();
