@@ -101,7 +101,7 @@ pub async fn send(
         );
         add(text, "link", json!(link))?;
     }
-    let hint = "`essaim join` lends them; if it runs with --home DIR, give the same option here";
+    let hint = "`essaim join` lends them, with a LINK to one person alone; if it runs with --home DIR, give the same option here";
     if is_lending {
         Ok(())
     } else {

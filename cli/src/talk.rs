@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use essaim_jobs::Diagnostic;
-use essaim_node::{Node, NodeExt, Plea, PleaState, Whose};
+use essaim_node::{Node, NodeExt, Plea, PleaState, Volunteering, Whose};
 use essaim_service::Service;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -46,7 +46,14 @@ pub async fn during<T>(
 
 /// Says whom a new node reaches. If that is nobody, says what to do, and reports the first peer later.
 async fn report_search(console: Console, options: &NodeOptions, node: &Node) {
-    if options.volunteering.is_some() {
+    if let Some(Volunteering { name, is_named, .. }) = &options.volunteering {
+        let thanks = if *is_named {
+            "may thank you by it in public"
+        } else {
+            "names you in public only with --thank-me-as NAME"
+        };
+        let message = format!("essaim: the author sees the name `{name}`, and {thanks}");
+        console.report(message, "named", json!({ "name": name, "is_named": is_named }));
         return report_absence(console, options, node).await;
     }
     sleep(SEARCH).await;
@@ -170,6 +177,12 @@ pub fn request(Plea { person, about, until, .. }: &Plea) -> String {
 /// Says how a volunteer's node stands with the author of its link.
 pub fn relation(plea: &Plea) -> &'static str {
     match plea.state {
+        PleaState::Searching if plea.person.is_empty() => {
+            "nobody has answered yet: the link is mistyped or has ended, or its author is away"
+        }
+        PleaState::Blocked => {
+            "you have blocked the author of the link, so this machine takes no jobs"
+        }
         PleaState::Searching => {
             "the author of the link is away; this machine waits, and keeps looking"
         }

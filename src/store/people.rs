@@ -36,6 +36,12 @@ impl PeopleFiles {
         Some(AuthorId(Keypair::from_seed(&seed).public()))
     }
 
+    /// Returns the folder of the files.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        &self.0
+    }
+
     /// Returns the path of a file.
     #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {

@@ -153,7 +153,7 @@ fn a_volunteer_helps_and_is_thanked() {
     let (_node, events) = spawn(&mut teacher.shell(&format!("{} --cpus 0", words(serve))));
     let link = wait_for(&events, "invited")["url"].clone();
     let _worker = spawn(&mut volunteer.shell(&join.replace("LINK", link.as_str().unwrap())));
-    teacher.runs(&job.replace("run", "run --cpus 0"));
+    teacher.runs(&job.replacen("run", "run --cpus 0", 1));
     teacher.runs(thank);
     let page = fs::read_to_string(teacher.clone.join("thanks.html")).unwrap();
     assert!(page.contains("Prof. Ada") && page.contains("Zoe"), "{page}");

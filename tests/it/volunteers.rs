@@ -64,7 +64,20 @@ fn a_volunteer_works_for_a_private_swarm_without_its_key_until_the_link_is_revok
     run(world.author("invite").arg("--revoke"), b"").well();
     worker.ends();
     run(world.author("invite").arg("--thanks").arg(&page), b"").well();
-    assert!(fs::read_to_string(page).unwrap().contains("&lt;i&gt;Zoe"));
+    // A new link loses no thanks, and they replace no other file.
+    run(&mut world.author("invite"), b"").well();
+    refused(world.author("invite").arg("--thanks").arg(&page), 1, &["nobody has helped"]);
+    refused(
+        world.author("invite").arg("--thanks").arg(world.dir.path().join("d")),
+        2,
+        &["no web page"],
+    );
+    let page = fs::read_to_string(page).unwrap();
+    let mut kept = fs::read_dir(world.dir.path().join("author/people")).unwrap();
+    assert!(
+        page.contains("&lt;i&gt;Zoe")
+            && kept.any(|it| fs::read_to_string(it.unwrap().path()).unwrap() == page)
+    );
     let history = printed(&mut other.bare("status"));
     assert!(
         history.contains(asked["person"].as_str().unwrap()) && history.contains("of  cat"),

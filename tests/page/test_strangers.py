@@ -162,7 +162,7 @@ def test_the_link_opens_nothing_of_the_owner(world):
     assert len(routes) > 25
     bearer = {"Authorization": f"Bearer {secret}"}
     for method, path in [*routes, ("GET", "/api/openapi.json"), ("GET", "/app.js")]:
-        path = path.replace("{job}", owners).replace("{chunk}", "0").replace("{hash}", "0" * 64).replace("{person}", "0")
+        path = path.format(job=owners, chunk=0, hash="0" * 64, person=0, number=0)
         for base in [origin, f"{origin}/{secret}", f"{origin}/{secret}/.."]:
             assert status(base + path, method, **bearer) == 404, (method, base, path)
         assert status(node.server.url + path, method, **bearer) == (401 if "/v1/" in path else 200), (method, path)

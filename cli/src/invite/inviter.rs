@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use essaim_base::private_files;
 use essaim_jobs::{Diagnostic, Keypair, Signed};
 use essaim_net::{
     self as net, AddrPart, Internet, MachineName, Multiaddr, PeerAddr, shared_address,
@@ -24,7 +25,7 @@ use super::record::Record;
 use super::volunteer::gate_address;
 use super::{notices, server};
 use crate::console::Console;
-use crate::fail::Fail;
+use crate::fail::{Fail, cannot};
 use crate::web::connections;
 
 /// Interval between two looks at the end of a link, and at its volunteers. The clock of timers stops while a
@@ -103,14 +104,20 @@ impl Inviter {
             Wish::Open(terms) => self.serve(terms).await?,
             Wish::Revoke if self.open.is_none() => _ = Record::change(&self.files, Record::end)?,
             Wish::Revoke | Wish::Rest => self.close(matches!(wish, Wish::Revoke)).await?,
-            Wish::Show => {}
+            Wish::Hide(number, is_hidden) if let Some(Open { record, .. }) = &mut self.open => {
+                record.hidden.remove(&number);
+                record.hidden.extend(is_hidden.then_some(number));
+                self.publish()?;
+            }
+            Wish::Show | Wish::Hide(..) => {}
         }
         let link = self.open.as_ref().map(|Open { record, is_trusted, gate, .. }| Link {
             is_trusted: *is_trusted,
             is_on_dht: gate.is_some() && self.gate_of(record).1.internet.is_some(),
             ..record.link()
         });
-        let volunteers = self.save().await.unwrap_or_default().ranked();
+        let givers = self.save().await.unwrap_or_default();
+        let volunteers = self.open.iter().flat_map(|open| open.record.shown(&givers)).collect();
         Ok(Invitation { link, tabs: self.port.status().tabs, volunteers })
     }
 
@@ -182,6 +189,7 @@ impl Inviter {
         let lock = self.files.lock().ok().flatten();
         let before = if lock.is_some() { Record::read(&self.files)? } else { None };
         let valid = before.clone().filter(|it| it.is_valid() && it.author == author.public());
+        before.iter().filter(|_| valid.is_none()).try_for_each(|ended| self.keep_thanks(ended))?;
         let mut record = valid.clone().unwrap_or_else(|| Record::new(author.public(), before));
         for terms in [&self.place, terms] {
             record.apply(terms);
@@ -217,6 +225,20 @@ impl Inviter {
         let server = (closing, tokio::spawn(connections::serve(socket, router, closed)));
         let gate = self.open_gate(&reception, &record).await;
         Ok(Open { record, lock, reception, gate, server, saved, is_trusted: false })
+    }
+
+    /// Saves the page of thanks of a link whose counts a new one replaces.
+    fn keep_thanks(&self, ended: &Record) -> Result<(), Fail> {
+        let Some(page) = ended.thanks(&self.files)? else { return Ok(()) };
+        let file = self.files.folder().join(format!("thanks-{}.html", ended.card.gate.short()));
+        private_files::write(&file, page.as_bytes())
+            .map_err(|error| cannot("write", &file, error, "make room there"))?;
+        let file = file.to_string_lossy();
+        let message = format!(
+            "essaim: a new link begins new counts; the thanks for the last one are in {file}"
+        );
+        self.console.report(message, "thanked", json!({ "file": file }));
+        Ok(())
     }
 
     /// Returns the address by which other machines most likely reach this node.

@@ -41,6 +41,8 @@ pub enum Wish {
     Revoke,
     /// Stops serving the link, which stays valid.
     Rest,
+    /// Hides the name of the volunteer with this number, or shows it again.
+    Hide(u32, bool),
 }
 
 /// Link with which browsers lend their cores to the node, and these browsers.

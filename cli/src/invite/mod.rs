@@ -147,7 +147,13 @@ pub async fn page_of_thanks(homes: &[PathBuf]) -> Result<String, Fail> {
     }
     for files in homes.iter().map(|home| PeopleFiles::of(home)) {
         if let Some(record) = Record::read(&files)? {
-            return Ok(thanks::page(&record.link(), &record.givers(&files)?.ranked()));
+            let hint = format!(
+                "run a job first; the pages of earlier links are in {}",
+                files.folder().display()
+            );
+            return record
+                .thanks(&files)?
+                .ok_or_else(|| Fail::new("nobody has helped through your latest link", hint));
         }
     }
     Err(Fail::new(
@@ -161,6 +167,10 @@ pub async fn page_of_thanks(homes: &[PathBuf]) -> Result<String, Fail> {
 /// # Errors
 /// Returns an error if there is no link, or if the file cannot be written.
 pub async fn thank(console: Console, homes: &[PathBuf], file: &Path) -> Result<(), Fail> {
+    if file.is_file() && !file.extension().is_some_and(|it| it == "html" || it == "htm") {
+        let message = format!("{} exists, and is no web page", file.display());
+        return Err(Fail::new(message, "name a file such as thanks.html").wrong_use());
+    }
     let written = std::fs::write(file, page_of_thanks(homes).await?);
     written.map_err(|error| {
         cannot("write", file, error, "name a file in a folder that you can write")

@@ -1,10 +1,11 @@
 //! Link as it is saved in the user's home. It outlives the nodes that serve it.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use essaim_jobs::printable_line;
-use essaim_node::{Card, Givers};
+use essaim_node::{Card, Giver, Givers};
 use essaim_store::PeopleFiles;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,8 @@ pub(super) struct Record {
     pub at: Option<Place>,
     pub proxy: Option<String>,
     pub is_local: bool,
+    /// Numbers of the volunteers whose names the user has hidden.
+    pub hidden: BTreeSet<u32>,
 }
 
 impl Record {
@@ -45,7 +48,17 @@ impl Record {
         );
         card.name = before.map(|it| it.card.name).unwrap_or_default();
         card.last(LIFETIME);
-        Record { seed, author, card, code, address, at: None, proxy: None, is_local: false }
+        Record {
+            seed,
+            author,
+            card,
+            code,
+            address,
+            at: None,
+            proxy: None,
+            is_local: false,
+            hidden: BTreeSet::new(),
+        }
     }
 
     pub fn read(files: &PeopleFiles) -> Result<Option<Record>, Fail> {
@@ -89,6 +102,21 @@ impl Record {
     pub fn givers(&self, files: &PeopleFiles) -> Result<Givers, Fail> {
         Givers::read(files, self.number())
             .map_err(|error| Fail::of(&error, "delete it; the counts then begin anew"))
+    }
+
+    /// Returns the volunteers as others may see them. A hidden name is empty.
+    pub fn shown(&self, givers: &Givers) -> Vec<Giver> {
+        let hide = |it: Giver| Giver { name: String::new(), is_named: false, ..it };
+        givers
+            .ranked()
+            .into_iter()
+            .map(|it| if self.hidden.contains(&it.number) { hide(it) } else { it })
+            .collect()
+    }
+
+    /// Returns the page of thanks, unless nobody has helped.
+    pub fn thanks(&self, files: &PeopleFiles) -> Result<Option<String>, Fail> {
+        Ok(super::thanks::page(&self.link(), &self.shown(&self.givers(files)?)))
     }
 
     /// Takes the conditions that are given. Returns true if the link has to be served in another way now.

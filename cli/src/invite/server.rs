@@ -67,7 +67,8 @@ struct Host {
 impl Host {
     /// True if a device in a local network has typed the short address.
     fn takes_code(&self, given: &str, from: IpAddr) -> bool {
-        let (digits, mut guesses) = (given.replace('-', ""), self.guesses.locked());
+        let (digits, mut guesses) =
+            (given.replace('-', "").replace("%20", ""), self.guesses.locked());
         let own = guesses.iter().filter(|it| **it == link_of(from)).count();
         let is_guess =
             digits.len() == self.code.len() && digits.bytes().all(|it| it.is_ascii_digit());

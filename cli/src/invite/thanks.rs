@@ -13,8 +13,8 @@ const STYLE: &str = "main { max-width: 760px; margin: 0 auto; padding: 32px 16px
     h1, p, tbody th { white-space: normal; overflow-wrap: anywhere; overflow: hidden } tbody th small { display: inline } \
     .card { margin-bottom: 14px; padding: 6px }";
 
-/// Returns the page for the volunteers of a link.
-pub fn page(link: &Link, givers: &[Giver]) -> String {
+/// Returns the page for the volunteers of a link, unless none has helped.
+pub fn page(link: &Link, givers: &[Giver]) -> Option<String> {
     let all: Vec<_> = givers.iter().filter(|it| it.chunks > 0).collect();
     let (named, others): (Vec<&Giver>, Vec<&Giver>) = all.iter().partition(|it| it.is_named);
     let pieces = |some: &[&Giver]| count(some.iter().map(|it| it.chunks).sum(), "piece");
@@ -42,22 +42,20 @@ pub fn page(link: &Link, givers: &[Giver]) -> String {
                     div { b { (time(&all)) } span { "of computing" } }
                     div { b { (pieces(&all)) } span { "accepted" } }
                 }
-                @if !all.is_empty() {
-                    div.card { table {
-                        thead { tr { @for heading in ["Volunteer", "Computing", "Accepted"] { th scope="col" { (heading) } } } }
-                        tbody {
-                            @for giver in named {
-                                tr { th scope="row" { small { "#" (giver.number) } " " bdi { (giver.name) } } (cells(&[giver])) }
-                            }
-                            @if !others.is_empty() {
-                                tr { th scope="row" { i { (count(others.len() as u64, "volunteer")) " not named here" } } (cells(&others)) }
-                            }
+                div.card { table {
+                    thead { tr { @for heading in ["Volunteer", "Computing", "Accepted"] { th scope="col" { (heading) } } } }
+                    tbody {
+                        @for giver in named {
+                            tr { th scope="row" { small { "#" (giver.number) } " " bdi { (giver.name) } } (cells(&[giver])) }
                         }
-                    } }
-                }
+                        @if !others.is_empty() {
+                            tr { th scope="row" { i { (count(others.len() as u64, "volunteer")) " not named here" } } (cells(&others)) }
+                        }
+                    }
+                } }
                 small { "Only accepted results count, each with the time that it takes on the author's machine. Made with essaim." }
             } }
         }
     };
-    page.into_string()
+    (!all.is_empty()).then(|| page.into_string())
 }

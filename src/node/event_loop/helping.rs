@@ -42,10 +42,17 @@ impl Helping {
         self.card.as_ref().map(|card| card.body.gate)
     }
 
-    pub(super) fn plea(&self, work: &WorkLog) -> Plea {
+    pub(super) fn plea(&self, ctx: &Context, work: &WorkLog) -> Plea {
         let Some(Signed { body, signer, .. }) = &self.card else { return Plea::default() };
         let (person, about) = (work.people.label(AuthorId(*signer)), printable_line(&body.about));
-        Plea { person, about, until: body.until, state: self.state }
+        let is_blocked =
+            self.state == PleaState::Connected && !ctx.node.admission.serves(&AuthorId(*signer));
+        Plea {
+            person,
+            about,
+            until: body.until,
+            state: if is_blocked { PleaState::Blocked } else { self.state },
+        }
     }
 
     /// Searches for the gate, unless this node is working there.

@@ -361,7 +361,7 @@ impl EventLoop {
     /// Publishes for whom this node works.
     fn publish_engagement(&self) {
         let mut now = Engagement {
-            plea: self.helping.as_ref().map(|it| it.plea(&self.work)),
+            plea: self.helping.as_ref().map(|it| it.plea(&self.ctx, &self.work)),
             ..Engagement::default()
         };
         let others =

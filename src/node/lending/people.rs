@@ -137,7 +137,7 @@ impl People {
             .map(|it| it.1)
             .filter(|it| digits.len() >= DIGITS && it.to_string().starts_with(&digits));
         let me = homes.iter().find_map(|home| home.me).filter(|_| label == "you");
-        let shown = "`essaim status` shows the people who have asked this machine; `essaim run -v` prints an author's key";
+        let shown = "give a person with the digits, as `essaim status` shows, or the whole key that `essaim run -v` prints";
         match AuthorId::parse(&digits).or(me).or_else(|| keys.next()) {
             Some(person) if keys.all(|other| other == person) => Ok(person),
             Some(_) => Err(Diagnostic::new(

@@ -89,6 +89,8 @@ pub enum PleaState {
     Full,
     /// The author's node has found wrong results.
     Banned,
+    /// The author's node answers, but this node's owner has blocked the author.
+    Blocked,
     /// The link has ended.
     Ended,
 }

@@ -21,7 +21,7 @@ const GIVERS: usize = 1_024;
 pub struct Giver {
     /// Number in the order of arrival. Unlike the name, nobody can choose it.
     pub number: u32,
-    /// Name that the volunteer has chosen.
+    /// Name that the volunteer has chosen. It is empty if the user has hidden it.
     pub name: String,
     /// True if the volunteer agrees to be named in public.
     pub is_named: bool,

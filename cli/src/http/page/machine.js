@@ -88,7 +88,8 @@ function History({ work, people }) {
 
 function Terms({ node: { cpus, terms }, plea }) {
   const rows = [
-    ["Works for", plea ? `${plea.person || "the author of a link"} alone` : terms.lends ? "everybody in the swarm" : "you alone"],
+    ["Works for", plea?.state === "blocked" ? "nobody: you have blocked the author of the link"
+      : plea ? `${plea.person || "the author of a link"} alone` : terms.lends ? "everybody in the swarm" : "you alone"],
     ["Hours", terms.hours.length ? terms.hours.map((hours) => html`<div>${hours}</div>`) : "at any time"],
     ["Cores", `at most ${number(cpus)}${terms.only_when_idle ? ", while no other program needs them" : ""}`],
     ["Memory", `at most ${size(terms.memory_bytes)}`],

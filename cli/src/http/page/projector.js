@@ -2,6 +2,7 @@
 
 import { Code, useInvitation } from "./browsers.js";
 import { count, number, percent, rounded } from "./format.js";
+import { useCommand } from "./hooks.js";
 import { timeLeft, timeTaken } from "./jobs.js";
 import { Bar, Empty, Problem, Tile, Title } from "./parts.js";
 import { Result } from "./result.js";
@@ -12,13 +13,17 @@ const NAMED = 48;
 
 /** @param {{ volunteers: import("./browsers.js").Volunteer[] }} properties */
 function Crowd({ volunteers }) {
+  const { send, failure } = useCommand();
   const known = volunteers.filter((it) => it.cores || it.chunks);
   // Each keeps its place, so that people find themselves again.
   const named = known.sort((a, b) => Math.sign(b.cores) - Math.sign(a.cores)).slice(0, NAMED).sort((a, b) => a.number - b.number);
   const most = Math.max(1, ...named.map((it) => it.chunks));
-  return html`<ul class="crowd" aria-label="Volunteers, and their accepted pieces">
+  return html`<${Problem} failure=${failure} /><ul class="crowd" aria-label="Volunteers, and their accepted pieces">
     ${named.map((it) => html`<li key=${it.number} class=${it.cores ? "" : "gone"} style=${{ "--share": `${(100 * it.chunks) / most}%` }}>
-      <small>#${it.number}</small><bdi>${it.name}</bdi>${!it.cores && html`<small>away</small>`}<b>${number(it.chunks)}</b>
+      <small>#${it.number}</small>
+      <button dir="auto" title="Hide or show this name"
+        onClick=${() => send("POST", `/invitation/volunteers/${it.number}/${it.name ? "hide" : "show"}`)}>${it.name || "(hidden)"}</button>
+      ${!it.cores && html`<small>away</small>`}<b>${number(it.chunks)}</b>
     </li>`)}
     ${known.length > NAMED && html`<li>and ${number(known.length - NAMED)} more</li>`}
   </ul>`;
@@ -43,13 +48,14 @@ export function ProjectorView({ jobs }) {
       <//>`}`;
   }
   const { link, volunteers } = data;
+  const address = link.short_url ?? link.url;
   const job = jobs.find((it) => it.state === "running") ?? jobs[0];
   const present = volunteers.filter((it) => it.cores);
   return html`<div class="projector">
     <div class="call">
       <${Title} text="Help ${link.name}" about=${link.about} />
       <${Code} link=${link} />
-      <p>Scan the code, or type this address. Then press Start.<b>${link.short_url ?? link.url}</b></p>
+      <p>Scan the code, or type this address. Then press Start.<b style=${{ "--letters": Math.min(address.length, 34) }}>${address}</b></p>
     </div>
     <div class="stage">
       <div class="tiles">

@@ -1,7 +1,7 @@
 //! Requests about the link with which browsers lend their cores to this node.
 
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse};
 
@@ -48,6 +48,26 @@ pub async fn read_thanks(State(api): Shared) -> Result<impl IntoResponse, Proble
     let page = invite::page_of_thanks(&[api.monitor.node.home().dir().to_owned()]).await;
     let page = page.map_err(|fail| Problem::of(StatusCode::CONFLICT, &fail))?;
     Ok(([(header::CONTENT_DISPOSITION, "attachment; filename=\"thanks.html\"")], Html(page)))
+}
+
+/// Keeps the name of a volunteer off the projector and the page of thanks.
+#[utoipa::path(
+    post, path = "/invitation/volunteers/{number}/hide", tag = "node",
+    params(("number" = u32, Path, description = "Number of a volunteer.")),
+    responses((status = 200, description = "The link and the volunteers.", body = Invitation))
+)]
+pub async fn hide_name(State(api): Shared, Path(number): Path<u32>) -> Reply<Invitation> {
+    ask(&api, Wish::Hide(number, true)).await
+}
+
+/// Shows the name of a volunteer again.
+#[utoipa::path(
+    post, path = "/invitation/volunteers/{number}/show", tag = "node",
+    params(("number" = u32, Path, description = "Number of a volunteer.")),
+    responses((status = 200, description = "The link and the volunteers.", body = Invitation))
+)]
+pub async fn show_name(State(api): Shared, Path(number): Path<u32>) -> Reply<Invitation> {
+    ask(&api, Wish::Hide(number, false)).await
 }
 
 async fn ask(api: &Api, wish: Wish) -> Reply<Invitation> {

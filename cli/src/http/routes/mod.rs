@@ -105,6 +105,8 @@ pub fn router() -> Router<Arc<Api>> {
             invitation::revoke_invitation
         ))
         .routes(routes!(invitation::read_thanks))
+        .routes(routes!(invitation::hide_name))
+        .routes(routes!(invitation::show_name))
         .routes(routes!(people::list_people))
         .routes(routes!(people::block_person))
         .routes(routes!(people::allow_person))

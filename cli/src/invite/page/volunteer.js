@@ -141,7 +141,7 @@ async function ask() {
     write("host", about.name || location.hostname);
     write("key", about.key);
     write("about", about.about);
-    write("purpose", jobs ? `Your browser will compute small pieces of ${jobs}.` : "There is no job yet. Your browser will compute small pieces of the next ones.");
+    write("purpose", jobs ? `Your browser will compute small pieces of ${jobs}.` : "There is no job at the moment. Your browser will compute small pieces of the next ones.");
   } else if (response?.status === 404 || Date.now() >= endsAt) {
     stop("ended");
   }
