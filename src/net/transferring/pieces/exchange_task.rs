@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use blob_exchange::{Config, Exchange, Input, Layout, Output, Tuning};
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::ServePieces;
 use super::check_times::CheckTimes;
 use super::session::{self, Session, SessionContext, TaskInput};
 use crate::connecting::commands::Client;
@@ -41,6 +42,7 @@ pub(super) struct Parts {
     pub(super) name: BlobRef,
     pub(super) layout: Layout,
     pub(super) pieces: Arc<dyn Pieces>,
+    pub(super) serve: ServePieces,
     pub(super) inputs: mpsc::Sender<TaskInput>,
     pub(super) queue: mpsc::Receiver<TaskInput>,
 }
@@ -83,6 +85,9 @@ pub(super) struct Task {
     background: JoinSet<BackgroundResult>,
     /// True if the exchange downloads pieces of the blob, false if it only uploads them.
     taking: bool,
+    /// Copy of the blob that the store has now. An exchange can outlive its storage, as that of an output which has become
+    /// an input. The store is asked once after each new session.
+    spare: Arc<OnceLock<Option<Arc<dyn Pieces>>>>,
 }
 
 impl Task {
@@ -99,6 +104,7 @@ impl Task {
             dialling: HashSet::new(),
             background: JoinSet::new(),
             taking: true,
+            spare: Arc::default(),
         }
     }
 
@@ -343,7 +349,7 @@ impl Task {
         if stands {
             return;
         }
-        self.number += 1;
+        (self.number, self.spare) = (self.number + 1, Arc::default());
         let context = SessionContext {
             peer,
             number: self.number,
@@ -378,9 +384,10 @@ impl Task {
                 Output::SendPiece { to, piece } => {
                     let Some(session) = self.sessions.get(&to) else { continue };
                     let (number, pieces) = (session.number, Arc::clone(&self.parts.pieces));
+                    let (spare, serve) = (Arc::clone(&self.spare), self.parts.serve.clone());
                     self.background.spawn(async move {
                         let blob = pieces.name().id;
-                        let encoded = spawn_blocking(move || pieces.encode(piece)).await;
+                        let encoded = spawn_blocking(move || pieces.encode(piece).or_else(|error| spare.get_or_init(|| serve(pieces.name())).as_ref().ok_or(error)?.encode(piece))).await;
                         let encoded = encoded.map_err(io::Error::other).and_then(|encoded| encoded);
                         let encoded = encoded.inspect_err(
                             |error| tracing::warn!(%blob, piece, %error, "a piece is not sent, since its stored bytes have changed or were deleted"),

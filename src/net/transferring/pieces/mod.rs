@@ -144,8 +144,9 @@ impl Exchanges {
             return Err(FetchError::Busy);
         }
         let (inputs, queue) = mpsc::channel(limits::EXCHANGE_INPUTS);
-        let uplink = self.0.uplink.clone();
-        let task = Task::new(Parts { uplink, name, layout, pieces, inputs: inputs.clone(), queue });
+        let (uplink, serve) = (self.0.uplink.clone(), self.0.serve.clone());
+        let task =
+            Task::new(Parts { uplink, name, layout, pieces, serve, inputs: inputs.clone(), queue });
         let shared = Arc::clone(&self.0);
         let ours = inputs.clone();
         let running_task = tokio::spawn(async move {
