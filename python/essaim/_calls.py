@@ -25,6 +25,7 @@ from ._paths import Snapshot
 from ._results import Results
 from ._sizer import Sizer
 from ._unpack import Outcome, Unpacker
+from ._values import Value
 
 
 @dataclass(frozen=True, eq=False)
@@ -35,6 +36,8 @@ class Settings:
     files: frozenset[DataFile]
     packer: Packer
     unpacker: Unpacker
+    # True if the option `memory` is only a first guess.
+    grows: bool = False
 
 
 class Context(NamedTuple):
@@ -96,7 +99,7 @@ class Calls(abc.ABC):
         """True if a result of the batch is still needed."""
 
     @abc.abstractmethod
-    def deliver(self, batch: Batch, output: bytes | BaseException, peer: str = "") -> None:
+    def deliver(self, batch: Batch, output: bytes | Value | BaseException, peer: str = "") -> None:
         """Passes the output of a batch to the user, or an error for each of its calls."""
 
     @abc.abstractmethod
@@ -170,12 +173,12 @@ class Mapped(Calls):
         return batches
 
     def pack(self, batch: Batch) -> list[Packed]:
-        return [self._function, _copies.batch_of(batch.items)]
+        return [self._function, _copies.batch_of(batch.items, self.settings.packer.values)]
 
     def is_wanted(self, batch: Batch) -> bool:
         return not self.results.is_closed
 
-    def deliver(self, batch: Batch, output: bytes | BaseException, peer: str = "") -> None:
+    def deliver(self, batch: Batch, output: bytes | Value | BaseException, peer: str = "") -> None:
         self.results.add(batch.numbers, output, peer)
 
     def abort(self, error: BaseException) -> None:
@@ -221,12 +224,14 @@ class Submitted(Calls):
     def is_wanted(self, batch: Batch) -> bool:
         return not all(item.future.done() for item in batch.items)
 
-    def deliver(self, batch: Batch, output: bytes | BaseException, peer: str = "") -> None:
+    def deliver(self, batch: Batch, output: bytes | Value | BaseException, peer: str = "") -> None:
         if isinstance(output, BaseException):
             outcomes = [Outcome(None, output)] * len(batch.items)
         else:
             native = {position: item.native for position, item in enumerate(batch.items) if item.native}
-            outcomes = self.settings.unpacker.outcomes(output, len(batch.items), peer, native)
+            outcomes = self.settings.unpacker.outcomes(
+                output, len(batch.items), peer, native, defers=not (native or self.settings.options.cache)
+            )
         for (future, *_), (value, error) in zip(batch.items, outcomes):
             # The user may cancel a future at any time.
             with suppress(InvalidStateError):

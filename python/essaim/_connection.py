@@ -29,7 +29,7 @@ _LAST_LINES = 20
 _HINTS = {
     "time": "allow more processor time with swarm.options(timeout=SECONDS); the clock of the sandbox is not real",
     "memory": 'allow more memory with swarm.options(memory="2GiB"); the maximum is 4 GiB',
-    "output": "a result can have at most 256 MiB: return less, or make more calls",
+    "output": "a result that is checked, or from a public swarm or an old machine, has at most 256 MiB: make more calls",
 }
 _NATIVE_HINTS = _HINTS | {
     "time": "allow more time with swarm.options(timeout=SECONDS); the imports and the initializer count for a first call",
@@ -58,6 +58,9 @@ class JobRequest:
     keep: bool = False
     # Command and environment that take the place of `program`; see `_native/environment.py`.
     native: dict | None = None
+    # Further files of each chunk, if any has some, and true if `memory` is only a first guess.
+    trees: Sequence[Sequence[tuple[str, str]]] = ()
+    grows: bool = False
 
 
 def command() -> str:
@@ -134,13 +137,13 @@ class Connection:
             raise failure(event)
         return event["data"]
 
-    def submit(self, job: JobRequest, inputs: Sequence[Sequence[bytes]]) -> int:
-        """Submits a job, and returns the tag of its events. Each input is given in parts."""
+    def submit(self, job: JobRequest, inputs: Sequence[Sequence[bytes]], folder: str | None = None) -> int:
+        """Submits a job, and returns the tag of its events. Each input is given in parts. Long outputs go to `folder`."""
         fields = {**vars(job), "data": sorted(job.data), "trust": job.trust.title()}
         del fields["program" if job.native else "native"]
         fields["millis"] = max(1, round(fields.pop("seconds") * 1_000))
         fields["inputs"] = [sum(map(len, parts)) for parts in inputs]
-        return self.request("submit", itertools.chain.from_iterable(inputs), job=fields)
+        return self.request("submit", itertools.chain.from_iterable(inputs), job=fields, folder=folder)
 
     def request(self, name: str, parts: Iterable[bytes] = (), **fields: object) -> int:
         """Sends a request, and returns its tag. If the node has ended, the event `closed` follows instead of an answer."""

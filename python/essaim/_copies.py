@@ -7,7 +7,6 @@ them. Numbers and texts cannot change, so they need no copy.
 from __future__ import annotations
 
 import functools
-import io
 import pickle
 import types
 from collections.abc import Callable, Iterable, Mapping
@@ -20,7 +19,9 @@ from ._errors import CannotSend
 from ._files import DataFile, Reference
 from ._guest import copies
 from ._guest.rebuild import CACHED_FUNCTION
+from ._guest.streams import Piece
 from ._pack import Packed, Packer, Pickler
+from ._values import Cutter, Value, Values, pickled
 from ._variables import Use
 
 _CONSTANT = frozenset([bool, bytes, complex, float, int, range, str, type(None)])
@@ -34,9 +35,9 @@ class Withheld(Exception):
 class Copy:
     """Pickled values of one call, with the modules and files that they need, and the futures whose results they contain."""
 
-    values: list[bytes]
+    values: list[tuple[Piece, ...]]
     modules: frozenset[str]
-    files: frozenset[DataFile]
+    files: frozenset[DataFile | Value]
     futures: tuple[Future[Any], ...]
     # True if the values contain a `Reference`.
     references: bool = False
@@ -86,7 +87,8 @@ class _Copier(Pickler):
     """Pickles the values of many calls. `shrink` replaces a long pickle by one that loads it from a file."""
 
     def __init__(self, packer: Packer, shrink: Callable[[Packed], Packed], takes_futures: bool) -> None:
-        self._file = io.BytesIO()
+        # A long callable becomes a data file, which a process loads only once.
+        self._file = Cutter(packer.values if takes_futures else None)
         super().__init__(self._file, packer, takes_futures)
         self._shrink = shrink
         # Objects that the calls share, and their positions by a key of each.
@@ -96,7 +98,7 @@ class _Copier(Pickler):
         self._sharing: list[Copy] = []
         self._is_sharing = False
         # Pickles of the values so far. A value that many calls have is kept, and sent with a batch, once.
-        self._known: dict[bytes, bytes] = {}
+        self._known: dict[tuple[Piece, ...], tuple[Piece, ...]] = {}
         self._modules: frozenset[str] = frozenset()
 
     def reducer_override(self, value: object) -> Any:
@@ -122,20 +124,19 @@ class _Copier(Pickler):
     def copy(self, values: Iterable[object]) -> Copy:
         """Pickles the values of one call. The copy is complete after `finish`."""
         self.clear_memo()
-        self.files, self.futures, self._is_sharing = set(), [], False
+        self.files, self._file.files, self.futures, self._is_sharing = set(), set(), [], False
         parts, error, roots = [], None, len(self.roots)
         try:
             for value in values:
-                self._file.seek(0)
-                self._file.truncate()
                 self.send(value)
-                part = self._file.getvalue()
+                part = tuple(self._file.take())
                 parts.append(self._known.setdefault(part, part))
         except CannotSend as refusal:
-            error = refusal
+            error, _ = refusal, self._file.take()
         if len(self.modules) > len(self._modules):
             self._modules = frozenset(self.modules)
-        made = Copy(parts, self._modules, frozenset(self.files), tuple(self.futures), bool(self.files), error=error)
+        files = frozenset(self.files | self._file.files)
+        made = Copy(parts, self._modules, files, tuple(self.futures), bool(self.files), error=error)
         if self._is_sharing or len(self.roots) > roots:
             self._sharing.append(made)
         return made
@@ -181,12 +182,13 @@ def arguments_of(calls: Iterable[tuple[object, ...]], packer: Packer, shrink: Ca
     return made
 
 
-def batch_of(calls: list[Arguments]) -> Packed:
+def batch_of(calls: list[Arguments], values: Values | None) -> Packed:
     """Pickles the arguments of a batch. Raises `Withheld` if one of its calls cannot be sent."""
     copied = [call for call in calls if type(call) is Copy]
     for copy in copied:
         if copy.error is not None:
             raise Withheld(copy.error)
-    data = pickle.dumps([call.for_guest() if type(call) is Copy else call for call in calls] if copied else calls, 5)
-    nothing: frozenset[Any] = frozenset()
-    return Packed(data, nothing.union(*(one.modules for one in copied)), nothing.union(*(one.files for one in copied)))
+    file = Cutter(values, joins=False)
+    pickle.dump([call.for_guest() if type(call) is Copy else call for call in calls] if copied else calls, file, 5)
+    data, modules = pickled(file.take()), frozenset[str]().union(*(one.modules for one in copied))
+    return Packed(data, modules, frozenset(file.files).union(*(one.files for one in copied)))

@@ -26,6 +26,7 @@ from ._journal import Journal
 from ._native import status
 from ._pack import Packed
 from ._paths import Snapshot, Snapshots
+from ._values import Value, Values, content
 
 if TYPE_CHECKING:
     from ._native.environment import Environment
@@ -73,6 +74,8 @@ class _Job:
     snapshot: Snapshot | None = None
     # Modules of this process that a native job lacks.
     unsent: frozenset[str] = frozenset()
+    # Large arguments, whose files exist as long as this object.
+    values: Sequence[set[Value]] = ()
 
 
 @dataclass
@@ -84,18 +87,22 @@ class _Map:
     tags: list[int] = field(default_factory=list)
     # Errors of attached batches. A later job may contain their calls again.
     errors: list[tuple[range, SwarmError]] = field(default_factory=list)
+    # Large arguments of these jobs.
+    values: set[Value] = field(default_factory=set)
 
 
 class Dispatcher:
     """Node, with the thread that sends it calls. `options` are those of the node's command line."""
 
-    def __init__(self, options: Sequence[str], snapshots: Snapshots, is_native: bool) -> None:
+    def __init__(self, options: Sequence[str], snapshots: Snapshots, values: Values, is_native: bool) -> None:
         self._inbox: queue.SimpleQueue[functools.partial] = queue.SimpleQueue()
         self._connection = Connection(options)
         self._connection.listen(lambda event: self.post(self._handle, event))
         self.node = self._connection.node
         self.images: Images | Environment | None = None
-        self._is_native = is_native
+        self._is_native, self._values = is_native, values
+        # Folder for long outputs. Those of strangers pass through memory, which bounds them.
+        self._folder = str(values.store.folder) if self.node["private"] else None
         self.inputs, self._snapshots = Inputs(self.post), snapshots
         # Estimated number of cores that work for this node.
         self.cores = max(self.node["cores"], 1)
@@ -140,7 +147,9 @@ class Dispatcher:
         self.add_map(calls, journal)
         for id, batches in jobs:
             chunks = {chunk: Batch(calls, numbers, []) for chunk, numbers in enumerate(batches)}
-            self._add_job(self._connection.request("attach", job=id), _Job(chunks, calls, is_attached=True))
+            self._add_job(
+                self._connection.request("attach", job=id, folder=self._folder), _Job(chunks, calls, is_attached=True)
+            )
             calls.running += len(chunks)
         self._fill_gaps(calls)
 
@@ -225,7 +234,7 @@ class Dispatcher:
         now = time.monotonic()
         if now < self._next_job or self.broken or self._is_leaving:
             return
-        jobs: dict[_Kind, list[tuple[Batch, list[bytes]]]] = {}
+        jobs: dict[_Kind, list[tuple[Batch, list[bytes], set[Value]]]] = {}
         lengths: dict[_Kind, int] = {}
         for calls in self._all_calls():
             batches, calls.retried = calls.retried, []
@@ -233,7 +242,7 @@ class Dispatcher:
                 batches += calls.take(*calls.sizer.plan(calls.waiting(), self.cores, now))
             for kind, batch, packed in self._packed(batches):
                 parts = calls.encode(batch, packed)
-                jobs.setdefault(kind, []).append((batch, parts))
+                jobs.setdefault(kind, []).append((batch, parts, _values_of(packed)))
                 lengths[kind] = lengths.get(kind, 0) + sum(map(len, parts))
                 if lengths[kind] >= _JOB_BYTES or len(jobs[kind]) == _JOB_CHUNKS:
                     self._submit(kind, jobs.pop(kind))
@@ -251,7 +260,7 @@ class Dispatcher:
                 packed = batch.calls.pack(batch)
                 length = sum(len(one.data) for one in packed)
                 check_length(length + (1 << 16), "the input of a call")
-                kind = _kind(batch, packed, self._is_native)
+                kind, length = _kind(batch, packed, self._is_native), length + sum(map(len, _values_of(packed)))
                 if len(batch.numbers) == 1 or (length <= _BATCH_BYTES and len(kind.files) <= _JOB_FILES // 2):
                     yield kind, batch, packed
                     continue
@@ -262,8 +271,8 @@ class Dispatcher:
                     continue
             yield from self._packed(batch.split(_PARTS))
 
-    def _submit(self, kind: _Kind, chunks: list[tuple[Batch, list[bytes]]]) -> None:
-        batches, options = [batch for batch, _ in chunks], kind.settings.options
+    def _submit(self, kind: _Kind, chunks: list[tuple[Batch, list[bytes], set[Value]]]) -> None:
+        (batches, inputs, values), options = zip(*chunks), kind.settings.options
         try:
             snapshot = kind.owner.snapshot if kind.owner else self._snapshots.take(options.files, options.outputs)
             if self._is_native:
@@ -296,16 +305,18 @@ class Dispatcher:
             wrong_below=options.wrong_below,
             cache=options.cache,
             keep=bool(journal),
+            trees=[sorted({one.name: one.path for one in own}.items()) for own in values] if any(values) else [],
+            grows=kind.settings.grows,
             **runner,
         )
-        tag = self._connection.submit(job, [parts for _, parts in chunks])
+        tag = self._connection.submit(job, inputs, self._folder)
         if journal:
             numbers, tokens = [batch.numbers for batch in batches], list(kind.settings.packer.classes)
             self._unnoted[tag] = lambda id: journal.add(id, numbers, tokens)
         for batch in batches:
             batch.calls.running += 1
         unsent = self.images.unsent if self._is_native else frozenset()
-        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, snapshot=snapshot, unsent=unsent))
+        self._add_job(tag, _Job(dict(enumerate(batches)), kind.owner, snapshot=snapshot, unsent=unsent, values=values))
 
     def _add_job(self, tag: int, job: _Job) -> None:
         if not self._jobs:
@@ -314,9 +325,12 @@ class Dispatcher:
         self._jobs[tag] = job
         if job.owner and self._maps[job.owner].journal:
             self._maps[job.owner].tags.append(tag)
+            self._maps[job.owner].values.update(*job.values)
 
     def _handle(self, event: dict) -> None:
         name, tag = event["event"], event.get("tag")
+        if "file" in event:
+            event["data"] = self._values.adopt(event["file"])
         if tag in self._unnoted:
             note = self._unnoted.pop(tag)
             if name == "started":
@@ -353,7 +367,7 @@ class Dispatcher:
         is_trusted = calls.settings.options.trust == "own" or peer == own
         seconds, lacking = event["cpu"] if event["event"] == "output" else None, []
         if self._is_native and event["event"] == "output":
-            seconds, lacking = status.read(event["data"], None if job.is_attached else job.unsent)
+            seconds, lacking = status.read(content(event["data"]), None if job.is_attached else job.unsent)
         calls.sizer.record(count, seconds, "" if is_trusted else peer)
         if lacking and job.is_attached:
             error = SwarmError(
@@ -457,6 +471,8 @@ class Dispatcher:
             for state in self._maps.values():
                 if state.journal:
                     state.journal.close()
+                if state.values:
+                    self._values.process = None
             self.ended.set_result(bool(self._maps))
 
 
@@ -465,11 +481,15 @@ def _remains(calls: Mapped, is_finished: bool) -> bool:
     return not calls.results.is_closed and (calls.results.is_kept or not is_finished)
 
 
+def _values_of(packed: list[Packed]) -> set[Value]:
+    return {file for one in packed for file in one.files if type(file) is Value}
+
+
 def _kind(batch: Batch, packed: list[Packed], is_native: bool) -> _Kind:
     calls = batch.calls
     seconds = calls.settings.options.timeout
     if len(batch.numbers) > 1 and not calls.sizer.fixed:
         seconds = min(seconds, _NATIVE_BATCH_SECONDS * calls.settings.options.cores if is_native else _BATCH_SECONDS)
-    files = calls.settings.files.union(*(one.files for one in packed))
+    files = calls.settings.files.union(file for one in packed for file in one.files if type(file) is DataFile)
     modules = frozenset().union(*(one.modules for one in packed))
     return _Kind(calls.settings, calls if isinstance(calls, Mapped) else None, files, modules, seconds)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import concurrent.futures
 import dataclasses
 import functools
@@ -11,16 +10,17 @@ import itertools
 import secrets
 import time
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, ParamSpec, TypeAlias, TypeVar, overload
 
-from . import _check, _copies, _system
+from . import _check, _copies
 from ._calls import Item, Mapped, Settings
 from ._check import Outcome
 from ._copies import Copy
 from ._errors import CannotSend
 from ._files import Reference
+from ._future import Future
 from ._guest import copies, rebuild
 from ._job import Job, Reading
 from ._journal import Journal
@@ -49,13 +49,6 @@ if TYPE_CHECKING:
 _INLINE_BYTES = 64 << 10
 
 
-class Future(_system.Future[T]):
-    """Result of `Swarm.submit`. It can be awaited, and cancelled until the result has arrived."""
-
-    def __await__(self) -> Generator[Any, None, T]:
-        return asyncio.wrap_future(self).__await__()
-
-
 def _unwrapped(function: Callable) -> object:
     while isinstance(function, functools.partial):
         function = function.func
@@ -81,7 +74,7 @@ class Executor(concurrent.futures.Executor):
         memory = options.memory or session.interpreter.memory
         options = dataclasses.replace(options, trust=trust, memory=memory, allow_pickle=allow_pickle)
         unpacker = Unpacker(session.packer.classes, allow_pickle, session.notices, options.files)
-        self._settings = Settings(options, session.data_files(options), session.packer, unpacker)
+        self._settings = Settings(options, session.data_files(options), session.packer, unpacker, not self._options.memory)
         self._seed = secrets.token_bytes(16) if options.seed is None and not options.cache else b"%d" % (options.seed or 0)
         # Each map and each call of `submit` gets other random numbers.
         self._maps, self._calls = itertools.count(), itertools.count()
@@ -133,7 +126,7 @@ class Executor(concurrent.futures.Executor):
             If the swarm was shut down.
         """
         session, settings, future = self._session, self._settings, Future()
-        call, name = session.packer.pack((_callable(fn), args, kwargs), takes_futures=True), _name(fn)
+        call, name = session.packer.pack((_callable(fn), args, kwargs), takes_futures=True, cuts=True), _name(fn)
         key, native = getattr(_unwrapped(fn), "__code__", None) or name, None
         if settings.options.check > self._checked[key]:
             self._checked[key] += 1
@@ -346,7 +339,7 @@ class Executor(concurrent.futures.Executor):
         Raises
         ------
         CannotSend
-            If the object cannot be pickled, or has more than 256 MiB.
+            If the object cannot be pickled.
         """
         return self._stored(packed := self._session.packer.pack(value, is_lasting=True), rebuild.stored, packed.roots)
 
@@ -354,13 +347,19 @@ class Executor(concurrent.futures.Executor):
         file = self._session.store.add(packed.data)
         return Reference((load, (f"/{file.name}",)), packed.modules, packed.files | {file}, roots)
 
+    def __call__(self, graph: Any, keys: Any, **keywords: Any) -> Any:
+        """Computes some keys of a graph of Dask, which calls this method for ``compute(scheduler=swarm)``."""
+        from ._dask import compute
+
+        return compute(self, self._session.dispatcher.cores, graph, keys, keywords)
+
     def __reduce__(self) -> tuple:
         raise CannotSend("a function uses the Swarm itself", "a call cannot submit further calls; return their arguments")
 
 
 def _send_dependent(send: Callable[[Item], None], future: Future, call: Packed, results: dict) -> None:
     """Sends a call with the results of its futures, or passes on their failure."""
-    copy = Copy([call.data], call.modules, call.files, tuple(one for one in call.futures if one in results))
+    copy = Copy([(call.data,)], call.modules, call.files, tuple(one for one in call.futures if one in results))
     copy.resolve(results)
     if any(one.cancelled() for one in results):
         future.cancel()

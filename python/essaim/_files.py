@@ -162,7 +162,6 @@ class Store:
 
     def add(self, data: bytes) -> DataFile:
         """Returns a file with the given content."""
-        check_length(len(data), "the object")
         path = self.folder / _digest(data)
         if not path.exists():
             write(path, data)

@@ -7,8 +7,11 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import CancelledError, Future
 from typing import Any
 
+from . import _imported
 from ._errors import CannotSend
+from ._future import deferred
 from ._pack import Packed, Packer
+from ._values import pickled
 
 # Pickled result of each future, or its exception.
 Results = dict[Future[Any], Packed | BaseException]
@@ -37,14 +40,16 @@ class Inputs:
     ) -> None:
         """Lets the dispatcher's thread call `then` when all futures have ended, or with `stops_at_error` when one fails."""
         needed = set(futures)
-        results: Results = {}
+        # Futures keep their callbacks, which must not keep any value after the wait.
+        state: list[tuple[Results, int, Callable[[], bool], Callable[[Results], None]]] = [({}, len(needed), is_wanted, then)]
 
         def arrive(future: Future[Any], result: Packed | BaseException) -> None:
-            results[future] = result
-            is_last = len(results) == len(needed) or (stops_at_error and isinstance(result, BaseException))
-            if is_last and is_wanted in self._waiting:
-                self._waiting.remove(is_wanted)
-                then(results)
+            for results, count, is_wanted, then in state:
+                results[future] = result
+                if len(results) == count or (stops_at_error and isinstance(result, BaseException)):
+                    state.clear()
+                    self._waiting.remove(is_wanted)
+                    then(results)
 
         self._post(self._waiting.add, is_wanted)
         for future in needed:
@@ -54,9 +59,13 @@ class Inputs:
     def _result(self, future: Future[Any], packer: Packer) -> Packed | BaseException:
         if future.cancelled():
             return CancelledError()
+        # The user's own definitions must travel with their variables, as they are here.
+        if (result := deferred(future)) and result.file.owner is packer.values:
+            if result.modules.isdisjoint(["__main__", *_imported.records()]):
+                return Packed(pickled([(result.file.name, result.start)]), frozenset(), frozenset([result.file]))
         if (error := future.exception()) is not None:
             return error
         try:
-            return self._packed.get(future) or self._packed.setdefault(future, packer.pack(future.result()))
+            return self._packed.get(future) or self._packed.setdefault(future, packer.pack(future.result(), cuts=True))
         except (CannotSend, Warning) as refusal:
             return refusal

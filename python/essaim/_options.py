@@ -30,6 +30,7 @@ class Options:
     memory : int or str, optional
         Limit on the memory of a call, in bytes or as text such as "2GiB"; in WebAssembly at most 4 GiB. The default is
         512 MiB, 1 GiB for the scientific Python, and 2 GiB for the native one. The interpreter's own memory counts.
+        In a private swarm, and in the native Python, the default grows as far as a call needs.
     retries : int, default 1
         Number of further attempts, on other machines, after a call has failed because of its machine or its time limit. An
         exception is a result, and would be the same again.
@@ -72,6 +73,8 @@ class Options:
         Tags that a machine must have, from ``essaim join --tag``. Only for ``python="native"``.
     speculate : bool, default False
         True if an idle machine may run a second copy of a late call. Only for ``python="native"``.
+    gpus : float, default 0
+        Number of GPUs of each call, or a part of one, from ``essaim join --gpus``. Only for ``python="native"``.
     """
 
     # Maximum of `memory`, in GiB.
@@ -94,6 +97,7 @@ class Options:
     needs: Sequence[str] = ()
     speculate: bool = False
     wrong_below: float | None = None
+    gpus: float = 0
 
     def changed(self, changes: Mapping[str, object]) -> Options:
         """Returns these options with some others. Raises `TypeError` or `ValueError` if one is wrong."""
@@ -118,6 +122,7 @@ class Options:
             ("check", isinstance(new.check, int) and new.check >= 0, "a number of calls"),
             ("cores", isinstance(new.cores, int) and 1 <= new.cores <= 1_024, "a number from 1 to 1024"),
             ("needs", all(isinstance(tag, str) and tag for tag in needs), 'a list of tags such as ["gpu"]'),
+            ("gpus", new.gpus in range(65) or _is_share(new.gpus) and new.gpus >= 0.01, "up to 64, or a part such as 0.5"),
             ("speculate", isinstance(new.speculate, bool), "True or False"),
         ]:
             if not is_right:
@@ -129,7 +134,7 @@ class Options:
 
     def _refuse_foreign(self) -> None:
         """Raises `ValueError` if an option is set that only the other kind of interpreter has."""
-        for name in ["cores", "needs", "speculate"]:
+        for name in ["cores", "needs", "speculate", "gpus"]:
             if getattr(self, name) != getattr(Options, name):
                 raise only_native(name)
 

@@ -22,8 +22,8 @@ import types
 import typing
 import warnings
 from collections import Counter
-from concurrent.futures import Future
-from dataclasses import dataclass
+from concurrent.futures import Executor, Future
+from dataclasses import dataclass, replace
 
 from . import _classes, _imported, _modules, _source, _system, _variables
 from ._classes import Call
@@ -34,6 +34,7 @@ from ._guest import initializer as guest_initializer
 from ._guest import variables as guest_variables
 from ._guest.rebuild import CACHED_FUNCTION
 from ._modules import Modules, Way
+from ._values import Cutter, Value, Values, pickled
 from ._variables import Use
 
 # Length of a pickled variable from which on it is sent once, as a file, in bytes.
@@ -58,7 +59,7 @@ class Packed:
 
     data: bytes
     modules: frozenset[str]
-    files: frozenset[DataFile]
+    files: frozenset[DataFile | Value]
     # Futures whose results the pickle needs; see `_guest/copies.py`.
     futures: tuple[Future, ...] = ()
     # True if the pickle contains a `Reference`.
@@ -79,6 +80,7 @@ class Packer:
         self._namesakes: Counter[str] = Counter()
         self._lock = threading.Lock()
         self.store: Store | None = None
+        self.values: Values | None = None
         self.variables = _variables.Variables(self.imports, self._pack_variable)
         # Module, name and value of the variables that the initializer may change, and number and object of its cells. Both
         # are by the identities of the objects.
@@ -96,17 +98,26 @@ class Packer:
         """True if the guest imports a module from its files."""
         return self.way(module) is Way.AS_FILES
 
-    def pack(self, value: object, takes_futures: bool = False, roots: typing.Iterable = (), is_lasting: bool = False) -> Packed:
+    def pack(
+        self,
+        value: object,
+        takes_futures: bool = False,
+        roots: typing.Iterable = (),
+        is_lasting: bool = False,
+        cuts: bool = False,
+    ) -> Packed:
         """Pickles an object. Raises `CannotSend` if the guest could not rebuild it.
 
         The pickle brings the changed variables that the object and `roots` reach, unless it outlasts their values.
+        If it `cuts`, its long parts become files.
         """
-        file = io.BytesIO()
+        file = Cutter(self.values if cuts else None)
         pickler = self.pickler(file, self, takes_futures)
         pickler.roots += roots
         pickler.send(value)
-        data, steps = file.getvalue(), [] if is_lasting else self.steps(pickler)
-        return pickler.packed(pickle.dumps(Call(guest_variables.loaded, steps, data), 5) if steps else data)
+        data, steps = pickled(file.take()), [] if is_lasting else self.steps(pickler)
+        packed = pickler.packed(pickle.dumps(Call(guest_variables.loaded, steps, data), 5) if steps else data)
+        return replace(packed, files=packed.files | file.files) if file.files else packed
 
     def steps(self, pickler: Pickler) -> list:
         """Returns the steps that set the changed variables of a pickler's objects, and adds their needs to the pickler."""
@@ -151,7 +162,7 @@ def _is_named(value: object, module: str) -> bool:
 class Pickler(pickle.Pickler):
     """Pickler for one guest. It refers to each object in `homes` by its module and its variable; see `Packer.homes`."""
 
-    def __init__(self, file: io.BytesIO, packer: Packer, takes_futures: bool, homes: dict | None = None) -> None:
+    def __init__(self, file: io.BytesIO | Cutter, packer: Packer, takes_futures: bool, homes: dict | None = None) -> None:
         if homes:
             self.persistent_id = self._home
         super().__init__(file, protocol=5)
@@ -329,7 +340,8 @@ class Pickler(pickle.Pickler):
     def _is_mere_word(self, name: str, function: types.FunctionType) -> bool:
         """True if only a text in a function names a global variable, and its value cannot be sent."""
         value = function.__globals__[name]
-        if callable(value) or any(name in code.co_names for code in _source.nested(function.__code__)):
+        is_function = callable(value) and not isinstance(value, Executor)
+        if is_function or any(name in code.co_names for code in _source.nested(function.__code__)):
             return False
         try:
             self._packer.pack(value, is_lasting=True)

@@ -21,7 +21,7 @@ _MEMORY_BYTES = 128 << 20
 
 
 class Part(NamedTuple):
-    """Output of the calls `numbers`: its bytes, their range in the temporary file, or an error."""
+    """Output of the calls `numbers`: its bytes or its own file, their range in the temporary file, or an error."""
 
     numbers: range
     output: bytes | range | BaseException
@@ -127,7 +127,7 @@ class Results:
     def tell_differences(self) -> None:
         """Warns of what has differed, unless all results were read or cancelled. A map may run only to write files."""
         for part in [] if self.is_closed else self.parts():
-            if isinstance(output := self._output(part), bytes):
+            if not isinstance(output := self._output(part), BaseException):
                 self._unpacker.tell_differences(output)
 
     def discard(self, part: Part) -> None:

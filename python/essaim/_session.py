@@ -21,6 +21,7 @@ from ._notices import Notices
 from ._options import Options
 from ._pack import Packer
 from ._paths import Snapshots
+from ._values import Values
 
 # Seconds for which `attach` waits for a home. Its last node may still be handing its jobs over.
 _HOME_SECONDS = 20
@@ -34,16 +35,19 @@ class Session:
     def __init__(self, options: Sequence[str], home: str | None, packer: Packer) -> None:
         self._options, self.interpreter = options, packer.modules.interpreter
         self.packer, self.store = packer, Store()
-        packer.store = self.store
+        packer.store, packer.values = self.store, Values()
         self.notices, self.snapshots = Notices(), Snapshots(self.store.folder)
         # Initializer, until the option `check` has run it in this interpreter.
         self.initializer: Callable[[], object] | None = None
         self.is_native = self.interpreter.name == "native"
         try:
-            self.dispatcher = Dispatcher([*options, *(["--home", home] if home else [])], self.snapshots, self.is_native)
+            self.dispatcher = Dispatcher(
+                [*options, *(["--home", home] if home else [])], self.snapshots, self.packer.values, self.is_native
+            )
         except BaseException:
             self.store.close(keep=False)
             raise
+        packer.values.is_private = self.dispatcher.node["private"]
         self._reader = _settings.Reader(packer, self.is_native, self.dispatcher.node["private"])
         # Dispatchers by their homes. A job can be attached only in the home that has submitted it.
         self._dispatchers = {self.dispatcher.node["home"]: self.dispatcher}
@@ -94,7 +98,9 @@ class Session:
         deadline = time.monotonic() + _HOME_SECONDS
         while home not in self._dispatchers:
             try:
-                self._dispatchers[home] = Dispatcher([*self._options, "--home", home], self.snapshots, self.is_native)
+                self._dispatchers[home] = Dispatcher(
+                    [*self._options, "--home", home], self.snapshots, self.packer.values, self.is_native
+                )
             except BrokenSwarm:
                 if time.monotonic() > deadline:
                     raise

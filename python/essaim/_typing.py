@@ -29,6 +29,7 @@ class CallOptions(TypedDict, total=False):
     cores: int
     needs: Iterable[str]
     speculate: bool
+    gpus: float
 
 
 class SwarmOptions(CallOptions, total=False):

@@ -6,6 +6,7 @@ import builtins
 import concurrent.futures
 import contextlib
 import errno
+import functools
 import io
 import itertools
 import json
@@ -14,6 +15,7 @@ import pickle
 import sys
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from typing import IO, NamedTuple
 
 from . import _check, _system
 from ._check import Outcome
@@ -21,6 +23,7 @@ from ._decode import Decoder
 from ._errors import BadResult, RemoteError, RemoteTraceback, printable, tell
 from ._guest import data, rebuild, sections
 from ._notices import Notices
+from ._values import Value, content
 
 # Exceptions that would end the user's loop without a word, or look like those of the executor.
 _MISLEADING = (StopIteration, StopAsyncIteration, concurrent.futures.CancelledError)
@@ -32,6 +35,15 @@ _PICKLE_HINT = (
     "return numbers, texts, containers, arrays, tables or instances of your own classes; if you trust all machines of the "
     "swarm to run code on this one, use the option allow_pickle=True"
 )
+
+
+class Deferred(NamedTuple):
+    """Large result that is still a pickle, from the position `start` of a file on. It names definitions of `modules`."""
+
+    file: Value
+    start: int
+    modules: frozenset[str]
+    load: Callable[[], Outcome]
 
 
 class Unpacker:
@@ -46,10 +58,13 @@ class Unpacker:
     ) -> None:
         self.classes, self._allows_pickle, self.notices, self._sent = classes, allows_pickle, notices or Notices(), sent
 
-    def outcomes(self, output: bytes, count: int, peer: str, native: Mapping[int, tuple[str, Outcome]] = {}) -> list[Outcome]:
+    def outcomes(
+        self, output: bytes | Value, count: int, peer: str, native: Mapping[int, tuple[str, Outcome]] = {}, defers: bool = False
+    ) -> list[Outcome]:
         """Returns the outcomes of the `count` calls in the output of a chunk. Shows what they have printed, and warnings.
 
-        `native` has the name and the outcome of the calls that have also run here, by their positions.
+        `native` has the name and the outcome of the calls that have also run here, by their positions. If it `defers`, a
+        result that makes up most of a file is a `Deferred`.
         """
         try:
             report, buffers = read_report(output)
@@ -60,9 +75,11 @@ class Unpacker:
         except Exception as error:
             message = f"the output of {peer} is malformed: {_described(error)}"
             return [Outcome(None, BadResult(message, 'if the machine lies, trust="quorum" checks all results'))] * count
-        outcomes = [
-            self._outcome(tree, decoder, peer) if type(tree) in (list, dict) else Outcome(tree) for tree in report["values"]
-        ]
+        read = self._outcome
+        if isinstance(output, Value) and self._allows_pickle:
+            stray, parts = sections.split(content(output))
+            read = functools.partial(self._in_file, output, list(itertools.accumulate(map(len, [stray, *parts])))[1:], defers)
+        outcomes = [read(tree, decoder, peer) if type(tree) in (list, dict) else Outcome(tree) for tree in report["values"]]
         for position, (name, here) in native.items():
             try:
                 if found := _check.difference(here, outcomes[position]):
@@ -74,11 +91,28 @@ class Unpacker:
                 outcomes[position] = Outcome(None, error)
         return outcomes
 
-    def tell_differences(self, output: bytes) -> None:
+    def _in_file(self, file: Value, starts: list[int], defers: bool, tree: list, decoder: Decoder, peer: str) -> Outcome:
+        """Works as `_outcome` does, for an output whose buffers are between the positions `starts` of a file."""
+        match tree:
+            case ["pickle", int(at), list(modules)] if 0 <= at < len(starts) - 1:
+                result = Deferred(file, starts[at], frozenset(map(str, modules)), lambda: self._load(file, starts[at], peer))
+                return Outcome(result) if defers and starts[at + 1] - starts[at] > len(file) / 2 else result.load()
+        return self._outcome(tree, decoder, peer)
+
+    def _load(self, output: Value, start: int, peer: str) -> Outcome:
+        try:
+            with open(output.path, "rb") as file:
+                file.seek(start)
+                return Outcome(_Unpickler(file, self._sent_class).load())
+        except Exception as error:
+            return _unbuilt(error, peer)
+
+    def tell_differences(self, output: bytes | Value) -> None:
         """Warns of the differences in an output whose results nobody may read."""
         # A malformed output is reported when it is read.
         with contextlib.suppress(Exception):
-            report = split_report(output)[1] | {"warnings": [], "logs": []} if b'"notes"' in output else {}
+            has_notes = isinstance(output, Value) or b'"notes"' in output
+            report = split_report(output)[1] | {"warnings": [], "logs": []} if has_notes else {}
             for error in {error for _, error in self.notices.show(report, self._sent, lambda tree: None)}:
                 tell(str(error))
 
@@ -100,12 +134,11 @@ class Unpacker:
                 case ["refused", str(name)]:
                     message = f"a result contains a `{printable(name, 100)}`, which can travel only as a pickle"
                     return Outcome(None, BadResult(message, _PICKLE_HINT))
-                case ["pickle", int(number)] if self._allows_pickle:
-                    return Outcome(_Unpickler(decoder.buffer(number), self._sent_class).load())
+                case ["pickle", int(number), *_] if self._allows_pickle:
+                    return Outcome(_Unpickler(io.BytesIO(decoder.buffer(number)), self._sent_class).load())
             return Outcome(decoder.decode(tree))
         except Exception as error:
-            message = f"a result of {peer} cannot be rebuilt here: {_described(error)}"
-            return Outcome(None, BadResult(message, "define its classes, and install the packages that it needs"))
+            return _unbuilt(error, peer)
 
     def _sent_class(self, token: str) -> type:
         if (known := self.classes[token]) is not None:
@@ -127,13 +160,18 @@ class Unpacker:
         return found
 
 
-def split_report(output: bytes) -> tuple[memoryview, dict, list[memoryview]]:
+def _unbuilt(error: Exception, peer: str) -> Outcome:
+    message = f"a result of {peer} cannot be rebuilt here: {_described(error)}"
+    return Outcome(None, BadResult(message, "define its classes, and install the packages that it needs"))
+
+
+def split_report(output: bytes | Value) -> tuple[memoryview, dict, list[memoryview]]:
     """Returns what C code has printed, the report, and the buffers in the output of a chunk."""
-    stray, (report, *buffers) = sections.split(output)
+    stray, (report, *buffers) = sections.split(content(output))
     return stray, _parsed(bytes(report)), buffers
 
 
-def read_report(output: bytes) -> tuple[dict, list[memoryview]]:
+def read_report(output: bytes | Value) -> tuple[dict, list[memoryview]]:
     """Returns the report and the buffers in the output of a chunk, and prints what the chunk has printed."""
     stray, report, buffers = split_report(output)
     for text, stream in [(str(stray, "utf-8", "replace") + report["stdout"], sys.stdout), (report["stderr"], sys.stderr)]:
@@ -186,8 +224,8 @@ def _is_harmless(error: object, depth: int = 0) -> bool:
 
 
 class _Unpickler(pickle.Unpickler):
-    def __init__(self, data: memoryview, sent_class: Callable[[str], type]) -> None:
-        super().__init__(io.BytesIO(data))
+    def __init__(self, file: IO[bytes], sent_class: Callable[[str], type]) -> None:
+        super().__init__(file)
         self._sent_class = sent_class
 
     def persistent_load(self, path: object) -> object:

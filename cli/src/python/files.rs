@@ -3,13 +3,15 @@
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use essaim_base::description::Description;
 use essaim_base::saved::whole;
+use essaim_jobs::extras::Extras;
 use essaim_jobs::native::ENVIRONMENT;
+use essaim_jobs::tree::{BLOBS, Content, Entry, Kind, Tree};
 use essaim_jobs::{BlobRef, Halt, JobOptions, Limits, Mount, bounds};
 use essaim_node::NewJob;
 use essaim_os::file::{Stamp, stamp};
@@ -47,13 +49,13 @@ impl KnownFiles {
         job: JobRequest,
         inputs: &[Vec<u8>],
     ) -> Result<NewJob, Fail> {
-        let unwritten = |error: io::Error| {
-            let error = StoreError::from(error);
-            Fail::of(&error, error.hint())
-        };
         let mut draft = home.draft().map_err(unwritten)?;
-        draft.set_demands(Demands { wrong_below: job.wrong_below, ..Demands::default() });
-        inputs.iter().try_for_each(|input| draft.push_copy(input)).map_err(unwritten)?;
+        let mut trees = job.trees.iter();
+        for input in inputs {
+            trees.next().map_or(Ok(()), |files| self.add_tree(files, &mut draft))?;
+            draft.push_copy(input).map_err(unwritten)?;
+        }
+        let gpus = job.native.as_ref().map_or(0, |it| it.gpus);
         let (mut files, mut env) = (job.data, Vec::new());
         let native = job.native.as_ref().map(NativeRequest::described);
         let program = match job.native {
@@ -82,9 +84,38 @@ impl KnownFiles {
             env,
             data,
             options: JobOptions { limits, retries, copies, trust, keep_seconds, ..usual },
+            has_trees: !job.trees.is_empty(),
+            extras: Extras { gpus, ..Extras::default() },
             ..Description::default()
         };
+        let is_unbounded = !description.options.are_results_checked();
+        let (wrong_below, grows) = (job.wrong_below, job.grows && is_unbounded);
+        draft.set_demands(Demands { wrong_below, is_unbounded, grows, ..Demands::default() });
         Ok(NewJob { description, program, draft, reuse: job.cache })
+    }
+
+    /// Gives the next chunk of a draft some files of its own.
+    fn add_tree(&mut self, files: &[(String, PathBuf)], draft: &mut Draft) -> Result<(), Fail> {
+        let (mut tree, packed) = (Tree::default(), draft.begin_tree().map_err(unwritten)?);
+        draft.hurry();
+        for (name, path) in files {
+            let content = if tree.blobs.len() < BLOBS {
+                tree.blobs.push(self.mount(name.clone(), path, draft)?.blob);
+                Content::Blob(tree.blobs.len() as u16 - 1)
+            } else {
+                let mut file = File::open(path).map_err(|error| unread(path, &error))?;
+                Content::Packed(io::copy(&mut file, &mut &*packed).map_err(unwritten)?)
+            };
+            let path = name
+                .clone()
+                .try_into()
+                .map_err(|error| Fail::of(&error, "choose a shorter name"))?;
+            tree.entries.push(Entry { path, age: 0, kind: Kind::File(content, false) });
+        }
+        (&*packed)
+            .write_all(&tree.to_end())
+            .and_then(|()| draft.end_tree(&tree.blobs))
+            .map_err(unwritten)
     }
 
     /// Returns the hash of a program. Checks the program when it is named for the first time.
@@ -121,6 +152,11 @@ impl KnownFiles {
         let name = name.try_into().map_err(|error| Fail::of(&error, "choose a shorter name"))?;
         Ok(Mount { name, blob })
     }
+}
+
+fn unwritten(error: io::Error) -> Fail {
+    let error = StoreError::from(error);
+    Fail::of(&error, error.hint())
 }
 
 fn unread(path: &Path, error: &io::Error) -> Fail {

@@ -1,8 +1,10 @@
 //! Job of a client. Its results are sent to the client as they become final.
 
+use std::path::Path;
+
 use essaim_jobs::Diagnostic;
-use essaim_node::{Bound, End, OutputsBound, Reason, Segment, bound_fields, doubt};
-use essaim_run::{Finished, JobEnd};
+use essaim_node::{Bound, End, OutputsBound, Reason, Segment, bound_fields, doubt, save_output};
+use essaim_run::JobEnd;
 use essaim_service::report::{Event, Observer};
 use essaim_store::Outputs;
 use serde_json::json;
@@ -12,6 +14,9 @@ use super::frames::Client;
 use crate::fail::Fail;
 use crate::format::count;
 use crate::peer_label::peer_label;
+
+/// Length from which on an output reaches the client as a file, in bytes.
+const LONG_BYTES: u64 = 1 << 20;
 
 impl Observer for Client {
     /// Passes the warning on that a liar has returned results in other jobs.
@@ -32,6 +37,7 @@ impl Observer for Client {
 pub fn send_all(
     job: &Segment,
     ended: oneshot::Receiver<JobEnd>,
+    folder: Option<&Path>,
     tag: u64,
     client: &Client,
 ) -> Result<(), Fail> {
@@ -52,16 +58,28 @@ pub fn send_all(
                 &[],
             );
         }
-        let Finished { input, peer, cpu, result } = Finished::read(chunk as usize, &output)
-            .map_err(|error| {
-                let message = format!("cannot read a result from the disk: {error}");
-                Fail::new(message, "`essaim doctor` checks the disk")
-            })?;
-        let seconds = cpu.map(|cpu| cpu.as_secs_f64());
-        let mut fields = json!({ "chunk": input, "peer": peer_label(&peer), "cpu": seconds });
-        let is_sent = match result {
-            Ok(output) => client.send("output", tag, fields, &output),
-            Err(note) => {
+        let unread = |error| {
+            let message = format!("cannot read a result from the disk: {error}");
+            Fail::new(message, "`essaim doctor` checks the disk")
+        };
+        let (printed, seconds) =
+            (output.printed().map_err(unread)?, output.cpu.map(|cpu| cpu.as_secs_f64()));
+        let mut fields =
+            json!({ "chunk": chunk, "peer": peer_label(&output.worker), "cpu": seconds });
+        // If the disk is full, there may be enough memory.
+        let saved = || save_output(&printed, folder.filter(|_| printed.len() >= LONG_BYTES)?).ok();
+        let is_sent = match output.failure() {
+            None if let Some(file) = saved() => {
+                fields["file"] = json!(file.to_string_lossy());
+                client.send("output", tag, fields, &[])
+            }
+            None => client.send(
+                "output",
+                tag,
+                fields,
+                &printed.read(0, printed.len() as usize).map_err(unread)?,
+            ),
+            Some(note) => {
                 let Diagnostic { message, hint } = note.diagnostic();
                 let limit = note.limit.and_then(|limit| limit.resource.name());
                 (fields["message"], fields["hint"]) = (json!(message), json!(hint));

@@ -26,10 +26,10 @@ const INPUT_BYTES: u64 = 4 * bounds::BLOB_BYTES;
 #[derive(Debug, Deserialize)]
 #[serde(tag = "request", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Request {
-    /// Submits a job. The inputs of its chunks follow the object.
-    Submit { tag: u64, job: Box<JobRequest> },
+    /// Submits a job. The inputs of its chunks follow the object. Long outputs become files in `folder`.
+    Submit { tag: u64, job: Box<JobRequest>, folder: Option<PathBuf> },
     /// Continues the job with the identifier `job`, and sends all of its results again.
-    Attach { tag: u64, job: String },
+    Attach { tag: u64, job: String, folder: Option<PathBuf> },
     /// Cancels the job of the request `tag` unless it has ended, and deletes it.
     Release { tag: u64 },
     /// Asks why the job of the request `job` has not ended.
@@ -55,8 +55,14 @@ pub struct JobRequest {
     pub data: Vec<(String, PathBuf)>,
     /// Length of each chunk's input, in bytes.
     pub inputs: Vec<u64>,
+    /// Further files of each chunk, in the form of `data`. The list is empty if no chunk has any.
+    #[serde(default)]
+    pub trees: Vec<Vec<(String, PathBuf)>>,
     /// Limit on the memory of a chunk, in bytes.
     pub memory: u64,
+    /// True if that is only a first guess.
+    #[serde(default)]
+    pub grows: bool,
     /// Limit on the CPU time of a chunk, in milliseconds.
     pub millis: u64,
     pub retries: u32,
@@ -80,6 +86,9 @@ pub struct NativeRequest {
     pub environment: Vec<Vec<PathBuf>>,
     pub variables: Vec<(String, String)>,
     pub cores: u16,
+    /// Number of GPUs, in hundredths.
+    #[serde(default)]
+    pub gpus: u16,
     pub needs: Vec<String>,
     pub speculate: bool,
 }

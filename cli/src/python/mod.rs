@@ -182,11 +182,13 @@ impl Server {
 
     async fn answer(&mut self, (request, inputs): Frame) {
         let step = self.step.clone();
-        let (tag, job) = match request {
-            Request::Submit { tag, job } => {
-                (tag, step.add(!job.keep, self.submit(*job, inputs)).await)
+        let (tag, folder, job) = match request {
+            Request::Submit { tag, job, folder } => {
+                (tag, folder, step.add(!job.keep, self.submit(*job, inputs)).await)
             }
-            Request::Attach { tag, job } => (tag, step.add(false, self.attach(&job)).await),
+            Request::Attach { tag, job, folder } => {
+                (tag, folder, step.add(false, self.attach(&job)).await)
+            }
             Request::Release { tag } => {
                 let Some(job) = self.jobs.remove(&tag) else { return };
                 return drop(step.release(job).await);
@@ -205,7 +207,7 @@ impl Server {
         let (segment, client) = (job.segment.clone(), self.client.clone());
         self.jobs.insert(tag, job);
         let send = move || {
-            followed::send_all(&segment, ended, tag, &client)
+            followed::send_all(&segment, ended, folder.as_deref(), tag, &client)
                 .unwrap_or_else(|it| client.refuse(tag, &it));
             // The run waits for this thread.
             drop(step);
@@ -218,7 +220,7 @@ impl Server {
     async fn submit(&mut self, job: JobRequest, inputs: Vec<Vec<u8>>) -> Result<Opened, Fail> {
         if let (true, Some(node), Some(native)) = (self.is_alone, self.service.node(), &job.native)
         {
-            crate::native::check_alone(node, &native.described(), 0)?;
+            crate::native::check_alone(node, &native.described(), native.gpus)?;
         }
         let rule = if job.keep { Continuing::Never } else { Continuing::Transient };
         let work = block_in_place(|| self.files.submission(&self.service.home(), job, &inputs))?;

@@ -1,16 +1,17 @@
 """Gives each call of a map its own copy of its arguments and its callable. The host's `_copies.py` pickles them.
 
 A copy is a list: the pickle of the definitions that the calls of a batch share, the pickles of the results of futures, and
-one pickle for each value. The pickles of the values have one memo, so a value can refer to a part of an earlier one.
+the pieces of a pickle for each value. These pickles have one memo, so a value can refer to a part of an earlier one.
 """
 
 from __future__ import annotations
 
 import functools
-import io
 import pickle
 from collections.abc import Callable, Sequence
 from typing import Any
+
+from . import streams
 
 
 class _Loading:
@@ -39,7 +40,7 @@ def load(copy: Sequence[Any]) -> list[Any]:
     """Returns the values of a copy."""
     common, _Loading.inputs, *values = copy
     _Loading.shared = definitions(common)
-    unpickler = pickle.Unpickler(io.BytesIO(b"".join(values)))
+    unpickler = streams.unpickler([piece for value in values for piece in value])
     return [unpickler.load() for _ in values]
 
 

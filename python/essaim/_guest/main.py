@@ -15,6 +15,7 @@ import warnings
 import zipimport
 
 from . import arrays, clock, copies, data, generators, initializer, notices, paths, process, rebuild, sections, seeds, settings
+from .streams import LONG_BYTES, Written, named, note
 
 # Data file with the packages that the host has sent as source.
 PACKAGES = "/essaim/packages.zip"
@@ -26,6 +27,7 @@ _stdout, _stderr = io.StringIO(), io.StringIO()
 
 class _ResultPickler(pickle.Pickler):
     def reducer_override(self, value):
+        note(value)
         if isinstance(value, type):
             return (rebuild.sent_class, (rebuild.tokens[value],)) if value in rebuild.tokens else NotImplemented
         if isinstance(value, enum.Enum):
@@ -46,9 +48,10 @@ class Output:
         start = len(buffers)
         try:
             if self._as_pickles:
-                self._pickler(file := io.BytesIO(), protocol=5).dump(value)
-                buffers.append(file.getbuffer())
-                return ["pickle", start]
+                named.clear()
+                self._pickler(file := Written(may_change=not is_last), protocol=5).dump(value)
+                buffers.append(file)
+                return ["pickle", start, sorted(named)] if len(file) >= LONG_BYTES else ["pickle", start]
             tree = data.encode(value, buffers)
         except (data.NotData, RecursionError) as error:
             del buffers[start:]
@@ -108,7 +111,7 @@ def shortened(text):
 def encoded(report, buffers):
     """Returns the output of a chunk, in parts."""
     parts = [json.dumps(report, ensure_ascii=False).encode("utf-8", "surrogatepass"), *buffers]
-    return [*parts, sections.trailer(parts)]
+    return [*(piece for part in parts for piece in getattr(part, "parts", [part])), sections.trailer(parts)]
 
 
 def _write(report, buffers):

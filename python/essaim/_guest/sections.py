@@ -1,15 +1,20 @@
 """Format of the input and of the output of a chunk: a list of byte strings (sections).
 
 The sections come first, then their lengths, then their number, each number in four bytes. A reader begins at the end,
-because C code in the guest may have printed something before the first section.
+because C code in the guest may have printed something before the first section. If the number has its highest bit set,
+each length has eight bytes.
 """
 
 import struct
 
+_WIDE = 1 << 31
+
 
 def trailer(sections):
     """Returns the bytes that follow the sections."""
-    return struct.pack(f"<{len(sections) + 1}I", *map(len, sections), len(sections))
+    lengths = list(map(len, sections))
+    is_wide = max(lengths, default=0) >= _WIDE
+    return struct.pack(f"<{len(lengths)}{'IQ'[is_wide]}I", *lengths, len(lengths) + is_wide * _WIDE)
 
 
 def split(data):
@@ -18,11 +23,11 @@ def split(data):
     Raises `ValueError` if `data` does not end with sections.
     """
     view = memoryview(data)
-    count = int.from_bytes(view[-4:], "little")
-    end = len(view) - 4 * (count + 1)
+    is_wide, count = divmod(int.from_bytes(view[-4:], "little"), _WIDE)
+    end = len(view) - 4 - (4 << is_wide) * count
     if end < 0:
         raise ValueError("the list of its sections is cut off")
-    lengths = view[end:-4].cast("I")
+    lengths = view[end:-4].cast("IQ"[is_wide])
     start = at = end - sum(lengths)
     if start < 0:
         raise ValueError("its sections are cut off")

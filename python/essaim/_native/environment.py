@@ -131,7 +131,7 @@ class Environment:
         return {
             "program": None,
             "argv": argv,
-            "native": native,
+            "native": {**native, "gpus": int(100 * options.gpus + 1e-6)},
             "data": self._initializer.files if self._initializer else frozenset(),
         }
 

@@ -383,7 +383,7 @@ impl EventLoop {
         self.announcer.announce_all(&mut self.ctx).await;
         self.ends.repeat(&self.ctx).await;
         self.standby.send_all(&mut self.ctx);
-        self.programs.forget_idle(&self.ctx);
+        self.programs.forget_idle(&self.ctx, self.cores.lent().cores);
         self.end_overdue_jobs().await;
         self.ends.record(&self.ctx).await;
         saving::record_all_keepers(&mut self.ctx).await;

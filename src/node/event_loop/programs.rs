@@ -2,10 +2,14 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use essaim_base::blob::Pieces;
-use essaim_jobs::BlobRef;
+use essaim_base::description::Description;
+use essaim_base::machine::Memory;
+use essaim_jobs::native::Origin;
+use essaim_jobs::{BlobRef, NodeId};
 use essaim_worker::{Input, ProgramId, ProgramSpec, Request};
 use tokio::time::Instant;
 
@@ -17,6 +21,8 @@ use crate::tuning::TUNING;
 const MAX_PROGRAMS: usize = 4;
 /// Maximum number of recent programs in memory, each of at most 1 MiB.
 const MAX_RECENT: usize = 4;
+/// Maximum time for which unused interpreters wait for their author, whose node may outlive its Python.
+const WARM: Duration = Duration::from_hours(1);
 
 /// Programs of earlier jobs.
 #[derive(Default)]
@@ -24,6 +30,8 @@ pub(super) struct Programs {
     /// Numbers of the jobs that the worker pool has.
     loaded: HashSet<u32>,
     idle: IdlePrograms,
+    /// Author's node and time of the last job, for each program whose processes keep their state between jobs.
+    warm: HashMap<ProgramId, (NodeId, Instant)>,
     /// Small programs of other people's latest jobs, the most recently used one last. Their authors
     /// would have to send them to every peer again. Large programs are in the cache on the disk.
     recent: VecDeque<(BlobRef, Bytes)>,
@@ -73,7 +81,13 @@ impl Programs {
 
     /// Marks the program of a closed job as idle if no other job uses the program.
     pub(super) fn release(&mut self, ctx: &Context, state: &JobState) {
-        self.loaded.remove(&state.number);
+        let Description { native, extras, .. } = &state.description;
+        // An idle process would keep the memory of a GPU that is booked for another.
+        let serves =
+            native.as_ref().is_some_and(|it| it.origin == Origin::Environment) && extras.gpus == 0;
+        if self.loaded.remove(&state.number) && serves {
+            self.warm.insert(state.program, (state.location.node, Instant::now()));
+        }
         if !ctx.jobs.states().any(|other| other.program == state.program) {
             self.retire(ctx, state.program);
         }
@@ -88,15 +102,26 @@ impl Programs {
         }
     }
 
-    /// Removes programs from the worker pool if no job has used them for a while.
-    pub(super) fn forget_idle(&mut self, ctx: &Context) {
+    /// Removes programs from the worker pool if no job has used them for a while. Interpreters stay while
+    /// their author is there, this node lends some `cores`, and a quarter of the machine's memory is free.
+    pub(super) fn forget_idle(&mut self, ctx: &Context, cores: u16) {
+        let stays = |(author, since): &(NodeId, Instant)| {
+            let (Memory { total, available }, is_there) =
+                (Memory::now(), *author == ctx.node.me || ctx.peers.connected().contains(author));
+            is_there && cores > 0 && since.elapsed() < WARM && available > total / 4
+        };
         while let Some(program) = self.idle.pop_due(Instant::now()) {
-            self.forget(ctx, program);
+            if self.warm.get(&program).is_some_and(stays) {
+                self.retire(ctx, program);
+            } else {
+                self.forget(ctx, program);
+            }
         }
     }
 
     fn forget(&mut self, ctx: &Context, program: ProgramId) {
         self.verified.remove(&program);
+        self.warm.remove(&program);
         ctx.node.pool.submit(Request::ForgetProgram { program });
     }
 }

@@ -9,7 +9,7 @@ from typing import Any
 
 import cloudpickle
 
-from .. import rebuild
+from .. import rebuild, streams
 
 
 def function(source: tuple[Any, ...], variables: dict[str, Any], cells: dict[str, types.CellType]) -> types.FunctionType:
@@ -54,6 +54,7 @@ class ResultPickler(cloudpickle.Pickler):  # type: ignore[misc]
     """Pickler for the results of calls."""
 
     def reducer_override(self, value: object) -> Any:
+        streams.note(value)
         if isinstance(value, type) and value in rebuild.tokens:
             return rebuild.sent_class, (rebuild.tokens[value],)
         reduced = reduce_exception(value)

@@ -52,7 +52,7 @@ class Output(main.Output):
 
     def _found(self) -> list[bool]:
         """Returns for each of the `_roots` if the last pickle contains it."""
-        return [bool(search(self.buffers[-1][:_SEARCHED_BYTES])) for search in self._searches]
+        return [any(map(search, self.buffers[-1].start(_SEARCHED_BYTES))) for search in self._searches]
 
     def value(self, value: object, is_last: bool) -> Any:
         tree = super().value(value, is_last)

@@ -1,0 +1,40 @@
+"""The future of a call. A large result stays in its file until somebody asks for it."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+from collections.abc import Generator
+from typing import Any, TypeVar, cast
+
+from . import _system
+from ._unpack import Deferred
+
+T = TypeVar("T")
+
+
+def deferred(future: concurrent.futures.Future[Any]) -> Deferred | None:
+    """Returns the result of a future if that has not been unpickled yet."""
+    return result if type(result := future._result) is Deferred else None
+
+
+class Future(_system.Future[T]):
+    """Result of `Swarm.submit`. It can be awaited, and cancelled until the result has arrived."""
+
+    def __await__(self) -> Generator[Any, None, T]:
+        return asyncio.wrap_future(self).__await__()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        super().exception(timeout)
+        with self._condition:
+            if result := deferred(self):
+                self._result, self._exception = cast(Any, result.load())
+            return self._exception
+
+    def result(self, timeout: float | None = None) -> T:
+        try:
+            self.exception(timeout)
+            return super().result()
+        finally:
+            # The traceback of the call's exception refers to this frame.
+            del self

@@ -1,0 +1,130 @@
+"""Large arguments and results as files. Nodes know a file by its content, so it reaches a machine once, and calls go to it.
+
+Each long buffer in the pickle of an argument is such a file, and so is each long output. `_guest/streams.py` reads them.
+"""
+
+from __future__ import annotations
+
+import atexit
+import contextlib
+import hashlib
+import mmap
+import os
+import pickle
+import secrets
+import weakref
+from collections.abc import Sequence
+from typing import Any
+
+from . import _files
+from ._classes import Call
+from ._errors import CannotSend, SwarmError
+from ._guest import streams
+from ._guest.streams import Piece
+
+# Length from which on an argument is a file in a public swarm, in bytes. Browsers and the releases take no such calls.
+_PUBLIC_BYTES = 128 << 20
+
+_open: weakref.WeakSet[Values] = weakref.WeakSet()
+
+
+class Value:
+    """File that only the chunks get which name it. It is deleted with this object."""
+
+    def __init__(self, owner: Values, name: str, path: str, length: int) -> None:
+        self.owner, self.name, self.path, self._length = owner, f"essaim/values/{name}", path, length
+        weakref.finalize(self, owner.delete, path).atexit = False
+
+    def __len__(self) -> int:
+        return self._length
+
+
+def content(output: bytes | Value) -> Any:
+    """Returns the bytes of an output. Those of a file are read only as they are used."""
+    if not isinstance(output, Value):
+        return output
+    with open(output.path, "rb") as file:
+        return mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+
+
+class Values:
+    """Folder with the values of one `Swarm`. Results can be read after its shutdown, so the folder lasts as long as they do."""
+
+    # Process that deletes the files. It is `None` if they remain for maps that continue.
+    process: int | None = None
+
+    def __init__(self) -> None:
+        self.store, self.process, self.is_private = _files.Store(), os.getpid(), False
+        self._known: weakref.WeakValueDictionary[str, Value] = weakref.WeakValueDictionary()
+        _open.add(self)
+
+    def add(self, parts: Sequence[bytes | memoryview]) -> Value:
+        """Returns the file with the given content."""
+        digest = hashlib.sha256()
+        for part in parts:
+            digest.update(part)
+        if (value := self._known.get(name := digest.hexdigest()[:32])) is None:
+            value = Value(self, name, str(self.store.folder / secrets.token_hex(8)), sum(map(len, parts)))
+            try:
+                with _files.writing(self.store.folder), open(value.path, "xb") as file:
+                    file.writelines(parts)
+            except SwarmError as error:
+                raise CannotSend(*error.args) from None
+        return self._known.setdefault(name, value)
+
+    def adopt(self, path: str) -> Value:
+        """Takes a file that the node has written."""
+        return Value(self, secrets.token_hex(16), path, os.path.getsize(path))
+
+    def delete(self, path: str) -> None:
+        if self.process == os.getpid():
+            with contextlib.suppress(OSError):
+                os.unlink(path)
+
+    def close(self) -> None:
+        if self.process and self.process == os.getpid():
+            self.process = None
+            self.store.close(keep=False)
+
+    __del__ = close
+
+
+@atexit.register
+def _close_all() -> None:
+    for values in list(_open):
+        values.close()
+
+
+class Cutter:
+    """File for a pickler that cuts the long buffers out. If it `joins`, it does so with long runs of small objects, too."""
+
+    def __init__(self, values: Values | None, joins: bool = True) -> None:
+        self._values, self._joins = values, joins
+        self._least = streams.LONG_BYTES if values and values.is_private else _PUBLIC_BYTES
+        self._pieces: list[Piece] = []
+        self._run: list[bytes] = []
+        self.files: set[Value] = set()
+
+    def write(self, data: Any) -> None:
+        part = data if type(data) is bytes else pickle.PickleBuffer(data).raw()
+        if self._values and len(part) >= self._least:
+            self._pieces = [*self.take(), self._file(self._values.add([part]))]
+        else:
+            self._run.append(bytes(part))
+
+    def _file(self, value: Value) -> Piece:
+        self.files.add(value)
+        return value.name, 0
+
+    def take(self) -> list[Piece]:
+        """Returns what was written since the last call."""
+        pieces, run, self._pieces, self._run = self._pieces, self._run, [], []
+        # The first and the last frame have the small arguments, which differ from call to call.
+        if len(run) > 2 and self._values and self._joins and sum(map(len, run[1:-1])) >= self._least:
+            return [*pieces, run[0], self._file(self._values.add(run[1:-1])), run[-1]]
+        return [*pieces, b"".join(run)]
+
+
+def pickled(pieces: list[Piece]) -> bytes:
+    """Returns a short pickle of the object in some pieces."""
+    return pieces[0] if len(pieces) == 1 and isinstance(pieces[0], bytes) else pickle.dumps(Call(streams.loaded, pieces), 5)

@@ -1,0 +1,137 @@
+"""Large arguments and results, and interpreters that stay warm."""
+
+import os
+import pickle
+import time
+
+import numpy as np
+import pytest
+from conftest import linux, until
+
+import essaim
+from essaim import BadResult, CallFailed, Swarm
+from essaim._guest import sections
+
+MIB = 1 << 20
+
+
+@pytest.fixture(scope="module", params=["plain", pytest.param("native", marks=linux)])
+def private(request, key):
+    with Swarm(key, python=request.param, cpus=2) as swarm:
+        yield swarm
+        swarm.shutdown(cancel_futures=True)
+
+
+def bump(data, step=1):
+    data[0] += step
+    return data
+
+
+def test_each_call_gets_its_own_copy_of_a_large_value_as_it_was(private):
+    data, numbers, text = bytearray(2 * MIB), list(range(500_000)), "é" * MIB
+    futures = [private.submit(bump, bump(data)) for _ in range(3)]
+    assert [future.result()[:2] for future in futures] == [b"\2\0", b"\3\0", b"\4\0"]
+    assert [one[0] for one in private.map(bump, [data] * 3, range(3), chunksize=3)] == [3, 4, 5]
+    assert [one[0] for one in private.map(bump, [private.put(data)] * 2, chunksize=2)] == [4, 5]
+    assert list(private.map(lambda *all: (all, all[0] is all[2]), [data], [numbers], [data])) == [((data, numbers, data), True)]
+    assert list(private.map(str.upper, [text, "a"])) == [text.upper(), "A"]
+
+
+def test_a_result_is_passed_on_unread_and_its_file_ends_with_its_future(private, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(essaim._unpack, "_Unpickler", None)
+        last = private.submit(bump, private.submit(bump, private.submit(bytearray, 2 * MIB)))
+        assert list(private.map(max, [last, last])) == [2, 2]
+    bump(last.result())
+    assert private.submit(max, last).result() == 3
+    del last
+    until(lambda: not [*private._session.packer.values.store.folder.glob("*")])
+
+
+def test_a_large_result_of_an_own_class_is_passed_on(private):
+    class Box:
+        factor = 1
+
+        def __init__(self):
+            self.data = bytes(2 * MIB)
+
+    until((box := private.submit(Box)).done)
+    Box.factor = 3
+    assert private.submit(lambda box: len(box.data) * box.factor, box).result() == 6 * MIB
+
+
+def test_a_call_gets_more_values_than_a_tree_has_blobs_and_returns_more_than_256_mib(private):
+    parts = [number.to_bytes(2, "big") * (MIB // 2) for number in range(260)]
+    is_same = private.submit(b"".join, parts).result() == b"".join(parts)
+    assert is_same
+
+
+def test_results_can_be_read_after_the_shutdown_and_a_damaged_one_is_an_error(key):
+    with Swarm(key, cpus=1) as swarm:
+        whole, damaged, mapped = swarm.submit(bytes, 2 * MIB), swarm.submit(bytearray, 3 * MIB), swarm.map(bytes, [MIB])
+    os.truncate(damaged._result.file.path, MIB)
+    assert (whole.result(), list(mapped), type(damaged.exception())) == (bytes(2 * MIB), [bytes(MIB)], BadResult)
+
+
+def test_a_section_can_have_more_than_4_gib():
+    trailer = sections.trailer([range(5 << 30), b"ab"])
+    assert trailer[:8] == (5 << 30).to_bytes(8, "little")
+    assert sections.split(b"xab" + (1).to_bytes(8, "little") + trailer[8:])[1] == [b"x", b"ab"]
+
+
+@linux
+def test_arrays_keep_their_layout(native):
+    array = np.arange(MIB).reshape(1_024, -1)
+    for one in [array, array.T, array[::2], array.astype("M8[s]")]:
+        back = native.submit(lambda it: it, native.submit(lambda it: it, one)).result()
+        assert (back == one).all() and back.flags.writeable and back.strides == pickle.loads(pickle.dumps(one, 5)).strides
+
+
+@pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="needs Linux: root, for a network namespace")
+def test_a_value_reaches_a_machine_once_and_outlives_it(run, key):
+    text = f"""
+        import ctypes, subprocess
+        assert ctypes.CDLL(None).unshare(0x40000000) == 0 == os.system("ip link set lo up")
+        def join(port):
+            words = f"join --native --no-mdns --cpus 1 --nice 0 --swarm {key} --listen 127.0.0.1:{{port}} --home {{port}}"
+            return subprocess.Popen([essaim._connection.command(), *words.split()], stderr=subprocess.DEVNULL)
+        def moved():
+            return int(open("/proc/net/dev").read().partition("lo:")[2].split()[0])
+        worker, data = join(7001), os.urandom(10_000_000)
+        with swarm(cpus=0, peers=["127.0.0.1:7001", "127.0.0.1:7002"], node_options=["--no-mdns"]) as s:
+            s.submit(abs, 0).result()
+            before = moved()
+            s.gather(s.submit(lambda n, data: n, n, data) for n in range(9)), list(s.map(len, [data] * 9))
+            print(round((moved() - before) / len(data)))
+            last = data
+            for _ in range(3):
+                last = s.submit(lambda data: data[1:], last)
+            s.submit(len, last).result()
+            print(round((moved() - before) / len(data)))
+            worker.kill()
+            worker = join(7002)
+            print(s.submit(len, last).result())
+        worker.terminate()
+    """
+    assert run(text) == ["1", "4", "9999997"]
+
+
+@linux
+def test_an_interpreter_stays_during_a_pause(key):
+    with Swarm(key, python="native", cpus=1) as swarm:
+        swarm.submit(setattr, time, "model", 7).result()
+        time.sleep(14)
+        assert swarm.submit(getattr, time, "model", None).result() == 7
+
+
+def test_memory_grows_unless_it_is_given(key):
+    with Swarm(key, cpus=1) as swarm:
+        assert swarm.submit(lambda: len(bytes(700 * MIB))).result() == 700 * MIB
+        error = swarm.options(memory="512MiB").submit(lambda: len(bytes(700 * MIB))).exception()
+        assert isinstance(error, (MemoryError, CallFailed))
+
+
+@linux
+def test_a_call_that_asks_for_a_gpu_runs_on_no_machine_without_one():
+    with Swarm(python="native", cpus=1) as swarm:
+        assert "GPU" in str(swarm.options(gpus=0.5).submit(abs, 0).exception())
