@@ -140,14 +140,6 @@ else:
                     return super().exception(_WAKE_SECONDS)
             return super().exception(deadline - time.monotonic())
 
-        def result(self, timeout: float | None = None) -> T:
-            try:
-                self.exception(timeout)
-                return super().result()
-            finally:
-                # The traceback of the call's exception refers to this frame.
-                del self
-
     def _usual_cache() -> Path:
         return (_variable("LOCALAPPDATA") or Path.home() / "AppData" / "Local") / "essaim" / "cache"
 

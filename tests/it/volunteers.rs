@@ -66,12 +66,9 @@ fn a_volunteer_works_for_a_private_swarm_without_its_key_until_the_link_is_revok
     run(world.author("invite").arg("--thanks").arg(&page), b"").well();
     // A new link loses no thanks, and they replace no other file.
     run(&mut world.author("invite"), b"").well();
-    refused(world.author("invite").arg("--thanks").arg(&page), 1, &["nobody has helped"]);
-    refused(
-        world.author("invite").arg("--thanks").arg(world.dir.path().join("d")),
-        2,
-        &["no web page"],
-    );
+    let invite = || world.at(&world.dir.path().join("author"), "invite");
+    refused(invite().arg("--thanks").arg(&page), 1, &["nobody has helped"]);
+    refused(invite().arg("--thanks").arg(world.dir.path().join("d")), 2, &["no web page"]);
     let page = fs::read_to_string(page).unwrap();
     let mut kept = fs::read_dir(world.dir.path().join("author/people")).unwrap();
     assert!(

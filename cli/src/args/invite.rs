@@ -14,7 +14,7 @@ use crate::invite::{Place, Terms};
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Volunteers")]
 pub struct InviteArgs {
-    /// Print a link and a QR code with which volunteers lend their cores to your jobs
+    /// Print a link and a QR code with which volunteers help you
     ///
     /// They open it in a browser, or give it to `essaim join`. The link stays the same for all your
     /// commands, until it ends, or `essaim invite --revoke` ends it. Whoever has it can read the programs

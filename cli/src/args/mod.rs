@@ -215,14 +215,14 @@ pub struct Setup {
 #[derive(Debug, Args)]
 #[command(mut_arg("native", |it| it.help(JOIN_NATIVE.0).long_help(JOIN_NATIVE.1)))]
 pub struct Join {
-    /// Link of a person who asks for help, or a file with it; this machine then works for that person alone
+    /// Work only for the person who has made this link
     ///
-    /// It gets only WebAssembly jobs, and ends with the link. Beyond the local network, it finds the person on
+    /// LINK can be a file with the link. This machine gets only WebAssembly jobs, and ends with the link. Beyond the local network, it finds the person on
     /// BitTorrent's public DHT, unless you add --no-mdns.
     #[arg(value_name = "LINK")]
     pub link: Option<String>,
     /// With LINK, tell its author your NAME, and agree to be thanked by it in public
-    #[arg(long, value_name = "NAME", value_parser = invite::text::<NAME_BYTES>, requires = "link")]
+    #[arg(long, value_name = "NAME", value_parser = invite::text::<NAME_BYTES>, requires = "link", hide_short_help = true)]
     pub thank_me_as: Option<String>,
     /// Lend at most N processor cores [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
@@ -265,13 +265,13 @@ pub struct Join {
     #[arg(long, value_name = "N", default_value_t = JOBS_PER_AUTHOR, help_heading = GUESTS)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=64), hide_short_help = true)]
     pub max_jobs_per_author: u16,
-    /// Accept jobs only from PERSON, as `essaim status` shows people (can be repeated)
+    /// Accept jobs only from PERSON, as `essaim status` shows people
     ///
-    /// The digits before the `@` decide, as anybody can choose any name. A person who has never asked this
+    /// This option and --never-authors can be repeated. The digits before the `@` decide, as anybody can choose any name. A person who has never asked this
     /// machine needs the whole public key, which `essaim run -v` prints.
     #[arg(long, value_name = "PERSON", help_heading = GUESTS)]
     pub only_authors: Vec<String>,
-    /// Refuse jobs from PERSON, as `essaim status` shows people (can be repeated)
+    /// Refuse jobs from PERSON, as `essaim status` shows people
     #[arg(long, value_name = "PERSON", help_heading = GUESTS)]
     pub never_authors: Vec<String>,
     /// Isolation of programs; only `process` is allowed for the programs of other people
