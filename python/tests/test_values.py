@@ -135,3 +135,18 @@ def test_memory_grows_unless_it_is_given(key):
 def test_a_call_that_asks_for_a_gpu_runs_on_no_machine_without_one():
     with Swarm(python="native", cpus=1) as swarm:
         assert "GPU" in str(swarm.options(gpus=0.5).submit(abs, 0).exception())
+
+
+def test_a_map_with_large_arguments_outlives_its_process(key, script):
+    text = f"""if True:
+        import essaim, os
+        swarm = essaim.Swarm({key!r}, cpus=0, node_options=["--no-mdns"])
+        job = swarm.map(bytes.upper, [b"a" * {MIB}, b"b" * {MIB}], chunksize=1)
+        while not swarm._session.dispatcher._jobs:
+            swarm.peers()
+        print(job.id)
+    """
+    id = script(text).communicate()[0].strip()
+    with Swarm(key, cpus=1) as swarm:
+        is_same = list(swarm.attach(id)) == [b"A" * MIB, b"B" * MIB]
+    assert is_same
