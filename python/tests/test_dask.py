@@ -5,7 +5,7 @@ import pandas as pd
 import pytest
 from conftest import linux
 
-dask = pytest.importorskip("dask", reason="needs Linux: Dask is installed only there")
+dask = pytest.importorskip("dask", reason="needs pip install dask[dataframe]")
 for part in ["array", "bag", "callbacks", "dataframe"]:
     __import__(f"dask.{part}")
 MIB = 1 << 20
