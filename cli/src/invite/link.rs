@@ -98,7 +98,7 @@ impl Link {
     }
 
     /// Draws the QR code for a terminal with light letters. Cameras also read the inverse.
-    /// It has half of the usual margin, so that it fits into 24 lines.
+    /// The code has half of the usual margin, so that it fits into 24 lines.
     pub(super) fn qr_lines(&self) -> Vec<String> {
         let draw = |code: QrCode| {
             code.render().dark_color(Dense1x2::Light).light_color(Dense1x2::Dark).build()

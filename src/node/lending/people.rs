@@ -98,7 +98,7 @@ impl People {
         self.files.read(BLOCKED)
     }
 
-    /// Blocks a person at all later nodes, or no longer. Waits for the disk.
+    /// Saves whether a person is blocked, for all later nodes. Waits for the disk.
     pub(crate) fn block(&mut self, person: AuthorId, is_blocked: bool) -> io::Result<()> {
         self.known.entry(person).or_default().stays = true;
         let others = self.blocked()?.into_iter().filter(|other| *other != person);
