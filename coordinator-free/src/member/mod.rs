@@ -247,6 +247,14 @@ impl Member {
         }
     }
 
+    /// Tells the author's member to wait for no bound that the user has not asked for, as long as all
+    /// strangers with results are helpers of its own node.
+    pub fn trust_helpers(&mut self) {
+        if let Some(author) = &mut self.author {
+            author.verification.trust_helpers();
+        }
+    }
+
     /// Tells the author's member to give up any chunk that exceeds a limit of the job, without
     /// counting it as a failure. Its caller runs such a chunk in parts.
     pub fn bear_limits(&mut self) {

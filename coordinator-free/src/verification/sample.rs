@@ -49,6 +49,9 @@ pub(super) enum Aim {
 #[derive(Debug)]
 pub(super) struct Sample {
     aim: Aim,
+    /// True if the user trusts the helpers. The usual aim then holds only once a member has a result.
+    pub(super) trusts_helpers: bool,
+    has_members: bool,
     chunks: u32,
     /// Number of final chunks whose results are not from strangers.
     others: u64,
@@ -86,6 +89,8 @@ impl Sample {
     pub(super) fn new(aim: Aim, chunks: u32, seed: [u8; 32]) -> Sample {
         Sample {
             aim,
+            trusts_helpers: false,
+            has_members: false,
             chunks,
             others: 0,
             own_runs: 0,
@@ -112,6 +117,7 @@ impl Sample {
             self.unproven.union(chunks);
             self.sealed.insert(Stranger::Member(*node), chunks.clone());
         }
+        self.has_members = !strangers.is_empty();
         self.tickets = self.unproven.iter().map(|chunk| (chunk, None)).collect();
         self.others = sealed.saturating_sub(self.unproven.len());
         self.unproven.clone().iter().for_each(|chunk| self.give_ticket(chunk));
@@ -133,6 +139,7 @@ impl Sample {
     /// Records that a stranger's result now stands for a chunk. It is not drawn before
     /// [`Sample::give_ticket`] or [`Sample::draw_rest`] is called.
     pub(super) fn put(&mut self, chunk: ChunkIndex, stranger: Stranger, digest: BlobId) {
+        self.has_members |= matches!(stranger, Stranger::Member(_));
         if let Some((source, _)) = self.open.get_mut(&chunk).filter(|(_, it)| *it == digest) {
             *source = stranger;
             return;
@@ -301,6 +308,7 @@ impl Sample {
     fn rate(&self, round: u32) -> f64 {
         let tolerated = match self.aim {
             Aim::Asked(1.0..) => f64::INFINITY,
+            Aim::Usual(_) if self.trusts_helpers && !self.has_members => f64::INFINITY,
             Aim::Asked(share) => share * (f64::from(self.chunks) - self.others as f64).max(1.0),
             Aim::Usual(share) => share * f64::from(self.chunks.max(LARGE)),
         };

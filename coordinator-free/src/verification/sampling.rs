@@ -27,6 +27,10 @@ impl Verification {
         }
     }
 
+    pub(crate) fn trust_helpers(&mut self) {
+        self.sample.trusts_helpers = true;
+    }
+
     /// Records that this node takes a helper's result for its own. The vote that follows proves
     /// nothing.
     pub(crate) fn accept(&mut self, chunk: ChunkIndex, helper: u32) {

@@ -31,7 +31,6 @@ use crate::running::postponed::Postponed;
 use crate::running::prefetch::{Prefetch, PrefetchConfig};
 use crate::running::source::{Holders, Source, near_bytes};
 use crate::running::witnesses::Witness;
-use crate::tabs::offer::obstacle;
 use crate::wire::{AuthorLocation, VerifiedAnnouncement};
 
 /// Maximum number of queued requests to prefetch inputs for one job. The core's window of chunks is
@@ -165,20 +164,18 @@ impl EventLoop {
         let keep = self.ctx.node.admission.keep(&manifest.options);
         let node = dormant.as_ref().map_or(location.node, Dormant::stand_in);
         let copies = dormant.as_mut().map(Dormant::take_copies).unwrap_or_default();
-        // With trusted tabs, a job does not wait for a bound that nobody has asked for.
-        let is_lenient = self.tabs.are_trusted() && obstacle(&description).is_none();
-        let wrong_below = author
-            .as_ref()
-            .and_then(|it| it.outputs.runs().wrong_below().or(is_lenient.then_some(1.0)));
-        let member = new_member(
+        let mut member = new_member(
             &self.ctx,
             (&manifest, native),
             node,
             keep,
-            (author.as_ref(), wrong_below),
+            author.as_ref(),
             copies,
             will_run,
         );
+        if self.tabs.are_trusted() {
+            member.trust_helpers();
+        }
         let author_node =
             Some(location.node).filter(|node| *node != self.ctx.node.me || author.is_some());
         let (holders, watching) = watch::channel(Holders {
@@ -264,7 +261,7 @@ fn new_member(
     (manifest, native): (&Manifest, Option<&Native>),
     author_node: NodeId,
     author_silence: Duration,
-    (author, wrong_below): (Option<&AuthorSide>, Option<f64>),
+    author: Option<&AuthorSide>,
     copies: Vec<(ChunkIndex, Leaf)>,
     will_run: bool,
 ) -> Member {
@@ -301,7 +298,7 @@ fn new_member(
         incarnation: ctx.node.incarnation + uptime_ms,
         retries: manifest.options.retries,
         bears: manifest.options.halt.tolerated_failures(),
-        wrong_below,
+        wrong_below: author.and_then(|author| author.outputs.runs().wrong_below()),
         resume: author.map_or(own_copies, |author| author.resume(ctx.node.me)),
         distrusted: author.map_or_else(Vec::new, |author| author.distrusted.clone()),
         credible: author.map_or_else(Vec::new, |author| author.credible.clone()),

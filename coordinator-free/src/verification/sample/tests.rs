@@ -154,6 +154,23 @@ fn an_asked_bound_is_earned_by_at_least_the_runs_that_it_needs() {
 }
 
 #[test]
+fn trust_in_helpers_spares_no_member_and_no_asked_bound() {
+    let draws = |aim, trusts_helpers, last| {
+        let mut sample = Sample { trusts_helpers, ..Sample::new(aim, LARGE, [1; 32]) };
+        (1..LARGE).for_each(|it| sample.put(ChunkIndex(it), Stranger::Helper(0), digest(true)));
+        sample.put(ChunkIndex(0), last, digest(true));
+        sample.draw_rest();
+        sample.backlog()
+    };
+    let (helper, member) = (Stranger::Helper(1), Stranger::Member(NodeId([2; 32])));
+    let usual = draws(Aim::Usual(0.05), false, helper);
+    assert!(usual > 50);
+    assert_eq!(draws(Aim::Usual(0.05), true, helper), 0);
+    assert_eq!(draws(Aim::Usual(0.05), true, member), usual);
+    assert_eq!(draws(Aim::Asked(0.05), true, helper), usual);
+}
+
+#[test]
 fn a_bound_is_one_sentence_that_claims_no_more_than_was_earned() {
     let none = Bound { results: 2_000, unproven: 2_000, pooled: f64::INFINITY, ..Bound::default() };
     let some = Bound { unproven: 1_900, runs: 100, pooled: 80.0, ..none };
