@@ -10,7 +10,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use easy_ext::ext;
-use essaim_base::blob::Blob;
+use essaim_base::blob::{Blob, HEAVY_BYTES};
 use essaim_base::locking::Locking;
 use essaim_base::private_files;
 use essaim_jobs::{BlobRef, IntervalSet, JobId, NodeId};
@@ -121,10 +121,12 @@ impl Outputs {
         })
     }
 
-    /// Returns the offset of `len` bytes of the file that nothing else uses.
+    /// Returns the offset of `len` bytes of the file that nothing else uses. Heavy ones begin at a round offset:
+    /// there, writes cost less than half as much, and some disks can share the bytes with a copy.
     fn reserve(&self, len: u64) -> u64 {
         let mut index = self.index.locked();
-        index.end += len;
+        let unit = if len < HEAVY_BYTES { 1 } else { essaim_base::blob::PIECE as u64 };
+        index.end = index.end.next_multiple_of(unit) + len;
         index.end - len
     }
 
