@@ -16,11 +16,14 @@ use super::{Exchange, Message};
 
 impl Exchange {
     /// Returns the time of the next piece announcement to a peer. Soonest from a super-seeding
-    /// node, since its peers know few other pieces. Later if the peer already has all queued
+    /// node, since its peers know few other pieces, and at once if one has requested them all. Later if the peer already has all queued
     /// pieces: then the announcement only serves the peer's rarity estimates.
     pub(super) fn announce_at(&self, session: &Session) -> Duration {
         let needless = session.pending.is_within(&session.theirs) && !self.is_complete();
         let gap = match () {
+            () if self.super_seeds && session.announced.is_within(&session.ever_requested) => {
+                Duration::ZERO
+            }
             () if self.super_seeds => self.tuning.offer_interval,
             () if needless => self.tuning.announce_interval.1,
             () => self.tuning.announce_interval.0,

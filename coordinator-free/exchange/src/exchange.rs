@@ -294,11 +294,15 @@ impl Exchange {
         self.output(Output::Send { to, message });
     }
 
-    /// Picks a random candidate among those with the lowest cost (reservoir sampling).
+    /// Picks a random candidate among those with the lowest cost (reservoir sampling). With one peer, it is
+    /// the first: no piece can become rare, and disks read and write fastest in order.
     pub(super) fn draw<K: Ord>(
         &mut self,
         candidates: impl Iterator<Item = (K, u32)>,
     ) -> Option<u32> {
+        if self.sessions.len() == 1 {
+            return candidates.min().map(|(_, piece)| piece);
+        }
         let mut best: Option<(K, u32, u64)> = None;
         for (cost, piece) in candidates {
             match &mut best {

@@ -57,6 +57,21 @@ fn the_rarest_pieces_are_requested_first_and_ties_are_broken_at_random() {
 }
 
 #[test]
+fn a_lone_peer_gets_the_pieces_in_order_and_never_waits_for_an_offer() {
+    let (mut seed, from) = (exchange(0, 0, layout(99), (0..99).into(), Tuning::default()), id(1));
+    seed.handle(Duration::ZERO, Input::Connected(from));
+    let mut offered = Vec::new();
+    while let Some(output) = seed.poll().filter(|_| offered.len() < 16) {
+        if let Output::Send { message: Message::Have(pieces), .. } = output {
+            offered.extend(pieces.iter());
+            let message = Message::Request(pieces.iter().collect());
+            seed.handle(Duration::ZERO, Input::Message { from, message });
+        }
+    }
+    assert_eq!(offered, Vec::from_iter(0..16));
+}
+
+#[test]
 fn unverified_bytes_do_not_win_a_source_more_requests() {
     let source = id(1);
     let mut downloader = downloader(40);
