@@ -118,11 +118,13 @@ impl EventLoop {
             }
             Command::Block(person, is_blocked, reply) => {
                 self.ctx.node.admission.block(person, is_blocked);
-                self.ends.forget_left();
-                let jobs =
-                    self.ctx.jobs.states().filter(|it| is_blocked && it.payer() == Some(person));
-                for job in jobs.map(|it| it.location.job).collect::<Vec<_>>() {
-                    self.ctx.input(job, Input::Leave);
+                if is_blocked {
+                    let jobs = self.ctx.jobs.states().filter(|it| it.payer() == Some(person));
+                    let jobs: Vec<_> = jobs.map(|it| it.location.job).collect();
+                    self.ends.on_block(person, &jobs);
+                    jobs.into_iter().for_each(|job| self.ctx.input(job, Input::Leave));
+                } else {
+                    self.ends.on_allow(person);
                 }
                 answer(reply, self.work.people.block(person, is_blocked));
             }

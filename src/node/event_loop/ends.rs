@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use coordinator_free::io::Input;
 use coordinator_free::message::{Close, Message, Reason};
-use essaim_jobs::{JobId, NodeId, Signed, decode, encode};
+use essaim_jobs::{AuthorId, JobId, NodeId, Signed, decode, encode};
 use essaim_net::Topic;
 use essaim_store::{CLOSED_KEPT, ClosedJob};
 use tokio::sync::watch;
@@ -66,6 +66,8 @@ pub(super) struct Ends {
     /// Ended jobs, each with the author's signed statement that the job has ended. The statement is
     /// `None` if this node has not received one. The oldest job comes first.
     ended: VecDeque<(JobId, Option<Signed<Close>>)>,
+    /// Jobs that were running when the owner blocked their authors.
+    blocked: Vec<(AuthorId, JobId)>,
     /// Closed jobs that are not stored on the disk yet, at most [`MAX_ENDED`].
     unsaved: Vec<ClosedJob>,
     unknown_closes: UnknownCloses,
@@ -118,9 +120,16 @@ impl Ends {
         self.ended.len() < before
     }
 
-    /// Lets this node join the jobs again that it has left before their ends.
-    pub(super) fn forget_left(&mut self) {
-        self.ended.retain(|(_, statement)| statement.is_some());
+    /// Notes the jobs that this node leaves because their author is blocked.
+    pub(super) fn on_block(&mut self, author: AuthorId, jobs: &[JobId]) {
+        self.blocked.extend(jobs.iter().map(|job| (author, *job)));
+    }
+
+    /// Lets this node join the jobs again that it has left because their author was blocked.
+    pub(super) fn on_allow(&mut self, author: AuthorId) {
+        for (_, job) in self.blocked.extract_if(.., |(other, _)| *other == author) {
+            self.ended.retain(|(ended, statement)| *ended != job || statement.is_some());
+        }
     }
 
     /// True if a job has ended.

@@ -20,6 +20,7 @@ use crate::running::prefetch::ticket;
 use crate::running::reports::{Payers, PoolEvent};
 use crate::running::source::{Holders, Lack, Source};
 use crate::tabs::card::Word;
+use crate::tabs::dispatch::REASON_BYTES;
 use crate::tabs::messages::{
     ALIVE_EVERY, INPUT_BYTES, JOBS, OUTPUT_BYTES, Order, PART_BYTES, Reply, SILENCE, WINDOW,
     framed, unframed,
@@ -28,8 +29,6 @@ use crate::tabs::offer::obstacle;
 
 /// Maximum length of all inputs in memory, in bytes.
 const INPUTS_BYTES: usize = 4 * INPUT_BYTES as usize;
-/// Maximum length of a reason that the gate gets, in bytes.
-const REASON_BYTES: usize = 200;
 
 /// Job and chunk, as the gate numbers them.
 type Numbers = (u32, u32);

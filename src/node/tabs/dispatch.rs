@@ -30,7 +30,7 @@ const BUSY_PATIENCE: u32 = 10;
 /// Number of consecutive chunks that fail in a tab, but not here, after which it gets no more.
 const FAILURES: u32 = 8;
 /// Maximum length of a tab's reason for a failure, in bytes.
-const REASON_BYTES: usize = 200;
+pub(crate) const REASON_BYTES: usize = 200;
 
 /// Action for the event loop.
 #[derive(Debug)]
